@@ -75,15 +75,6 @@ function commandLine(): Command {
     );
 
   program
-    .command('import <proxy> <file>')
-    .description(
-      'translate the configuration of nginx, envoy, traefik, kong or haproxy; exit code 1 if you must edit the result',
-    )
-    .action(async (proxy: string, file: string) =>
-      exit(await (await import('./cli/import.ts')).importCommand(proxy, file)),
-    );
-
-  program
     .command('schema')
     .description('print the JSON Schema of the configuration')
     .action(async () => exit(await (await import('./cli/schema.ts')).schemaCommand()));

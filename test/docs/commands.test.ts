@@ -17,7 +17,6 @@ const COMMANDS = [
   'unblock',
   'replay',
   'suggest',
-  'import',
   'lab',
 ];
 /** The ways to start a command, each with the program that it stands for in COMMANDS. */
