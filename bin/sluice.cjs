@@ -22,7 +22,9 @@ if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
   // Halves the time that later starts take. Without permission to write there, each start compiles everything.
   enableCompileCache(`${__dirname}/../node_modules/.cache/node`);
   import(isCheckout ? '../src/main.ts' : '../dist/main.js').catch((error) => {
-    fail(`${error.message.split('\n')[0]} (${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`);
+    // A missing module has a code. An error without one is a bug.
+    if (error.code === undefined) fail(`internal error: ${error.stack}`);
+    else fail(`${error.message.split('\n')[0]} (${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`);
   });
 }
 

@@ -3,7 +3,7 @@ import type { Config } from './config/config.ts';
 import type { Clock } from './core/clock.ts';
 import { reasonOf } from './core/errors.ts';
 import type { Logger } from './core/logger.ts';
-import { silentLogger } from './core/logger.ts';
+import { ErrorLog, silentLogger } from './core/logger.ts';
 import type { Random } from './core/random.ts';
 import { SHARING_NAMES } from './core/sharings.ts';
 import type { Telemetry } from './core/telemetry.ts';
@@ -73,6 +73,7 @@ export class InstanceLimiter {
   readonly tokens: Tokens | undefined;
   readonly #limiter: Limiter;
   readonly #logger: Logger;
+  readonly #errors: ErrorLog;
   #config: Config;
   #limits: CompiledLimits;
 
@@ -147,6 +148,7 @@ export class InstanceLimiter {
       usage: this.redis?.usage,
     });
     this.#logger = logger;
+    this.#errors = new ErrorLog(clock, logger);
     this.#config = config;
     this.#limits = this.compile(config);
   }
@@ -206,6 +208,7 @@ export class InstanceLimiter {
   apply(config: Config, limits: CompiledLimits): void {
     // Until the full sync of a newly used strategy ends, it decides by the counts of this instance.
     void this.peers?.use(sharingsOf(config)).catch((error: unknown) => {
+      this.#errors.reportIfBug('peers', error);
       this.#logger.error({ reason: reasonOf(error) }, 'peers: a sharing strategy could not be started');
     });
     this.#config = config;

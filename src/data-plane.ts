@@ -1,9 +1,11 @@
 /** The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics. */
+
 import type { Address, Config } from './config/config.ts';
 import { deepFreeze } from './config/config.ts';
 import { partsOf } from './config/config-parts.ts';
 import type { Clock } from './core/clock.ts';
 import { mapInSteps } from './core/clock.ts';
+import { SluiceError } from './core/errors.ts';
 import type { Logger } from './core/logger.ts';
 import { availableMemory, memoryBudget } from './core/memory-budget.ts';
 import type { Random } from './core/random.ts';
@@ -186,7 +188,7 @@ export class DataPlane {
     const parts = await mapInSteps(this.#clock, partsOf(config), (part) => routesOf(deepFreeze(part), limits));
     deepFreeze(config);
     const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
-    if (this.#isStopping) throw new Error('the gateway is shutting down');
+    if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
     // Throws if limits of an xDS server are invalid.
     if (config.rateLimitService !== undefined) this.#rateLimitService?.use(config.domains, config.rateLimitService);

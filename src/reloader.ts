@@ -8,6 +8,7 @@ import type { Clock } from './core/clock.ts';
 import { reasonOf } from './core/errors.ts';
 import { FileWatcher } from './core/file-watcher.ts';
 import type { Logger } from './core/logger.ts';
+import { ErrorLog } from './core/logger.ts';
 import type { Telemetry } from './core/telemetry.ts';
 
 export interface ReloaderOptions {
@@ -30,6 +31,7 @@ const PEM_DEBOUNCE_MS = 500;
  */
 export class Reloader {
   readonly #options: ReloaderOptions;
+  readonly #errors: ErrorLog;
   #running: Config;
   /** The running configuration, including changes that take effect after a restart. */
   #loaded: Config;
@@ -42,6 +44,7 @@ export class Reloader {
 
   constructor(options: ReloaderOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     this.#running = options.config;
     this.#loaded = options.config;
   }
@@ -93,9 +96,10 @@ export class Reloader {
 
   async #report(load: () => Promise<ReloadReport>): Promise<ReloadReport> {
     const { clock, logger, telemetry } = this.#options;
-    const report = await load().catch(
-      (error: unknown): ReloadReport => ({ result: 'failure', errors: [reasonOf(error)] }),
-    );
+    const report = await load().catch((error: unknown): ReloadReport => {
+      this.#errors.reportIfBug('reload', error);
+      return { result: 'failure', errors: [reasonOf(error)] };
+    });
     this.#last = { ...report, at: clock.now() };
     telemetry.configReload(report.result);
     if (report.result === 'failure') {

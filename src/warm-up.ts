@@ -2,6 +2,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { quickConfig } from './config/quick-config.ts';
 import { reasonOf } from './core/errors.ts';
+import { ErrorLog } from './core/logger.ts';
 import { integerField, messageField, textField } from './core/protobuf.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
@@ -85,6 +86,7 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
     }
     logs.logger.debug({ requests }, 'warmed up');
   } catch (error) {
+    new ErrorLog(clock, logs.logger).reportIfBug('warm-up', error);
     logs.logger.debug({ reason: reasonOf(error) }, 'warm-up failed');
   }
   upstream.close();

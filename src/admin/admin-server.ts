@@ -15,6 +15,7 @@ import { fastify } from 'fastify';
 import { reasonOf } from '../core/errors.ts';
 import { STATUS_CODES } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
+import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../limiter/key.ts';
 import type { OpenConnection } from '../proxy/http/connection-limits.ts';
 import { ConnectionLimits } from '../proxy/http/connection-limits.ts';
@@ -82,7 +83,8 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   app.addSchema(ProblemSchema);
   const methods = new MethodTable();
   app.addHook('onRoute', (route) => methods.add(route.url, route.method));
-  app.setErrorHandler((error: FastifyError, request, reply) => sendError(error, request, reply, deps));
+  const errors = new ErrorLog(deps.clock, deps.logger);
+  app.setErrorHandler((error: FastifyError, request, reply) => sendError(error, request, reply, errors));
   app.setNotFoundHandler((request, reply) => sendNotFound(request, reply, methods));
   await app.register(swagger, {
     refResolver: { buildLocalReference: (schema, _base, _fragment, i) => String(schema['$id'] ?? `schema-${i}`) },
@@ -133,14 +135,14 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   });
 }
 
-function sendError(error: FastifyError, request: FastifyRequest, reply: FastifyReply, deps: AdminDeps): FastifyReply {
+function sendError(error: FastifyError, request: FastifyRequest, reply: FastifyReply, errors: ErrorLog): FastifyReply {
   if (error instanceof ProblemError) return sendProblem(reply, error.problem);
   const status = error.validation === undefined ? (error.statusCode ?? 500) : 400;
   if (status >= 400 && status < 500) {
     const hint = status === 415 ? 'send content-type: application/json' : undefined;
     return sendProblem(reply, { status, detail: reasonOf(error), hint });
   }
-  deps.logger.error({ err: error, route: request.routeOptions.url }, 'an admin route failed');
+  errors.report('admin API', error, { route: request.routeOptions.url });
   return sendProblem(reply, { status: 500, detail: 'internal error, see the log of Sluice' });
 }
 

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { Command, CommanderError } from 'commander';
 import type { Clock } from '../core/clock.ts';
-import { reasonOf, SluiceError } from '../core/errors.ts';
+import { describeCrash, EXIT_CODE_OF_BUG, isBug, reasonOf, SluiceError } from '../core/errors.ts';
 import { didYouMean } from '../core/suggest.ts';
 
 /** @param name what users type to start the program, for help and error messages */
@@ -26,19 +26,20 @@ export async function runProgram(program: Command, exit: (code: number) => never
   // A closed pipe or a full disk must not stop an instance. Commands whose purpose is their output use print.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
-  process.on('uncaughtException', (error) => {
-    process.stderr.write(`sluice: internal error: ${reasonOf(error)}\n`);
-    if (process.env['SLUICE_DEBUG'] !== undefined) process.stderr.write(`${error.stack ?? ''}\n`);
-    exit(70);
-  });
+  const crash = (error: unknown): never => {
+    process.stderr.write(`sluice: internal error: ${describeCrash(error)}\n`);
+    return exit(EXIT_CODE_OF_BUG);
+  };
+  process.on('uncaughtException', crash);
 
   try {
     checkCommandName(program, process.argv[2]);
     await program.parseAsync();
   } catch (error) {
     if (error instanceof CommanderError) exit(error.exitCode === 0 ? 0 : 2);
+    if (isBug(error)) crash(error);
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
-    exit(error instanceof SluiceError ? error.exitCode : 70);
+    exit(error instanceof SluiceError ? error.exitCode : EXIT_CODE_OF_BUG);
   }
 }
 

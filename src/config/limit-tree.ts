@@ -1,3 +1,4 @@
+import { SluiceError } from '../core/errors.ts';
 import { compileGlob } from '../core/patterns.ts';
 
 export interface DomainConfig {
@@ -38,14 +39,15 @@ export class LimitTree {
   text = '';
   readonly #domains = new Map<string, Level>();
 
-  /** @param merge whether a domain may exist several times. @throws TypeError if a limit is invalid */
+  /** @param merge whether a domain may exist several times. @throws SluiceError if a limit is invalid */
   constructor(domains: readonly DomainConfig[], merge: boolean) {
     for (const domain of domains) this.add(domain, merge);
   }
 
   add({ domain, descriptors }: DomainConfig, merge: boolean): void {
-    if (domain === '') throw new TypeError('domain is missing');
-    if (this.#domains.has(domain) && !merge) throw new TypeError(`duplicate domain ${domain}`);
+    if (domain === '') throw new SluiceError('SLUICE_CONFIG_INVALID', 'domain is missing');
+    if (this.#domains.has(domain) && !merge)
+      throw new SluiceError('SLUICE_CONFIG_INVALID', `duplicate domain ${domain}`);
     const level = this.#domains.get(domain) ?? { config: undefined, children: new Map(), patterns: [] };
     this.#domains.set(domain, level);
     this.#addTo(level, descriptors, domain);
@@ -57,7 +59,7 @@ export class LimitTree {
       const name = nameOf(config);
       const path = `${parent}.${name}`;
       const error = children.has(name) ? 'this descriptor exists twice' : errorOf(config);
-      if (error !== undefined) throw new TypeError(`${path}: ${error}`);
+      if (error !== undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `${path}: ${error}`);
       const level: Level = { config, children: new Map(), patterns: [] };
       children.set(name, level);
       if (value.includes('*')) patterns.push({ matches: compileGlob(name), level });

@@ -2,11 +2,13 @@
  * Loads a changed configuration file and compares it with the running one, in a separate thread, because 10,000 routes
  * take a second of CPU time.
  */
+
 import { getAsset, isSea } from 'node:sea';
 import { deserialize, serialize } from 'node:v8';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 import type { Clock } from '../core/clock.ts';
 import { mapInSteps } from '../core/clock.ts';
+import { SluiceError } from '../core/errors.ts';
 import type { Config } from './config.ts';
 import { formatConfigError } from './config-errors.ts';
 import { joinParts, partsOf } from './config-parts.ts';
@@ -50,7 +52,7 @@ export async function planInThread(
     thread.once('message', resolve);
     thread.once('error', reject);
     thread.once('exit', (code) =>
-      reject(new Error(`the thread that loads the configuration exited with code ${code}`)),
+      reject(new SluiceError('SLUICE_WORKER', `the thread that loads the configuration exited with code ${code}`)),
     );
     // It must not delay a shutdown.
     thread.unref();

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from './clock.ts';
-import { reasonOf } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { OutageLog } from './logger.ts';
 
@@ -39,7 +38,7 @@ export function followName<Address>(
       log.works();
       if (addresses.length > 0) found(addresses);
     } catch (error) {
-      if (!isStopped) log.failed(reasonOf(error));
+      if (!isStopped) log.failed(error);
     }
     if (!isStopped) timer = clock.after(intervalMs, next);
   };

@@ -15,6 +15,8 @@ const ERROR_CATALOG = {
   SLUICE_STORE_CIRCUIT_OPEN: { exit: 2, text: 'the circuit breaker of the store is open' },
   SLUICE_STORE_OVERLOADED: { exit: 2, text: 'too many checks are waiting for the store' },
   SLUICE_PEER_UNREACHABLE: { exit: 2, text: 'a peer did not respond' },
+  SLUICE_WORKER: { exit: 70, text: 'a worker or thread has ended, or does not respond' },
+  SLUICE_STOPPING: { exit: 2, text: 'the instance is shutting down' },
   SLUICE_WIRE_MALFORMED: { exit: 2, text: 'a message from a peer is malformed' },
 } as const;
 
@@ -67,4 +69,40 @@ export function codeOf(error: unknown): string | undefined {
     return codes.size === 1 ? [...codes][0] : undefined;
   }
   return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined;
+}
+
+/** The exit code after a bug: EX_SOFTWARE of sysexits.h. */
+export const EXIT_CODE_OF_BUG = 70;
+
+/** Errors of these types are bugs even if they have a code, such as `ERR_INVALID_ARG_TYPE`. */
+const TYPES_OF_BUGS: ReadonlySet<string> = new Set(['AssertionError', 'RangeError', 'TypeError']);
+
+/**
+ * Whether an error is a mistake in the code. Invalid input and expected failures have a code: they
+ * are a `SluiceError`, or come from the system, such as `ECONNREFUSED`.
+ */
+export function isBug(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  if (error instanceof AggregateError) return error.errors.some(isBug);
+  return TYPES_OF_BUGS.has(error.name) || codeOf(error) === undefined;
+}
+
+/**
+ * Returns the stack frames of an error, innermost first, such as `at decide (limiter.ts:10:5)`.
+ * The message is left out, because its lines can contain what a client has sent. A `SluiceError`
+ * has no frames, because its message explains it.
+ */
+export function framesOf(error: unknown): readonly string[] {
+  if (!(error instanceof Error) || error instanceof SluiceError) return [];
+  const { stack = '', message } = error;
+
+  const messageAt = stack.indexOf(message);
+  const afterMessage = messageAt === -1 ? stack : stack.slice(messageAt + message.length);
+  const lines = afterMessage.split('\n').map((line) => line.trim());
+  return lines.filter((line) => line.startsWith('at '));
+}
+
+/** Describes an error that ends the process: its reason, and then one stack frame per line. */
+export function describeCrash(error: unknown): string {
+  return [reasonOf(error), ...framesOf(error)].join('\n    ');
 }

@@ -4,8 +4,9 @@ import { existsSync, readdirSync, statSync, watch } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Clock, Timer } from './clock.ts';
-import { reasonOf } from './errors.ts';
+import { isBug, reasonOf } from './errors.ts';
 import type { Logger } from './logger.ts';
+import { ErrorLog } from './logger.ts';
 
 export interface FileWatcherOptions {
   /** A file, or a folder whose files are watched. */
@@ -31,6 +32,7 @@ export interface FileWatcherOptions {
  */
 export class FileWatcher {
   readonly #options: FileWatcherOptions;
+  readonly #errors: ErrorLog;
   readonly #file: string;
   readonly #directory: string;
   #digest: string | undefined;
@@ -46,6 +48,7 @@ export class FileWatcher {
 
   constructor(options: FileWatcherOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     this.#file = resolve(options.file);
     const isFolder = statSync(this.#file, { throwIfNoEntry: false })?.isDirectory();
     this.#directory = isFolder ? this.#file : dirname(this.#file);
@@ -110,7 +113,9 @@ export class FileWatcher {
     try {
       await onChange(text);
     } catch (error) {
-      logger.error({ file: this.#file, reason: reasonOf(error) }, `failed to apply a change of the ${subject}`);
+      const file = this.#file;
+      if (isBug(error)) this.#errors.report(subject, error, { file });
+      else logger.error({ file, reason: reasonOf(error) }, `failed to apply a change of the ${subject}`);
     }
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from './clock.ts';
-import { reasonOf, StoreError } from './errors.ts';
+import { framesOf, isBug, reasonOf, StoreError } from './errors.ts';
 
 /** The part of pino's logger that Sluice uses. Fields never contain secrets or keys in plain text. */
 export interface Logger {
@@ -28,14 +28,20 @@ const INTERVAL_MS = 10_000;
 /** Logs one line when a dependency starts to fail, and one when it works again. */
 export class OutageLog {
   readonly #options: OutageLogOptions;
+  readonly #errors: ErrorLog;
   #reason: string | undefined;
   #loggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: OutageLogOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
-  failed(reason: string): void {
+  /** @param failure the reason as a text, or an error. A bug is also logged with its stack. */
+  failed(failure: unknown): void {
+    this.#errors.reportIfBug(this.#options.failing, failure);
+
+    const reason = reasonOf(failure);
     if (reason === this.#reason || this.#options.clock.monotonic() - this.#loggedAt < INTERVAL_MS) return;
     this.known(reason);
     this.#options.logger.warn({ ...this.#options.fields, reason }, this.#options.failing);
@@ -54,17 +60,20 @@ export class OutageLog {
   }
 }
 
-/** Minimum time between two errors of the same kind. */
+/** Minimum time between two log lines about the same place in the code. */
 const REPEAT_AFTER_MS = 60_000;
-const MAX_KINDS = 100;
+/** Maximum number of places that are logged within this time. */
+const MAX_PLACES = 100;
 
-/**
- * Logs unexpected errors in decisions, without flooding the log. Sharing strategies log that their store is
- * unreachable.
- */
+/** A stack frame with a line and a column, outside of Node.js itself. */
+const FRAME_WITH_POSITION = /^(?!.*[( ]node:).*:\d+:\d+\)?$/;
+const FRAME_OF_DEPENDENCY = /node_modules(?!.*sluice-gateway)/;
+
+/** Logs unexpected errors with their stack frames, once a minute for each place in the code. */
 export class ErrorLog {
   readonly #clock: Clock;
   readonly #logger: Logger;
+  /** The monotonic time of the last line about each place, oldest first. */
   readonly #loggedAt = new Map<string, number>();
 
   constructor(clock: Clock, logger: Logger) {
@@ -72,13 +81,50 @@ export class ErrorLog {
     this.#logger = logger;
   }
 
-  report(where: string, error: unknown): void {
+  /**
+   * Logs an error that the caller does not expect. Ignores failures of a store, because sharing
+   * strategies log them.
+   * @param where the part of Sluice that has caught the error, such as `limiter`
+   * @param fields are added to the line
+   */
+  report(where: string, error: unknown, fields: object = {}): void {
     if (error instanceof StoreError) return;
-    const kind = `${where}: ${error instanceof Error ? error.name : typeof error}`;
-    const now = this.#clock.monotonic();
-    const loggedAt = this.#loggedAt.get(kind);
-    if (loggedAt === undefined ? this.#loggedAt.size >= MAX_KINDS : now - loggedAt < REPEAT_AFTER_MS) return;
-    this.#loggedAt.set(kind, now);
-    this.#logger.error({ where, reason: reasonOf(error) }, 'unexpected error in a decision, applying onFailure');
+
+    const frames = framesOf(error);
+    const type = error instanceof Error ? error.name : typeof error;
+    const place = placeOf(frames) ?? `${where}: ${type}`;
+    if (!this.#startInterval(place)) return;
+
+    const stack = frames.length > 0 ? frames.join('\n') : undefined;
+    const hint = 'this is a bug in Sluice; report it with this line';
+    const details = { where, ...fields, type, reason: reasonOf(error), stack, hint };
+    this.#logger.error(details, 'unexpected error');
   }
+
+  /** Logs the error only if it is a bug, for callers that expect and handle other failures. */
+  reportIfBug(where: string, error: unknown): void {
+    if (isBug(error)) this.report(where, error);
+  }
+
+  /** Starts the quiet interval of a place. Returns false if the place must not be logged now. */
+  #startInterval(place: string): boolean {
+    const now = this.#clock.monotonic();
+    for (const [loggedPlace, loggedAt] of this.#loggedAt) {
+      if (now - loggedAt < REPEAT_AFTER_MS) break;
+      this.#loggedAt.delete(loggedPlace);
+    }
+
+    if (this.#loggedAt.has(place) || this.#loggedAt.size >= MAX_PLACES) return false;
+    this.#loggedAt.set(place, now);
+    return true;
+  }
+}
+
+/**
+ * Returns the innermost frame of Sluice's own code, because different bugs can fail in the same
+ * function of Node.js or of a dependency.
+ */
+function placeOf(frames: readonly string[]): string | undefined {
+  const positioned = frames.filter((frame) => FRAME_WITH_POSITION.test(frame));
+  return positioned.find((frame) => !FRAME_OF_DEPENDENCY.test(frame)) ?? positioned[0];
 }

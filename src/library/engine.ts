@@ -1,9 +1,11 @@
 /** Decides for applications, without HTTP. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Decision, Key, Limiter } from '../../types/index.d.ts';
 import { systemClock, withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { keepAlive } from '../core/keep-alive.ts';
+import { ErrorLog } from '../core/logger.ts';
 import { memoryBudget } from '../core/memory-budget.ts';
 import { systemRandom } from '../core/random.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
@@ -37,6 +39,7 @@ function createInstance({ config, logger }: LibraryConfig) {
   const start = async (created: InstanceLimiter): Promise<InstanceLimiter> => {
     // Only customers need records, and the first calls would wait for them.
     await created.start(config.customers !== undefined).catch((error: unknown) => {
+      new ErrorLog(systemClock, logger).reportIfBug('start', error);
       logger.error({ reason: reasonOf(error) }, 'limits are not shared, applying onFailure');
       return created.redis?.strategy.start();
     });

@@ -137,7 +137,8 @@ export class Evaluation implements Charges {
         return decision === undefined ? uncounted.decisions[i] : { ...decision, by: 'local' };
       });
       return { allowed, decisions: all, failure: error };
-    } catch {
+    } catch (bug) {
+      this.#context.errors.report('local', bug);
       return uncounted;
     }
   }

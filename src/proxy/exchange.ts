@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer';
-import { reasonOf } from '../core/errors.ts';
 import { STATUS_CODES } from '../core/http.ts';
+import type { ErrorLog } from '../core/logger.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
 import { JsonFields } from '../limiter/costs/json-fields.ts';
 import { countedAddress } from '../limiter/key.ts';
@@ -30,6 +30,7 @@ const NOTHING: readonly string[] = [];
 
 /** The dependencies that all exchanges of a gateway share. */
 export interface ExchangeContext extends ForwardingContext {
+  readonly errors: ErrorLog;
   /** undefined: requests are not traced. */
   readonly tracer: Tracer | undefined;
   readonly snapshot: Snapshot;
@@ -285,7 +286,7 @@ export class Exchange implements CarrierUser {
     decision.then(
       (decided) => this.#decided(route, decided),
       (error: unknown) => {
-        this.#context.logger.error({ route: route.name, reason: reasonOf(error) }, 'unexpected error in the limiter');
+        this.#context.errors.report('limiter', error, { route: route.name });
         if (!this.#over) this.respondWithError(HTTP_ERRORS.internal);
       },
     );

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Address, ListenerTls, ServerConfig } from '../config/config.ts';
 import type { Clock, Timer } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
+import { ErrorLog } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
 import type { Telemetry, Tracer, UpstreamState } from '../core/telemetry.ts';
 import { countedAddress } from '../limiter/key.ts';
@@ -253,6 +254,7 @@ export class Gateway {
       telemetry,
       tracer,
       logger,
+      errors: new ErrorLog(clock, logger),
       server,
       keepAliveFields: keepAliveFields(server.keepAliveTimeoutMs),
       limits: readingLimits(server),

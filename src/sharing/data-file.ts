@@ -122,7 +122,7 @@ export class DataFile<T extends readonly unknown[]> {
       this.#savedDigest = digest;
       this.#log.works();
     } catch (error) {
-      this.#log.failed(reasonOf(error));
+      this.#log.failed(error);
     }
   }
 

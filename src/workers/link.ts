@@ -1,6 +1,6 @@
 import type { Clock } from '../core/clock.ts';
 import type { ErrorCode } from '../core/errors.ts';
-import { reasonOf, SluiceError, StoreError } from '../core/errors.ts';
+import { codeOf, framesOf, reasonOf, SluiceError, StoreError } from '../core/errors.ts';
 
 /** All calls and results of one turn of the event loop. */
 interface Message {
@@ -12,8 +12,13 @@ interface Message {
 type Call = readonly [id: number, name: string, ...args: unknown[]];
 type Result = readonly [id: number, value: unknown] | readonly [id: number, value: null, error: SentError];
 interface SentError {
+  /** The code of a `SluiceError`. */
   readonly code: ErrorCode | undefined;
+  /** The code of another error, such as `EMFILE`. */
+  readonly systemCode: string | undefined;
+  readonly name: string;
   readonly message: string;
+  readonly frames: readonly string[];
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: arguments have passed through JSON, like those of any remote call.
@@ -30,6 +35,7 @@ export class Link {
   readonly #clock: Clock;
   readonly #send: Send;
   readonly #handlers: Handlers;
+  readonly #onNotifyError: (error: unknown) => void;
   readonly #pending = new Map<number, PromiseWithResolvers<unknown>>();
   #lastId = 0;
   #calls: Call[] = [];
@@ -37,11 +43,15 @@ export class Link {
   #isScheduled = false;
   #closed: Error | undefined;
 
-  /** @param handlers the functions that the other process can call, by name */
-  constructor(clock: Clock, send: Send, handlers: Handlers) {
+  /**
+   * @param handlers the functions that the other process can call, by name
+   * @param onNotifyError receives the errors of handlers for whose result the caller does not wait
+   */
+  constructor(clock: Clock, send: Send, handlers: Handlers, onNotifyError: (error: unknown) => void) {
     this.#clock = clock;
     this.#send = send;
     this.#handlers = handlers;
+    this.#onNotifyError = onNotifyError;
   }
 
   /** Resolves with the result. Rejects with the error of the other process, or if it ends first. */
@@ -55,7 +65,7 @@ export class Link {
     return result.promise as Promise<T>;
   }
 
-  /** Calls a function whose result and errors do not matter. */
+  /** Calls a function without waiting for its result. The other process logs its errors. */
   notify(name: string, ...args: readonly unknown[]): void {
     if (this.#closed !== undefined) return;
     this.#calls.push([0, name, ...args]);
@@ -84,8 +94,8 @@ export class Link {
 
   #run(id: number, name: string, args: readonly unknown[]): void {
     const failed = (error: unknown): void => {
-      const code = error instanceof SluiceError ? error.code : undefined;
-      this.#reply([id, null, { code, message: reasonOf(error) }]);
+      if (id === 0) this.#onNotifyError(error);
+      else this.#reply([id, null, sendableError(error)]);
     };
     try {
       const value = this.#handlers[name]?.(...args);
@@ -115,7 +125,21 @@ export class Link {
   }
 }
 
-function errorOf({ code, message }: SentError): Error {
-  if (code === undefined) return new Error(message);
+function sendableError(error: unknown): SentError {
+  return {
+    code: error instanceof SluiceError ? error.code : undefined,
+    systemCode: codeOf(error),
+    name: error instanceof Error ? error.name : 'Error',
+    message: reasonOf(error),
+    frames: framesOf(error),
+  };
+}
+
+/** Restores an error of the other process, with the stack frames of that process. */
+function errorOf({ code, systemCode, name, message, frames }: SentError): Error {
+  if (code === undefined) {
+    const stack = [`${name}: ${message}`, ...frames].join('\n    ');
+    return Object.assign(new Error(message), { name, code: systemCode, stack });
+  }
   return code.startsWith('SLUICE_STORE_') ? new StoreError(code, message) : new SluiceError(code, message);
 }

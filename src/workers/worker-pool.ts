@@ -6,7 +6,8 @@ import { dirname } from 'node:path';
 import type { Address, Config, LogConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { withDeadline } from '../core/clock.ts';
-import { reasonOf } from '../core/errors.ts';
+import { reasonOf, SluiceError } from '../core/errors.ts';
+import { ErrorLog } from '../core/logger.ts';
 import { availableMemory } from '../core/memory-budget.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
@@ -16,6 +17,7 @@ import type { LogSink } from '../telemetry/log.ts';
 import type { CircuitState, MetricsReport } from '../telemetry/metrics.ts';
 import type { TopSummary } from '../telemetry/top-keys.ts';
 import { readTop } from '../telemetry/top-keys.ts';
+import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
 import { StrategyServer } from './supervisor-strategy.ts';
 import type { WorkerReport, WorkerSettings } from './worker.ts';
@@ -76,12 +78,14 @@ export class WorkerPool {
   readonly #strategies: ReadonlyMap<SharingName, Strategy>;
   readonly #workers = new Map<Worker, WorkerState>();
   readonly #ticketKeys = randomBytes(48).toString('hex');
+  readonly #errors: ErrorLog;
   #config: Config;
   #isRunning = false;
 
   constructor(options: WorkerPoolOptions) {
     this.#options = options;
     this.#config = options.config;
+    this.#errors = new ErrorLog(options.clock, options.logs.logger);
     const { metrics, limiter } = options.dataPlane;
     this.#strategies = new Map([...limiter.strategies].filter(([sharing]) => sharing !== 'redis'));
     limiter.records.onChange((changed) => {
@@ -119,7 +123,7 @@ export class WorkerPool {
     try {
       await this.#send(config);
     } catch (error) {
-      await this.#send(previous).catch(() => {});
+      await this.#send(previous).catch((failure: unknown) => this.#errors.reportIfBug('reload', failure));
       throw error;
     }
   }
@@ -153,10 +157,11 @@ export class WorkerPool {
   async #drain({ process }: Worker, link: Link): Promise<boolean> {
     const { clock, logs } = this.#options;
     const { shutdownDelayMs, shutdownTimeoutMs } = this.#config;
-    const late = (): Error => new Error('no response');
+    const late = (): Error => workerError('no response');
     try {
       return await withDeadline(clock, shutdownDelayMs + shutdownTimeoutMs + STOP_MS, link.call<boolean>('stop'), late);
     } catch (error) {
+      this.#errors.reportIfBug('shutdown of a worker', error);
       logs.logger.error({ pid: process.pid, reason: reasonOf(error) }, 'worker failed during the shutdown');
       process.kill('SIGKILL');
       return true;
@@ -215,7 +220,7 @@ export class WorkerPool {
       const startedAt = clock.monotonic();
       const exit = await this.#runWorker(started).catch((error: unknown): Exit => ({ reason: reasonOf(error) }));
       // A signal for all processes of a terminal or service may end a worker before it can ignore it.
-      if (!exit.signal) started.reject(new Error(exit.reason ?? `a worker exited with code ${exit.code}`));
+      if (!exit.signal) started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
       if (!this.#isRunning) return;
       logs.logger.error(exit, 'worker exited unexpectedly, starting another');
       const isShort = clock.monotonic() - startedAt < SHORT_LIFE_MS;
@@ -232,24 +237,31 @@ export class WorkerPool {
     const start = async (): Promise<void> => {
       if (!this.#isRunning) return;
       this.#workers.set(worker, state);
-      const late = (): Error => new Error(`a worker did not start within ${START_MS / 1_000} seconds`);
+      const late = (): Error => workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
       try {
         const address = await withDeadline(clock, START_MS, link.call<Address>('start', this.#settings()), late);
         state.isStarted = true;
         started.resolve(address);
       } catch (error) {
         if (!this.#workers.has(worker)) return; // It has exited.
+        this.#errors.reportIfBug('start of a worker', error);
         started.reject(error);
         reason = reasonOf(error);
         worker.process.kill('SIGKILL');
       }
     };
-    const link: Link = new Link(clock, (message) => worker.send(message), {
+    const handlers: Handlers = {
       ...strategies.handlers,
       // Node.js drops messages that arrive before the worker has loaded its modules.
       loaded: () => void start(),
       report: (report: WorkerReport) => this.#received(state, report),
-    });
+    };
+    const link: Link = new Link(
+      clock,
+      (message) => worker.send(message),
+      handlers,
+      (error) => this.#errors.report('supervisor', error),
+    );
     const state: WorkerState = { link, isStarted: false, report: undefined, tops: new Map() };
     worker.on('message', (message) => link.receive(message));
     const exit = await new Promise<Exit>((resolve, reject) => {
@@ -260,7 +272,7 @@ export class WorkerPool {
       });
     });
     this.#workers.delete(worker);
-    link.close(new Error('the worker has exited'));
+    link.close(workerError('the worker has exited'));
     strategies.close();
     if (this.#isRunning) dataPlane.metrics.workerExited(state.report?.metrics);
     return exit;
@@ -335,4 +347,8 @@ function worseOf(known: ServerState | undefined, server: ServerState): ServerSta
   const isWorse = (server.ejectedUntil ?? 0) > (known.ejectedUntil ?? 0) || server.failures > known.failures;
   const isNewer = (server.lastError?.at ?? 0) > (known.lastError?.at ?? 0);
   return { ...(isWorse ? server : known), lastError: (isNewer ? server : known).lastError };
+}
+
+function workerError(message: string): SluiceError {
+  return new SluiceError('SLUICE_WORKER', message);
 }

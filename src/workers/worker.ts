@@ -2,13 +2,15 @@
  * A worker: a process that serves clients, on a port that it shares with the other workers of its instance. Its
  * supervisor sends the configuration, keeps the counters that are not in Redis, and collects metrics.
  */
+
 import { Buffer } from 'node:buffer';
 import cluster from 'node:cluster';
 import { fileURLToPath } from 'node:url';
 import { deserialize, serialize } from 'node:v8';
 import type { Address, Config, LogConfig } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
-import { reasonOf } from '../core/errors.ts';
+import { describeCrash, EXIT_CODE_OF_BUG } from '../core/errors.ts';
+import { ErrorLog } from '../core/logger.ts';
 import { systemRandom } from '../core/random.ts';
 import type { UpstreamState } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
@@ -19,6 +21,7 @@ import { createLogger } from '../telemetry/log.ts';
 import type { MetricsReport } from '../telemetry/metrics.ts';
 import { writeTop } from '../telemetry/top-keys.ts';
 import { warmUp } from '../warm-up.ts';
+import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
 import { SupervisorStrategy } from './supervisor-strategy.ts';
 
@@ -65,7 +68,8 @@ function receivedConfig(text: SentConfig): Config {
 
 function run(): void {
   const running = Promise.withResolvers<{ readonly dataPlane: DataPlane; readonly logs: LogSink }>();
-  const link = new Link(systemClock, (message) => process.send?.(message), {
+  const errors = running.promise.then(({ logs }) => new ErrorLog(systemClock, logs.logger));
+  const handlers: Handlers = {
     start: async (settings: WorkerSettings): Promise<Address> => {
       const logs = createLogger({ level: settings.logLevel });
       const options = {
@@ -98,16 +102,21 @@ function run(): void {
       logs.flush();
       return finished;
     },
-  });
+  };
+  const link = new Link(
+    systemClock,
+    (message) => process.send?.(message),
+    handlers,
+    (error) => void errors.then((log) => log.report('worker', error)),
+  );
   process.on('message', (message) => link.receive(message));
   // The end of the supervisor ends this process. Until then, messages to it fail.
   cluster.worker?.on('error', () => {});
   // A terminal signals all processes, but the supervisor decides when workers stop.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {});
   process.on('uncaughtException', (error) => {
-    process.stderr.write(`sluice: internal error in a worker: ${reasonOf(error)}\n`);
-    if (process.env['SLUICE_DEBUG'] !== undefined) process.stderr.write(`${error.stack ?? ''}\n`);
-    process.exit(70);
+    process.stderr.write(`sluice: internal error in a worker: ${describeCrash(error)}\n`);
+    process.exit(EXIT_CODE_OF_BUG);
   });
   link.notify('loaded');
 }

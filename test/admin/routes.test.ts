@@ -276,6 +276,7 @@ describe('a route', () => {
     assert.equal(reply.status, 500);
     assert.doesNotMatch(problemOf(reply).detail, /unexpected$/);
     assert.equal(logged.length, 1);
+    assert.match(JSON.stringify(logged), /routes\.test\.ts:\d+/);
   });
 
   it('responds with a problem to invalid HTTP and invalid URLs, too', async () => {

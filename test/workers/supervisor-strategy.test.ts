@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
-import { SluiceError, StoreError } from '../../src/core/errors.ts';
+import { framesOf, isBug, SluiceError, StoreError } from '../../src/core/errors.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import type { SharingName } from '../../src/core/types.ts';
 import { LocalStrategy } from '../../src/sharing/local-strategy.ts';
@@ -13,7 +14,10 @@ import { StrategyServer, SupervisorStrategy } from '../../src/workers/supervisor
 import { check, strategyConformance } from '../conformance/strategy.ts';
 
 /** Connects a worker and its supervisor as a pipe does. */
-function connect(handlers: Handlers): { readonly worker: Link; readonly messages: () => number } {
+function connect(
+  handlers: Handlers,
+  onNotifyError: (error: unknown) => void = assert.ifError,
+): { readonly worker: Link; readonly messages: () => number } {
   let messages = 0;
   const pass = (to: () => Link) => (message: object) => {
     messages++;
@@ -24,11 +28,13 @@ function connect(handlers: Handlers): { readonly worker: Link; readonly messages
     systemClock,
     pass(() => supervisor),
     {},
+    assert.ifError,
   );
   const supervisor = new Link(
     systemClock,
     pass(() => worker),
     handlers,
+    onNotifyError,
   );
   return { worker, messages: () => messages };
 }
@@ -116,9 +122,33 @@ describe('a link between processes', () => {
     await assert.rejects(worker.call('listen'), new SluiceError('SLUICE_LISTEN', 'in use'));
   });
 
+  it('passes on the stack frames of a bug, and the code of a system error', async () => {
+    const bug = new TypeError('unexpected');
+    const { worker } = connect({
+      bug: () => Promise.reject(bug),
+      read: () => readFile('/does-not-exist'),
+    });
+    const received = await worker.call('bug').catch((error: unknown) => error);
+    assert.ok(isBug(received));
+    assert.deepEqual(framesOf(received), framesOf(bug));
+    await assert.rejects(worker.call('read'), (error) => !isBug(error));
+  });
+
+  it('reports the error of a notification in the process that handles it', async () => {
+    const bug = new TypeError('unexpected');
+    const reported = Promise.withResolvers<unknown>();
+    connect({ bug: () => Promise.reject(bug) }, reported.resolve).worker.notify('bug');
+    assert.equal(await reported.promise, bug);
+  });
+
   it('ignores messages that arrive after the end of the other process', () => {
     const received: string[] = [];
-    const link = new Link(systemClock, () => {}, { check: (counter: string) => received.push(counter) });
+    const link = new Link(
+      systemClock,
+      () => {},
+      { check: (counter: string) => received.push(counter) },
+      assert.ifError,
+    );
     const message = { calls: [[1, 'check', 'a']], results: [] };
     link.receive(message);
     link.close(new Error('exited'));

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
-import { reasonOf } from '../../core/errors.ts';
+import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
 import type { EtcdClient } from '../etcd/etcd-client.ts';
@@ -92,7 +92,7 @@ export class RegistryDiscovery implements Discovery {
       this.#log.works();
       if (!this.#isStopped) this.#update(registrations);
     } catch (error) {
-      this.#log.failed(reasonOf(error));
+      this.#log.failed(error);
     } finally {
       this.#beating = undefined;
     }
@@ -111,7 +111,7 @@ export class RegistryDiscovery implements Discovery {
 }
 
 function timeout(): Error {
-  return new Error('no reply');
+  return new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
 }
 
 /** Instances as keys `<prefix>/hosts/<address>` in etcd, each under its own lease. */

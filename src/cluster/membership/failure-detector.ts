@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.ts';
 import { PeerError } from '../../core/errors.ts';
-import type { Logger } from '../../core/logger.ts';
+import type { ErrorLog, Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Peer } from '../cluster.ts';
 import type { Dissemination } from './dissemination.ts';
@@ -45,6 +45,7 @@ export interface FailureDetectorOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  readonly errors: ErrorLog;
   readonly onResponse: (response: SyncResponse) => void;
 }
 
@@ -128,6 +129,7 @@ export class FailureDetector {
       onResponse(response);
       return response.self.address === address;
     } catch (error) {
+      this.#options.errors.reportIfBug('membership', error);
       if (!(error instanceof PeerError) || !error.refused) return false;
       // A new incarnation may have started meanwhile.
       const isSame = list.get(address) === record && record.incarnation === incarnation;

@@ -1,4 +1,5 @@
 import { PeerError } from '../../core/errors.ts';
+import type { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Peer } from '../cluster.ts';
 import type { Dissemination } from './dissemination.ts';
@@ -42,6 +43,7 @@ export interface JoinOptions {
   readonly suspicion: Suspicion;
   readonly dissemination: Dissemination;
   readonly random: Random;
+  readonly errors: ErrorLog;
   readonly ticks: () => number;
   readonly onResponse: (response: SyncResponse) => void;
   /** Runs a full sync with a member. */
@@ -137,6 +139,7 @@ export class Join {
       const response = await dissemination.request(seed.address, kind);
       if (this.#responded(seed, response) && kind === 'identity') sync(response.self.address);
     } catch (error) {
+      this.#options.errors.reportIfBug('membership', error);
       const isRefused = error instanceof PeerError && error.refused;
       if (!(error instanceof PeerError)) onMalformed();
       if (this.#seeds.get(seed.address) === seed) this.#failed(seed, isRefused);

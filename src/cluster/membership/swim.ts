@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../core/clock.ts';
 import { PeerError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Member, MemberState, Membership, Peer } from '../cluster.ts';
@@ -61,6 +62,7 @@ export interface SwimOptions {
 export class Swim implements Membership {
   readonly self: Peer;
   readonly #options: SwimOptions;
+  readonly #errors: ErrorLog;
   readonly #list: MemberList;
   readonly #suspicion: Suspicion;
   readonly #dissemination: Dissemination;
@@ -80,6 +82,7 @@ export class Swim implements Membership {
     const { self, channel, clock, random, logger, telemetry, forgetAfterMs = 600_000 } = options;
     this.self = self;
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     this.#log = new ChangeLog(logger);
     const onChange = (record: MemberRecord, before: MemberState | undefined): void => this.#changed(record, before);
     const onResponse = (response: SyncResponse): void => this.#synced(response);
@@ -88,7 +91,8 @@ export class Swim implements Membership {
     const dissemination = new Dissemination({ self, channel, list, now: () => clock.monotonic() });
     const disseminate = ({ address }: MemberRecord): void => dissemination.add(address);
     const suspicion = new Suspicion({ list, clock, ticks, ticksPerPeriod: PERIOD_TICKS, disseminate });
-    const parts = { self, list, suspicion, dissemination, clock, random, logger, ticks, onResponse };
+    const errors = this.#errors;
+    const parts = { self, list, suspicion, dissemination, clock, random, logger, errors, ticks, onResponse };
     this.#list = list;
     this.#dissemination = dissemination;
     this.#suspicion = suspicion;
@@ -211,6 +215,7 @@ export class Swim implements Membership {
     try {
       this.#synced(await this.#dissemination.request(address, 'state'));
     } catch (error) {
+      this.#errors.reportIfBug('membership', error);
       // The failure detector handles peers that do not respond.
       if (!(error instanceof PeerError)) this.#options.telemetry.peerMessageRejected('malformed');
     }

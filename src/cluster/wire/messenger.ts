@@ -1,6 +1,7 @@
 import type { Clock } from '../../core/clock.ts';
-import { PeerError, reasonOf, WireError } from '../../core/errors.ts';
+import { PeerError, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Peer, Receiver } from '../cluster.ts';
 import type { Transport } from '../transport/transport.ts';
@@ -50,6 +51,7 @@ export interface MessengerOptions {
 export class Messenger {
   readonly clocks: PeerClocks;
   readonly #options: MessengerOptions;
+  readonly #errors: ErrorLog;
   readonly #envelope: Envelope;
   readonly #receivers = new Map<number, Receiver>();
   #onReceived: (from: Peer, hasConnected: boolean) => void = () => {};
@@ -57,6 +59,7 @@ export class Messenger {
 
   constructor(options: MessengerOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     this.#envelope = new Envelope(options.self, options.secret, options.clock);
     this.clocks = new PeerClocks(options.clock, options.logger);
     options.transport.receive({
@@ -166,8 +169,8 @@ export class Messenger {
     } catch (error) {
       this.#options.telemetry.peerMessageRejected('malformed');
       if (!(error instanceof WireError)) {
-        const fields = { peer: from.address, subject: SUBJECTS[subject]?.traffic, reason: reasonOf(error) };
-        this.#options.logger.error(fields, 'peers: error while handling a message');
+        const fields = { peer: from.address, subject: SUBJECTS[subject]?.traffic };
+        this.#errors.report('peers', error, fields);
       }
       return undefined;
     }

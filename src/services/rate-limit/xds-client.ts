@@ -7,6 +7,7 @@ import type { DescriptorConfig, DomainConfig, RateLimit } from '../../config/lim
 import type { Clock } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import { integerOf, messageField, messagesOf, textField, textOf } from '../../core/protobuf.ts';
 
 const PATH = '/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources';
@@ -23,6 +24,7 @@ export async function runXdsClient(
   apply: (domains: readonly DomainConfig[]) => Promise<ReloadReport>,
   { clock, logger, signal }: { readonly clock: Clock; readonly logger: Logger; readonly signal: AbortSignal },
 ): Promise<void> {
+  const errorLog = new ErrorLog(clock, logger);
   /** Of the limits that apply. */
   let version = '';
   while (!signal.aborted) {
@@ -43,6 +45,7 @@ export async function runXdsClient(
     };
     reply('');
     let bytes = Buffer.alloc(0);
+    let reason = 'the server has ended the stream';
     try {
       for await (const chunk of stream) {
         bytes = Buffer.concat([bytes, chunk]);
@@ -57,11 +60,13 @@ export async function runXdsClient(
           reply(textOf(response, 5), errors);
         }
       }
-      throw new Error('the server has ended the stream');
     } catch (error) {
-      const fields = { server: formatAddress(server), reason: reasonOf(error) };
-      if (!signal.aborted) logger.warn(fields, 'no connection to the xDS server');
+      // A malformed message causes a RangeError.
+      if (!(error instanceof RangeError)) errorLog.reportIfBug('xDS client', error);
+      reason = reasonOf(error);
     }
+    const fields = { server: formatAddress(server), reason };
+    if (!signal.aborted) logger.warn(fields, 'no connection to the xDS server');
     session.destroy();
     await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
   }

@@ -2,6 +2,8 @@ import type { Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { reasonOf, StoreError, WireError } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { LuaScript, ScriptRunner } from '../redis/lua-script.ts';
 import { RedirectedError } from '../redis/redis-errors.ts';
 import type { Holdings } from './holdings.ts';
@@ -17,6 +19,7 @@ export interface PeerRunnerOptions {
   readonly holdings: Pick<Holdings, 'holds' | 'claim' | 'holderOf' | 'redirected' | 'verify'>;
   readonly ledger: Ledger;
   readonly clock: Clock;
+  readonly logger: Logger;
   /** Maximum duration of a check, in milliseconds. */
   readonly timeoutMs: number;
 }
@@ -45,6 +48,7 @@ const STOPPED: Answer = [FAILED, 'the instance that decided on this key has stop
  */
 export class PeerRunner implements ScriptRunner {
   readonly #options: PeerRunnerOptions;
+  readonly #errors: ErrorLog;
   /** Calls without a reply, by serial number. */
   readonly #pending = new Map<number, (answer: Answer) => void>();
   #serial = 0;
@@ -54,6 +58,7 @@ export class PeerRunner implements ScriptRunner {
 
   constructor(options: PeerRunnerOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     options.link.on('call', (from, body) => {
       const [incarnation, entries] = listOf(body);
       const isForThis = incarnation === options.membership.self.incarnation;
@@ -115,7 +120,10 @@ export class PeerRunner implements ScriptRunner {
     // The rest of the time is for the reply: after a timeout, the caller would assume that the units were charged.
     return withDeadline(clock, timeoutMs / 2, claim, () => failed('')).then(
       () => this.#answerNow(call, partition),
-      () => UNDECIDED,
+      (error: unknown) => {
+        this.#errors.reportIfBug('leader', error);
+        return UNDECIDED;
+      },
     );
   }
 
@@ -170,7 +178,11 @@ export class PeerRunner implements ScriptRunner {
     }
     const reply = (answer: Answer): void => this.#post(from, [serial, ...answer]);
     const answer = isForThis ? this.#answer(callOf(rest), true) : STOPPED;
-    if (answer instanceof Promise) answer.then(reply, (error: unknown) => reply([FAILED, reasonOf(error)]));
+    const replyWithError = (error: unknown): void => {
+      this.#errors.reportIfBug('leader', error);
+      reply([FAILED, reasonOf(error)]);
+    };
+    if (answer instanceof Promise) answer.then(reply, replyWithError);
     else reply(answer);
   }
 

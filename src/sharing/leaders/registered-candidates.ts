@@ -2,7 +2,7 @@ import type { Membership } from '../../cluster/cluster.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
-import { reasonOf } from '../../core/errors.ts';
+import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
 import type { Candidates } from './types.ts';
@@ -87,11 +87,11 @@ export class RegisteredCandidates implements Candidates {
       if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;
       this.#log.works();
     } catch (error) {
-      this.#log.failed(reasonOf(error));
+      this.#log.failed(error);
     }
   }
 }
 
 function noReply(): Error {
-  return new Error('no reply');
+  return new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
 }

@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 
 /** What operators can set about a client or key, as JSON. */
 export interface Value {
@@ -57,10 +58,12 @@ export class Records {
   /** Syncs now, and then twice a second. Resolves after the first sync that succeeds, or 2 s. */
   async start(logger: Logger): Promise<void> {
     const synced = Promise.withResolvers<void>();
+    const errors = new ErrorLog(this.#clock, logger);
     let reason = 'no reply';
     // Later, checks report that Redis is unreachable.
     const sync = (): Promise<void> =>
       this.sync().then(synced.resolve, (error: unknown) => {
+        errors.reportIfBug('records', error);
         reason = reasonOf(error);
       });
     this.#timers = [

@@ -2,7 +2,7 @@ import type { Clock } from '../../core/clock.ts';
 import { Deadlines, withDeadline } from '../../core/clock.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
-import { OutageLog } from '../../core/logger.ts';
+import { ErrorLog, OutageLog } from '../../core/logger.ts';
 import type { StoreErrorKind, Telemetry } from '../../core/telemetry.ts';
 import type { Check, Reservation } from '../strategy.ts';
 import type { BatchCall, Group } from './check-batch.ts';
@@ -72,6 +72,7 @@ interface Waiting {
 /** Sends checks to one Redis node, with a circuit breaker. Batches the checks of one turn of the event loop by slot. */
 export class RedisNode {
   readonly #options: RedisNodeOptions & RedisNodeOwner;
+  readonly #errors: ErrorLog;
   readonly #circuit: CircuitBreaker;
   readonly #deadlines: Deadlines;
   /** The groups of this turn of the event loop, by slot. */
@@ -88,6 +89,7 @@ export class RedisNode {
   /** @param name the name of the node in logs */
   constructor(name: string, options: RedisNodeOptions & RedisNodeOwner) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     const { clock, logger, onState, section = 'redis' } = options;
     this.#deadlines = new Deadlines(clock);
     const log = new OutageLog({
@@ -179,6 +181,7 @@ export class RedisNode {
     try {
       replies = batch.decode(await runner.run(scripts[batch.script], batch.keys, batch.args));
     } catch (error) {
+      this.#errors.reportIfBug(section ?? 'redis', error);
       if (this.#deadlines.remove(late)) this.#failed(waiting, asStoreError(error), deadline);
       return;
     }

@@ -1,8 +1,10 @@
 import type { Timer } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisTopKeysOptions } from './redis-top-keys.ts';
 
-type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'>;
+type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & { readonly logger: Logger };
 
 /** The usage of all keys of a limit in one period. Times are monotonic. */
 interface Total {
@@ -34,6 +36,7 @@ const NAMES = 'names';
  */
 export class RedisUsage {
   readonly #options: Options;
+  readonly #errors: ErrorLog;
   readonly #scripts = { add: loadScript('usage_add'), read: loadScript('usage_read') };
   readonly #totals = new Map<string, Total>();
   /** Within this time, all processes restore what they know. */
@@ -43,6 +46,7 @@ export class RedisUsage {
 
   constructor(options: Options) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
   /** @param name ends with the start and the end of the period in Unix seconds, such as `monthly:1794006000-1796598000` */
@@ -98,7 +102,7 @@ export class RedisUsage {
     };
     // After an error, the next call retries.
     this.#sending ??= send()
-      .catch(() => {})
+      .catch((error: unknown) => this.#errors.reportIfBug('usage', error))
       .finally(() => {
         this.#sending = undefined;
       });

@@ -146,7 +146,7 @@ export class PeerSharing {
     this.strategies = new Map<SharingName, Strategy>([...this.#replicated, ...leading]);
     const top = { host: hostname(), own: deps.top };
     if (deps.records) syncWithPeers(deps.records, messenger.channel('records'), membership, random);
-    this.topKeys = new PeerTopKeys({ clock, channel: messenger.channel('top'), membership, telemetry, ...top });
+    this.topKeys = new PeerTopKeys({ clock, logger, channel: messenger.channel('top'), membership, telemetry, ...top });
   }
 
   #createDiscovery({ hosts, file, dns, registry }: PeersConfig['discovery'], { address }: Peer): Discovery {

@@ -2,12 +2,15 @@ import type { Channel, Membership, Peer, Receiver } from '../../cluster/cluster.
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-keys.ts';
 import { addUpTops, readTop, SharedRequests, writeTop } from '../../telemetry/top-keys.ts';
 
 export interface PeerTopKeysOptions {
   readonly clock: Clock;
+  readonly logger: Logger;
   readonly channel: Channel;
   readonly membership: Membership;
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;
@@ -30,12 +33,14 @@ const MAX_REQUESTS = 32;
  */
 export class PeerTopKeys implements Receiver {
   readonly #options: PeerTopKeysOptions;
+  readonly #errors: ErrorLog;
   readonly #collections = new SharedRequests<FleetTop>();
   readonly #waiting: (() => void)[] = [];
   #requests = 0;
 
   constructor(options: PeerTopKeysOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
     options.channel.receive(this);
   }
 
@@ -74,7 +79,8 @@ export class PeerTopKeys implements Receiver {
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       return isNeeded() ? this.#read(await this.#options.channel.request(address, request)) : undefined;
-    } catch {
+    } catch (error) {
+      this.#errors.reportIfBug('busiest keys', error);
       return undefined;
     } finally {
       const next = this.#waiting.shift();

@@ -7,6 +7,7 @@ import { Join } from '../../../src/cluster/membership/join.ts';
 import { MAX_MEMBERS, MemberList } from '../../../src/cluster/membership/member-list.ts';
 import { Suspicion } from '../../../src/cluster/membership/suspicion.ts';
 import { PeerError } from '../../../src/core/errors.ts';
+import { ErrorLog, silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 
@@ -32,7 +33,16 @@ function almostFull() {
   };
   const dissemination = new Dissemination({ self, channel, list, now: () => clock.monotonic() });
   const callbacks = { onResponse: ignore, sync: ignore, onMalformed: ignore };
-  const join = new Join({ self, list, suspicion, dissemination, random, ticks, ...callbacks });
+  const join = new Join({
+    errors: new ErrorLog(clock, silentLogger),
+    self,
+    list,
+    suspicion,
+    dissemination,
+    random,
+    ticks,
+    ...callbacks,
+  });
   for (let i = 0; i < MAX_MEMBERS - 10; i++) suspicion.apply({ ...update, address: address(i) });
   assert.equal(list.size, MAX_MEMBERS - 10);
   const pass = async (count: number): Promise<void> => {

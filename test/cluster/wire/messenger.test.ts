@@ -80,7 +80,7 @@ for (const name of ['udp', 'tcp'] as const) {
       }
       await assert.rejects(from.request(b.self.address, Buffer.from('?')), isPeerError(false));
       assert.deepEqual(b.rejected, ['malformed', 'malformed', 'malformed', 'malformed']);
-      assert.deepEqual(b.warnings, Array(2).fill('peers: error while handling a message'));
+      assert.deepEqual(b.warnings, ['unexpected error'], 'once for the same place');
     });
 
     it('rejects messages of an unknown channel', async () => {

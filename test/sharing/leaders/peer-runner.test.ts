@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import type { Member, Membership } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
@@ -84,7 +85,15 @@ async function startRunner(options: { address?: string; incarnation?: number } =
     maxKeys: 1_000,
     memory: undefined,
   });
-  const runner = new PeerRunner({ membership, link, holdings, ledger, clock: systemClock, timeoutMs: 50 });
+  const runner = new PeerRunner({
+    logger: silentLogger,
+    membership,
+    link,
+    holdings,
+    ledger,
+    clock: systemClock,
+    timeoutMs: 50,
+  });
   const { address } = instance.self;
   return { instance, address, membership, holdings, link, runner, run: runner.run.bind(runner) };
 }

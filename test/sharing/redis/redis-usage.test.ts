@@ -1,7 +1,9 @@
 /** Usage for invoices, in virtual time, with the shipped scripts. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RedisData } from '../../../lab/simulation/redis-data.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
@@ -34,6 +36,7 @@ function redis() {
     },
     start: (instance: string) =>
       new RedisUsage({
+        logger: silentLogger,
         clock,
         runner: runner as ScriptRunner,
         keys: redisKeys('team'),
@@ -128,6 +131,7 @@ test('clients that invent a million keys neither fill the memory nor hide the us
     ],
   };
   const usage = new RedisUsage({
+    logger: silentLogger,
     clock: new VirtualClock(),
     runner: runner as unknown as ScriptRunner,
     keys: redisKeys('team'),

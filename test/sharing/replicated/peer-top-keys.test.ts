@@ -1,9 +1,11 @@
 /** Busiest keys of all peers, over real sockets and with arbitrary responses. */
+
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { Channel, Member, MemberState, Receiver } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { PeerTopKeys } from '../../../src/sharing/replicated/peer-top-keys.ts';
@@ -53,6 +55,7 @@ function setup(all: readonly Member[], request: (to: string) => Promise<Uint8Arr
     },
   };
   const top = new PeerTopKeys({
+    logger: silentLogger,
     clock,
     channel,
     membership: membership('self:1', all),
@@ -84,6 +87,7 @@ describe('the busiest keys of all instances', () => {
       const others = all.filter(({ address }) => address !== self.address);
       const own = i === 3 ? undefined : counted({ alice: 10 * (i + 1), bob: i });
       return new PeerTopKeys({
+        logger: silentLogger,
         clock: systemClock,
         channel: messenger.channel('top'),
         membership: membership(self.address, others),

@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import { describe, it } from 'node:test';
+import { parse } from 'yaml';
+import { PeerError, StoreError, WireError } from '../../src/core/errors.ts';
+import { ErrorLog, OutageLog, silentLogger } from '../../src/core/logger.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+
+const MINUTE_MS = 60_000;
+
+function setUp() {
+  const clock = new VirtualClock();
+  const lines: { readonly reason?: string; readonly stack?: string }[] = [];
+  const logger = { ...silentLogger, error: (fields: object) => void lines.push(fields) };
+  return { clock, logger, lines, errors: new ErrorLog(clock, logger) };
+}
+
+function thrownBy(run: () => unknown): unknown {
+  try {
+    run();
+  } catch (error) {
+    return error;
+  }
+  return assert.fail('nothing was thrown');
+}
+
+describe('the log of unexpected errors', () => {
+  it('logs each place once a minute, whatever the message', () => {
+    const { clock, errors, lines } = setUp();
+    const first = (message: string) => new TypeError(message);
+    const second = (message: string) => new TypeError(message);
+
+    for (const error of [first('a'), first('b'), second('c')]) errors.report('limiter', error);
+    clock.advance(MINUTE_MS - 1);
+    errors.report('limiter', first('d'));
+    clock.advance(1);
+    errors.report('limiter', first('e'));
+
+    assert.deepEqual(
+      lines.map(({ reason }) => reason),
+      ['a', 'c', 'e'],
+    );
+    assert.match(String(lines[0]?.stack), /^at first .*logger\.test\.ts:\d+/);
+  });
+
+  it('distinguishes bugs that fail in the same function of Node.js or a dependency', () => {
+    const { errors, lines } = setUp();
+    const bugs = [
+      () => Buffer.alloc(-1),
+      () => Buffer.alloc(-2),
+      () => JSON.parse('{'),
+      () => JSON.parse('['),
+      () => parse('*first'),
+      () => parse('*second'),
+    ];
+    for (const bug of bugs) errors.report('limiter', thrownBy(bug));
+    assert.equal(lines.length, bugs.length);
+  });
+
+  it('logs only the first line of a message, which cannot forge frames', () => {
+    const { errors, lines } = setUp();
+    errors.report('limiter', new Error('invalid\n    at secret (token.ts:1:1)'));
+    assert.doesNotMatch(JSON.stringify(lines), /secret/);
+  });
+
+  it('logs new places again after a minute with too many', () => {
+    const { clock, errors, lines } = setUp();
+    for (let i = 0; i < 200; i++) errors.report(`part ${i}`, 'not an error');
+    assert.equal(lines.length, 100);
+
+    clock.advance(MINUTE_MS);
+    errors.report('limiter', new Error('new'));
+    assert.equal(lines.at(-1)?.reason, 'new');
+  });
+
+  it('logs the bugs among the failures of a dependency, and nothing else', async () => {
+    const { clock, logger, lines } = setUp();
+    const outages = new OutageLog({ clock, logger, failing: 'failed', working: 'works' });
+    const missingFile = await readFile('/does-not-exist').catch((error: unknown) => error);
+
+    outages.failed(missingFile);
+    outages.failed(new AggregateError([missingFile]));
+    outages.failed(new StoreError('SLUICE_STORE_TIMEOUT', 'no reply'));
+    outages.failed(new PeerError('refused', true));
+    outages.failed(new WireError('malformed'));
+    outages.failed('a reason');
+    assert.equal(lines.length, 0);
+
+    outages.failed(thrownBy(() => Buffer.alloc(-1)));
+    assert.match(String(lines[0]?.stack), /logger\.test\.ts:\d+/);
+  });
+});
