@@ -120,6 +120,9 @@ export class Http1ClientConnection implements CallCarrier {
   }
 
   writeBody(chunk: Buffer): boolean {
+    // In chunked framing, a chunk of size 0 would end the body.
+    if (chunk.length === 0) return true;
+
     const socket = this.#socket;
     this.#owner.heldWrites.hold(socket);
     if (!this.#chunkedRequest) return socket.write(chunk);

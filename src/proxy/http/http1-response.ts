@@ -80,6 +80,9 @@ export class Http1Response implements ClientResponse {
   }
 
   data(chunk: Buffer): boolean {
+    // In chunked framing, a chunk of size 0 would end the body.
+    if (chunk.length === 0) return true;
+
     if (this.#head === undefined) return this.#write('', chunk);
     if (this.#first === undefined) this.#first = chunk;
     else if (this.#more === undefined) this.#more = [this.#first, chunk];
