@@ -118,7 +118,7 @@ function nameOf({ key, value }: Entry): string {
 
 function errorOf({ key, value, limit, shareThreshold }: DescriptorConfig): string | undefined {
   if (key === '') return 'key is missing';
-  if (shareThreshold && !value.endsWith('*')) return 'share_threshold requires a value that ends with *';
+  if (shareThreshold && !value.includes('*')) return 'share_threshold requires a value with *';
   if (limit === undefined) return undefined;
   const { units, unit, multiplier, isUnlimited, name, replaces } = limit;
   const hasUnit = unit > 0 && unit < UNITS.length;

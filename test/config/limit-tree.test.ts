@@ -99,6 +99,14 @@ descriptors:
     assert.equal(tree.describe('file=img/a method=GET'), '1 d_file_img/*_method_GET_');
   });
 
+  test('has one counter for a shared threshold with * inside the value', () => {
+    const tree = new Tree(`domain: d
+descriptors: [{ key: path, value: '/a/*/b', share_threshold: true, ${hourly(1)} }]`);
+    assert.equal(tree.describe('path=/a/1/b'), '1 d_path_/a/*/b_');
+    assert.equal(tree.describe('path=/a/2/b'), '1 d_path_/a/*/b_');
+    assert.equal(tree.describe('path=/a/2/c'), 'none');
+  });
+
   test('is in several files of the same domain', () => {
     const tree = new Tree(
       `domain: d\ndescriptors: [{ key: a, ${hourly(1)} }]`,

@@ -125,7 +125,7 @@ describe('an invalid configuration file', () => {
     'descriptors: a': 'descriptors must be a list',
     'descriptors: [{ key: a, value: b }, { key: a_b }]': 'shop.client.a_b: this descriptor exists twice',
     'descriptors: [{ value: a }]': 'shop.client._a: key is missing',
-    'value: a*b, share_threshold: true': 'shop.client_a*b: share_threshold requires a value that ends with *',
+    'value: ab, share_threshold: true': 'shop.client_ab: share_threshold requires a value with *',
     'rate_limit: { unit: hours }': UNIT,
     'rate_limit: { requests_per_unit: 5 }': UNIT,
     [hour('unlimited: true')]: UNIT,
