@@ -48,6 +48,8 @@ interface Counter extends CounterEntry {
   count: number;
   /** Units that Redis certainly has not received. */
   unsent: number;
+  /** Whether it has expired or was evicted. Its units are then not sent again. */
+  isGone: boolean;
 }
 
 type Reply = readonly number[] | StoreErrorKind;
@@ -89,7 +91,10 @@ export class HitCounters {
     const { clock, maxKeys, memory } = options;
     this.#log = new OutageLog({ ...options, failing: 'redis: counting failed', working: 'redis: counting works' });
     this.#deadlines = new Deadlines(clock);
-    const onGone = (counter: Counter): void => void this.#unsent.delete(counter);
+    const onGone = (counter: Counter): void => {
+      counter.isGone = true;
+      this.#unsent.delete(counter);
+    };
     this.#counters = new CounterMap(maxKeys, () => {}, onGone, memory);
     const sweeper = clock.every(SWEEP_MS, () => {
       this.#counters.dropExpired(clock.now(), SWEEP_STEPS);
@@ -117,12 +122,18 @@ export class HitCounters {
     const expiresAt = start + windowMs;
     const resetMs = expiresAt - now;
     const key = `${keyPrefix}${name}${start / 1_000}`;
-    const known = this.#counters.get(key);
-    const counter = known ?? { key, count: 0, unsent: 0, expiresAt, used: true, pinned: false, bytes: COUNTER_BYTES };
-    if (known === undefined) this.#counters.add(key, counter);
+    const counter = this.#counters.get(key) ?? this.#createCounter(key, expiresAt);
     const { count, isCounted } = await this.#add(counter, isRefund ? -units : units);
     if (isCounted || onFailure === 'local') return { count, resetMs };
     return { count: onFailure === 'deny' ? limit + Math.max(1, units) : 0, resetMs };
+  }
+
+  #createCounter(key: string, expiresAt: number): Counter {
+    // The map counts one byte for each character of the key, but V8 may need two.
+    const bytes = COUNTER_BYTES + key.length;
+    const counter = { key, count: 0, unsent: 0, isGone: false, expiresAt, used: true, pinned: false, bytes };
+    this.#counters.add(key, counter);
+    return counter;
   }
 
   /** Adds units and what Redis has not received before. Without a reply in time, estimates the count. */
@@ -145,7 +156,7 @@ export class HitCounters {
     if (reply === 'timeout') counter.count += sent;
     else {
       counter.unsent += sent;
-      this.#unsent.add(counter);
+      if (!counter.isGone) this.#unsent.add(counter);
     }
     const alone = counter.unsent * this.options.liveInstances();
     return { count: Math.max(0, counter.count + alone), isCounted: false };

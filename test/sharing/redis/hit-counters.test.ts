@@ -181,6 +181,26 @@ describe('counters of envoyproxy/ratelimit without Redis', () => {
     await eventually('Redis has all units', async () => (await redis.cli('GET', keyOf(hits))) === '9');
   });
 
+  it('do not keep the units of evicted counters', async () => {
+    const clock = new VirtualClock();
+    let sent = 0;
+    const run: ScriptRunner['run'] = (_script, keys) => {
+      sent += keys.length;
+      return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'closed'));
+    };
+    const counters = new HitCounters(SETTINGS, { ...optionsFor(sourceWith(run), clock), maxKeys: 10 });
+    const pass = async (ms: number): Promise<void> => {
+      clock.advance(ms);
+      await new Promise(setImmediate);
+    };
+    const pending = counters.add(Array.from({ length: 100 }, () => hitsOf()));
+    await pass(1);
+    await pending;
+    await pass(100);
+    counters.close();
+    assert.equal(sent, 100 + 10);
+  });
+
   for (const [onFailure, count] of [
     ['allow', 0],
     ['deny', 12],
@@ -263,6 +283,15 @@ describe('exact counters', () => {
       assert.deepEqual(await countOf(instance.exact, ...checks), [1, 1]);
       return true;
     });
+  });
+
+  it('are separate for each key prefix', async () => {
+    await using staging = await instanceOn(addressOf(redis), { keyPrefix: 'staging_' });
+    await using production = await instanceOn(addressOf(redis), { keyPrefix: 'production_' });
+    const hits = hitsOf({ windowMs: DAY_MS });
+    assert.deepEqual(await countOf(staging.exact, hits), [1]);
+    assert.deepEqual(await countOf(production.exact, hits), [1]);
+    assert.deepEqual(await countOf(staging.exact, hits), [2]);
   });
 
   it('charge own costs above the limit, and return refunds', async () => {
