@@ -116,6 +116,7 @@ export class App {
         version,
         instance,
         metrics,
+        metricsPath: config.admin.metricsPath,
         keys: {
           peek: (limit, key) => limiter.limits.keys.peek(limit, key),
           reset: (limit, key) => limiter.limits.keys.reset(limit, key),

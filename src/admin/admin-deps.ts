@@ -23,6 +23,8 @@ export interface AdminDeps {
   /** Name of this instance, unique among those that share limits. */
   readonly instance: string;
   readonly metrics: Pick<Metrics, 'totals' | 'render'>;
+  /** A second path for `/metrics`. */
+  readonly metricsPath?: string | undefined;
   readonly keys: KeyAdmin;
   /** What operators change at run time. */
   readonly records: Records;

@@ -65,6 +65,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     ajv: { customOptions: { removeAdditional: false, coerceTypes: false, useDefaults: false, validateSchema: false } },
     // Compiling a serializer for each response would take a fifth of the start time of an instance.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
+    rewriteUrl: ({ url = '/' }) => (url.split('?', 1)[0] === deps.metricsPath ? '/metrics' : url),
     clientErrorHandler: sendMalformed,
     frameworkErrors: (error, _request, reply) => sendProblem(reply, { status: 400, detail: reasonOf(error) }),
   }).withTypeProvider<TypeBoxProvider>();

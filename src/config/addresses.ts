@@ -227,6 +227,7 @@ export function canonicalHost(host: string): string {
 
 /** A parsed Redis URL. */
 export interface RedisUrl {
+  /** For a Unix socket, the host is `unix:` and the path, and the port is 0. */
   readonly address: Address;
   /** rediss:// */
   readonly tls: boolean;
@@ -237,10 +238,12 @@ export interface RedisUrl {
 }
 
 /**
- * Parses `redis://[user:password@]host[:port][/database]`, or `rediss://` for TLS. Messages never contain the URL,
- * because of the password.
+ * Parses `redis://[user:password@]host[:port][/database]`, `rediss://` for TLS, or
+ * `unix:/run/redis.sock`. Messages never contain the URL, because of the password.
  */
 export function readRedisUrl(text: string): Reading<RedisUrl> {
+  if (text.startsWith('unix:')) return readRedisSocket(text);
+
   const invalid = (
     message: string,
     hint = 'use redis://host:6379, or rediss://host:6379 for TLS',
@@ -272,6 +275,19 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
       database: database === '' ? undefined : Number(database),
     },
   };
+}
+
+/** Parses `unix:/run/redis.sock`, and `unix:///run/redis.sock` as other clients write it. */
+function readRedisSocket(text: string): Reading<RedisUrl> {
+  const host = text.replace(/^unix:\/\/\//, 'unix:/');
+  // Other clients accept credentials and options here, which must not become part of a path.
+  if (!UNIX_SOCKET.test(host) || host.startsWith('unix://') || host.includes('?')) {
+    const message = 'the Redis URL is not the address of a Unix socket';
+    const hint = 'use unix:/run/redis.sock, at most 103 characters; set credentials in redis.password';
+    return { error: { code: 'bad-redis-url', message, hint } };
+  }
+  const address = { host, port: 0 };
+  return { value: { address, tls: false, username: undefined, password: undefined, database: undefined } };
 }
 
 function decoded(text: string): string | undefined {

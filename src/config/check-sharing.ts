@@ -3,7 +3,7 @@
  */
 import { isReplicated, SHARINGS, usesPeers } from '../core/sharings.ts';
 import { formatRate } from '../core/units.ts';
-import { isLoopback, isWildcard } from './addresses.ts';
+import { isLoopback, isWildcard, socketPath } from './addresses.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import { sharingOf } from './config.ts';
 import type { Subject } from './config-reader.ts';
@@ -19,6 +19,9 @@ export function checkRedis(subject: Subject): void {
   const { atValue } = reporter(subject, 'redis-cluster');
   for (const [i, url] of cluster.entries()) {
     const path = `redis/cluster/${i}`;
+    if (socketPath(url.address.host) !== undefined) {
+      atValue(path, 'Redis Cluster does not support Unix sockets', 'use redis://host:6379');
+    }
     if (url.database) atValue(path, 'Redis Cluster does not support databases', 'remove the database number');
     if (url.tls !== isTls) {
       const hint = 'use rediss:// for all nodes, or for none';

@@ -2,6 +2,7 @@
  * The environment variables of envoyproxy/ratelimit, as a configuration file. `/bin/ratelimit` reads them, so that its
  * deployments only need another image.
  */
+import { resolve } from 'node:path';
 import type { Env } from './yaml-source.ts';
 
 /** Without their effect, limits or access would differ. */
@@ -10,7 +11,9 @@ const UNSUPPORTED = `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPON
   WEEK_RATE_LIMIT_RESET_DAY REDIS_AUTH_FILE REDIS_AWS_IAM_AUTH REDIS_TLS_SKIP_HOSTNAME_VERIFICATION
   CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS CONFIG_GRPC_XDS_NODE_METADATA LIMIT_LIMIT_HEADER LIMIT_REMAINING_HEADER
   LIMIT_RESET_HEADER NEAR_LIMIT_RATIO`.split(/\s+/);
-const TELEMETRY = ['USE_STATSD', 'USE_DOG_STATSD', 'TRACING_ENABLED'];
+const DEFAULT_REDIS_SOCKET = '/var/run/nutcracker/ratelimit.sock';
+/** A true value, as Go's strconv.ParseBool reads it. */
+const TRUE = /^(?:1|t|true)$/i;
 /** Values that change nothing. */
 const DEFAULTS = /^(?:|0|f|false|redis|thursday|0\.8)$/i;
 const LEVELS: Readonly<Record<string, string>> = { trace: 'debug', warning: 'warn', fatal: 'error', panic: 'error' };
@@ -23,7 +26,7 @@ export function readRateLimitEnv(given: Env) {
     env[name] = value;
     return value ? `\${${name}}` : undefined;
   };
-  const isOn = (name: string): boolean => /^(?:1|t|true)$/i.test(given[name] ?? '');
+  const isOn = (name: string): boolean => TRUE.test(given[name] ?? '');
   const isUsed = (name: string): boolean => !DEFAULTS.test(given[name] ?? '');
   const ifOn = <T>(name: string, value: T): T | undefined => (isOn(name) ? value : undefined);
   const address = (prefix: string, port: string): string => {
@@ -37,9 +40,8 @@ export function readRateLimitEnv(given: Env) {
     return { username: refer(`${name}_USER`, username), password: refer(name, password) };
   };
 
-  const nodes = (given['REDIS_URL'] ?? '').split(',');
-  const scheme = isOn('REDIS_TLS') ? 'rediss://' : 'redis://';
-  const urls = nodes.map((url, i) => refer(`REDIS_URL${i || ''}`, url.replace(/^(?:redis:\/\/)?(?!rediss:)/, scheme)));
+  const nodes = (given['REDIS_URL'] || DEFAULT_REDIS_SOCKET).split(',');
+  const urls = nodes.map((node, i) => refer(`REDIS_URL${i || ''}`, redisUrlOf(node, given)));
   const servers = {
     single: { url: urls[0] },
     cluster: { cluster: urls },
@@ -64,6 +66,7 @@ export function readRateLimitEnv(given: Env) {
     admin: {
       listen: refer('PROMETHEUS_ADDR', metrics?.replace(/^:/, '0.0.0.0:')),
       token: refer('SLUICE_ADMIN_TOKEN'),
+      metricsPath: refer('PROMETHEUS_PATH'),
     },
     log: { level: refer('LOG_LEVEL', LEVELS[level] ?? level) },
     redis: {
@@ -87,8 +90,36 @@ export function readRateLimitEnv(given: Env) {
     },
   };
   return {
-    ...{ file, env },
+    file,
+    env,
     errors: UNSUPPORTED.filter(isUsed).map((name) => `${name}: not supported (see docs/envoy-rate-limit.md)`),
-    warnings: TELEMETRY.filter(isUsed).map((name) => `${name}: no effect (for metrics, set USE_PROMETHEUS=true)`),
+    warnings: telemetryWarnings(given),
   };
+}
+
+/**
+ * Converts one address of `REDIS_URL`. The default of `REDIS_SOCKET_TYPE` is `unix`, but an address
+ * with a port is always TCP.
+ */
+function redisUrlOf(address: string, given: Env): string {
+  const type = given['REDIS_SOCKET_TYPE']?.toLowerCase();
+  const isSocket = address.startsWith('/') ? !type?.startsWith('tcp') : type === 'unix' && !address.includes(':');
+  if (isSocket) return `unix:${resolve(address)}`;
+
+  const scheme = TRUE.test(given['REDIS_TLS'] ?? '') ? 'rediss://' : 'redis://';
+  return address.replace(/^(?:redis:\/\/)?(?!rediss:)/, scheme);
+}
+
+/** Returns a warning for each kind of telemetry that the reference would send, but Sluice does not. */
+function telemetryWarnings(given: Env): readonly string[] {
+  const isOn = (name: string): boolean => TRUE.test(given[name] ?? '');
+  const hint = 'for metrics, set USE_PROMETHEUS=true';
+  const enabled = ['USE_STATSD', 'USE_DOG_STATSD', 'TRACING_ENABLED'].filter(isOn);
+  const warnings = enabled.map((name) => `${name}: no effect (${hint})`);
+
+  const hasChosenMetrics = ['USE_PROMETHEUS', 'USE_DOG_STATSD', 'DISABLE_STATS'].some(isOn);
+  if (!given['USE_STATSD'] && !hasChosenMetrics) {
+    warnings.push(`USE_STATSD: true by default, but has no effect (${hint}; otherwise USE_STATSD=false)`);
+  }
+  return warnings;
 }

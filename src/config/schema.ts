@@ -31,6 +31,11 @@ const adminSettings = section(
       { default: '127.0.0.1:9090', examples: ['127.0.0.1:9090', '0.0.0.0:9090'] },
       'Address for health checks, metrics and the admin API. Requires a token unless it is on loopback.',
     ),
+    metricsPath: value(
+      'metricsPath',
+      { unset: 'none', examples: ['/stats/prometheus'] },
+      'A second path for the metrics, next to /metrics.',
+    ),
     token: value(
       'token',
       { unset: 'none', secret: true, examples: ['${SLUICE_ADMIN_TOKEN}'] },
@@ -219,7 +224,7 @@ const redisSettings = section(
     url: value(
       'redisUrl',
       { unset: 'none', examples: ['redis://127.0.0.1:6379', '${SLUICE_REDIS_URL}'] },
-      'A single server: redis://[user:password@]host:port[/database], or rediss:// for TLS.',
+      'A single server: redis://[user:password@]host:port[/database], rediss:// for TLS, or unix:/run/redis.sock.',
     ),
     cluster: list(
       value('redisUrl', {}, 'redis://host:port, or rediss:// for TLS.'),

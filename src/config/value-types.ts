@@ -228,7 +228,7 @@ const TYPES = {
   }),
   redisUrl: text('the URL of a Redis server', {
     hint: 'use redis://host:6379',
-    pattern: 'rediss?://.+',
+    pattern: '(?:rediss?://|unix:/).+',
     read: readRedisUrl,
     format: ({ address, database = 0 }) => `${formatAddress(address)}/${database}`,
   }),
@@ -317,6 +317,13 @@ const TYPES = {
     /^\/[!"$-~]*$/,
     (shown) => `${shown} is not the path of a request`,
     'use a path such as /healthz',
+  ),
+  /** A path of the admin listener that hides neither the API nor a probe. */
+  metricsPath: matching(
+    'a path for metrics',
+    /^\/(?!v1\/|healthz$|readyz$)[\w.~:@/-]*$/,
+    (shown) => `${shown} cannot be the path of the metrics`,
+    'use a path such as /stats/prometheus, but not /healthz, /readyz or one in /v1/',
   ),
   /** A path that replaces a part of another. */
   prefix: text('a path', {

@@ -1,6 +1,7 @@
 /** The environment variables of envoyproxy/ratelimit, which `/bin/ratelimit` reads. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the notation of configuration files
 import assert from 'node:assert/strict';
+import { resolve } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
@@ -100,7 +101,7 @@ test('variables that would change limits or access, but are not supported, end t
 });
 
 test('errors name the variable, not its value', () => {
-  assert.deepEqual(errorsOf({ PORT: 'http', REDIS_URL: '/var/run/redis.sock' }), [
+  assert.deepEqual(errorsOf({ PORT: 'http', REDIS_SOCKET_TYPE: 'tcp', REDIS_URL: '/var/run/redis.sock' }), [
     '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server (use redis://host:6379)',
     '"${HOST}:${PORT}" has an invalid value, expected an address (use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
   ]);
@@ -120,4 +121,33 @@ test('telemetry that is not supported causes a warning', () => {
   assert.deepEqual('warnings' in result && result.warnings, [
     'USE_STATSD: no effect (for metrics, set USE_PROMETHEUS=true)',
   ]);
+});
+
+test('StatsD causes a warning by default, unless the deployment has chosen something else', () => {
+  const warningsOf = (env: Record<string, string>): string => {
+    const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });
+    assert.ok('warnings' in result);
+    return result.warnings.join();
+  };
+  assert.match(warningsOf({}), /^USE_STATSD: .*USE_PROMETHEUS=true/);
+  assert.match(warningsOf({ USE_STATSD: '' }), /^USE_STATSD: /);
+  for (const env of [{ USE_STATSD: 'false' }, { USE_PROMETHEUS: 'true' }, { DISABLE_STATS: 'true' }]) {
+    assert.equal(warningsOf(env), '');
+  }
+});
+
+test('Redis is on a Unix socket by default, unless its address has a port', () => {
+  const hostOf = (env: Record<string, string>) => load(env).redis?.url?.address.host;
+  assert.equal(hostOf({ REDIS_URL: '' }), 'unix:/var/run/nutcracker/ratelimit.sock');
+  assert.equal(hostOf({ REDIS_URL: '/run/r.sock' }), 'unix:/run/r.sock');
+  assert.equal(hostOf({ REDIS_SOCKET_TYPE: 'unix', REDIS_URL: 'r.sock' }), `unix:${resolve('r.sock')}`);
+  assert.equal(hostOf({ REDIS_SOCKET_TYPE: 'unix', REDIS_URL: 'redis:6379' }), 'redis');
+  assert.equal(hostOf({ REDIS_URL: 'redis' }), 'redis');
+});
+
+test('PROMETHEUS_PATH cannot hide the admin API or a probe', () => {
+  assert.equal(load({ PROMETHEUS_PATH: '/stats/prometheus' }).admin.metricsPath, '/stats/prometheus');
+  for (const path of ['/v1/limits', '/readyz', 'stats']) {
+    assert.match(errorsOf({ PROMETHEUS_PATH: path }).join(), /PROMETHEUS_PATH/);
+  }
 });

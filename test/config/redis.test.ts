@@ -67,6 +67,18 @@ test('sentinels have credentials of their own', () => {
   assert.deepEqual([username, password], ['u', 'p']);
 });
 
+test('a single server may be on a Unix socket', () => {
+  for (const url of ['unix:/run/r.sock', 'unix:///run/r.sock']) {
+    assert.deepEqual(redisOf({ url }).url?.address, { host: 'unix:/run/r.sock', port: 0 });
+  }
+  for (const url of ['unix:r.sock', 'unix://user:secret@/run/r.sock', 'unix:/run/r.sock?db=1']) {
+    assert.deepEqual(errorsOf({ url }), ['redis/url: the Redis URL is not the address of a Unix socket']);
+  }
+  assert.deepEqual(errorsOf({ cluster: ['unix:/run/r.sock'] }), [
+    'redis/cluster/0: Redis Cluster does not support Unix sockets',
+  ]);
+});
+
 test('an invalid part neither hides other errors nor causes false ones', () => {
   assert.deepEqual(errorsOf({ url: 'http://h', tls: { cert: '' } }), [
     'redis/url: the Redis URL must start with redis:// or rediss://',

@@ -67,3 +67,21 @@ test('an instance can be a proxy, too, and replaces the Unix socket of a crashed
   assert.equal((await request({ port: app.port })).status, 200);
   assert.deepEqual(await ask(port, 'alice', 2), [200, 429]);
 });
+
+test('Redis may be on a Unix socket, and the metrics at a second path', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, 'shop.yaml'), limits(1));
+  const socket = join(folder, '.redis');
+  await using redis = await startRedis({ args: ['--unixsocket', socket] });
+  await using app = await startApp({
+    admin: { listen: '127.0.0.1:0', token: 'a-token-for-the-test', metricsPath: '/stats/prometheus' },
+    redis: { url: `unix:${socket}` },
+    rateLimitService: { listen: '127.0.0.1:0', config: folder },
+  });
+  assert.deepEqual(await ask(app.port, 'alice', 2), [200, 429]);
+  await eventually('Redis has the counter', async () => (await redis.cli('keys', 'shop_client_alice_*')) !== '');
+  for (const path of ['/metrics', '/stats/prometheus', '/stats/prometheus?a=b']) {
+    assert.match((await request({ port: app.adminPort, path })).text(), /^ratelimit_service_rate_limit_total_hits/m);
+  }
+});

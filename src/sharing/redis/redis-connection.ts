@@ -1,6 +1,8 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import type { CommonRedisOptions, SentinelConnectionOptions } from 'ioredis';
 import { Command, Redis, SentinelConnector } from 'ioredis';
+import { formatAddress, socketPath } from '../../config/addresses.ts';
+import type { Address } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
@@ -72,7 +74,7 @@ export class RedisConnection implements ScriptRunner {
     const { address, clock, logger } = options;
     this.#clock = clock;
     this.#log = new OutageLog({ clock, logger, failing: 'redis: connection failed', working: 'redis: connected' });
-    this.#name = 'sentinel' in address ? address.sentinel.name : `${address.host}:${address.port}`;
+    this.#name = 'sentinel' in address ? address.sentinel.name : formatAddress(address);
     this.#sentinels = 'sentinel' in address ? watchSentinels(address.sentinel, options, () => this.#reconnect()) : [];
     for (const sentinel of this.#sentinels) {
       ignoreFurtherErrors(sentinel);
@@ -86,7 +88,7 @@ export class RedisConnection implements ScriptRunner {
       ...strict,
       ...('sentinel' in address
         ? sentinelOptions(address.sentinel, options)
-        : { host: address.host, port: address.port, db: address.database }),
+        : { ...endpointOf(address), db: address.database }),
       lazyConnect: true,
       retryStrategy: reconnectDelay,
       // If the server was demoted to a replica, reconnects to find the new primary. Does not retry the command.
@@ -274,6 +276,12 @@ class SafeSentinelConnector extends SentinelConnector {
     };
     Reflect.set(this, 'connectToSentinel', connectSafely);
   }
+}
+
+/** The options of ioredis for a TCP address or a Unix socket. */
+function endpointOf({ host, port }: Address): Address | { readonly path: string } {
+  const path = socketPath(host);
+  return path === undefined ? { host, port } : { path };
 }
 
 const SWITCH_CHANNEL = '+switch-master';
