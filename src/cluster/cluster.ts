@@ -27,6 +27,7 @@ export interface Channel {
    * Sends a request and resolves with the response.
    * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's machine refused the
    * connection
+   * @throws UnsentRequestError if this instance cannot send another request now
    */
   request(to: string, payload: Uint8Array): Promise<Uint8Array>;
   /** Must be called once, before anything is sent. */

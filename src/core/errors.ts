@@ -48,6 +48,16 @@ export class PeerError extends SluiceError {
   }
 }
 
+/**
+ * This instance has not sent a request, because it has too many pending requests or no socket. The
+ * error says nothing about the state of the peer.
+ */
+export class UnsentRequestError extends PeerError {
+  constructor(to: string, reason: string) {
+    super(`request to ${to} was not sent: ${reason}`, false);
+  }
+}
+
 /** An invalid message from the network. Counted, and never fatal. */
 export class WireError extends SluiceError {
   constructor(message: string) {

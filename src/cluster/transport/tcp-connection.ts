@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
-import { codeOf, PeerError, reasonOf } from '../../core/errors.ts';
+import { codeOf, PeerError, reasonOf, UnsentRequestError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { ACK, FRAME_HEAD, FrameReader, MESSAGE, putFrame, RESPONSE } from './frame.ts';
@@ -24,6 +24,8 @@ const IDLE_MS = 60_000;
 const REQUEST_MS = 3_000;
 const FIRST_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 5_000;
+/** Errors of the system which mean that this process cannot open another socket. */
+const NO_SOCKET_CODES: ReadonlySet<string | undefined> = new Set(['EMFILE', 'ENFILE']);
 
 export interface TcpConnectionOptions {
   readonly clock: Clock;
@@ -206,6 +208,12 @@ export function requestError(to: string, reason: string, isRefused = false): Pee
   return new PeerError(`request to ${to} failed: ${reason}`, isRefused);
 }
 
+function socketError(to: string, error: Error): PeerError {
+  const code = codeOf(error);
+  if (NO_SOCKET_CODES.has(code)) return new UnsentRequestError(to, reasonOf(error));
+  return requestError(to, reasonOf(error), code === 'ECONNREFUSED');
+}
+
 /**
  * Sends one request over its own connection, so that a large response does not delay messages, and a refused connection
  * means that the peer has stopped. The caller can destroy the socket with the reason.
@@ -230,7 +238,7 @@ export function sendRequest(to: string, address: Address, parts: readonly Buffer
     const rejection = reader.push(chunk);
     if (rejection !== undefined) socket.destroy(new Error(`the response is not from a peer (${rejection})`));
   });
-  socket.on('error', (error) => reject(requestError(to, reasonOf(error), codeOf(error) === 'ECONNREFUSED')));
+  socket.on('error', (error) => reject(socketError(to, error)));
   socket.on('close', () => {
     late.cancel();
     reject(requestError(to, 'the connection was closed (do both instances have the same peers.secret?)'));

@@ -3,6 +3,7 @@ import { createServer } from 'node:net';
 import { cannotListen } from '../../config/addresses.ts';
 import type { Address } from '../../config/config.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
+import { UnsentRequestError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { FRAME_HEAD, frame, HELLO, PREFACE, REQUEST } from './frame.ts';
@@ -157,7 +158,9 @@ export class TcpEndpoint {
     const address = parseHostPort(to);
     if (address === undefined) throw requestError(to, 'the address is not host:port');
     if (this.#server === undefined) throw requestError(to, 'this instance has stopped');
-    if (this.#requests.size >= MAX_REQUESTS) throw requestError(to, 'too many requests are pending');
+    if (this.#requests.size >= MAX_REQUESTS) {
+      throw new UnsentRequestError(to, 'too many requests are pending');
+    }
     const parts = [PREFACE, this.hello(), frame(REQUEST, bytes)];
     const { socket, response } = sendRequest(to, address, parts, this.#options.clock);
     this.#requests.add(socket);

@@ -30,6 +30,7 @@ export interface Transport {
    * Sends a request and resolves with the response.
    * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's machine refused the
    * connection
+   * @throws UnsentRequestError if this instance cannot send another request now
    */
   request(to: string, bytes: Uint8Array): Promise<Uint8Array>;
   /** Closes all sockets. Pending requests fail, and unsent messages are lost. */

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { frame, HELLO, MESSAGE, PREFACE, REQUEST } from '../../../src/cluster/transport/frame.ts';
+import { UnsentRequestError } from '../../../src/core/errors.ts';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
@@ -194,6 +195,23 @@ for (const name of ['udp', 'tcp'] as const) {
       await failed;
       silent.close();
       await instance.transport.stop();
+    });
+
+    it('is reported as not sent while too many requests are pending', async () => {
+      const instance = await startInstance(network(name, { clock: new VirtualClock() }));
+      const silent = createServer((socket) => socket.on('error', () => {}).resume());
+      silent.listen(0, '127.0.0.1');
+      await once(silent, 'listening');
+      const ask = () => instance.transport.request(`127.0.0.1:${portOf(silent)}`, Buffer.from('?'));
+
+      const pending = Promise.allSettled(Array.from({ length: 256 }, ask));
+      await assert.rejects(ask(), UnsentRequestError);
+
+      await instance.transport.stop();
+      silent.close();
+      for (const result of await pending) {
+        assert.ok(result.status === 'rejected' && !(result.reason instanceof UnsentRequestError));
+      }
     });
 
     it('fails if the response is not from a peer', async () => {
