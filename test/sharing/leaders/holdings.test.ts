@@ -1,6 +1,7 @@
 /** The histories that break simpler versions, in virtual time, with the shipped membership, messages and ledger. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { isHigher } from '../../../src/sharing/leaders/ranking.ts';
@@ -350,6 +351,104 @@ it('while an instance joins and another one hangs, the partitions of all others 
   assertOneHolder(fleet);
   assert.ok(heldBy(fleet, joining) >= 10);
   assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
+});
+
+describe('a claim', () => {
+  /** Lets time pass, and asserts that no partition has two holders meanwhile. */
+  async function runWithoutDispute(fleet: LeaderFleet, ms: number): Promise<void> {
+    for (let passed = 0; passed < ms; passed += 10) {
+      await fleet.run(10);
+      const disputed = fleet.holders().filter((holders) => holders.length > 1);
+      assert.equal(disputed.length, 0, `after ${passed} ms`);
+    }
+  }
+
+  function rejectLocally(to: string): never {
+    throw new UnsentRequestError(to, 'too many requests are pending');
+  }
+
+  it('never takes a request that was not sent for a silent peer', async () => {
+    const { fleet } = await started(2);
+    const joining = fleet.add();
+    joining.beforeRequest = rejectLocally;
+    void joining.start();
+    await runWithoutDispute(fleet, 12_000);
+    assert.equal(heldBy(fleet, joining), 0);
+
+    joining.beforeRequest = undefined;
+    await runWithoutDispute(fleet, 1_000);
+    assert.ok(heldBy(fleet, joining) >= 10);
+    assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
+  });
+
+  it('does not begin without the copies whose requests were not sent', async () => {
+    const { fleet, instances } = await started(2);
+    const [crashed, survivor] = instances as [Leader, Leader];
+    const joining = fleet.add();
+    joining.beforeRequest = (to, kind) => {
+      if (kind === 'copies') rejectLocally(to);
+    };
+    // The survivor has the only copies, and must not claim the partitions itself.
+    survivor.beforeRequest = rejectLocally;
+    crashed.machine.crash();
+    void joining.start();
+    await fleet.run(3_000);
+    assert.deepEqual(await fleet.check(COUNTERS, 1, [joining]), NONE);
+
+    joining.beforeRequest = survivor.beforeRequest = undefined;
+    await fleet.run(2_000);
+    assertOneHolder(fleet);
+    assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
+  });
+
+  it('waits for a slow peer that has the only counters', async () => {
+    const { fleet, instances } = await started(1);
+    const joining = fleet.add();
+    const swim = joining.machine.start(fleet.addresses);
+    await fleet.run(500);
+    instances[0]?.machine.pause(2_500);
+    void joining.lead(swim);
+    await fleet.run(2_400);
+    assert.equal(heldBy(fleet, joining), 0);
+
+    await fleet.run(2_000);
+    assertOneHolder(fleet);
+    assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
+  });
+
+  it('is sent again to a holder whose connection has failed', async () => {
+    const { fleet } = await started(1);
+    const joining = fleet.add();
+    let hasFailed = false;
+    joining.beforeRequest = (_to, kind) => {
+      if (kind !== 'claim' || hasFailed) return;
+      hasFailed = true;
+      throw new PeerError('the connection was closed', false);
+    };
+    void joining.start();
+    await runWithoutDispute(fleet, 1_000);
+    assert.ok(hasFailed);
+    assertOneHolder(fleet);
+  });
+
+  it('does not wait forever for a live peer that it cannot reach', async () => {
+    const fleet = new LeaderFleet(3);
+    const [x, y, unreachable] = fleet.instances as [Leader, Leader, Leader];
+    fleet.network.closed.add(unreachable.address);
+    await fleet.start(x, y, unreachable);
+    await fleet.run(12_000);
+    assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2, [x, y]), USED);
+  });
+
+  it('begins at once for a call, also while the instance leaves partitions to peers', async () => {
+    const fleet = new LeaderFleet(2);
+    const [idle, starting] = fleet.instances as [Leader, Leader];
+    await idle.lead(idle.machine.start(fleet.addresses), false);
+    void starting.start();
+    await fleet.run(300);
+    assert.ok(heldBy(fleet, starting) < PARTITIONS);
+    assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2, [starting]), USED);
+  });
 });
 
 describe('counters of a file', () => {

@@ -7,7 +7,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Holdings } from '../../../src/sharing/leaders/holdings.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { listOf, PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
-import type { Candidates, Json } from '../../../src/sharing/leaders/types.ts';
+import type { Candidates, Json, Kind } from '../../../src/sharing/leaders/types.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
 import type { VirtualInstance } from '../../cluster/membership/virtual-cluster.ts';
 import { VirtualFleet } from '../../cluster/membership/virtual-cluster.ts';
@@ -93,6 +93,8 @@ export class Leader {
   ledger: Ledger | undefined;
   link: PeerLink | undefined;
   takeovers = 0;
+  /** Is called before each request, which fails if it throws. */
+  beforeRequest: ((to: string, kind: Kind) => void) | undefined;
 
   constructor(fleet: LeaderFleet, machine: VirtualInstance) {
     this.#fleet = fleet;
@@ -116,7 +118,15 @@ export class Leader {
   /** Starts to take part in decisions. @param isUsed false: no limit needs them yet */
   async lead(swim: Swim, isUsed = true): Promise<void> {
     const clock = new SettlingClock(this.#fleet.network, this.machine.clock);
-    const link = new PeerLink(this.machine.channel(swim.self, 'leaders'));
+    const channel = this.machine.channel(swim.self, 'leaders');
+    const link = new PeerLink({
+      ...channel,
+      request: async (to, payload) => {
+        const [kind] = JSON.parse(Buffer.from(payload).toString());
+        this.beforeRequest?.(to, kind);
+        return channel.request(to, payload);
+      },
+    });
     const ledger = new Ledger({
       ...{ clock, telemetry: silentTelemetry, sharing: 'random-leaders', maxKeys: 100_000, memory: undefined },
     });
