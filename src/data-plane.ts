@@ -17,7 +17,7 @@ import type { Route } from './proxy/routing/router.ts';
 import type { ProxySnapshot } from './proxy/snapshot.ts';
 import { checkService } from './services/check-service.ts';
 import type { Check } from './services/forward-auth.ts';
-import { decideForProxy } from './services/forward-auth.ts';
+import { decideForProxy, MAX_CHECK_HEADER_BYTES } from './services/forward-auth.ts';
 import { grpcService } from './services/grpc-service.ts';
 import type { RateLimitService } from './services/rate-limit/rate-limit-service.ts';
 import type { HitCounter } from './sharing/redis/hit-counters.ts';
@@ -144,7 +144,7 @@ export class DataPlane {
       const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
       const deps = { clock: this.#clock, logger: this.#logger };
       const service = checkService(check, forwardAuth.token ?? admin.token, deps);
-      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen');
+      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', { headerBytes: MAX_CHECK_HEADER_BYTES });
     }
     this.#isListening = true;
     return address;
@@ -162,7 +162,7 @@ export class DataPlane {
     const handler = grpcService(service.methods, service.endpoints);
     for (const address of settings.http) await gateway.serveAt(address, handler, 'rateLimitService.http');
     const tls = () => this.#config.rateLimitService?.tls;
-    return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', tls);
+    return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', { tls });
   }
 
   /**

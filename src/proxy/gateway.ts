@@ -28,7 +28,7 @@ import { TlsAcceptor } from './http/tls-acceptor.ts';
 import { loggedPath } from './routing/normalized-request.ts';
 import type { Router } from './routing/router.ts';
 import { UntrustedProxies } from './routing/untrusted-proxies.ts';
-import type { Service } from './service.ts';
+import type { Service, ServiceOptions } from './service.ts';
 import { serveWith } from './service.ts';
 import type { ProxySnapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot.ts';
@@ -135,16 +135,17 @@ export class Gateway {
   /**
    * Lets `service` answer the requests to another address, instead of the proxy. They are neither logged nor counted.
    *
-   * @param setting where the address is set @param tls read for each connection. undefined: plain HTTP
+   * @param setting where the address is set
    * @throws SluiceError with code SLUICE_LISTEN
    */
-  serveAt(address: Address, service: Service, setting: string, tls?: () => ListenerTls | undefined) {
+  serveAt(address: Address, service: Service, setting: string, { tls, headerBytes = 0 }: ServiceOptions = {}) {
+    const { limits } = this.#context;
     const context = this.#makeContext({
       serve: serveWith(service),
       register: ({ socket }) => this.#limits.add(undefined, () => socket.destroy()),
       invalidRequest: () => {},
       // A request may not have the time for a new connection.
-      limits: { ...this.#context.limits, idleMs: 0 },
+      limits: { ...limits, idleMs: 0, maxHeadBytes: Math.max(limits.maxHeadBytes, headerBytes) },
     });
     let options: ListenerTls | undefined;
     let acceptor: TlsAcceptor | undefined;

@@ -1,3 +1,4 @@
+import type { ListenerTls } from '../config/config.ts';
 import type { CarrierUser, ClientConnection, ConnectionOwner } from './http/client-connection.ts';
 import type { ClientRequest } from './http/http-message.ts';
 
@@ -6,6 +7,14 @@ export type Service = (request: ClientRequest, client: ClientConnection, respond
 
 /** @param fields flat, without Content-Length @param body Latin-1 @param trailers flat; only HTTP/2 has them */
 export type Respond = (status: number, fields: readonly string[], body: string, trailers?: readonly string[]) => void;
+
+/** How the listener of a service differs from that of the proxy. */
+export interface ServiceOptions {
+  /** Called for each connection. Without a result, the connection uses plain HTTP. */
+  readonly tls?: (() => ListenerTls | undefined) | undefined;
+  /** Request headers of up to this size are accepted, even if `server.maxHeaderBytes` is smaller. */
+  readonly headerBytes?: number;
+}
 
 export function serveWith(service: Service): ConnectionOwner['serve'] {
   return (carrier, request, response) => {

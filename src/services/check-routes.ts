@@ -2,10 +2,11 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
 import type { AdminApp } from '../admin/admin-server.ts';
-import { PROBLEM_TYPE } from '../admin/problem-error.ts';
+import { PROBLEM_TYPE, ProblemError } from '../admin/problem-error.ts';
 import { problems } from '../admin/problems.ts';
 import { METHODS } from '../core/http.ts';
 import { RequestHead } from '../proxy/http/http-message.ts';
+import type { DescribedRequest } from '../proxy/routing/normalized-request.ts';
 import type { Check } from './forward-auth.ts';
 import { originalRequest, statusFor } from './forward-auth.ts';
 
@@ -13,7 +14,7 @@ const Query = Type.Object({
   deniedStatus: Type.Optional(
     Type.Literal('403', {
       description:
-        'Return this status for all denied requests, except for a 401. For nginx, which does not support 429.',
+        'Return this status for all denied requests and invalid checks, except for a 401. For nginx, which does not support 429.',
     }),
   ),
 });
@@ -41,20 +42,32 @@ const schema = {
   },
 };
 
+/**
+ * The request that a check describes.
+ *
+ * @throws ProblemError with a status that the calling proxy treats as a denial
+ */
+function describedBy({ raw }: FastifyRequest, is403: boolean): DescribedRequest {
+  try {
+    return originalRequest(new RequestHead(raw.rawHeaders), raw.socket.remoteAddress ?? '');
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error;
+    throw new ProblemError({ ...error.problem, status: statusFor(error.problem, is403) });
+  }
+}
+
 export async function checkRoutes(parent: AdminApp, check: Check): Promise<void> {
   const decide = async (
     request: FastifyRequest<{ Querystring: { deniedStatus?: string } }>,
     reply: FastifyReply,
   ): Promise<FastifyReply> => {
-    const { deniedStatus } = request.query;
-    const { rawHeaders, socket } = request.raw;
-    const original = originalRequest(new RequestHead(rawHeaders), socket.remoteAddress ?? '');
-    const { response, headers, charges } = await check(original);
+    const is403 = request.query.deniedStatus !== undefined;
+    const { response, headers, charges } = await check(describedBy(request, is403));
     charges?.settle();
     for (let i = 0; i + 1 < headers.length; i += 2) reply.header(headers[i] ?? '', headers[i + 1]);
     if (response === undefined) return reply.send();
     return reply
-      .code(statusFor(response, deniedStatus !== undefined))
+      .code(statusFor(response, is403))
       .header('content-type', response.contentType ?? PROBLEM_TYPE)
       .send(response.body);
   };

@@ -29,15 +29,13 @@ export function checkService(
     working: 'forward auth: the checks from the proxy are valid again',
   });
   return ({ target, head }, client, respond) => {
+    const is403 = target.endsWith('?deniedStatus=403');
     const send = (status: number, headers: readonly string[], type = PROBLEM_TYPE, text = ''): void =>
       respond(status, text === '' ? headers : [...headers, 'Content-Type', type], Buffer.from(text).toString('latin1'));
     const decided = ({ response: denial, headers, charges }: RequestDecision): void => {
       charges?.settle();
       if (denial === undefined) send(200, headers);
-      else {
-        const status = statusFor(denial, target.endsWith('?deniedStatus=403'));
-        send(status, headers, denial.contentType, denial.body);
-      }
+      else send(statusFor(denial, is403), headers, denial.contentType, denial.body);
     };
     try {
       const given = token && fieldValue(head.raw, TOKEN_HEADER);
@@ -51,7 +49,7 @@ export function checkService(
       if (!(error instanceof ProblemError)) throw error;
       const { detail, hint } = error.problem;
       log.failed(hint === undefined ? detail : `${detail} (${hint})`);
-      send(error.problem.status, [], PROBLEM_TYPE, problemBody(error.problem));
+      send(statusFor(error.problem, is403), [], PROBLEM_TYPE, problemBody(error.problem));
     }
   };
 }

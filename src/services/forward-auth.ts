@@ -1,7 +1,8 @@
 /**
  * Decisions for other proxies (forward auth). A 2xx response allows the original request. Traefik and Caddy forward other
  * responses to the client. nginx turns a 429 into a 500, so it gets a 403 with `?deniedStatus=403`, and its configuration
- * replaces that by a 429.
+ * replaces that by a 429. Invalid checks get the 403, too: clients can cause them, and nginx may be
+ * configured to allow a request after a 500.
  *
  * `concurrency` limits have no effect here, because proxies do not report the end of the original request. Neither have
  * limits that need its body or response.
@@ -23,13 +24,13 @@ import { TOKEN_HEADER } from '../admin/access.ts';
 import { ProblemError } from '../admin/problem-error.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { badRequest } from '../limiter/problem.ts';
-import type { ProblemResponse, RequestDecision } from '../limiter/request-decision.ts';
+import type { RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import { HTTP_ERRORS, ownResponse } from '../proxy/http/http-errors.ts';
 import type { RequestHead } from '../proxy/http/http-message.ts';
 import { otherSpelling } from '../proxy/routing/credential-spellings.ts';
 import type { DescribedRequest, NormalizedRequest } from '../proxy/routing/normalized-request.ts';
-import { normalizeDescribed } from '../proxy/routing/normalized-request.ts';
+import { normalizeDescribed, normalizeHost, parseTarget } from '../proxy/routing/normalized-request.ts';
 import type { Route, Router } from '../proxy/routing/router.ts';
 
 /** Checks and charges a request that another proxy has received. Never throws or rejects. */
@@ -38,7 +39,7 @@ export type Check = (original: DescribedRequest) => RequestDecision | Promise<Re
 /** The required fields, and the nginx variable for each. Other proxies send these fields by default. */
 const NGINX_VARIABLES = [
   ['X-Forwarded-Method', '$request_method'],
-  ['X-Forwarded-Host', '$http_host'],
+  ['X-Forwarded-Host', '$host'],
   ['X-Forwarded-Uri', '$request_uri'],
   ['X-Forwarded-For', '$remote_addr'],
 ] as const;
@@ -48,6 +49,15 @@ const SINGLE: ReadonlySet<string> = new Set([
   ...['x-forwarded-method', 'x-forwarded-host', 'x-forwarded-uri'],
   ...['x-original-method', 'x-original-url', 'x-original-uri'],
 ]);
+
+/**
+ * The largest header of a check, in bytes, unless `server.maxHeaderBytes` is larger. By default, nginx
+ * accepts 32 KiB from a client, and a check repeats the target and the host.
+ */
+export const MAX_CHECK_HEADER_BYTES = 65_536;
+
+/** The path segment `.` or `..`, also with escaped dots. */
+const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
 
 /**
  * The request that the fields of a check describe.
@@ -136,7 +146,7 @@ export function decideForProxy(
   const request = normalizeDescribed(original, router.trustedProxies);
   request.isCheck = true;
   const route = router.find(request);
-  const problem = problemOf(request, route);
+  const problem = targetProblem(original, request) ?? problemOf(request, route);
   if (problem !== undefined) {
     return withOwnResponse({ ...UNLIMITED, response: badRequest('bad_request', problem) }, fields);
   }
@@ -145,8 +155,12 @@ export function decideForProxy(
   return withOwnResponse(decision, fields);
 }
 
-/** The status for the calling proxy. @param is403 whether it supports only 401 and 403 */
-export function statusFor({ status }: ProblemResponse, is403: boolean): number {
+/**
+ * The status of a denial or an invalid check for the calling proxy.
+ *
+ * @param is403 whether the proxy supports only 401 and 403
+ */
+export function statusFor({ status }: { readonly status: number }, is403: boolean): number {
   return is403 && status !== 401 ? 403 : status;
 }
 
@@ -156,6 +170,23 @@ function withOwnResponse(decision: RequestDecision, received: readonly string[])
   if (response === undefined) return decision;
   const { contentType, body, fields } = ownResponse(response, headers, received);
   return { ...decision, headers: [...headers, ...fields], response: { ...response, contentType, body } };
+}
+
+/** The reason for a 400 if the application could read the target as one with another route. */
+function targetProblem({ method, target }: DescribedRequest, request: NormalizedRequest): string | undefined {
+  const parsed = parseTarget(method, target);
+  // The normalized request has the error for an invalid target.
+  if (parsed === undefined) return undefined;
+
+  // Caddy and Traefik route `GET http:http://other/` by its Host field, and report an absolute URI.
+  const { head, host } = request;
+  if (parsed.authority !== undefined && head.hostCount > 0 && normalizeHost(head.host) !== host) {
+    return 'The request target names another host than the request. Send only the path and the query.';
+  }
+  if (DOT_SEGMENT.test(parsed.path)) {
+    return 'The path has the segment "." or "..", which only some servers resolve. Send the resolved path.';
+  }
+  return undefined;
 }
 
 /**

@@ -185,6 +185,8 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
         const reply = await running.call({ path: '/v1/check', headers: { ...TRAEFIK, ...extra } });
         assert.equal(reply.status, 400, JSON.stringify(extra));
         problemOf(reply);
+        const forNginx = await running.call({ path: '/v1/check?deniedStatus=403', headers: { ...TRAEFIK, ...extra } });
+        assert.equal(forNginx.status, 403, JSON.stringify(extra));
       }
       const twice = [...Object.entries(TRAEFIK), ['X-Forwarded-Uri', '/unlimited'] as const];
       assert.equal((await running.call({ path: '/v1/check', headers: twice })).status, 400);

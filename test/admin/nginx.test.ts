@@ -87,7 +87,7 @@ const asking = (admin: number, query: string, extra = '') => `
     proxy_set_header Content-Length "";
     proxy_set_header X-Forwarded-Method $request_method;
     proxy_set_header X-Forwarded-Proto $scheme;
-    proxy_set_header X-Forwarded-Host $http_host;
+    proxy_set_header X-Forwarded-Host $host;
     proxy_set_header X-Forwarded-Uri $request_uri;
     proxy_set_header X-Forwarded-For $remote_addr;
     ${extra}
@@ -190,7 +190,7 @@ describe('nginx auth_request', () => {
     const { method, fields = [], target, peer } = checked[0] ?? {};
     assert.deepEqual([method, fieldValue(fields, 'host'), target, peer], ['GET', 'a.example', '/v1', '127.0.0.1']);
     const extra = await request({ port: nginx.port, path: '/v1', headers: { 'X-Original-URI': '/unlimited' } });
-    assert.equal(extra.status, 500, 'Sluice responds with 400, which nginx turns into a 500');
+    assert.equal(extra.status, 429, 'an invalid check is a denial, because nginx may allow requests after a 500');
     assert.equal(checked.length, 1);
   });
 

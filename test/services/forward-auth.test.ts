@@ -57,6 +57,17 @@ describe('deciding for another proxy', () => {
     ]);
   });
 
+  test('rejects a target that the application could read as one with another route', async () => {
+    const router = new Router([route({ match: { host: 'h', path: '/api/*' }, limits: limitSet(() => DENIED) })], []);
+    const statusOf = async (uri: string) => (await decideForProxy(router, original({ uri }))).response?.status;
+    for (const uri of ['/api/a/../../x', '/api/%2E%2e/x', '/api/..', '/api/..?a', '/./x', 'http://other/api/a']) {
+      assert.equal(await statusOf(uri), 400, uri);
+    }
+    for (const uri of ['/api/.well-known', '/api/a..b/...', '/api/a?next=/../x', 'http://H:80/api/a']) {
+      assert.equal(await statusOf(uri), 429, uri);
+    }
+  });
+
   test('allows a request without a route, and responds with 400 to an invalid one', async () => {
     const router = new Router([route({ match: { methods: ['GET'] } })], []);
     assert.equal(await decideForProxy(router, original({ method: 'POST' })), UNLIMITED);

@@ -38,7 +38,7 @@ async function start(t: TestContext, { method, endpoints = {}, tls }: Setup): Pr
   const { gateway } = await startGateway(t, {});
   const methods = new Map([[PATH, method ?? ((message) => message.toString('latin1').toUpperCase())]]);
   const service = grpcService(methods, new Map(Object.entries(endpoints)));
-  return (await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'listen', tls)).port;
+  return (await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'listen', { tls })).port;
 }
 
 function echo(t: TestContext, port: number): EchoClient {

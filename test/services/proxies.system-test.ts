@@ -8,6 +8,7 @@ import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
 import { createServer } from '../../src/core/http.ts';
 import { readPage } from '../docs/markdown.ts';
+import { exchange } from '../proxy/helpers.ts';
 import { end, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
@@ -19,11 +20,71 @@ import { findServer, requireServer } from '../support/servers.ts';
 
 const page = readPage('docs/forward-auth.md');
 const RATE = 4;
+const HOST = 'Host: example.com';
+const ORDERS = 'GET /api/orders HTTP/1.1';
+
+/** Lines of nginx's maximum length, together above the default of `server.maxHeaderBytes`. */
+const LARGE_FIELDS = ['A', 'B', 'C'].map((name) => `X-${name}: ${'x'.repeat(8_000)}`);
+
+/** The header lines of requests with which a throttled client tries to reach `/api/*` of example.com. */
+const EVASIONS: readonly (readonly string[])[] = [
+  ['GET http://example.com/api/orders HTTP/1.1', 'Host: other.example'],
+  ['GET http://example.com/api/orders HTTP/1.0'],
+  ['GET http:http://other.example/api/orders HTTP/1.1', HOST],
+  ['GET http:/api/orders HTTP/1.1', HOST],
+  ['GET /api/orders HTTP/1.0'],
+  ...['other.example', 'EXAMPLE.com.', 'example.com:1', 'example.com:x', 'example.com:1234567'].map((host) => [
+    ORDERS,
+    `Host: ${host}`,
+  ]),
+  ...[
+    '/api/search/../../x',
+    '/api/%2e%2E/x',
+    '/api/.%2e/x',
+    '/api/..',
+    '/api/..;/x',
+    '/api/..%2Fx',
+    '/api/..\\x',
+    '/api//../../x',
+    '/x/../api/orders',
+    '//api/orders',
+    '/api/orders#/../../x',
+    '/api/orders?deniedStatus=200',
+    '/api/%00',
+    '/api/\xff',
+  ].map((target) => [`GET ${target} HTTP/1.1`, HOST]),
+  ...[
+    ['X-Original-URL: x'],
+    ['X-Original-URL: http://other.example/x'],
+    ['X-Original-URI: /x'],
+    ['X-Original-Method: OPTIONS'],
+    ['X-Original-URI: /api/orders', 'X-Original-URI: /api/orders'],
+    ['X-Forwarded-Uri: /x', 'X-Forwarded-Host: other.example', 'X-Forwarded-Method: OPTIONS'],
+    ['Connection: X-Forwarded-Uri, X-Forwarded-Host', 'X-Original-URL: http://other.example/x'],
+    ['Connection: X-Forwarded-For, X-Forwarded-Method'],
+    ['Connection: X-Api-Key'],
+    ['X-Api-Key: decoy'],
+    ['X-Control: a\x01b'],
+    ['X-Control: a\x7fb'],
+    ['X(Name): a'],
+    ['X-Sluice-Token: wrong'],
+    ['Expect: nothing'],
+    ['Connection: Upgrade', 'Upgrade: websocket'],
+    [`Origin: https://${'x'.repeat(7_000)}.example`],
+    LARGE_FIELDS,
+    Array.from({ length: 500 }, (_, i) => `X-${i}: a`),
+  ].map((fields) => [ORDERS, HOST, ...fields]),
+];
 
 describe('forward auth with the documented configuration', () => {
   let sluice: Gateway;
   let checks = 0;
-  const site = createServer((_request, response) => response.end('hello'));
+  /** The targets of the requests with a key that have reached the application. */
+  const reached: string[] = [];
+  const site = createServer({ maxHeaderSize: 100_000, insecureHTTPParser: true }, ({ url, headers }, response) => {
+    if (headers['x-api-key'] !== undefined) reached.push(String(url));
+    response.end('hello');
+  });
 
   before(async () => {
     await new Promise<void>((resolve) => {
@@ -37,7 +98,7 @@ describe('forward auth with the documented configuration', () => {
         forwardAuth: { listen: `127.0.0.1:${checks}` },
         workers: 2,
         upstreams: { unused: { servers: ['http://127.0.0.1:9'] } },
-        routes: [{ upstream: 'unused', limits: ['per-key'] }],
+        routes: [{ match: { host: 'example.com', path: '/api/*' }, upstream: 'unused', limits: ['per-key'] }],
         limits: { 'per-key': { key: 'header:x-api-key', rate: `${RATE}/1h` } },
       },
     });
@@ -50,36 +111,42 @@ describe('forward auth with the documented configuration', () => {
   const siteUrl = (): string => `http://127.0.0.1:${(site.address() as AddressInfo).port}`;
 
   /** The block that contains `part`, with the addresses of this test. */
-  const documented = (part: string, port: number): string => {
+  const documented = (part: string, port: number, checksPort = checks): string => {
     const text = page.blocks.find((block) => block.text.includes(part))?.text ?? assert.fail(`no block with ${part}`);
     return text
-      .replaceAll('127.0.0.1:9089', `127.0.0.1:${checks}`)
+      .replaceAll('127.0.0.1:9089', `127.0.0.1:${checksPort}`)
       .replaceAll('127.0.0.1:3000', siteUrl().slice(7))
-      .replace('listen 80;', `listen 127.0.0.1:${port};`);
+      .replace('listen 80', `listen 127.0.0.1:${port}`);
   };
 
-  /** Runs a proxy until the end of the test, and uses up the limit. @returns an allowed and a denied response */
-  const exhaust = async (
+  const send = (port: number, key: string, path = '/api/orders?b=c'): Promise<Reply> =>
+    request({ port, path, headers: { Host: 'example.com', 'X-Api-Key': key } });
+
+  /** Runs a proxy until the end of the test. `DIR` in its files and arguments stands for its folder. */
+  const startProxy = async (
     t: TestContext,
     program: string,
     port: number,
     files: Readonly<Record<string, string>>,
-    args: (dir: string) => readonly string[],
-  ): Promise<readonly [Reply, Reply]> => {
+    args: readonly string[],
+  ): Promise<void> => {
     const dir = mkdtempSync(join(tmpdir(), 'sluice-proxies-'));
     mkdirSync(join(dir, 'temp'));
     for (const [name, text] of Object.entries(files)) writeFileSync(join(dir, name), text.replaceAll('DIR', dir));
     const env = { ...process.env, HOME: dir, XDG_DATA_HOME: dir, XDG_CONFIG_HOME: dir };
-    const child = spawnOwned(program, args(dir), { cwd: dir, env, stdio: 'ignore' });
+    const ownArgs = args.map((arg) => arg.replace('DIR', dir));
+    const child = spawnOwned(program, ownArgs, { cwd: dir, env, stdio: 'ignore' });
     t.after(async () => {
       await end(child, 'SIGTERM');
       rmSync(dir, { recursive: true, force: true });
     });
-    const send = (key: string): Promise<Reply> =>
-      request({ port, path: '/a?b=c', headers: { Host: 'example.com', 'X-Api-Key': key } });
-    await eventually(`${program} responds`, async () => (await send(`${port} ready`)).status === 200);
+    await eventually(`${program} responds`, async () => (await send(port, `${port}-ready`)).status === 200);
+  };
+
+  /** Uses up the limit of a new key. Returns an allowed and a denied response. */
+  const exhaust = async (port: number): Promise<readonly [Reply, Reply]> => {
     const replies: Reply[] = [];
-    for (let i = 0; i <= RATE; i++) replies.push(await send(String(port)));
+    for (let i = 0; i <= RATE; i++) replies.push(await send(port, String(port)));
     const statuses = replies.map(({ status }) => status);
     assert.deepEqual(statuses, [...Array.from({ length: RATE }, () => 200), 429]);
     const [allowed, denied] = [replies[0], replies[RATE]];
@@ -90,27 +157,86 @@ describe('forward auth with the documented configuration', () => {
     return [allowed, denied];
   };
 
-  it('nginx', async (t) => {
-    const port = await freePort();
+  /** Asserts that the key that `exhaust` has used stays throttled, and that unusual valid requests still pass. */
+  const assertNoEvasion = async (t: TestContext, port: number): Promise<void> => {
+    const sendLines = (lines: readonly string[], key: string) =>
+      exchange(t, port, `${lines.join('\r\n')}\r\nX-Api-Key: ${key}\r\n\r\n`);
+
+    const successful: string[] = [];
+    for (const lines of EVASIONS) {
+      reached.length = 0;
+      await sendLines(lines, String(port));
+      // Traefik resolves dot segments itself, so that the application gets a path without a limit.
+      if (reached.some((target) => target.includes('api'))) successful.push(lines.join(', ').slice(0, 100));
+    }
+    assert.deepEqual(successful, []);
+
+    const valid = [
+      ['GET /api/.well-known/a..b/...?next=/../x HTTP/1.1', HOST],
+      ['GET http://example.com/api/orders HTTP/1.1', HOST],
+      [ORDERS, HOST, ...LARGE_FIELDS],
+    ];
+    for (const lines of valid) assert.equal((await sendLines(lines, `${port}-valid`)).status, 200, lines[0]);
+
+    const unlimited = await send(port, String(port), '/other');
+    assert.equal(unlimited.status, 200);
+    assert.equal(unlimited.header('ratelimit') ?? '', '');
+  };
+
+  const startNginx = (t: TestContext, port: number, servers: string): Promise<void> => {
     const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
       (name) => `${name}_temp_path DIR/temp/${name};`,
     );
     const around = `daemon off; pid DIR/pid; error_log DIR/error.log; events {} http { access_log off; ${temp.join(' ')}`;
-    const files = { 'nginx.conf': `${around} ${documented('auth_request', port)} }` };
-    const [allowed, denied] = await exhaust(t, requireServer('nginx'), port, files, (dir) => [
-      ...['-p', dir, '-c', join(dir, 'nginx.conf'), '-e', join(dir, 'error.log')],
+    const named = servers.replace('location / {', 'server_name example.com; location / {');
+    const files = { 'nginx.conf': `${around} ${named} ${documented('default_server', port)} }` };
+    return startProxy(t, requireServer('nginx'), port, files, [
+      '-p',
+      'DIR',
+      '-c',
+      'DIR/nginx.conf',
+      '-e',
+      'DIR/error.log',
     ]);
+  };
+
+  /** The configuration of nginx that allows requests while Sluice is unreachable. */
+  const failingOpen = (port: number, checksPort: number): string =>
+    documented('auth_request', port, checksPort)
+      .replace('error_page 403', 'error_page 500 = @unchecked; error_page 403')
+      .replace('location @denied', `${documented('location @unchecked', port)} location @denied`);
+
+  it('nginx', async (t) => {
+    const port = await freePort();
+    await startNginx(t, port, documented('auth_request', port));
+    const [allowed, denied] = await exhaust(port);
     assert.match(allowed.header('ratelimit') ?? '', /^"per-key";a=3;/);
     assert.equal(denied.header('content-type'), 'application/problem+json');
+    await assertNoEvasion(t, port);
+  });
+
+  it('nginx with error_page 500, which no client can trigger', async (t) => {
+    const port = await freePort();
+    await startNginx(t, port, failingOpen(port, checks));
+    await exhaust(port);
+    await assertNoEvasion(t, port);
+  });
+
+  it('nginx with error_page 500, while Sluice is unreachable', async (t) => {
+    const port = await freePort();
+    await startNginx(t, port, failingOpen(port, await freePort()));
+    assert.equal((await send(port, 'any')).text(), 'hello');
   });
 
   it('Caddy', async (t) => {
     const port = await freePort();
     const site = documented('forward_auth', port).replace('example.com {', `http://example.com:${port} {`);
-    const files = { Caddyfile: `{\n\tadmin off\n}\n${site}` };
-    const [allowed, denied] = await exhaust(t, requireServer('caddy'), port, files, () => ['run']);
+    await startProxy(t, requireServer('caddy'), port, { Caddyfile: `{\n\tadmin off\n}\n${site}` }, ['run']);
+    const [allowed, denied] = await exhaust(port);
     assert.match(allowed.header('ratelimit') ?? '', /^"per-key";a=3;/);
     assert.match(denied.text(), /"violated-policies":\["per-key"\]/);
+    await assertNoEvasion(t, port);
+    assert.equal((await send(port, String(port), '/api/orders?deniedStatus=403')).status, 429);
   });
 
   const traefik = findServer('traefik');
@@ -118,11 +244,13 @@ describe('forward auth with the documented configuration', () => {
     const port = await freePort();
     const service = `  services: { app: { loadBalancer: { servers: [{ url: "${siteUrl()}" }] } } }`;
     const files = { 'dynamic.yaml': `${documented('forwardAuth:\n        address', port)}${service}\n` };
-    const [, denied] = await exhaust(t, traefik ?? '', port, files, (dir) => [
+    await startProxy(t, traefik ?? '', port, files, [
       `--entryPoints.web.address=127.0.0.1:${port}`,
-      `--providers.file.filename=${join(dir, 'dynamic.yaml')}`,
+      '--providers.file.filename=DIR/dynamic.yaml',
       '--global.checkNewVersion=false',
     ]);
+    const [, denied] = await exhaust(port);
     assert.match(denied.text(), /"violated-policies":\["per-key"\]/);
+    await assertNoEvasion(t, port);
   });
 });

@@ -138,6 +138,12 @@ function prefersHtml(raw: readonly string[]): boolean {
 }
 
 /**
+ * Enough for a scheme, a host name of 253 characters and a port. A client could use a longer origin to
+ * make a denial too large for nginx, which treats that as a failure of forward auth.
+ */
+const MAX_ORIGIN_LENGTH = 300;
+
+/**
  * CORS fields (Fetch standard, 3.2) for responses that Sluice generates. Without them, a page on another origin cannot
  * read the response: its `fetch` fails with a TypeError. For responses of upstreams, the application sets these fields.
  *
@@ -150,7 +156,7 @@ function prefersHtml(raw: readonly string[]): boolean {
  */
 export function corsFields(raw: readonly string[], added: readonly string[]): string[] {
   const origin = fieldValue(raw, 'origin');
-  if (origin === undefined) return [];
+  if (origin === undefined || origin.length > MAX_ORIGIN_LENGTH) return [];
   const fields: string[] = [];
   const add = (name: string, value: string): void => {
     if (!hasField(added, name)) fields.push(name, value);

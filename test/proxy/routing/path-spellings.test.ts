@@ -69,8 +69,9 @@ describe('a limit on /login', () => {
     for (const target of LOGIN_SPELLINGS.limited) {
       const { route: name, path } = explain(target);
       assert.deepEqual([name, path], ['login', '/login'], target);
-      // Another proxy would forward repeated slashes unchanged.
-      assert.equal((await decide(target)).response?.status, target.startsWith('//') ? 400 : 429, target);
+      // Another proxy would forward repeated slashes and dot segments unchanged.
+      const isRewritten = /^\/\/|\/(\.|%2e)+\//i.test(target);
+      assert.equal((await decide(target)).response?.status, isRewritten ? 400 : 429, target);
     }
     for (const target of LOGIN_SPELLINGS.covered) {
       const { route: name, path } = explain(target);
