@@ -1,6 +1,7 @@
 /** Checks what identifies customers and blocked clients, and whether their plans have an effect. */
 import { isDeepStrictEqual } from 'node:util';
 import { formatRate } from '../core/units.ts';
+import { isLoopback } from './addresses.ts';
 import { checkPresence } from './check-tls.ts';
 import { customersOf } from './config.ts';
 import type { Subject } from './config-reader.ts';
@@ -9,6 +10,7 @@ import type { LimitShape } from './schema.ts';
 
 export function checkCustomers(subject: Subject): void {
   const { limits, customers = [], block, exempt } = subject.file;
+  checkJwksUrl(subject);
   checkPresence(customers, 'customers', subject);
   for (const [i, { source, value }] of block.entries()) {
     const path = `block/${i}`;
@@ -30,6 +32,19 @@ export function checkCustomers(subject: Subject): void {
     const hint = 'use jwt:<claim>, or header:<name> of a trusted proxy';
     reporter(subject, 'bad-key-part').atValue(`${path}/plan`, 'clients could choose their plan', hint);
   }
+}
+
+/** Warns if the keys that verify tokens cross a network without TLS. */
+function checkJwksUrl({ file, places, warnings }: Subject): void {
+  if (file.jwt === undefined) return;
+  const { protocol, hostname } = new URL(file.jwt.jwks);
+  if (protocol !== 'http:' || isLoopback(hostname.replace(/^\[|\]$/g, ''))) return;
+
+  warnings.add(places.valueAt('jwt/jwks'), 'jwt/jwks', {
+    code: 'jwks-without-tls',
+    message: 'jwks uses http://, so anyone on the network path can replace the keys and forge tokens',
+    hint: 'use https://',
+  });
 }
 
 /**
