@@ -25,6 +25,9 @@ import type { Check, Strategy } from '../src/sharing/strategy.ts';
 import { facts } from '../test/limiter/setup.ts';
 import { PeerNet } from '../test/support/peer-net.ts';
 
+/** What a route without limits needs to know about callers. */
+const NO_LIMITS = { readsToken: false, enforcesToken: false, enforcesCustomer: false };
+
 const KEYS = 2_000;
 const ROUNDS = 60;
 const PEERS = 16;
@@ -201,7 +204,7 @@ function identifying(): void {
         const requests = keys.slice(0, KEYS).map((key) => facts({ headers: { [name]: value(key) } }));
         const rounds = Array.from({ length: 4 * ROUNDS }, () => {
           const from = process.hrtime.bigint();
-          for (const request of requests) void callers.find(request, false);
+          for (const request of requests) void callers.find(request, NO_LIMITS);
           return Number(process.hrtime.bigint() - from) / KEYS;
         });
         return `${name} ${quantile(new Float64Array(rounds).sort(), 0.5).toFixed(0)} ns`;

@@ -132,7 +132,7 @@ export class App {
         limits: () => summarizeLimits(this.#dataPlane.config),
         explain: async (request) => {
           // A token is verified once. After that, it is known without I/O.
-          await limiter.tokens?.read(request.headers['authorization']);
+          await limiter.tokens?.read(request.headers['authorization'], request.clientIp ?? '');
           return explainRequest(gateway.router, request);
         },
         top: (limit) => limiter.top(limit),

@@ -4,9 +4,9 @@ import type { Records } from '../sharing/records/records.ts';
 import type { ClientReader } from './client-id.ts';
 import { clientId, clientReader, parseClient, readerLike } from './client-id.ts';
 import type { LimitedRequest } from './key.ts';
-import { AmbiguousField } from './key.ts';
+import { AmbiguousField, checkCredential, isAuthorization } from './key.ts';
 import type { Denial } from './plans.ts';
-import { badRequest, invalidToken, keyBlocked } from './problem.ts';
+import { badRequest, invalidToken, keyBlocked, tooManyTokens } from './problem.ts';
 import type { Token, Tokens } from './tokens.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
@@ -15,11 +15,23 @@ export interface Caller {
   claims?: ReadonlyMap<string, string> | undefined;
   /** The keys for tokens have never been loaded, so `onFailure` of the limits that need the token decides. */
   isUnverified?: boolean;
+  /** The denial is the 401 for an invalid token, which is charged to the client address. */
+  hasInvalidToken?: boolean;
   customer: Customer | undefined;
   /** No limit applies. */
   isExempt: boolean;
   /** For blocked clients and invalid tokens. */
   denial: Denial | undefined;
+}
+
+/** What the limits of a route need to know about a caller. */
+export interface CallerNeeds {
+  /** A limit reads the token, if only in shadow mode. */
+  readonly readsToken: boolean;
+  /** An enforced limit reads the token, so an invalid token is an error. */
+  readonly enforcesToken: boolean;
+  /** An enforced limit depends on the record of the customer. */
+  readonly enforcesCustomer: boolean;
 }
 
 /** The record of a customer. */
@@ -40,6 +52,8 @@ export class ListReaders {
   readonly 'b:' = new Map<string, ClientReader>();
   readonly 'e:' = new Map<string, ClientReader>();
   needsToken = false;
+  /** Whether some client is blocked by a claim of its token. */
+  blocksTokens = false;
   hasCredentials = false;
 
   /** @param id of a record. Others than those of lists are ignored */
@@ -48,6 +62,7 @@ export class ListReaders {
     if (list !== 'b:' && list !== 'e:') return;
     const { kind, read } = readerLike(list, id.slice(2));
     if (kind.startsWith('jwt:')) this.needsToken = true;
+    if (kind.startsWith('jwt:') && list === 'b:') this.blocksTokens = true;
     if (kind === 'credential') this.hasCredentials = true;
     // Anybody can send `User-Agent: probe`.
     const isForged = list === 'e:' && /^(?:header|query|cookie):/.test(kind);
@@ -77,12 +92,15 @@ export class Callers {
   readonly #deps: CallersDeps;
   /** The IDs of the first source that a request has. With all of them, a client could add a credential for its plan. */
   readonly #customer: ClientReader;
+  /** Whether the Authorization header can identify a customer. */
+  readonly #hasCustomersInAuthorization: boolean;
   /** The records of clients in the configuration. */
   readonly #listed: ReadonlyMap<string, Customer>;
 
   constructor({ block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>, deps: CallersDeps) {
     this.#deps = deps;
-    const readers = customers.map((source) => clientReader('c:', [source]));
+    const readers = customers.map((source) => clientReader('c:', source));
+    this.#hasCustomersInAuthorization = customers.some((source) => source.kind === 'jwt' || isAuthorization(source));
     this.#customer = (request) => {
       for (const read of readers) {
         const ids = read(request);
@@ -96,10 +114,11 @@ export class Callers {
     if (customers.some(({ kind }) => kind === 'jwt')) deps.readers.needsToken = true;
   }
 
-  /** Whether no caller can be identified, so that requests need no search. */
-  get isEmpty(): boolean {
+  /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
+  isNeeded(needs: CallerNeeds): boolean {
     const { records, readers, tokens } = this.#deps;
-    return tokens === undefined && records.size + readers['b:'].size + readers['e:'].size === 0;
+    const listed = records.size + readers['b:'].size + readers['e:'].size;
+    return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
   }
 
   /** Whether some clients are known by their API key, so that other spellings of its header must not be forwarded. */
@@ -107,37 +126,61 @@ export class Callers {
     return this.#deps.readers.hasCredentials;
   }
 
-  /**
-   * Identifies the caller, and sets it on the request. Never throws or rejects.
-   * @param needsToken whether a limit reads the token
-   * @param isEnforced whether an invalid token is an error
-   */
-  find(request: LimitedRequest, needsToken: boolean, isEnforced = needsToken): Caller | Promise<Caller> {
-    const { tokens, readers } = this.#deps;
+  /** Identifies the caller, and sets it on the request. Never throws or rejects. */
+  find(request: LimitedRequest, needs: CallerNeeds): Caller | Promise<Caller> {
     try {
-      const reads = tokens !== undefined && (needsToken || readers.needsToken);
-      const token = reads ? tokens.read(request.header('authorization')) : 'absent';
-      if (!(token instanceof Promise)) return this.#identify(request, token, isEnforced);
-      return token
-        .then((read) => this.#identify(request, read, isEnforced))
-        .catch((error) => denyAmbiguous(request, error));
+      const token = this.#readToken(request, needs);
+      if (!(token instanceof Promise)) return this.#identify(request, token, needs);
+      return token.then((read) => this.#identify(request, read, needs)).catch((error) => denyAmbiguous(request, error));
     } catch (error) {
       // Shadow limits never deny requests.
-      return needsToken && !isEnforced ? this.find(request, false) : denyAmbiguous(request, error);
+      const isShadow = needs.readsToken && !needs.enforcesToken;
+      if (isShadow) return this.find(request, { ...needs, readsToken: false });
+      return denyAmbiguous(request, error);
     }
   }
 
-  #identify(request: LimitedRequest, token: Token, isEnforced: boolean): Caller {
-    const { claims, problem }: { claims?: Caller['claims']; problem?: string } = typeof token === 'string' ? {} : token;
+  /** @throws AmbiguousField */
+  #readToken(request: LimitedRequest, needs: CallerNeeds): Token | Promise<Token> {
+    const { tokens, readers } = this.#deps;
+    if (this.#dependsOnAuthorization(needs)) {
+      checkCredential('authorization', request.header('authorization'));
+    }
+
+    if (tokens === undefined || !(needs.readsToken || readers.needsToken)) return 'absent';
+    return tokens.read(request.header('authorization'), request.clientIp);
+  }
+
+  /** Whether a client could pass a block or an enforced limit by hiding who it is. */
+  #dependsOnAuthorization({ enforcesToken, enforcesCustomer }: CallerNeeds): boolean {
+    if (enforcesToken || this.#deps.readers.blocksTokens) return true;
+    return enforcesCustomer && this.#hasCustomersInAuthorization;
+  }
+
+  #identify(request: LimitedRequest, token: Token, needs: CallerNeeds): Caller {
+    const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
+    const invalid = typeof token === 'object' && 'problem' in token ? token : undefined;
     const isUnverified = token === 'unavailable';
     const caller: Caller = { claims, isUnverified, customer: undefined, isExempt: false, denial: undefined };
     // Keys by `jwt` and `customer` read it there.
     request.caller = caller;
+
     const { records, readers } = this.#deps;
     if (records.size > 0) caller.customer = this.#find([this.#customer], request);
-    if (this.#find(readers['b:'].values(), request)) caller.denial = { response: keyBlocked(), headers: [] };
-    else if (isEnforced && problem !== undefined) caller.denial = invalidToken(problem);
-    else caller.isExempt = this.#find(readers['e:'].values(), request) !== undefined;
+    if (this.#find(readers['b:'].values(), request)) {
+      caller.denial = { response: keyBlocked(), headers: [] };
+      return caller;
+    }
+
+    caller.isExempt = this.#find(readers['e:'].values(), request) !== undefined;
+    // A misspelled token could be that of a blocked user, and the application could accept it.
+    const isEnforced = invalid?.isMisspelled ? this.#dependsOnAuthorization(needs) : needs.enforcesToken;
+    if (invalid !== undefined && isEnforced) {
+      caller.denial = invalidToken(invalid.problem);
+      caller.hasInvalidToken = true;
+    } else if (token === 'busy' && this.#dependsOnAuthorization(needs)) {
+      caller.denial = tooManyTokens();
+    }
     return caller;
   }
 

@@ -6,11 +6,15 @@ import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/value-types.ts';
 import { ipv4Bits } from '../core/ip-address.ts';
+import { canonicalAuthorization, possibleKeys } from './authorization.ts';
 import type { LimitedRequest } from './key.ts';
 import {
   CREDENTIALS,
+  checkCredential,
   countedAddress,
   escapeValue,
+  hashText,
+  isAuthorization,
   isCredential,
   KeyReader,
   readerOf,
@@ -42,26 +46,72 @@ function kindOf(source: KeySource): string {
 /** Returns the IDs of the records that a request could have by its sources. */
 export type ClientReader = (request: LimitedRequest) => readonly string[];
 
-/** @param list what the IDs of records begin with. @param sources those of one kind of client */
-export function clientReader(list: string, sources: readonly KeySource[]): ClientReader {
-  const readers = sources.map((source) => readerOf(source, 128));
-  const [source] = sources;
-  if (source === undefined) return () => [];
-  const [key, kind] = [new KeyReader([[source]], 128), list + kindOf(source)];
+/**
+ * Reads the IDs of a client from one source.
+ *
+ * @param list what the IDs of records begin with
+ */
+export function clientReader(list: string, source: KeySource): ClientReader {
+  const read = readerOf(source, 128);
+  const key = new KeyReader([[source]], 128);
+  const kind = list + kindOf(source);
   const idsOf = remembered((value) => {
-    const text = escapeValue(value);
+    const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
     const bare = isCredential(source) ? withoutBearer(text) : text;
     // The keys of a limit by `header:authorization` include `Bearer`.
-    return (bare === text ? [text] : [bare, text]).map((each) => kind + key.idOf(each));
+    return [...new Set([bare, text])].map((each) => kind + key.idOf(each));
   });
   return (request) => {
-    let ids: readonly string[] = [];
+    const value = read(request);
+    return value ? idsOf(value) : NO_IDS;
+  };
+}
+
+const NO_IDS: readonly string[] = [];
+
+/** Reads the IDs of all readers. */
+function combined(readers: readonly ClientReader[]): ClientReader {
+  return (request) => {
+    let ids = NO_IDS;
     for (const read of readers) {
-      const value = read(request);
-      if (value) ids = ids.length === 0 ? idsOf(value) : [...ids, ...idsOf(value)];
+      const more = read(request);
+      if (more.length > 0) ids = ids.length === 0 ? more : [...ids, ...more];
     }
     return ids;
   };
+}
+
+/**
+ * More headers in which a blocked key is found. CGI and PHP read the first two as `api_key` and
+ * `access_token`; Azure, Kong and Google use `api-key`, `apikey` and `x-goog-api-key`.
+ */
+const MORE_KEY_HEADERS = ['api-key', 'access-token', 'apikey', 'x-goog-api-key'];
+
+/**
+ * Reads the IDs under which any key in a request could be blocked. Unlike exemptions and customers,
+ * blocks apply to all that an application could take as a key.
+ */
+function blockedKeyReader(list: string): ClientReader {
+  const idsOf = remembered((value) => {
+    const asSent = [value, canonicalAuthorization(value)];
+    const texts = new Set([...asSent, ...possibleKeys(value).flatMap(countedSpellings)]);
+    return Array.from(texts, (text) => `${list}credential=${hashText(escapeValue(text))}`);
+  });
+
+  const headers = MORE_KEY_HEADERS.map((name) => ({ kind: 'header' as const, name }));
+  const readers = [...CREDENTIALS, ...headers].map(({ kind, name }): ClientReader => {
+    return (request) => {
+      const value = request[kind](name);
+      if (kind === 'header') checkCredential(name, value);
+      return value ? idsOf(value) : NO_IDS;
+    };
+  });
+  return combined(readers);
+}
+
+/** The values by which limits can count an API key. The dashboard blocks the hash of one of them. */
+function countedSpellings(key: string): readonly string[] {
+  return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }
 
 /** Reads those IDs of requests that `id` could be equal to. `kind`: the same for all IDs with the same reader. */
@@ -72,8 +122,12 @@ export function readerLike(list: string, id: string): { readonly kind: string; r
     return { kind: `ip/${length}`, read: ({ clientIp }) => idsOf(clientIp) };
   }
   const kind = id.slice(0, id.indexOf('='));
+  if (kind === 'credential' && list === 'b:') return { kind, read: blockedKeyReader(list) };
+
   const part = readKeyPart(kind);
-  return { kind, read: clientReader(list, kind === 'credential' ? CREDENTIALS : 'value' in part ? part.value : []) };
+  const named = 'value' in part ? part.value : [];
+  const sources = kind === 'credential' ? CREDENTIALS : named;
+  return { kind, read: combined(sources.map((source) => clientReader(list, source))) };
 }
 
 /** The address block of this length that contains the address. */

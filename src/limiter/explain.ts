@@ -1,4 +1,5 @@
 import type { LimitedRequest } from './key.ts';
+import { AmbiguousField } from './key.ts';
 import type { Limit } from './limit.ts';
 import { findPlan, isPreflight, readCost, sourceOf } from './limit.ts';
 import type { Plan } from './plans.ts';
@@ -6,6 +7,29 @@ import type { LimitExplanation } from './request-decision.ts';
 
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
 export function explainLimit(limit: Limit, request: LimitedRequest): LimitExplanation {
+  try {
+    return explainReadable(limit, request);
+  } catch (error) {
+    // A shadow limit skips a request that an enforced limit would reject.
+    if (!limit.shadow || !(error instanceof AmbiguousField)) throw error;
+    return {
+      limit: limit.name,
+      applies: false,
+      reason: error.message,
+      key: undefined,
+      cost: undefined,
+      override: undefined,
+      policies: [],
+      sharing: limit.sharing,
+      mode: 'shadow',
+      onFailure: limit.onFailure,
+      counters: [],
+    };
+  }
+}
+
+/** @throws AmbiguousField */
+function explainReadable(limit: Limit, request: LimitedRequest): LimitExplanation {
   const preflight = isPreflight(request);
   const { key, plan } = findPlan(limit, request, preflight) ?? {};
   const cost = preflight ? 1 : readCost(limit.cost.request, request);

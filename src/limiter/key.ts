@@ -1,9 +1,11 @@
 import { hash } from 'node:crypto';
+import { unescape as percentDecoded } from 'node:querystring';
 import ipaddr from 'ipaddr.js';
 import type { KeySource } from '../config/config.ts';
 import { SluiceError } from '../core/errors.ts';
 import { KNOWN_METHODS } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
+import { canonicalAuthorization, hasExtraWords } from './authorization.ts';
 import type { Caller } from './callers.ts';
 import type { JsonFields } from './costs/json-fields.ts';
 import { folded } from './costs/json-fields.ts';
@@ -34,7 +36,7 @@ export class KeyReader {
       return sources.map((source, i) => {
         const isShared = hasSeveral && isCredential(source);
         const tag = tags[isShared ? sources.findIndex(isCredential) : i] ?? '';
-        return { source, read: readerOf(source, ipv6Prefix), writtenTag: tags[i] ?? '', tag, isShared };
+        return { source, read: keyReaderOf(source, ipv6Prefix), writtenTag: tags[i] ?? '', tag, isShared };
       });
     });
     this.#hasCredentials = parts.flat().some(isSecret);
@@ -68,7 +70,10 @@ export class KeyReader {
     const texts = values.map((value, i) => {
       const { source, isShared, read } = (this.#parts[i] as readonly Alternative[])[0] as Alternative;
       if (source.kind === 'global') return source.kind;
-      if (source.kind !== 'ip') return escapeValue(isShared ? withoutBearer(value) : value);
+      if (source.kind !== 'ip') {
+        const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
+        return escapeValue(isShared ? withoutBearer(canonical) : canonical);
+      }
       const clientIp = canonicalIp(value);
       // Anything else, such as the name of a user, may be personal.
       return clientIp === undefined ? hashText(value) : read({ clientIp } as LimitedRequest);
@@ -82,6 +87,11 @@ export class KeyReader {
     return missing
       ?.map(({ source }) => ('name' in source ? `${source.kind} ${source.name}` : source.kind))
       .join(' or ');
+  }
+
+  /** Whether a part of the request's key is its client address, so that no other client shares it. */
+  hasAddress(request: LimitedRequest): boolean {
+    return this.#parts.some((part) => part.find(({ read }) => read(request))?.source.kind === 'ip');
   }
 
   /** The ID of a key. @param key its text or its ID */
@@ -108,9 +118,14 @@ export class KeyReader {
         /^%u/i.test(sequence) ? `%u${sequence.slice(2).toUpperCase()}` : sequence.toUpperCase(),
       );
     const whole = this.#parts.length === 1 ? encoded.replaceAll(',', '%2C') : encoded;
-    return this.#mapParts(whole, (part, used) => {
-      const value = part.slice(used?.writtenTag.length).replaceAll('=', '%3D');
-      const plain = used?.isShared ? withoutBearer(value) : value;
+    return this.#mapParts(whole, (part, used, all) => {
+      const written = part.slice(used?.writtenTag.length).replaceAll('=', '%3D');
+      // Without a known tag, the `=` belongs to a value of the first source.
+      const alternative = used ?? all[0];
+      const sources = alternative?.isShared ? all : [alternative];
+      const hasScheme = sources.some((each) => each !== undefined && isAuthorization(each.source));
+      const value = hasScheme ? withCanonicalScheme(written) : written;
+      const plain = alternative?.isShared ? withoutBearer(value) : value;
       const isFolded = used?.source.kind === 'body';
       return (
         (used?.tag ?? '') + (isFolded ? plain.replace(/(?<!%|%.)[A-Z]/g, (letter) => letter.toLowerCase()) : plain)
@@ -125,15 +140,21 @@ export class KeyReader {
 
   /**
    * Replaces the parts of a key, except hashes.
-   * @param replace called with each part and its source; undefined if the tag is unknown
+   * @param replace called with each part, its source (undefined if the tag is unknown), and all
+   * sources of the part
    */
-  #mapParts(key: string, replace: (part: string, used?: Alternative) => string): string {
+  #mapParts(
+    key: string,
+    replace: (part: string, used: Alternative | undefined, all: readonly Alternative[]) => string,
+  ): string {
     const parts = this.#parts.length === 1 ? [key] : key.split(',');
     return parts
       .map((text, i) => {
         if (HASHED.test(text)) return text;
-        const [first, ...others] = this.#parts[i] ?? [];
-        return replace(text, text.includes('=') ? others.find(({ writtenTag }) => text.startsWith(writtenTag)) : first);
+        const all = this.#parts[i] ?? [];
+        const [first, ...others] = all;
+        const tagged = others.find(({ writtenTag }) => text.startsWith(writtenTag));
+        return replace(text, text.includes('=') ? tagged : first, all);
       })
       .join(',');
   }
@@ -166,6 +187,48 @@ const BEARER = /^Bearer(?: |%20)+/i;
 
 export function withoutBearer(credential: string): string {
   return BEARER.test(credential) ? credential.replace(BEARER, '') : credential;
+}
+
+/** Whether values of this source have the format of an Authorization header. */
+export function isAuthorization(source: KeySource): boolean {
+  return isCredential(source) && 'name' in source && source.name === 'authorization';
+}
+
+/**
+ * Rejects `Bearer key x`, in which some applications find the key and others do not.
+ *
+ * @param name of the header, parameter or cookie
+ * @throws AmbiguousField
+ */
+export function checkCredential(name: string, value: string | undefined): void {
+  if (value === undefined) return;
+  const hasScheme = name === 'authorization' || BEARER.test(value);
+  if (!hasScheme || !hasExtraWords(value)) return;
+
+  const fix = 'Send one word after the scheme: a rate limit depends on it.';
+  throw new AmbiguousField(`The credential in ${name} contains white space. ${fix}`);
+}
+
+/** Patterns for schemes whose values do not become `Bearer …` in keys. */
+const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
+
+/** Applies {@link canonicalAuthorization} to the text of a key or pattern. */
+function withCanonicalScheme(text: string): string {
+  if (!text.includes('%20') || PATTERN_OF_OTHER_SCHEME.test(text)) return text;
+  return escapeValue(canonicalAuthorization(percentDecoded(text)));
+}
+
+/** Like {@link readerOf}, but a credential has one spelling, or is an error. */
+function keyReaderOf(source: KeySource, ipv6Prefix: number): Alternative['read'] {
+  const read = readerOf(source, ipv6Prefix);
+  if (!isCredential(source) || !('name' in source)) return read;
+
+  const hasScheme = isAuthorization(source);
+  return (request) => {
+    const value = read(request);
+    checkCredential(source.name, value);
+    return hasScheme && value !== undefined ? canonicalAuthorization(value) : value;
+  };
 }
 
 /** Whether values of this source may be credentials. */

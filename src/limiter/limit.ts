@@ -35,6 +35,8 @@ export interface Limit {
   readonly plans: Plans;
   /** Whether the key or the plan is in a token. */
   readonly needsToken: boolean;
+  /** Whether the key or the plan can be in the record of a customer. */
+  readonly needsCustomer: boolean;
   readonly ipv6Prefix: number;
 }
 
@@ -57,6 +59,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     bodyKeys: namesIn(config, 'body'),
     plans: new Plans(config, key, deps),
     needsToken: [...config.key.flat(), ...(config.plan ?? [])].some(({ kind }) => kind === 'jwt'),
+    needsCustomer: config.plans.size > 0 || config.key.flat().some(({ kind }) => kind === 'customer'),
     ipv6Prefix: config.ipv6Prefix,
   };
   return withCost(limit, config.cost);

@@ -10,7 +10,8 @@ import type { Records } from '../sharing/records/records.ts';
 import type { Decision, Strategy } from '../sharing/strategy.ts';
 import type { TopSummary } from '../telemetry/top-keys.ts';
 import { TopKeys } from '../telemetry/top-keys.ts';
-import type { Caller, Callers } from './callers.ts';
+import { addAddressCharges } from './address-charges.ts';
+import type { Caller, CallerNeeds, Callers } from './callers.ts';
 import { LLM_REQUEST_PATHS } from './costs/llm-tokens.ts';
 import type { MeteringContext } from './costs/metering.ts';
 import { Metering } from './costs/metering.ts';
@@ -143,8 +144,7 @@ class RouteLimits implements LimitSet {
   readonly #withApiKeys: CredentialNames | undefined;
   /** The limits in {@link quota}. */
   readonly #reported: readonly Limit[];
-  /** For `Callers.find`. */
-  readonly #token: readonly [isNeeded: boolean, isEnforced: boolean];
+  readonly #callerNeeds: CallerNeeds;
   /** Output tokens for LLM calls that set no maximum; undefined: they stay without one. */
   readonly #maxOutput: number | undefined;
 
@@ -163,8 +163,7 @@ class RouteLimits implements LimitSet {
     this.#headers = headers;
     this.#context = context;
     this.#reported = reported;
-    const withToken = [...limits, ...reported].filter(({ needsToken }) => needsToken);
-    this.#token = [withToken.length > 0, withToken.some(({ shadow }) => !shadow)];
+    this.#callerNeeds = callerNeedsOf([...limits, ...reported]);
     const bounded = limits.find(({ cost, reserve, shadow }) => cost.llmTokens && reserve === 'max' && !shadow);
     this.#maxOutput = bounded?.cost.llmTokens?.maxOutput;
   }
@@ -182,16 +181,50 @@ class RouteLimits implements LimitSet {
 
   denies(request: LimitedRequest): RequestDecision | undefined | Promise<RequestDecision | undefined> {
     const { callers } = this.#context;
-    if (callers === undefined || callers.isEmpty || request.call !== undefined) return undefined;
+    if (callers === undefined || request.call !== undefined) return undefined;
+    if (!callers.isNeeded(this.#callerNeeds)) return undefined;
     const known = ({ denial }: Caller): RequestDecision | undefined => denial && { ...UNLIMITED, ...denial };
-    const caller = request.caller ?? callers.find(request, ...this.#token);
+    const caller = request.caller ?? callers.find(request, this.#callerNeeds);
     return caller instanceof Promise ? caller.then(known) : known(caller);
   }
 
   decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision> {
     const denial = this.denies(request);
-    if (denial instanceof Promise) return denial.then((denied) => denied ?? this.#decide(request, trace));
-    return denial ?? this.#decide(request, trace);
+    if (denial instanceof Promise) return denial.then((denied) => this.#decideAfter(denied, request, trace));
+    return this.#decideAfter(denial, request, trace);
+  }
+
+  /** @param denial of the caller, before any limit is checked */
+  #decideAfter(
+    denial: RequestDecision | undefined,
+    request: LimitedRequest,
+    trace: DecisionTrace | undefined,
+  ): RequestDecision | Promise<RequestDecision> {
+    if (denial === undefined) return this.#decide(request, trace);
+    const { caller } = request;
+    const isCharged = caller?.hasInvalidToken === true && !caller.isExempt;
+    return isCharged ? this.#chargeInvalidToken(denial, request, trace) : denial;
+  }
+
+  /** Charges the client address. The 401 becomes a 429 when one of its limits is used up. */
+  async #chargeInvalidToken(
+    unauthorized: RequestDecision,
+    request: LimitedRequest,
+    trace: DecisionTrace | undefined,
+  ): Promise<RequestDecision> {
+    const evaluation = new Evaluation(this.#strategies, this.#context, trace);
+    try {
+      addAddressCharges(evaluation, this.#limits, request);
+      await evaluation.run();
+      const decision = this.#respond(evaluation, this.#headers, request.route);
+      if (decision.response?.status === 429) return decision;
+      // The 503 of `onFailure: deny` would suggest that a retry can succeed.
+      if (decision.response !== undefined) return unauthorized;
+      return { ...unauthorized, headers: [...unauthorized.headers, ...decision.headers] };
+    } catch (error) {
+      this.#context.errors.report('limiter', error);
+      return unauthorized;
+    }
   }
 
   #decide(request: LimitedRequest, trace: DecisionTrace | undefined): RequestDecision | Promise<RequestDecision> {
@@ -425,6 +458,15 @@ function usedRatio(rates: readonly AppliedRate[]): number | undefined {
     if (highest === undefined || used > highest) highest = used;
   }
   return highest;
+}
+
+function callerNeedsOf(limits: readonly Limit[]): CallerNeeds {
+  const enforced = limits.filter(({ shadow }) => !shadow);
+  return {
+    readsToken: limits.some(({ needsToken }) => needsToken),
+    enforcesToken: enforced.some(({ needsToken }) => needsToken),
+    enforcesCustomer: enforced.some(({ needsCustomer }) => needsCustomer),
+  };
 }
 
 /** The headers and cookies that enforced limits use as keys or costs, and others. */

@@ -75,6 +75,13 @@ export function invalidToken(reason: string): Pick<RequestDecision, 'response' |
   return { response: problem(401, type, reason, {}), headers: ['WWW-Authenticate', challenge] };
 }
 
+/** The 429 response to a request whose token cannot even wait for its signature check. */
+export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Too Many Requests' };
+  const detail = 'Too many new tokens are waiting for verification. Retry in 1 second.';
+  return { response: problem(429, type, detail, {}), headers: ['Retry-After', '1'] };
+}
+
 /**
  * The 400 response to a request that is ambiguous or has an invalid cost.
  * @param code stable error code, also for the access log

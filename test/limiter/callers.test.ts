@@ -46,7 +46,8 @@ function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) 
   );
   const find = async (parts: FactParts | LimitedRequest, needsToken = false): Promise<Caller> => {
     const request = 'method' in parts && 'header' in parts ? parts : facts(parts);
-    const caller = await callers.find(request, needsToken);
+    const needs = { readsToken: needsToken, enforcesToken: needsToken, enforcesCustomer: false };
+    const caller = await callers.find(request, needs);
     assert.equal(request.caller, caller);
     return caller;
   };

@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.ts';
 import { startIssuer } from '../support/issuer.ts';
 
 const other = await generateKeyPair('ES256');
+const CLIENT = '192.0.2.1';
 const UNSIGNED = { problem: 'The token has no valid signature of its issuer.' };
 const EXPIRED = { problem: 'The token has expired.' };
 
@@ -21,7 +22,7 @@ async function start(t: TestContext, works = true) {
   const tokens = new Tokens(issuer.jwt, clock, silentLogger);
   t.after(() => tokens.close());
   await tokens.start();
-  const read = async (jwt: string): Promise<Token> => await tokens.read(`Bearer ${jwt}`);
+  const read = async (jwt: string): Promise<Token> => await tokens.read(`Bearer ${jwt}`, CLIENT);
   const isValid = async (jwt: string): Promise<boolean> => 'claims' in Object(await read(jwt));
   return { clock, issuer, tokens, read, isValid };
 }
@@ -30,11 +31,11 @@ test('the claims of a valid token are strings, numbers and booleans, by their li
   const { issuer, tokens } = await start(t);
   const name = 'https://example.com/plan';
   const jwt = await issuer.sign({ [name]: 'pro', tier: 3, trial: false, groups: ['a'], org: { id: 1 }, no: null });
-  const token = await tokens.read(`Bearer ${jwt}`);
+  const token = await tokens.read(`Bearer ${jwt}`, CLIENT);
   assert.ok(typeof token === 'object' && 'claims' in token);
   const { iss, aud, exp, ...claims } = Object.fromEntries(token.claims);
   assert.deepEqual(claims, { sub: '42', [name]: 'pro', tier: '3', trial: 'false' });
-  assert.ok(!(tokens.read(`Bearer ${jwt}`) instanceof Promise), 'a known token needs no promise');
+  assert.ok(!(tokens.read(`Bearer ${jwt}`, CLIENT) instanceof Promise), 'a known token needs no promise');
 });
 
 test('invalid tokens have a reason', async (t) => {
@@ -59,8 +60,6 @@ test('forged tokens are invalid', async (t) => {
     new UnsecuredJWT(claims).encode(),
     await new SignJWT(claims).setProtectedHeader({ alg: 'HS256', kid: 'first' }).sign(publicKey),
     valid.slice(0, valid.lastIndexOf('.') + 1),
-    // Some libraries ignore invalid characters.
-    `${valid}!`,
     'ey..',
   ];
   for (const jwt of forged) assert.deepEqual(await read(jwt), UNSIGNED, jwt);
@@ -69,7 +68,7 @@ test('forged tokens are invalid', async (t) => {
 test('other credentials are absent', async (t) => {
   const { tokens } = await start(t);
   for (const value of [undefined, '', 'Basic ZXk6YS5iLmM=', 'Bearer sk-live-1', 'Bearer SG.a.b', 'Bearer ey.a.b.c.d']) {
-    assert.equal(tokens.read(value), 'absent', value);
+    assert.equal(tokens.read(value, CLIENT), 'absent', value);
   }
 });
 
@@ -107,4 +106,53 @@ test('a new key replaces the previous one at the next load', async (t) => {
   clock.advance(600_000);
   await eventually('the new key', () => isValid(after));
   assert.equal(await isValid(before), false);
+});
+
+test('a token of the issuer counts under any scheme, and a token of another one does not', async (t) => {
+  const { issuer, tokens } = await start(t);
+  const jwt = await issuer.sign();
+  const basic = `Basic ${btoa(`oauth2:${jwt}`)}`;
+  for (const value of [jwt, `JWT ${jwt}`, `Basic ${jwt}`, basic, `Token token="${jwt}", a=1`, `Bearer "${jwt}"`]) {
+    assert.ok('claims' in Object(await tokens.read(value, CLIENT)), value);
+  }
+  // Some libraries ignore invalid characters.
+  for (const value of [`Bearer ${jwt}!`, `Token ${jwt}!`, `Bearer ${jwt}.x`, `Bearer${jwt}`]) {
+    assert.deepEqual(await tokens.read(value, CLIENT), { ...UNSIGNED, isMisspelled: true }, value);
+  }
+  const foreign = await issuer.sign({ iss: 'https://other.example/' }, other);
+  assert.equal(tokens.read(`DPoP ${foreign}`, CLIENT), 'absent');
+});
+
+test('unknown key IDs cause one download in 30 seconds, also while the issuer fails', async (t) => {
+  const { clock, issuer, isValid } = await start(t);
+  const rotated = await issuer.sign({}, other, 'other');
+  clock.advance(5_000);
+  // Waits for the download that the timer has started.
+  assert.equal(await isValid(rotated), false);
+
+  issuer.works = false;
+  clock.advance(30_000);
+  const { requests } = issuer;
+  for (let i = 0; i < 5; i++) assert.equal(await isValid(await issuer.sign({}, other, `${i}`)), false);
+  assert.equal(issuer.requests, requests + 1);
+  assert.ok(await isValid(await issuer.sign()));
+
+  issuer.works = true;
+  await issuer.publish(other, 'other');
+  clock.advance(30_000);
+  assert.deepEqual(await Promise.all([isValid(rotated), isValid(rotated)]), [true, true]);
+  assert.equal(issuer.requests, requests + 2);
+});
+
+test('a new token does not wait for the forged tokens of another IPv6 block', async (t) => {
+  const { issuer, tokens } = await start(t);
+  const forged = `Bearer ${await issuer.sign({}, other)}`;
+  const valid = `Bearer ${await issuer.sign()}`;
+  const finished: Token[] = [];
+  const read = async (value: string, ip: string) => finished.push(await tokens.read(value, ip));
+
+  const flood = Array.from({ length: 600 }, (_, i) => read(forged, `2001:db8::${i + 1}`));
+  await Promise.all([...flood, read(valid, CLIENT)]);
+  const position = finished.findIndex((token) => 'claims' in Object(token));
+  assert.ok(position >= 0 && position < 500, `finished after ${position} forged tokens`);
 });

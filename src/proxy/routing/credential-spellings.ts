@@ -6,22 +6,19 @@ import { isUtf8 } from 'node:buffer';
 import type { CredentialNames } from '../../limiter/request-decision.ts';
 import { isReadAs } from '../http/http-syntax.ts';
 
-const BASIC = /^Basic (.*)$/;
 const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
 
 /**
- * The trimmed value of a header field. For `Authorization`, also normalizes the scheme, the spaces after it and Base64.
+ * The trimmed value of a header field. For `Authorization`, also normalizes the scheme and the spaces after it.
  */
 export function headerValue(lowerName: string, value: string): string {
   const text = trimmed(fieldText(value));
   if (lowerName !== 'authorization') return text;
   const space = text.search(/\s/);
   if (space === -1) return text;
-  const credentials = `${text.charAt(0).toUpperCase()}${text.slice(1, space).toLowerCase()} ${text.slice(space).trimStart()}`;
-  // Base64 decoders skip invalid characters and ignore unused bits, so different strings can decode to the same
-  // credentials.
-  const [, basic] = BASIC.exec(credentials) ?? [];
-  return basic === undefined ? credentials : `Basic ${Buffer.from(basic, 'base64').toString('base64')}`;
+
+  const scheme = text.charAt(0).toUpperCase() + text.slice(1, space).toLowerCase();
+  return `${scheme} ${text.slice(space).trimStart()}`;
 }
 
 /** The normalized value of the first cookie with this name in a Cookie field. */

@@ -1,0 +1,58 @@
+/**
+ * Runs a limited number of tasks at once, and lets the clients that wait take turns (round robin).
+ * A new client waits for one task of each other client, however many tasks they have queued.
+ */
+export class Turns {
+  readonly #maxRunning: number;
+  readonly #maxWaiting: number;
+  /** The functions that start the waiting tasks, by client. The first client is next. */
+  readonly #queues = new Map<string, (() => void)[]>();
+  #running = 0;
+  #waiting = 0;
+
+  constructor({ maxRunning, maxWaiting }: { maxRunning: number; maxWaiting: number }) {
+    this.#maxRunning = maxRunning;
+    this.#maxWaiting = maxWaiting;
+  }
+
+  /**
+   * Runs the task in the client's turn. A client may only wait with as many tasks as there are free
+   * places, so that it never fills more than half of them.
+   *
+   * @returns undefined if the task is refused, because the client has no place left
+   */
+  run<T>(client: string, task: () => Promise<T>): Promise<T> | undefined {
+    if (this.#running < this.#maxRunning) return this.#start(task);
+
+    const queue = this.#queues.get(client) ?? [];
+    if (queue.length >= this.#maxWaiting - this.#waiting) return undefined;
+
+    this.#queues.set(client, queue);
+    this.#waiting++;
+    return new Promise((resolve) => queue.push(() => resolve(this.#start(task))));
+  }
+
+  async #start<T>(task: () => Promise<T>): Promise<T> {
+    this.#running++;
+    try {
+      return await task();
+    } finally {
+      this.#running--;
+      this.#startNext();
+    }
+  }
+
+  #startNext(): void {
+    const [next] = this.#queues;
+    if (next === undefined) return;
+
+    const [client, queue] = next;
+    const start = queue.shift();
+    this.#waiting--;
+
+    // Moves the client to the end of the round.
+    this.#queues.delete(client);
+    if (queue.length > 0) this.#queues.set(client, queue);
+    start?.();
+  }
+}
