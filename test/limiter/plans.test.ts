@@ -34,7 +34,8 @@ function plans(extra: Partial<LimitConfig> = {}) {
   });
   const all = bench([config], { clock, records, usage });
   let caller: Caller = { customer: undefined, isExempt: false, denial: undefined };
-  const callers: Pick<Callers, 'find'> = {
+  const callers: Pick<Callers, 'isNeeded' | 'find'> = {
+    isNeeded: () => true,
     find(request) {
       request.caller = caller;
       return caller;
