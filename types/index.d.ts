@@ -10,7 +10,9 @@ export type Duration = string;
  * by its name. Limits without one do not apply.
  */
 export type Key = KeyValue | readonly KeyValue[] | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
-export type KeyValue = string | number | bigint;
+export type KeyValue = string | number | bigint | Id;
+/** An object with a `toString` of its own, such as an ObjectId of MongoDB. It counts as that text. */
+export type Id = object & { toString(): string; readonly then?: never };
 
 /** Numbers that replace those of the limit. */
 export interface LimitNumbers {
@@ -98,9 +100,12 @@ export interface RedisOptions {
   readonly instances?: number;
 }
 
-/** A client of ioredis for a single server. Its address and credentials are used for another connection; the client stays untouched. */
+/**
+ * A client of ioredis or node-redis for a single server. Its address and credentials are used for
+ * another connection; the client stays untouched.
+ */
 export interface RedisClient {
-  readonly options: object;
+  readonly options: object | undefined;
 }
 
 /** The `peers` block of the configuration file: processes that share limits without Redis. */
@@ -129,7 +134,7 @@ export interface LimiterOptions extends LimitOptions {
   readonly name?: string;
   /** Several limits instead of one, by name. Each call charges all of them or none. */
   readonly limits?: { readonly [name: string]: LimitOptions };
-  /** A URL, the `redis` block of the configuration file, or a client of ioredis. Without it, this process counts alone. */
+  /** A URL, the `redis` block of the configuration file, or a client of Redis. Without it, this process counts alone. */
   readonly redis?: string | RedisOptions | RedisClient | undefined;
   readonly peers?: PeersOptions | undefined;
   /** Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the framework */
@@ -219,19 +224,20 @@ export interface Adapters {
   /** A hook: `app.addHook('onRequest', limiter.fastify())` */
   fastify(
     options?: AdapterOptions<FastifyRequestLike>,
-  ): (request: FastifyRequestLike, reply: FastifyReplyLike) => Promise<unknown>;
+  ): (request: FastifyRequestLike, reply: FastifyReplyLike, done: (error?: Error) => void) => void;
   /** Middleware for `@hono/node-server`: `app.use(limiter.hono())`. Elsewhere: `limiter.fetch(app.fetch, …)` */
   hono(
     options?: AdapterOptions<HonoContextLike>,
   ): (context: HonoContextLike, next: () => Promise<void>) => Promise<Response | undefined>;
   /**
    * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a `concurrency` limit is
-   * released when the handler returns its response.
+   * released when the handler returns its response. If the handler returns nothing, so does the wrapper.
    */
-  fetch<R extends Request, A extends unknown[]>(
-    handler: (request: R, ...rest: A) => Response | Promise<Response>,
+  // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
+  fetch<R extends Request, A extends unknown[], T extends Response | null | undefined | void>(
+    handler: (request: R, ...rest: A) => T | Promise<T>,
     options: AdapterOptions<R>,
-  ): (request: R, ...rest: A) => Promise<Response>;
+  ): (request: R, ...rest: A) => Promise<T | Response>;
 }
 
 export interface Limiter extends Adapters {

@@ -11,10 +11,11 @@ import { systemRandom } from '../core/random.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { InstanceLimiter } from '../create-limiter.ts';
 import type { LimitedRequest } from '../limiter/key.ts';
-import { KeyReader } from '../limiter/key.ts';
 import { MAX_COST } from '../limiter/limit.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
+import type { KeyTexts } from './key-texts.ts';
+import { KeyTextReader } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
 
 /** Memory for counters. The rest belongs to the application. */
@@ -52,9 +53,9 @@ function createInstance({ config, logger }: LibraryConfig) {
 }
 
 export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 'close'> {
+  readonly keyTexts: KeyTextReader;
   readonly #settings: LibraryConfig;
   readonly #names: readonly string[];
-  readonly #readers: ReadonlyMap<string, KeyReader>;
   readonly #instance: Instance;
   readonly #limits: Promise<CompiledLimits>;
   readonly #sets = new WeakMap<readonly string[], LimitSet>();
@@ -63,15 +64,12 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   constructor(settings: LibraryConfig) {
     const { shared = settings, config } = settings;
     const instance = instances.get(shared) ?? createInstance(settings);
-    const others = Array.from(instance.users, (user) => [...user.config.limits.values()]).flat();
-    const other = others.find(({ name, rates }) => !isDeepStrictEqual(rates, config.limits.get(name)?.rates ?? rates));
-    if (other) throw new TypeError(`${other.name}: another limiter has this name and other rates (rename or close it)`);
+    checkSameRates(settings, instance.users);
     instances.set(shared, instance);
     instance.users.add(settings);
     this.#settings = settings;
     this.#names = [...config.limits.keys()];
-    const readers = Array.from(config.limits.values(), ({ key, ipv6Prefix }) => new KeyReader(key, ipv6Prefix));
-    this.#readers = new Map(this.#names.map((name, i) => [name, readers[i] as KeyReader]));
+    this.keyTexts = new KeyTextReader(config.limits);
     this.#instance = instance;
     this.#limits = keepAlive(instance.ready.then((limiter) => limiter.compile(config)));
   }
@@ -79,20 +77,22 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   /**
    * Decides on a request. Waits for the start. An outage never rejects it.
    * @param limits the same array for each request, because it is prepared once
-   * @param key instead of those in the request. null: the request has none, so `whenMissing` applies
-   * @throws TypeError for a wrong key
+   * @param keys replace the keys in the request. For a limit without one, `whenMissing` applies
    */
-  async decide(request: LimitedRequest, limits: readonly string[], key?: Key | null): Promise<RequestDecision> {
-    if (key !== undefined) request.keys = key === null ? new Map() : this.#textsOf(key, limits);
-    const known = this.#sets.get(limits);
-    const set = known ?? (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
-    if (known === undefined) this.#sets.set(limits, set);
+  async decide(request: LimitedRequest, limits: readonly string[], keys?: KeyTexts): Promise<RequestDecision> {
+    if (keys !== undefined) request.keys = keys;
+
+    let set = this.#sets.get(limits);
+    if (set === undefined) {
+      set = (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
+      this.#sets.set(limits, set);
+    }
     return set.decide(request);
   }
 
   take: Limiter['take'] = async (key, { cost = 1 } = {}) => {
     const call: Call = { cost: whole(cost), isEstimate: false };
-    const decision = await this.decide({ call } as LimitedRequest, this.#names, key ?? '');
+    const decision = await this.#decideCall(call, key);
     decision.charges?.settle();
     if (call.evaluation?.hasPermits) throw new TypeError('take: a concurrency limit needs reserve and settle');
     return describe(decision, call);
@@ -100,18 +100,22 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
 
   reserve: Limiter['reserve'] = async (key, { cost = 1 } = {}) => {
     const call: Call = { cost: whole(cost), isEstimate: true };
-    const decision = await this.decide({ call } as LimitedRequest, this.#names, key ?? '');
-    let open = decision.charges && call.evaluation;
+    const decision = await this.#decideCall(call, key);
+
+    let unsettled = decision.charges && call.evaluation;
     const settle = (units?: number): void => {
-      for (const applied of units === undefined ? [] : (open?.limits ?? [])) open?.correct(applied, whole(units));
-      open?.settle();
-      open = undefined;
+      if (unsettled === undefined) return;
+      if (units !== undefined) {
+        for (const applied of unsettled.limits) unsettled.correct(applied, whole(units));
+      }
+      unsettled.settle();
+      unsettled = undefined;
     };
     return { ...describe(decision, call), settle };
   };
 
   reset: Limiter['reset'] = async (key) => {
-    const texts = this.#textsOf(key, this.#names);
+    const texts = this.keyTexts.read(key, this.#names);
     const { keys } = await this.#limits;
     await Promise.all(Array.from(texts, ([name, text]) => keys.reset(name, text)));
   };
@@ -123,20 +127,20 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     await keepAlive(started.then((limiter) => limiter.close()));
   };
 
-  /** The texts of a key, by limit. @throws TypeError */
-  #textsOf(key: Key, names: readonly string[]): ReadonlyMap<string, string> {
-    const named = typeof key === 'object' && !Array.isArray(key) ? (key as Record<string, string>) : undefined;
-    const given = named ? Object.keys(named) : names.length === 1 ? names : [];
-    // Other objects, such as a promise or a date, have no keys either.
-    if (given.length === 0) throw new TypeError(`key: must be a text, or name limits, such as { '${names[0]}': key }`);
-    const texts = new Map<string, string>();
-    for (const name of given) {
-      const reader = this.#readers.get(name);
-      if (reader === undefined) throw new TypeError(`key: no limit is called ${name}`);
-      const value = named ? named[name] : key;
-      texts.set(name, reader.textOf(Array.isArray(value) ? value : [value]));
+  /** @throws TypeError for an invalid key */
+  #decideCall(call: Call, key: Key): Promise<RequestDecision> {
+    return this.decide({ call } as LimitedRequest, this.#names, this.keyTexts.read(key, this.#names));
+  }
+}
+
+/** @throws TypeError if another limiter has a limit with the same name and other rates */
+function checkSameRates({ config }: LibraryConfig, others: Iterable<LibraryConfig>): void {
+  for (const other of others) {
+    for (const [name, { rates }] of other.config.limits) {
+      const own = config.limits.get(name);
+      if (own === undefined || isDeepStrictEqual(own.rates, rates)) continue;
+      throw new TypeError(`${name}: another limiter has this name and other rates (rename or close it)`);
     }
-    return texts;
   }
 }
 

@@ -1,14 +1,15 @@
 /** Reads the options of a limiter, or a configuration file, with the checks and defaults of the gateway. */
+
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
-import type { RedisOptions as ClientOptions } from 'ioredis';
 import { parse } from 'yaml';
-import type { LimiterOptions, RedisClient } from '../../types/index.d.ts';
-import type { Config, RedisConfig } from '../config/config.ts';
+import type { LimiterOptions } from '../../types/index.d.ts';
+import type { Config } from '../config/config.ts';
 import { loadConfig } from '../config/load-config.ts';
 import type { Env } from '../config/yaml-source.ts';
 import { EnvMask } from '../config/yaml-source.ts';
 import type { Logger } from '../core/logger.ts';
+import { accessOfClient } from './redis-client.ts';
 
 export interface LibraryConfig {
   readonly config: Config;
@@ -23,6 +24,9 @@ export interface LibraryConfig {
 const FILE_SETTINGS =
   'limits redis peers etcd trustedProxies clientIpHeader ipv6Prefix headers jwt customers block exempt'.split(' ');
 
+/** The `redis` block for a client, whose address replaces this one after the checks. */
+const CLIENT_PLACEHOLDER = { url: 'redis://client' };
+
 const warn = (fields: object, message: string): void =>
   process.emitWarning(`${message} ${JSON.stringify(fields)}`, 'SluiceWarning');
 const processWarnings: Logger = { debug() {}, info() {}, warn, error: warn };
@@ -32,28 +36,51 @@ export function readOptions(options: LimiterOptions | string, env: Env): Library
   if (typeof options === 'string') return readFile(options, env);
   const { name = 'default', limits, redis, peers, logger = processWarnings, ...others } = options;
   const { trustedProxies, ipv6Prefix, headers, ...common } = others;
-  const isShared = (redis ?? peers) !== undefined;
-  if (isShared && (limits ?? options.name) === undefined) {
-    throw new TypeError('name: missing (everything with this name counts together, for example name: "api")');
+  checkCombinations(options);
+
+  const written = limits ?? { [name]: {} };
+  const isAlone = (redis ?? peers) === undefined;
+  if (isAlone && ('redis' in options || cluster.isWorker)) {
+    logger.warn({ limits: Object.keys(written) }, 'redis is not set: this process counts alone');
   }
-  if (limits !== undefined && options.name !== undefined) {
+
+  const withCommon = Object.entries(written).map(([limit, own]) => [limit, { key: 'ip', ...common, ...own }]);
+  const access = accessOfClient(redis);
+  const settings = {
+    redis: access === undefined ? redisBlockOf(redis) : CLIENT_PLACEHOLDER,
+    peers,
+    trustedProxies,
+    ipv6Prefix,
+    headers,
+    limits: Object.fromEntries(withCommon),
+  };
+  const config = load(settings, escapeVariables, 'options', env);
+  if (access === undefined || config.redis?.url === undefined) return complete(config, logger);
+  return complete({ ...config, redis: { ...config.redis, ...access } }, logger);
+}
+
+/** @throws TypeError if options contradict each other or this process */
+function checkCombinations({ name, limits, redis, peers }: LimiterOptions): void {
+  const isShared = (redis ?? peers) !== undefined;
+  if (isShared && (limits ?? name) === undefined) {
+    const hint = 'everything with this name counts together, for example name: "api"';
+    throw new TypeError(`name: missing (${hint})`);
+  }
+  if (limits !== undefined && name !== undefined) {
     throw new TypeError('name: has no effect beside limits, which have names of their own (remove it)');
   }
   if (peers !== undefined && cluster.isWorker) {
     throw new TypeError('peers: the workers of a cluster share their ports (use redis)');
   }
-  if (!isShared && ('redis' in options || cluster.isWorker)) {
-    logger.warn({ limits: Object.keys(limits ?? { [name]: 0 }) }, 'redis is not set: this process counts alone');
-  }
-  const written = Object.entries(limits ?? { [name]: {} });
-  const all = Object.fromEntries(written.map(([limit, own]) => [limit, { key: 'ip', ...common, ...own }]));
-  const client = (redis as Partial<RedisClient> | null | undefined)?.options;
-  const block = client ? { url: 'redis://client' } : typeof redis === 'string' ? { url: redis } : redis;
-  const settings = { redis: block, peers, trustedProxies, ipv6Prefix, headers, limits: all };
-  // References to variables are escaped.
-  const config = load(settings, (value) => value.replaceAll('${', () => '$${'), 'options', env);
-  const access = client && ({ ...config.redis, ...accessOf(client) } as RedisConfig);
-  return complete(access ? { ...config, redis: access } : config, logger);
+}
+
+function redisBlockOf(redis: LimiterOptions['redis']): object | undefined {
+  return typeof redis === 'string' ? { url: redis } : redis;
+}
+
+/** Options are values, so `${NAME}` in them does not refer to a variable, as it would in a file. */
+function escapeVariables(text: string): string {
+  return text.replaceAll('${', () => '$${');
 }
 
 function readFile(path: string, env: Env): LibraryConfig {
@@ -92,14 +119,4 @@ function complete(config: Config, logger: Logger): LibraryConfig {
   const { redis, peers, etcd, limits } = config;
   const shared = redis || peers ? JSON.stringify([redis, peers, etcd]) : undefined;
   return { config, names: [...limits.keys()], shared, logger };
-}
-
-/** The address and the credentials of a client of ioredis, of any version. */
-function accessOf(options: ClientOptions): Partial<RedisConfig> {
-  const { host, port = 6379, db, username, password, tls, path, sentinels } = options;
-  if (!host || path || sentinels) {
-    throw new TypeError('redis: only clients of a single server can be used (set redis: { cluster } or { sentinel })');
-  }
-  const url = { address: { host, port }, database: db, tls: Boolean(tls), username: undefined, password: undefined };
-  return { url, username: username ?? undefined, password: password ?? undefined, tls: tls as RedisConfig['tls'] };
 }

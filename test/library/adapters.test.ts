@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
+import { connect } from 'node:net';
 import { describe, it } from 'node:test';
 import { getRequestListener } from '@hono/node-server';
 import fastify from 'fastify';
@@ -24,6 +26,12 @@ interface ExpressApp extends RequestListener {
 const express = createRequire(import.meta.url)('express') as () => ExpressApp;
 
 const hello: Handler = (_, response) => void response.end('hello');
+
+/** Sends a request to the port in its argument, and resets the connection. */
+const RESETTING_CLIENT = `
+  const socket = require('node:net').connect(process.argv[1], '127.0.0.1', () => {
+    socket.write('GET / HTTP/1.1\\r\\nHost: a\\r\\n\\r\\n', () => socket.resetAndDestroy());
+  });`;
 
 /** An application on a free port. */
 class App implements AsyncDisposable {
@@ -158,6 +166,49 @@ describe('the client address', () => {
     }
     await left.promise;
     assert.deepEqual(lines, []);
+  });
+
+  it('is not lost if a throttled client resets its connections', async () => {
+    const { lines, logger } = warnings();
+    let arrived = 0;
+    let handled = 0;
+    const count: Handler = (_request, _response, next) => {
+      arrived++;
+      next();
+    };
+    const handler: Handler = (_, response) => void response.end(`${++handled}`);
+    const limiter = createLimiter({ rate: '1/1h', logger });
+    await using app = await App.start(express().use(count, limiter.express(), handler));
+    assert.deepEqual(await app.statuses({}, {}), [200, 429]);
+
+    // While this process waits, the connections are opened and reset.
+    execFileSync(process.execPath, ['-e', RESETTING_CLIENT, String(app.port)]);
+    await eventually('the request arrives', () => arrived === 3);
+    assert.deepEqual(await app.statuses({}), [429]);
+    assert.deepEqual({ handled, lines }, { handled: 1, lines: [] });
+  });
+
+  it('is kept if the client leaves while earlier middleware waits', async () => {
+    let passed = 0;
+    let handled = 0;
+    const slow: Handler = ({ url, socket }, _, next) => {
+      const pass = (): void => {
+        passed++;
+        next();
+      };
+      if (url === '/slow') socket.once('close', pass);
+      else next();
+    };
+    const handler: Handler = (_, response) => void response.end(`${++handled}`);
+    await using app = await App.start(express().use(slow, createLimiter({ rate: '2/1h' }).express(), handler));
+    await app.get();
+
+    for (const expected of [1, 2]) {
+      connect(app.port, '127.0.0.1').resume().end('GET /slow HTTP/1.1\r\nHost: a\r\n\r\n');
+      await eventually('the request passes the middleware', () => passed === expected);
+    }
+    assert.deepEqual(await app.statuses({}), [429]);
+    assert.equal(handled, 2);
   });
 
   it('can have a port, and is that of the connection if it is not an address', async () => {
@@ -299,5 +350,103 @@ describe('adapters', () => {
       () => Reflect.apply(fetch, undefined, [() => new Response()]),
       /^TypeError: fetch: requires clientIp or key/,
     );
+  });
+});
+
+describe('a denied request in Fastify', () => {
+  it('does not run its handler if the client leaves while an onSend hook waits', async () => {
+    let handled = 0;
+    const isWaiting = Promise.withResolvers<void>();
+    const hasLeft = Promise.withResolvers<void>();
+    const server = fastify();
+    server.addHook('onRequest', createLimiter({ rate: '1/1h' }).fastify());
+    server.addHook('onSend', async (request, reply) => {
+      if (request.url !== '/?wait') return;
+      isWaiting.resolve();
+      await once(reply.raw, 'close');
+      await new Promise(setImmediate);
+      hasLeft.resolve();
+    });
+    server.get('/', async () => `${++handled}`);
+    await server.ready();
+    await using app = await App.start(server.routing);
+    await app.get();
+
+    const socket = connect(app.port, '127.0.0.1');
+    socket.write('GET /?wait HTTP/1.1\r\nHost: a\r\n\r\n');
+    await isWaiting.promise;
+    socket.destroy();
+    await hasLeft.promise;
+    assert.equal((await app.get()).status, 429);
+    assert.equal(handled, 1);
+  });
+});
+
+describe('a key function', () => {
+  class UserId {
+    readonly #text: string;
+    constructor(text: string) {
+      this.#text = text;
+    }
+    toString(): string {
+      return this.#text;
+    }
+  }
+
+  /** Returns the statuses of requests for which the function returns these keys, and the warnings. */
+  async function resultOf(...keys: readonly unknown[]) {
+    const { lines, logger } = warnings();
+    const left = [...keys];
+    const key = (): Key => left.shift() as Key;
+    const handler = createLimiter({ rate: '1/1h', logger }).fetch(() => new Response(), { key });
+    const statuses: number[] = [];
+    for (const _ of keys) statuses.push((await handler(new Request('http://a/'))).status);
+    return { statuses, warnings: lines.length };
+  }
+
+  it('can return an ID object, which counts as its text', async () => {
+    const [ada, bob] = [new UserId('ada'), new UserId('bob')];
+    const { statuses } = await resultOf(ada, bob, 'ada', { default: bob }, [ada, bob], ['ada', 'bob']);
+    assert.deepEqual(statuses, [200, 200, 429, 429, 200, 429]);
+  });
+
+  it('can return bytes that are not UTF-8', async () => {
+    const { statuses } = await resultOf(Buffer.of(0xfe), Buffer.of(0xff), Buffer.of(0xff));
+    assert.deepEqual(statuses, [200, 200, 429]);
+  });
+
+  it('cannot return objects without a text of their own', async () => {
+    const keys = [{ toString: 'ada' }, Object.create(null), new Map(), new Date(), new Error(), [{}], [['a']]];
+    assert.deepEqual((await resultOf(...keys)).statuses, Array(keys.length).fill(400));
+  });
+
+  it('causes one warning if it never returns a valid key', async () => {
+    for (const key of [undefined, null, '', { id: 1 }]) {
+      assert.equal((await resultOf(...Array(20).fill(key))).warnings, 1);
+    }
+    assert.equal((await resultOf(undefined, 'ada', ...Array(20).fill(undefined))).warnings, 0);
+  });
+
+  it('does not let the request pass if it rejects without an error', async () => {
+    const middleware = createLimiter({ rate: '1/1h' }).express({ key: () => Promise.reject() });
+    await using app = await App.start(express().set('env', 'test').use(middleware, hello));
+    assert.equal((await app.get()).status, 500);
+  });
+});
+
+describe('a handler of the Fetch API', () => {
+  const key = (): string => 'ada';
+
+  it('may return nothing, or a response that cannot be copied', async () => {
+    for (const result of [undefined, null, Response.error()]) {
+      const handler = createLimiter({ rate: '1/1h' }).fetch(() => result, { key });
+      assert.equal(await handler(new Request('http://a/')), result);
+      assert.equal((await handler(new Request('http://a/')))?.status, 429);
+    }
+  });
+
+  it('releases its permit without a response', async () => {
+    const handler = createLimiter({ algorithm: 'concurrency', max: 1 }).fetch(() => {}, { key });
+    for (let i = 0; i < 3; i++) assert.equal(await handler(new Request('http://a/')), undefined);
   });
 });

@@ -102,6 +102,28 @@ describe('options of a limiter', () => {
     );
   });
 
+  it('can be a client of node-redis', () => {
+    const accessOf = (options: object) => {
+      const client = { isOpen: false, options };
+      const { redis } = readOptions({ name: 'api', rate: '1/1s', redis: client }, {}).config;
+      const { address, database } = redis?.url ?? {};
+      return { ...address, database, password: redis?.password, tls: redis?.tls };
+    };
+    const socket = { host: 'redis.test', port: 7000, tls: true, ca: 'x', keepAlive: 5000 };
+    const expected = { host: 'redis.test', port: 7000, database: 3, password: 'p/' };
+    assert.deepEqual(accessOf({ socket, database: 3, password: 'p/' }), { ...expected, tls: { ca: 'x' } });
+    assert.deepEqual(accessOf({ url: 'redis://:p%2F@redis.test:7000/3' }), { ...expected, tls: undefined });
+    assert.partialDeepStrictEqual(accessOf({}), { host: 'localhost', port: 6379 });
+  });
+
+  it('name the reason if a client cannot be used', () => {
+    const errorWith = (redis: object): string => errorOf({ name: 'api', rate: '1/1s', redis });
+    assert.match(errorWith({ isOpen: false }), /only clients of a single server/);
+    assert.match(errorWith({ options: { socket: { path: '/run/redis.sock' } } }), /Unix socket/);
+    assert.match(errorWith(new Redis('/run/redis.sock', { lazyConnect: true })), /Unix socket/);
+    assert.match(errorWith({ options: { credentialsProvider: {} } }), /credentialsProvider/);
+  });
+
   it('share counters if they have the same Redis', () => {
     const sharedOf = (redis: string, name: string): string | undefined =>
       readOptions({ name, rate: '1/1s', redis }, {}).shared;

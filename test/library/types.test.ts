@@ -17,6 +17,8 @@ declare global { namespace Express { interface Request { user?: { id: string } }
 const limiter = createLimiter({ name: 'api', rate: ['10/1s', '100/1m'], redis: process.env['REDIS_URL'] });
 limiter.express({ key: (request) => request.user?.id });
 export const GET = limiter.fetch((request: Request & { id: string }) => new Response(request.id), { key: () => 'a' });
+export const typed: (request: Request & { id: string }) => Promise<Response> = GET;
+export const proxy = limiter.fetch(async () => {}, { key: () => new URL('urn:user:1') });
 export const decision: Decision = await limiter.take(['a', 42], { cost: 5 });
 const call = await limiter.reserve({ free: 'a' });
 if (call.allowed) await call.settle(7);

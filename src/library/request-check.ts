@@ -1,0 +1,206 @@
+/** Decides on the requests of an adapter, whatever their framework is. */
+import type { AdapterOptions } from '../../types/index.d.ts';
+import { badRequest } from '../limiter/problem.ts';
+import type { RequestDecision } from '../limiter/request-decision.ts';
+import { UNLIMITED } from '../limiter/request-decision.ts';
+import { ownResponse } from '../proxy/http/http-errors.ts';
+import type { DescribedRequest } from '../proxy/routing/normalized-request.ts';
+import { normalizeDescribed } from '../proxy/routing/normalized-request.ts';
+import type { TrustedProxies } from '../proxy/routing/trusted-proxies.ts';
+import { forwardedAddress } from '../proxy/routing/trusted-proxies.ts';
+import type { UntrustedProxies } from '../proxy/routing/untrusted-proxies.ts';
+import type { KeyLimiter } from './engine.ts';
+import type { KeyTexts } from './key-texts.ts';
+import type { LibraryConfig } from './options.ts';
+import { NO_ADDRESS } from './peer-address.ts';
+
+/** What all adapters of one limiter share. */
+export interface CheckContext {
+  readonly limiter: KeyLimiter;
+  readonly settings: LibraryConfig;
+  readonly trustedProxies: TrustedProxies;
+  readonly untrustedProxies: UntrustedProxies;
+  /** The limits and keys that each request has passed, because middleware can be mounted twice. */
+  readonly checked: WeakMap<object, Set<string>>;
+}
+
+/** A request and its future response, as an adapter describes them. */
+export interface AdaptedExchange extends Omit<DescribedRequest, 'peer'> {
+  /** The address of the connection; undefined if it has ended before the address was read. */
+  readonly peer: string | undefined;
+  /** Resolves with the status of the response, or undefined if the client has left before it. */
+  readonly ended: Promise<number | undefined>;
+  setHeader(name: string, value: string): void;
+}
+
+/** The response to a request that must not reach its handler. */
+export interface Denial {
+  readonly status: number;
+  readonly headers: Record<string, string>;
+  readonly body: string;
+}
+
+/** A key function is reported if it has no valid key for this number of requests from its start. */
+const KEYLESS_REQUESTS_TO_WARN = 5;
+
+const NO_KEYS: KeyTexts = new Map();
+const SOURCES_IN_TARGET: ReadonlySet<string> = new Set(['host', 'path', 'query']);
+
+/** The check of one middleware. `R` is the request of the framework, which its options receive. */
+export class RequestCheck<R extends object> {
+  readonly #context: CheckContext;
+  readonly #options: AdapterOptions<R>;
+  readonly #limits: readonly string[];
+  /** Whether a limit counts by the host, the path or the query. */
+  readonly #readsTarget: boolean;
+  /** Whether a limit can deny requests, because it is not in shadow mode. */
+  readonly #isEnforced: boolean;
+  #hasSeenKey = false;
+  #keylessRequests = 0;
+
+  /** @throws TypeError if the limits cannot apply to requests with these options */
+  constructor(context: CheckContext, options: AdapterOptions<R> = {}) {
+    const { config, names } = context.settings;
+    this.#context = context;
+    this.#options = options;
+    this.#limits = options.limits ?? names;
+    if (this.#limits.length === 0) {
+      throw new TypeError(`limits: missing (such as ${[...config.limits.keys()].join(', ')})`);
+    }
+
+    const limits = this.#limits.flatMap((name) => config.limits.get(name) ?? []);
+    const sources = options.key ? [] : limits.flatMap(({ key }) => key.flat());
+    if (sources.some(({ kind }) => kind === 'body' || kind === 'route')) {
+      const hint = 'set the option key: (request) => …';
+      throw new TypeError(`key: adapters read neither bodies nor routes (${hint})`);
+    }
+    this.#readsTarget = sources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
+    this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');
+  }
+
+  /**
+   * Charges a request and sets the headers of its response. Resolves with undefined if the request
+   * may reach its handler. Rejects if a function of the application throws.
+   */
+  async run(request: R, exchange: AdaptedExchange): Promise<Denial | undefined> {
+    const { response, headers, charges } = await this.#decide(request, exchange);
+    void exchange.ended.then((status) => {
+      if (status !== undefined) charges?.meter?.begin(status, []);
+      charges?.settle(true);
+    });
+
+    setHeaders(exchange, headers);
+    if (response === undefined) return undefined;
+
+    const { status, contentType, body, fields } = ownResponse(response, headers, exchange.fields);
+    setHeaders(exchange, fields);
+    return { status, headers: { 'Content-Type': contentType }, body };
+  }
+
+  async #decide(request: R, exchange: AdaptedExchange): Promise<RequestDecision> {
+    const { limiter, trustedProxies, untrustedProxies } = this.#context;
+
+    // Otherwise, a throttled client would get another quota by resetting its connections.
+    const address = this.#addressFromApplication(request) ?? exchange.peer;
+    if (address === undefined && this.#isEnforced) {
+      return invalidKey('The connection has ended before the address of the client was known.');
+    }
+
+    const keys = this.#options.key && this.#readKeys(await this.#options.key(request));
+    if (keys instanceof TypeError) return invalidKey(keys.message);
+
+    const limits = this.#takeUncheckedLimits(request, keys);
+    if (limits.length === 0) return UNLIMITED;
+
+    const described = { ...exchange, peer: address ?? NO_ADDRESS };
+    const normalized = normalizeDescribed(described, trustedProxies);
+    if (keys === undefined) {
+      untrustedProxies.observe(normalized.clientIp, normalized.head.forwardedFor);
+    }
+
+    // Limits would not apply to a request that they cannot read.
+    if (this.#readsTarget && normalized.error) return { ...UNLIMITED, response: normalized.error };
+    return limiter.decide(normalized, limits, keys);
+  }
+
+  /** Returns the client address from `clientIp`, or from a framework that knows the proxies. */
+  #addressFromApplication(request: R): string | undefined {
+    let addresses: unknown;
+    if (this.#options.clientIp !== undefined) {
+      addresses = this.#options.clientIp(request);
+    } else if (this.#context.settings.config.trustedProxies.length === 0 && 'ip' in request) {
+      addresses = request.ip;
+    }
+
+    if (typeof addresses !== 'string') return undefined;
+    return forwardedAddress(addresses.slice(addresses.lastIndexOf(',') + 1));
+  }
+
+  /**
+   * Reads the result of the key function. An invalid key is returned as an error instead of being
+   * thrown, because a client can cause it, for example with an object in JSON.
+   */
+  #readKeys(key: unknown): KeyTexts | TypeError {
+    if (key === undefined || key === null) {
+      this.#countKeylessRequest(`it has returned ${key}`);
+      return NO_KEYS;
+    }
+
+    try {
+      const keys = this.#context.limiter.keyTexts.read(key, this.#limits);
+      this.#hasSeenKey = true;
+      return keys;
+    } catch (error) {
+      if (!(error instanceof TypeError)) throw error;
+      this.#countKeylessRequest(error.message);
+      return error;
+    }
+  }
+
+  /** Warns once about a key function that has never worked. */
+  #countKeylessRequest(reason: string): void {
+    if (this.#hasSeenKey) return;
+    this.#keylessRequests += 1;
+    if (this.#keylessRequests !== KEYLESS_REQUESTS_TO_WARN) return;
+
+    const hint =
+      'Check that the function returns the key, and that the limiter runs after authentication ' +
+      'and body parsing. Ignore this warning if these requests really have no key.';
+    const fields = { limits: this.#limits, requests: this.#keylessRequests, reason, hint };
+    const message = 'the key function has not returned a key yet, so its limits count nothing';
+    this.#context.settings.logger.warn(fields, message);
+  }
+
+  /** Returns the limits that have not checked this request with this key yet, and records them. */
+  #takeUncheckedLimits(request: R, keys: KeyTexts | undefined): readonly string[] {
+    const checked = this.#context.checked.get(request) ?? new Set();
+    this.#context.checked.set(request, checked);
+
+    const unchecked: string[] = [];
+    for (const name of this.#limits) {
+      const id = keys === undefined ? name : JSON.stringify([name, keys.get(name)]);
+      if (!checked.has(id)) unchecked.push(name);
+      checked.add(id);
+    }
+
+    // The limiter prepares each array once, so the usual case returns the same array.
+    return unchecked.length === this.#limits.length ? this.#limits : unchecked;
+  }
+}
+
+function invalidKey(detail: string): RequestDecision {
+  return { ...UNLIMITED, response: badRequest('bad_key', detail) };
+}
+
+/** @param fields names and values, alternating */
+function setHeaders(exchange: AdaptedExchange, fields: readonly string[]): void {
+  let name: string | undefined;
+  for (const text of fields) {
+    if (name === undefined) {
+      name = text;
+    } else {
+      exchange.setHeader(name, text);
+      name = undefined;
+    }
+  }
+}
