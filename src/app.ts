@@ -7,13 +7,15 @@ import type { Address } from './config/config.ts';
 import type { ConfigSource } from './config/reload-thread.ts';
 import { withDeadline } from './core/clock.ts';
 import { reasonOf } from './core/errors.ts';
+import { ErrorLog } from './core/logger.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
 import { removeUnusedSocket } from './proxy/http/listener.ts';
 import { Reloader } from './reloader.ts';
 import { checkRoutes } from './services/check-routes.ts';
 import { explainRequest } from './services/explain.ts';
-import { decideForProxy } from './services/forward-auth.ts';
+import type { Check } from './services/forward-auth.ts';
+import { decideForProxy, denyingAfterErrors } from './services/forward-auth.ts';
 import { warmUp } from './warm-up.ts';
 import type { WorkerPool } from './workers/worker-pool.ts';
 
@@ -145,7 +147,10 @@ export class App {
         untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
         store: () => this.#store(),
       },
-      (admin) => checkRoutes(admin, (original) => decideForProxy(gateway.router, original, limiter.limits)),
+      (admin) => {
+        const check: Check = (original) => decideForProxy(gateway.router, original, limiter.limits);
+        return checkRoutes(admin, denyingAfterErrors(check, new ErrorLog(clock, logs.logger)));
+      },
     );
   }
 

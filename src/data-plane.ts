@@ -7,6 +7,7 @@ import type { Clock } from './core/clock.ts';
 import { mapInSteps } from './core/clock.ts';
 import { SluiceError } from './core/errors.ts';
 import type { Logger } from './core/logger.ts';
+import { ErrorLog } from './core/logger.ts';
 import { availableMemory, memoryBudget } from './core/memory-budget.ts';
 import type { Random } from './core/random.ts';
 import type { SharingName } from './core/types.ts';
@@ -17,7 +18,7 @@ import type { Route } from './proxy/routing/router.ts';
 import type { ProxySnapshot } from './proxy/snapshot.ts';
 import { checkService } from './services/check-service.ts';
 import type { Check } from './services/forward-auth.ts';
-import { decideForProxy, MAX_CHECK_HEADER_BYTES } from './services/forward-auth.ts';
+import { decideForProxy, denyingAfterErrors, MAX_CHECK_HEADER_BYTES } from './services/forward-auth.ts';
 import { grpcService } from './services/grpc-service.ts';
 import type { RateLimitService } from './services/rate-limit/rate-limit-service.ts';
 import type { HitCounter } from './sharing/redis/hit-counters.ts';
@@ -143,7 +144,8 @@ export class DataPlane {
     if (forwardAuth !== undefined) {
       const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
       const deps = { clock: this.#clock, logger: this.#logger };
-      const service = checkService(check, forwardAuth.token ?? admin.token, deps);
+      const errors = new ErrorLog(this.#clock, this.#logger);
+      const service = checkService(denyingAfterErrors(check, errors), forwardAuth.token ?? admin.token, deps);
       await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', { headerBytes: MAX_CHECK_HEADER_BYTES });
     }
     this.#isListening = true;

@@ -131,6 +131,7 @@ export class Instance {
       header: (name: string) => (name === 'x-cost' ? String(cost) : undefined),
       cookie: () => undefined,
       query: () => undefined,
+      queryField: () => undefined,
     };
     return this.#limits.decide(request, { decided() {}, roundTrip() {}, fallback: onFallback });
   }

@@ -28,6 +28,8 @@ export class Evaluation implements Charges {
   readonly shadowDenied: string[] = [];
   /** Whether an enforced limit has denied the request. */
   isDenied = false;
+  /** Enforced limits that could not read their key or cost because of an unexpected error. */
+  readonly failed: string[] = [];
   /** undefined: all costs are known before the response. */
   meter: Metering | undefined = undefined;
   readonly #strategies: readonly Strategy[];
@@ -73,6 +75,14 @@ export class Evaluation implements Charges {
   run(): Promise<void> | undefined {
     if (this.#strategies.length > 1) this.#findKnownDenials();
     return this.#reserveNext();
+  }
+
+  /** Whether a limit is used up, as far as this instance knows. Charges nothing. */
+  async expectsDenial(): Promise<boolean> {
+    for (const rate of this.rates) {
+      if (await isUsedUp(rate)) return true;
+    }
+    return false;
   }
 
   /** Finds denials that Redis or a leader would repeat, before other strategies charge the request in vain. */
@@ -217,6 +227,15 @@ export class Evaluation implements Charges {
       this.#context.errors.report(strategy.sharing, error);
     }
   }
+}
+
+async function isUsedUp(rate: AppliedRate): Promise<boolean> {
+  const { strategy, cost, policy } = rate;
+  if (isRemote(strategy)) return strategy.knownDenial?.(rate) !== undefined;
+
+  const { remaining } = await strategy.peek(rate);
+  const needed = policy.algorithm === 'concurrency' ? 1 : Math.max(1, cost);
+  return remaining < needed;
 }
 
 function codeOf(failure: unknown): string | undefined {

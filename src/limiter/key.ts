@@ -27,7 +27,8 @@ export class KeyReader {
   readonly #parts: readonly (readonly Alternative[])[];
   readonly #hasCredentials: boolean;
 
-  constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number) {
+  /** @param isRequired whether requests without the key are denied */
+  constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number, isRequired = false) {
     this.#parts = parts.map((sources) => {
       const tags = sources.map((source, i) =>
         i === 0 ? '' : `${'name' in source ? `${source.kind}:${escapeValue(source.name)}` : source.kind}=`,
@@ -36,7 +37,10 @@ export class KeyReader {
       return sources.map((source, i) => {
         const isShared = hasSeveral && isCredential(source);
         const tag = tags[isShared ? sources.findIndex(isCredential) : i] ?? '';
-        return { source, read: keyReaderOf(source, ipv6Prefix), writtenTag: tags[i] ?? '', tag, isShared };
+        const isOptional = !isRequired && i === sources.length - 1;
+        const read =
+          source.kind === 'body' && isOptional ? optionalBodyReader(source.name) : keyReaderOf(source, ipv6Prefix);
+        return { source, read, writtenTag: tags[i] ?? '', tag, isShared };
       });
     });
     this.#hasCredentials = parts.flat().some(isSecret);
@@ -246,7 +250,7 @@ export function readerOf(source: KeySource, ipv6Prefix: number): Alternative['re
       // Clients can invent methods, and each name would be a new counter.
       return ({ method }) => (KNOWN_METHODS.has(method) ? method : 'OTHER');
     case 'body':
-      return (request) => bodyValue(request, source.name);
+      return bodyReader(source.name);
     case 'header':
     case 'cookie':
     case 'query':
@@ -262,16 +266,37 @@ export function readerOf(source: KeySource, ipv6Prefix: number): Alternative['re
   }
 }
 
-/** A field of the body; or of the query, because frameworks such as Rails and Laravel merge them. */
-function bodyValue(request: LimitedRequest, path: string): string | undefined {
-  const [inBody, inQuery] = [request.body?.field(path), request.query(path)];
-  const value = String(inBody ?? inQuery ?? '');
-  if ((inBody !== undefined && inQuery !== undefined) || value.includes('\0')) {
+/**
+ * Reads a field of the body. Frameworks such as Rails and Laravel merge body and query, so the
+ * query counts in requests without a body. Next to a body, it could be a decoy that avoids
+ * `whenMissing: deny` or a later source, while the application finds another value in the body.
+ */
+function bodyReader(path: string): Alternative['read'] {
+  const read = optionalBodyReader(path);
+  return (request) => {
+    if (request.body === undefined || request.queryField(path) === undefined) return read(request);
     throw new AmbiguousField(
-      `The field ${path} must be either in the body or in the query: a rate limit depends on it.`,
+      `The field ${path} must be in the body, and not in the query: a rate limit depends on it.`,
     );
-  }
-  return folded(value);
+  };
+}
+
+/**
+ * Reads a field of the body, or else of the query, for a limit that does not apply without it. A
+ * decoy in the query gains nothing there.
+ */
+function optionalBodyReader(path: string): Alternative['read'] {
+  return (request) => {
+    const inBody = request.body?.field(path);
+    const inQuery = request.queryField(path);
+    const value = String(inBody ?? inQuery ?? '');
+    if ((inBody !== undefined && inQuery !== undefined) || value.includes('\0')) {
+      throw new AmbiguousField(
+        `The field ${path} must be either in the body or in the query: a rate limit depends on it.`,
+      );
+    }
+    return folded(value);
+  };
 }
 
 function readPart(part: readonly Alternative[], request: LimitedRequest): string | undefined {
@@ -429,6 +454,12 @@ export interface LimitedRequest {
    * @throws AmbiguousField if it is repeated or has an ambiguous spelling
    */
   query(name: string): string | undefined;
+  /**
+   * Like {@link query}, for a field of the body, whose name has more spellings.
+   *
+   * @throws AmbiguousField
+   */
+  queryField(path: string): string | undefined;
 }
 
 /** The body of a request: a JSON object or a form. */
@@ -437,6 +468,8 @@ export interface RequestFields {
   readonly json: JsonFields | undefined;
   /** As received. */
   readonly content: Buffer;
+  /** The size of the content, in which each embedded file counts as a short text. */
+  readonly textBytes: number;
   /**
    * A value; of a form, always a string. undefined if missing or `null`.
    * @param path one of those in `LimitSet.body`

@@ -41,7 +41,7 @@ export interface Limit {
 }
 
 export function compileLimit(config: LimitConfig, strategy: Strategy, deps: PlanDeps): Limit {
-  const key = new KeyReader(config.key, config.ipv6Prefix);
+  const key = new KeyReader(config.key, config.ipv6Prefix, config.whenMissing === 'deny');
   const response = throttledResponse(config.response);
   const limit = {
     name: config.name,

@@ -24,7 +24,7 @@ import type { KeyAdmin } from './key-admin.ts';
 import { checkOf, LimitKeys } from './key-admin.ts';
 import type { Limit } from './limit.ts';
 import { compileLimit, findPlan, isPreflight, MAX_COST, readCost, sourceOf, withCost } from './limit.ts';
-import { badRequest, costTooHigh, quotaExceeded, reducedCapacity } from './problem.ts';
+import { badRequest, costTooHigh, INTERNAL_ERROR, quotaExceeded, reducedCapacity } from './problem.ts';
 import { RateLimitFields, withCostField } from './rate-limit-headers.ts';
 import type {
   CredentialNames,
@@ -184,8 +184,40 @@ class RouteLimits implements LimitSet {
     if (callers === undefined || request.call !== undefined) return undefined;
     if (!callers.isNeeded(this.#callerNeeds)) return undefined;
     const known = ({ denial }: Caller): RequestDecision | undefined => denial && { ...UNLIMITED, ...denial };
-    const caller = request.caller ?? callers.find(request, this.#callerNeeds);
-    return caller instanceof Promise ? caller.then(known) : known(caller);
+    try {
+      const caller = request.caller ?? callers.find(request, this.#callerNeeds);
+      if (!(caller instanceof Promise)) return known(caller);
+      return caller.then(known, (error: unknown) => this.#unidentified(error));
+    } catch (error) {
+      return this.#unidentified(error);
+    }
+  }
+
+  /** After an unexpected error in the search for the caller, the client may be a blocked one. */
+  #unidentified(error: unknown): RequestDecision {
+    this.#context.errors.report('limiter', error);
+    return INTERNAL_ERROR;
+  }
+
+  async deniesWithoutBody(request: LimitedRequest): Promise<RequestDecision | undefined> {
+    const evaluation = new Evaluation(this.#strategies, this.#context, undefined);
+    try {
+      if (isPreflight(request)) return undefined;
+      for (const limit of this.#limits) {
+        if (limit.shadow || limit.bodyKeys.length > 0) continue;
+        const denied = this.#apply(limit, request, 'header', evaluation);
+        if (denied !== undefined) return denied;
+      }
+      if (!(await evaluation.expectsDenial())) return undefined;
+
+      // Only a real check has the numbers for the response. It is allowed if units have just returned.
+      await evaluation.run();
+      if (evaluation.isDenied) return this.#respond(evaluation, this.#headers, request.route);
+    } catch (error) {
+      this.#context.errors.report('limiter', error);
+    }
+    evaluation.refund();
+    return undefined;
   }
 
   decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision> {
@@ -233,10 +265,11 @@ class RouteLimits implements LimitSet {
     try {
       const preflight = isPreflight(request);
       for (const limit of this.#limits) {
-        const denied = this.#apply(limit, request, preflight, evaluation);
+        const denied = this.#apply(limit, request, preflight ? 'preflight' : 'request', evaluation);
         if (denied !== undefined) return denied;
       }
-      if (evaluation.limits.length + evaluation.shadowDenied.length === 0) return UNLIMITED;
+      const { limits, shadowDenied, failed } = evaluation;
+      if (limits.length + shadowDenied.length + failed.length === 0) return UNLIMITED;
       // Preflights do not use the client's quota, so their responses do not report it.
       const headers = preflight || request.call !== undefined ? 'none' : this.#headers;
       const pending = evaluation.run();
@@ -277,12 +310,8 @@ class RouteLimits implements LimitSet {
   }
 
   /** Adds the limit to the evaluation if it applies. Returns a decision if the request is denied without a check. */
-  #apply(
-    limit: Limit,
-    request: LimitedRequest,
-    preflight: boolean,
-    evaluation: Evaluation,
-  ): RequestDecision | undefined {
+  #apply(limit: Limit, request: LimitedRequest, subject: Subject, evaluation: Evaluation): RequestDecision | undefined {
+    const preflight = subject === 'preflight';
     if (request.isCheck && (limit.isMetered || limit.bodyKeys.length > 0)) return undefined;
     const isExempt = request.caller?.isExempt === true;
     const { call } = request;
@@ -299,6 +328,10 @@ class RouteLimits implements LimitSet {
       if ((isExempt || planned === undefined) && (preflight || plan.total === undefined)) return undefined;
       // Without rates, the units only count as usage.
       const rates = (isExempt ? undefined : planned) ?? [];
+      if (subject === 'header' && hasCostInBody(limit)) {
+        this.#meterOf(request, evaluation).addUnread(limit, plan, rates, key);
+        return undefined;
+      }
       const cost = preflight ? 1 : call === undefined ? readCost(limit.cost.request, request) : call.cost;
       if (cost === undefined) {
         if (limit.shadow) return undefined;
@@ -312,14 +345,23 @@ class RouteLimits implements LimitSet {
         if (preflight) applied.units = 0;
         return undefined;
       }
-      evaluation.meter ??= new Metering(evaluation, request, this.#context, this.#maxOutput);
-      const response = evaluation.meter.add(limit, plan, rates, key, cost);
+      const response = this.#meterOf(request, evaluation).add(limit, plan, rates, key, cost);
       return response && { ...UNLIMITED, response };
     } catch (error) {
-      if (!(error instanceof AmbiguousField)) throw error;
-      // Shadow limits never deny requests.
-      return limit.shadow ? undefined : { ...UNLIMITED, response: badRequest('ambiguous_credential', error.message) };
+      if (error instanceof AmbiguousField) {
+        // Shadow limits never deny requests.
+        return limit.shadow ? undefined : { ...UNLIMITED, response: badRequest('ambiguous_credential', error.message) };
+      }
+      // A client may be able to cause the error, so the other limits must still decide.
+      this.#context.errors.report('limiter', error);
+      if (!allowsAfterError(limit)) evaluation.failed.push(limit.name);
+      return undefined;
     }
+  }
+
+  #meterOf(request: LimitedRequest, evaluation: Evaluation): Metering {
+    evaluation.meter ??= new Metering(evaluation, request, this.#context, this.#maxOutput);
+    return evaluation.meter;
   }
 
   async #respondLater(
@@ -338,7 +380,12 @@ class RouteLimits implements LimitSet {
 
   /** Reports the decisions of the limits, and creates the response to the client. */
   #respond(evaluation: Evaluation, headers: HeaderStyle, route: string): RequestDecision {
-    const { isDenied, shadowDenied } = evaluation;
+    const { isDenied, shadowDenied, failed } = evaluation;
+    if (!isDenied && failed.length > 0) {
+      evaluation.refund();
+      return { ...INTERNAL_ERROR, denied: failed };
+    }
+
     evaluation.meter?.decided(isDenied);
     const fields = new RateLimitFields(headers, isDenied);
     const denied: string[] = [];
@@ -392,15 +439,28 @@ class RouteLimits implements LimitSet {
     else evaluation.report(limit, result === 'unavailable' ? 'denied' : result);
   }
 
-  /** A bug in the limiter must not block all requests, unless `onFailure` is `deny`. */
+  /** Decides after an unexpected error that belongs to no single limit, and so to all of them. */
   #failed(error: unknown, evaluation: Evaluation): RequestDecision {
     this.#context.errors.report('limiter', error);
-    const denied = this.#limits.filter((limit) => limit.onFailure === 'deny' && !limit.shadow).map(({ name }) => name);
+    const denied = this.#limits.filter((limit) => !allowsAfterError(limit)).map(({ name }) => name);
     // Permits that the request may already hold are released when it ends.
-    if (denied.length === 0) return { ...UNLIMITED, charges: evaluation };
+    if (denied.length === 0 && !evaluation.isDenied) return { ...UNLIMITED, charges: evaluation };
+
     evaluation.refund();
-    return { ...UNLIMITED, response: reducedCapacity(denied), denied, headers: ['Retry-After', '1'] };
+    return { ...INTERNAL_ERROR, denied };
   }
+}
+
+/** What limits decide on. `header`: a request whose body has not been read yet. */
+type Subject = 'request' | 'preflight' | 'header';
+
+/** Whether a request may continue after an unexpected error in this limit. */
+function allowsAfterError({ shadow, onFailure }: Limit): boolean {
+  return shadow || onFailure === 'allow';
+}
+
+function hasCostInBody({ cost: { request, llmTokens } }: Limit): boolean {
+  return llmTokens !== undefined || (typeof request === 'object' && 'body' in request);
 }
 
 /** Denies the request without a check. A shadow limit only reports that. */
@@ -491,5 +551,6 @@ function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
     for (const path of [...own, ...(llmTokens === undefined ? [] : LLM_REQUEST_PATHS)]) paths.add(path);
     if (!shadow && (own.length > 0 || (llmTokens !== undefined && reserve === 'max'))) isRequired = true;
   }
-  return paths.size === 0 ? undefined : { isRequired, paths: [...paths] };
+  const keyPaths = limits.flatMap(({ bodyKeys }) => bodyKeys);
+  return paths.size === 0 ? undefined : { isRequired, paths: [...paths], keyPaths };
 }

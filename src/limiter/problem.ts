@@ -1,6 +1,7 @@
 import type { ResponseConfig } from '../config/config.ts';
 import { PROBLEMS } from './rate-limit-headers.ts';
 import type { ProblemResponse, RequestDecision } from './request-decision.ts';
+import { UNLIMITED } from './request-decision.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
@@ -90,6 +91,20 @@ export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
 export function badRequest(code: string, detail: string): ProblemResponse {
   return { ...problem(400, { type: 'about:blank', title: 'Bad Request' }, detail, { code }), code };
 }
+
+/** The decision on a request that cannot be checked because of a bug in Sluice. */
+export const INTERNAL_ERROR: RequestDecision = {
+  ...UNLIMITED,
+  response: {
+    ...problem(
+      500,
+      { type: 'about:blank', title: 'Internal Server Error' },
+      'The rate limiter encountered an internal error.',
+      { code: 'internal' },
+    ),
+    code: 'internal',
+  },
+};
 
 /** The 400 response to a request that could exceed a limit on its own. @param input the part of its input */
 export function costAboveLimit(limit: string, capacity: number, input: number, units: number): ProblemResponse {

@@ -12,6 +12,13 @@ export interface LimitSet {
   /** Checks and charges one request. Returns a promise only if a limit needs I/O. Never throws or rejects. */
   decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision>;
   /**
+   * Finds a denial that no body can change, without asking Redis or a leader. Call it after
+   * `denies`. Charges nothing, and never rejects.
+   *
+   * @returns undefined if no denial is known, so that the request needs `decide`
+   */
+  deniesWithoutBody(request: LimitedRequest): Promise<RequestDecision | undefined>;
+  /**
    * These limits and those of another route, each once.
    * @param skipsMissing whether the added limits ignore `whenMissing: deny`
    */
@@ -51,6 +58,8 @@ export interface NeededBody {
   readonly isRequired: boolean;
   /** Fields of the body, such as `user.name`. */
   readonly paths: readonly string[];
+  /** The paths that are a part of a key. */
+  readonly keyPaths: readonly string[];
 }
 
 export interface Charges {
@@ -84,7 +93,7 @@ export const UNLIMITED: RequestDecision = {
 };
 
 export interface ProblemResponse {
-  /** 429: a limit denies the request. 403: the key is blocked. 503: `onFailure: deny`. 400: invalid key or cost. */
+  /** 429: a limit denies the request. 403: the key is blocked. 503: `onFailure: deny`. 400: invalid key or cost. 500: a bug. */
   readonly status: number;
   /** What happened, as a sentence. */
   readonly detail: string;

@@ -1,11 +1,12 @@
 import { Buffer } from 'node:buffer';
 import { STATUS_CODES } from '../core/http.ts';
 import type { ErrorLog } from '../core/logger.ts';
+import type { Steps } from '../core/steps.ts';
+import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
-import { JsonFields } from '../limiter/costs/json-fields.ts';
 import { countedAddress } from '../limiter/key.ts';
 import { withCharset } from '../limiter/problem.ts';
-import type { ProblemResponse, RequestDecision } from '../limiter/request-decision.ts';
+import type { NeededBody, ProblemResponse, RequestDecision } from '../limiter/request-decision.ts';
 import type { ForwardingContext } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
 import { changedFields } from './forwarding/header-changes.ts';
@@ -17,10 +18,12 @@ import { HTTP_ERRORS, ownResponse } from './http/http-errors.ts';
 import type { ClientRequest, ClientResponse } from './http/http-message.ts';
 import { READ_BYTES } from './http/read-buffer.ts';
 import { loggedPath, NormalizedRequest } from './routing/normalized-request.ts';
-import { readFields, separatorOf } from './routing/request-fields.ts';
+import type { BodyFormat } from './routing/request-fields.ts';
+import { failedFields, formatOf, readFields } from './routing/request-fields.ts';
 import type { Route } from './routing/router.ts';
 import { redirectLocation } from './routing/target-path.ts';
 import type { Snapshot } from './snapshot.ts';
+import type { StepQueue } from './step-queue.ts';
 
 /** Heap bytes of a request in progress, without header and body. */
 const EXCHANGE_BYTES = 4_000;
@@ -34,6 +37,19 @@ export interface ExchangeContext extends ForwardingContext {
   /** undefined: requests are not traced. */
   readonly tracer: Tracer | undefined;
   readonly snapshot: Snapshot;
+  /** Reads the fields of large request bodies. */
+  readonly bodySteps: StepQueue;
+}
+
+/** A request whose decision waits for its body. */
+interface PendingBody {
+  readonly route: Route;
+  readonly needed: NeededBody;
+  readonly format: BodyFormat;
+  /** Reads the fields once the body is complete. It is undefined until then. */
+  steps: Steps<void> | undefined;
+  /** The check without the body. It is undefined in the turn in which the request begins. */
+  earlyCheck: Promise<void> | undefined;
 }
 
 /** One request and its response: from the parsed header until the last byte is flushed and the request is counted. */
@@ -53,9 +69,7 @@ export class Exchange implements CarrierUser {
   readonly #startedAt: number;
   /** The request body, if it is received before the decision. */
   body: RequestBody | undefined = undefined;
-  /** Reads a JSON body as it arrives. A long one would delay other requests if it were read at once. */
-  #json: JsonFields | undefined = undefined;
-  #isReceiving = false;
+  #pendingBody: PendingBody | undefined = undefined;
   #bodyMovedAt = 0;
   #decision: RequestDecision | undefined = undefined;
   #forwarding: Forwarding | undefined = undefined;
@@ -126,51 +140,109 @@ export class Exchange implements CarrierUser {
     else if (maxBodyBytes !== undefined && (request.head.contentLength ?? 0) > maxBodyBytes) {
       this.respondWithError(HTTP_ERRORS.bodyTooLarge);
     } else if (route.limits.body === undefined || this.received.complete) this.#decide(route);
-    else this.#receiveBody(route);
+    else this.#identifyCaller(route, route.limits.body);
+  }
+
+  /** Denies blocked clients and invalid tokens before their body is read. */
+  #identifyCaller(route: Route, needed: NeededBody): void {
+    const proceed = (denial: RequestDecision | undefined): void => {
+      if (denial !== undefined) this.#decided(route, denial);
+      else if (!this.#over && !this.response.started) this.#receiveBody(route, needed);
+    };
+    const denial = route.limits.denies(this.request);
+    if (denial instanceof Promise) void denial.then(proceed);
+    else proceed(denial);
   }
 
   /** Receives the body before the decision, because limits read it. */
-  #receiveBody(route: Route): void {
+  #receiveBody(route: Route, needed: NeededBody): void {
     const { head } = this.received;
-    const denial = route.limits.denies(this.request);
-    if (denial !== undefined && !(denial instanceof Promise)) {
-      this.#decided(route, denial);
+    const format = formatOf(head.raw);
+    if (format === undefined || (head.contentLength ?? 0) > MAX_READ_BYTES) {
+      this.#decideAfterBody(route, format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge);
       return;
     }
-    this.#isReceiving = true;
-    const separator = separatorOf(head.raw);
-    if (separator === undefined) this.#bodyRead(HTTP_ERRORS.mediaType);
-    else if ((head.contentLength ?? 0) > MAX_READ_BYTES) this.#bodyRead(HTTP_ERRORS.bodyTooLarge);
-    else {
-      if (this.response.awaitsContinue) this.response.writeContinue();
-      this.bodyMoved();
-      if (separator === '') this.#json = new JsonFields(route.limits.body?.paths ?? NOTHING);
-      this.body = new RequestBody(this, this.#context.server.maxBodyBytes, route);
-      this.body.collect(this, MAX_READ_BYTES);
+
+    const pending: PendingBody = { route, needed, format, steps: undefined, earlyCheck: undefined };
+    this.#pendingBody = pending;
+    this.bodyMoved();
+    // Most bodies are small and arrive in this turn. Their requests need only one check.
+    this.#context.clock.endOfTurn(() => {
+      if (this.#awaitsBody(pending)) pending.earlyCheck = this.#denyWithoutBody(pending);
+    });
+    this.body = new RequestBody(this, this.#context.server.maxBodyBytes, route);
+    this.body.collect(this, MAX_READ_BYTES);
+  }
+
+  /** Responds to a client that is known to be denied, so that its body costs no memory or time. */
+  async #denyWithoutBody(pending: PendingBody): Promise<void> {
+    const denial = await pending.route.limits.deniesWithoutBody(this.request);
+    if (!this.#awaitsBody(pending)) return;
+
+    if (denial !== undefined) {
+      this.#stopReadingBody();
+      this.#decided(pending.route, denial);
+    } else if (this.response.awaitsContinue) {
+      this.response.writeContinue();
     }
   }
 
-  bodyMoved(chunk?: Buffer): void {
+  #awaitsBody(pending: PendingBody): boolean {
+    return this.#pendingBody === pending && !this.response.started;
+  }
+
+  #stopReadingBody(): void {
+    const steps = this.#pendingBody?.steps;
+    if (steps !== undefined) this.#context.bodySteps.remove(steps);
+    this.#pendingBody = undefined;
+  }
+
+  bodyMoved(): void {
     this.#bodyMovedAt = this.#context.coarseNow;
-    if (chunk !== undefined) this.#json?.write(chunk);
   }
 
   bodyBuffered(content: Buffer): void {
-    const separator = separatorOf(this.received.head.raw);
-    this.request.body = readFields(separator ?? '', content, this.#route?.limits.body?.paths ?? NOTHING, this.#json);
-    this.#bodyRead(content.length === 0 || this.request.body !== undefined ? undefined : HTTP_ERRORS.body);
+    const pending = this.#pendingBody;
+    if (pending === undefined) return;
+
+    pending.steps = this.#readBody(pending, content);
+    if (content.length <= STEP_BYTES) runAtOnce(pending.steps);
+    else this.#context.bodySteps.add(pending.steps);
+  }
+
+  /** Reads the fields of the complete body, and asks for the decision. */
+  *#readBody(pending: PendingBody, content: Buffer): Steps<void> {
+    const { route, needed, format } = pending;
+    const { request } = this;
+    const isEmpty = content.length === 0;
+    try {
+      request.body = isEmpty ? undefined : yield* readFields(format, content, needed);
+    } catch (error) {
+      request.body = failedFields(error);
+    }
+
+    const error = isEmpty || request.body !== undefined ? undefined : HTTP_ERRORS.body;
+    const decide = (): void => {
+      if (this.#awaitsBody(pending)) this.#decideAfterBody(route, error);
+    };
+    // Two checks at the same time would count a denial twice.
+    if (pending.earlyCheck === undefined) decide();
+    else void pending.earlyCheck.then(decide);
   }
 
   bodyStreams(): void {
+    const pending = this.#pendingBody;
+    if (pending === undefined) return;
+
     this.body?.pause();
-    this.#bodyRead(HTTP_ERRORS.bodyTooLarge);
+    this.#decideAfterBody(pending.route, HTTP_ERRORS.bodyTooLarge);
   }
 
   /** @param error why limits cannot read the body */
-  #bodyRead(error: HttpError | undefined): void {
-    const route = this.#route;
-    if (!this.#isReceiving || route === undefined || this.#over || this.response.started) return;
-    this.#isReceiving = false;
+  #decideAfterBody(route: Route, error: HttpError | undefined): void {
+    this.#stopReadingBody();
+    if (this.#over || this.response.started) return;
+
     // The decision itself does not include this time.
     this.#decisionMs = this.#context.clock.monotonic() - this.#startedAt;
     if (error !== undefined && route.limits.body?.isRequired === true) this.respondWithError(error);
@@ -201,7 +273,8 @@ export class Exchange implements CarrierUser {
   tick(now: number): void {
     this.#forwarding?.tick(now);
     const idleMs = this.#context.server.streamIdleTimeoutMs;
-    const isIdle = this.#isReceiving && idleMs > 0 && now - this.#bodyMovedAt - this.#context.tickMs > idleMs;
+    const isReceiving = this.#pendingBody !== undefined && !this.received.complete;
+    const isIdle = isReceiving && idleMs > 0 && now - this.#bodyMovedAt - this.#context.tickMs > idleMs;
     if (isIdle && !this.response.started) this.respondWithError(HTTP_ERRORS.streamIdle);
     if (this.#unflushed === undefined) return;
     const left = this.response.unflushed;
@@ -386,6 +459,7 @@ export class Exchange implements CarrierUser {
   #finish(at = 0): void {
     if (this.#over) return;
     this.#over = true;
+    this.#stopReadingBody();
     this.#carrier.endExchange(this);
     this.#decision?.charges?.settle(this.#forwarding?.wasSent);
     const now = at || this.#context.clock.monotonic();

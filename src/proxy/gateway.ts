@@ -32,6 +32,7 @@ import type { Service, ServiceOptions } from './service.ts';
 import { serveWith } from './service.ts';
 import type { ProxySnapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot.ts';
+import { StepQueue } from './step-queue.ts';
 
 /** The number of connections over the limit that get a 503. Further ones are closed immediately. */
 const OVER_LIMIT_CONNECTIONS = 64;
@@ -261,6 +262,7 @@ export class Gateway {
       limits: readingLimits(server),
       memory: this.#memory,
       heldWrites: new HeldWrites(clock),
+      bodySteps: new StepQueue(clock),
       register: (client) => this.#register(client),
       httpDate: () => date.text(clock.now()),
       serve: (carrier, request, response) => this.#serve(carrier, request, response),

@@ -22,8 +22,9 @@
  */
 import { TOKEN_HEADER } from '../admin/access.ts';
 import { ProblemError } from '../admin/problem-error.ts';
+import type { ErrorLog } from '../core/logger.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
-import { badRequest } from '../limiter/problem.ts';
+import { badRequest, INTERNAL_ERROR } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import { HTTP_ERRORS, ownResponse } from '../proxy/http/http-errors.ts';
@@ -153,6 +154,25 @@ export function decideForProxy(
   const decision = (route?.limits ?? limits?.set([]))?.decide(request) ?? UNLIMITED;
   if (decision instanceof Promise) return decision.then((decided) => withOwnResponse(decided, fields));
   return withOwnResponse(decision, fields);
+}
+
+/**
+ * Turns an unexpected error of a check into a denial. It must get `deniedStatus`, because proxies
+ * may be configured to allow a request after a 500.
+ */
+export function denyingAfterErrors(check: Check, errors: ErrorLog): Check {
+  const deny = (error: unknown): RequestDecision => {
+    errors.report('forward auth', error);
+    return INTERNAL_ERROR;
+  };
+  return (original) => {
+    try {
+      const decision = check(original);
+      return decision instanceof Promise ? decision.catch(deny) : decision;
+    } catch (error) {
+      return deny(error);
+    }
+  };
 }
 
 /**

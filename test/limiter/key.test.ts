@@ -46,7 +46,10 @@ describe('a key', () => {
   it('compares fields of the body as lenient applications and databases do', () => {
     const reader = new KeyReader([[{ kind: 'body', name: 'username' }]], 56);
     const readBody = (value: string | number | undefined, query = {}): string | undefined =>
-      reader.read({ ...facts({ query }), body: { json: undefined, content: Buffer.of(), field: () => value } });
+      reader.read({
+        ...facts({ query }),
+        body: { json: undefined, content: Buffer.of(), textBytes: 0, field: () => value },
+      });
     for (const value of ['ada', 'Ada ', 'ＡＤＡ', 'a\u200bda', 'ádà']) assert.equal(readBody(value), 'ada');
     assert.equal(readBody(42), '42');
     assert.equal(readBody(undefined), undefined);

@@ -407,9 +407,9 @@ describe('a counter', () => {
 describe('an unexpected exception', () => {
   const broken = { ...facts(), header: () => assert.fail('broken facts') };
 
-  it('lets the request pass and is logged', () => {
+  it('ends the request with a 500 and is logged', () => {
     const { set, logged } = bench([limit({ key: [[API_KEY]] })]);
-    assert.equal(sync(set.decide(broken)).response, undefined);
+    assert.equal(sync(set.decide(broken)).response?.status, 500);
     assert.equal(logged.length, 1);
     assert.match(logged[0] ?? '', /broken facts/);
   });
@@ -421,10 +421,5 @@ describe('an unexpected exception', () => {
       sync(set.decide(facts())).charges?.settle();
       assert.deepEqual([local.groups.length, local.permits.size], [1, 0]);
     }
-  });
-
-  it('denies the request if `onFailure` is `deny`', () => {
-    const { set } = bench([limit({ key: [[API_KEY]], onFailure: 'deny' })]);
-    assert.equal(sync(set.decide(broken)).response?.status, 503);
   });
 });

@@ -1,13 +1,14 @@
 import type { KeySource, LimitConfig } from '../../src/config/config.ts';
 import type { Logger } from '../../src/core/logger.ts';
+import { runAtOnce } from '../../src/core/steps.ts';
 import type { Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { JsonFields } from '../../src/limiter/costs/json-fields.ts';
-import type { LimitedRequest } from '../../src/limiter/key.ts';
+import type { LimitedRequest, RequestFields } from '../../src/limiter/key.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
+import { readFields } from '../../src/proxy/routing/request-fields.ts';
 import { AsyncStrategy, MemoryStrategy } from './memory-strategy.ts';
 
 export const IP: KeySource = { kind: 'ip' };
@@ -72,15 +73,19 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     header: (name) => own(parts.headers, name),
     cookie: (name) => own(parts.cookies, name),
     query: (name) => own(parts.query, name),
+    queryField: (path) => own(parts.query, path),
   };
+}
+
+/** The fields of a JSON body, as the gateway reads them. */
+export function jsonBody(content: Buffer, paths: readonly string[]): RequestFields | undefined {
+  return runAtOnce(readFields({ kind: 'json' }, content, { isRequired: false, paths, keyPaths: [] }));
 }
 
 /** A call of an LLM API. */
 export function post(set: LimitSet, body: object, path = '/v1/chat/completions'): LimitedRequest {
-  const json = new JsonFields(set.body?.paths ?? []);
   const content = Buffer.from(JSON.stringify(body));
-  json.write(content);
-  const fields = { json, content, field: (name: string) => json.field(name).value ?? undefined };
+  const fields = jsonBody(content, set.body?.paths ?? []);
   return { ...facts({ method: 'POST', path }), body: fields, bodyBytes: content.length };
 }
 

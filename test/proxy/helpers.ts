@@ -51,6 +51,7 @@ export function limitSet(decide: (facts: LimitedRequest) => RequestDecision | Pr
     and: (other) => other,
     explain: () => [],
     denies: () => undefined,
+    deniesWithoutBody: async () => undefined,
     quota: async () => ({ status: 200, detail: '', body: '' }),
   };
 }

@@ -37,7 +37,7 @@ async function startLimited(t: TestContext, options: GatewayOptions = {}, isRequ
     return user === 'mallory' ? DENIED : UNLIMITED;
   };
   const { origin } = await startUpstream(t, echo);
-  const limits = { ...limitSet(decide), body: { isRequired, paths: ['username'] } };
+  const limits = { ...limitSet(decide), body: { isRequired, paths: ['username'], keyPaths: ['username'] } };
   return { ...(await startGateway(t, { servers: [origin], limits, ...options })), users };
 }
 
@@ -75,7 +75,7 @@ test('forwards a body that a limit has read, byte for byte', async (t) => {
   assert.deepEqual(users, ['ann', 'ann', 'ann']);
 });
 
-test('reads a long JSON body as it arrives, so that other requests do not wait', async (t) => {
+test('reads a long JSON body in steps, so that other requests do not wait', async (t) => {
   const sizes: number[] = [];
   const { write } = JsonFields.prototype;
   t.mock.method(JsonFields.prototype, 'write', function (this: JsonFields, chunk: Buffer) {

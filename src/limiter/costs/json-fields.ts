@@ -71,7 +71,11 @@ export class JsonFields {
     return this.#fields.get(path) ?? NONE;
   }
 
-  /** @param chunk of up to a few MB */
+  /**
+   * Reads the next part of the text.
+   *
+   * @param chunk at most what one read of a socket returns, because expressions run over all of it
+   */
   write(chunk: Buffer): void {
     const tokens = (this.#rest + chunk.toString('latin1')).match(TOKENS) ?? [];
     const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];

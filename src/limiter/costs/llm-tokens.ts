@@ -36,9 +36,6 @@ export function tokensOf(fields: ResponseFields): { input: number; cachedInput: 
   return { input, cachedInput, output: Math.max(output, (total ?? 0) - input) };
 }
 
-/** Files in a request, such as images. Their tokens do not depend on their size. */
-const FILES = /(?:;base64,|"data":\s*")[\w+/=\\-]{2000,}/g;
-const FILE_TOKENS = ' '.repeat(2_000);
 const ASK_USAGE = ',"stream_options":{"include_usage":true}';
 /** An event that exists only because Sluice has asked for the usage. */
 const ONLY_USAGE = /^(?=.*"choices"\s*:\s*\[\s*\]).*"usage"\s*:\s*\{/s;
@@ -71,7 +68,7 @@ export class LlmCall {
   constructor(request: LimitedRequest, maxOutput: number | undefined) {
     const { body, bodyBytes = 0, path } = request;
     this.#content = body?.content;
-    this.input = body?.content.toString('latin1').replace(FILES, FILE_TOKENS).length ?? bodyBytes;
+    this.input = body?.textBytes ?? bodyBytes;
     this.output = maxOutput;
     if (body?.json === undefined) return;
     const given = path.endsWith('embeddings') ? 0 : maximumOf(body);

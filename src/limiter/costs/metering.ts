@@ -81,6 +81,14 @@ export class Metering implements Meter {
     return undefined;
   }
 
+  /** Adds a limit whose cost is in a body that has not arrived. It denies if no unit is left. */
+  addUnread(limit: Limit, plan: Plan, rates: readonly PlannedRate[], key: string): void {
+    if (limit.cost.llmTokens !== undefined && !usesTokens(this.#request)) return;
+    const estimates = this.#estimatesOf(limit);
+    const applied = this.#evaluation.add(limit, plan, rates, key, 0);
+    this.#open.add({ applied, estimates, request: 0, perByte: 0, most: undefined, reserved: 0 });
+  }
+
   /** The limits have decided. */
   decided(isDenied: boolean): void {
     for (const { applied, estimates, reserved } of this.#open) {

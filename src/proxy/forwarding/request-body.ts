@@ -88,7 +88,7 @@ export class RequestBody implements BodyConsumer {
       this.#owner.requestFailed(HTTP_ERRORS.bodyTooLarge);
       return;
     }
-    this.#reader.bodyMoved(chunk);
+    this.#reader.bodyMoved();
     const chunks = this.#chunks;
     if (chunks !== undefined) {
       if (this.#req.received > COLLECT_BYTES && this.#collects === 0) this.#chunks = undefined;

@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js';
 import { canonicalIp } from '../../core/ip-address.ts';
 import type { PathMode } from '../../core/patterns.ts';
+import { foldedName } from '../../limiter/costs/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../limiter/key.ts';
 import { AmbiguousField } from '../../limiter/key.ts';
 import type { HttpError } from '../http/http-errors.ts';
@@ -9,6 +10,7 @@ import type { HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
 import { detached, escapeByte, HOST_NAME, isReadAs } from '../http/http-syntax.ts';
 import { findCookie, headerValue, parameterText, trimmed } from './credential-spellings.ts';
+import { readingsOf } from './form-fields.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
@@ -134,6 +136,15 @@ export class NormalizedRequest implements LimitedRequest {
   }
 
   query(name: string): string | undefined {
+    return this.#parameter(name, isReadAs);
+  }
+
+  queryField(path: string): string | undefined {
+    return this.#parameter(path, isReadAsField);
+  }
+
+  /** @param isSpelling whether a server could read the given name as `name` */
+  #parameter(name: string, isSpelling: (given: string, name: string) => boolean): string | undefined {
     const text = this.search;
     let found: string | undefined;
     let end = 0;
@@ -143,7 +154,7 @@ export class NormalizedRequest implements LimitedRequest {
       const equals = text.indexOf('=', start);
       const nameEnd = equals === -1 || equals > end ? end : equals;
       const given = parameterText(text.slice(start, nameEnd));
-      if (!isReadAs(trimmed(given), name)) continue;
+      if (!isSpelling(trimmed(given), name)) continue;
       // Some servers also separate parameters at `;`, others treat it as a part of the value.
       const separated = text.charAt(start - 1) !== ';' && text.charAt(end) !== ';';
       if (found !== undefined || given !== name || !separated) {
@@ -189,6 +200,10 @@ export function fieldsOf(headers: Readonly<Record<string, string | readonly stri
 }
 
 const NO_PATH: NormalPath = { forward: '', match: '', decoded: '', loose: undefined };
+
+function isReadAsField(given: string, path: string): boolean {
+  return isReadAs(given, path) || readingsOf(given).includes(foldedName(path));
+}
 
 function isSeparator(code: number): boolean {
   return code === 38 || code === 59;

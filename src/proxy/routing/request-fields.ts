@@ -1,88 +1,120 @@
-import { Buffer, isUtf8 } from 'node:buffer';
-import { JsonFields, MAX_NAMES, MAX_TEXT } from '../../limiter/costs/json-fields.ts';
+/**
+ * Reads the fields of a request body that limits depend on. Parsers differ in many details, so a
+ * body that two of them could read differently is rejected.
+ *
+ * Bodies have megabytes, and their content is chosen by clients. No step, and no regular
+ * expression, gets much more than {@link STEP_BYTES} of them.
+ */
+import type { Buffer } from 'node:buffer';
+import { isUtf8 } from 'node:buffer';
+import type { Steps } from '../../core/steps.ts';
+import { STEP_BYTES } from '../../core/steps.ts';
+import { measureText } from '../../limiter/costs/embedded-files.ts';
+import { JsonFields } from '../../limiter/costs/json-fields.ts';
 import type { RequestFields } from '../../limiter/key.ts';
 import { AmbiguousField } from '../../limiter/key.ts';
-import { parameterText } from './credential-spellings.ts';
+import type { NeededBody } from '../../limiter/request-decision.ts';
+import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
+import type { Boundary } from './multipart-fields.ts';
+import { readMultipart } from './multipart-fields.ts';
 
-const CONTENT_TYPE =
-  /^(?:application\/(?:[\w.-]+\+)?(json|x-www-form-urlencoded) *(?:; *charset="?utf-?8"?)?|multipart\/form-data; *boundary=("?)([\w'()+,./:=?-]+)\2)$/i;
+const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
+const JSON_TYPE = new RegExp(`^application/(?:[\\w.-]+\\+)?json${CHARSET}$`, 'i');
+const FORM_TYPE = new RegExp(`^application/x-www-form-urlencoded${CHARSET}$`, 'i');
+/** The boundary has no comma: PHP and Rack end it there, and repeated headers are joined by one. */
+const MULTIPART_TYPE = /^multipart\/form-data; *boundary=("?)([\w'()+./:=?-]{1,256})\1$/i;
+/** Some servers search Content-Type for these words, and would find them in a boundary. */
+const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
 
-/** Other lines in the header of a part. Some servers decode further encodings and charsets. */
-const LINES = String.raw`(?:content-(?:transfer-encoding: (?:8bit|binary)|(?:length|type): (?!.*charset=(?!"?utf-8"?\r)).*)\r\n)*`;
-/** A part of a multipart form, with the line breaks around it. */
-const PART = new RegExp(
-  String.raw`^\r\n${LINES}content-disposition: ?form-data; ?name=("?)([^";\\\r\n]*)\1(?:; ?filename(?!.*\bname\*?=).*)?\r\n${LINES}\r\n([^]*)\r\n$`,
-  'i',
-);
+export type BodyFormat =
+  | { readonly kind: 'json' | 'url-encoded' }
+  | { readonly kind: 'multipart'; readonly boundary: Boundary };
 
 /**
- * What separates the fields of a request body: '' in JSON.
+ * The format of a request body; undefined if limits cannot read it.
  *
- * @param fields header of the request, flat
- * @returns undefined if limits cannot read it: some servers would decode other charsets
+ * @param header of the request, flat
  */
-export function separatorOf(fields: readonly string[]): string | undefined {
-  const all = (name: string): string =>
-    fields.filter((_, i) => i % 2 === 1 && fields[i - 1]?.toLowerCase() === name).join();
-  const [isKnown, format, , boundary] = CONTENT_TYPE.exec(all('content-type')) ?? [];
-  if (isKnown === undefined || !/^(identity)?$/i.test(all('content-encoding'))) return undefined;
-  return boundary === undefined ? (format?.toLowerCase() === 'json' ? '' : '&') : `--${boundary}`;
+export function formatOf(header: readonly string[]): BodyFormat | undefined {
+  const joined = (name: string): string =>
+    header.filter((_, i) => i % 2 === 1 && header[i - 1]?.toLowerCase() === name).join();
+  if (!/^(identity)?$/i.test(joined('content-encoding'))) return undefined;
+
+  const type = joined('content-type');
+  if (FORM_TYPE.test(type)) return { kind: 'url-encoded' };
+  if (JSON_TYPE.test(type)) return /urlencoded/i.test(type) ? undefined : { kind: 'json' };
+
+  const [, quote, text] = MULTIPART_TYPE.exec(type) ?? [];
+  if (text === undefined || MISLEADING_WORD.test(text)) return undefined;
+  return { kind: 'multipart', boundary: { text, isQuoted: quote !== '' } };
+}
+
+/** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */
+export function readFields(format: BodyFormat, content: Buffer, needed: NeededBody): Steps<RequestFields | undefined> {
+  return format.kind === 'json' ? readJson(content, needed) : readForm(format, content, needed);
+}
+
+function* readJson(content: Buffer, { paths, keyPaths }: NeededBody): Steps<RequestFields | undefined> {
+  const json = new JsonFields(paths);
+  for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
+    json.write(content.subarray(at, at + STEP_BYTES));
+    yield;
+  }
+  if (json.state !== 'complete' || !isUtf8(content)) return undefined;
+
+  const hidden = new Set<string>();
+  for (const path of keyPaths) {
+    if (yield* hasOtherValueAsForm(content, path, json.field(path).value)) hidden.add(path);
+  }
+
+  const textBytes = yield* measureText(content);
+  const field: RequestFields['field'] = (path) => {
+    if (!hidden.has(path)) return singleValue(json, path);
+    throw new AmbiguousField(`The body must not contain "&${path}=": a rate limit depends on this field.`);
+  };
+  return { content, textBytes, json, field };
+}
+
+function* readForm(format: BodyFormat, content: Buffer, { paths }: NeededBody): Steps<RequestFields | undefined> {
+  const form = new FormFields(paths);
+  const isValid =
+    format.kind === 'multipart'
+      ? yield* readMultipart(content, format.boundary, form)
+      : yield* readUrlEncoded(content, form);
+  if (!isValid) return undefined;
+
+  const textBytes = yield* measureText(content);
+  return { content, textBytes, json: undefined, field: (path) => singleValue(form, path) };
+}
+
+/** @throws AmbiguousField if the field is repeated, an object, or too long */
+function singleValue(fields: JsonFields | FormFields, path: string): ReturnType<RequestFields['field']> {
+  const { names, values, value } = fields.field(path);
+  const isSingle = names < 2 && values < 2;
+  if (isSingle && (values === 0 || value !== undefined)) return value ?? undefined;
+
+  const expected = 'only once, as a number or a text of up to 1,000 characters';
+  throw new AmbiguousField(`The body must have the field ${path} ${expected}: a rate limit depends on it.`);
 }
 
 /**
- * @param paths the fields to read
- * @param json has read them as the content arrived
- * @returns undefined if the content is invalid
+ * The fields of a body whose reading has ended with an unexpected error. Each limit that uses them
+ * gets the error, so that its own settings decide on the request, and other limits still apply.
  */
-export function readFields(
-  separator: string,
-  content: Buffer,
-  paths: readonly string[],
-  json?: JsonFields,
-): RequestFields | undefined {
-  const isJson = separator === '';
-  const nameOf = (path: string): string => (isJson ? path : path.replaceAll('.', ''));
-  const fields = json ?? new JsonFields(paths.map(nameOf));
-  if (json === undefined) fields.write(isJson ? content : Buffer.from(formText(separator, content)));
-  if (fields.state !== 'complete' || (isJson && !isUtf8(content))) return undefined;
-  const field = (path: string): string | number | boolean | undefined => {
-    const { names, values, value } = fields.field(nameOf(path));
-    if (names < 2 && values < 2 && (values === 0 || value !== undefined)) return value ?? undefined;
-    const expected = 'only once, as a number or a text of up to 1,000 characters';
-    throw new AmbiguousField(`The body must have the field ${path} ${expected}: a rate limit depends on it.`);
+export function failedFields(error: unknown): RequestFields {
+  const fail = (): never => {
+    throw error;
   };
-  return { content, json: isJson ? fields : undefined, field };
-}
-
-/** Converts a form to a JSON object without nested names. @returns '' if servers could divide it differently */
-function formText(separator: string, content: Buffer): string {
-  let members: readonly string[];
-  if (separator === '&') {
-    const text = content.toString();
-    // Some applications parse JSON and XML whatever Content-Type says, and some servers separate parameters at `;`.
-    if (/^\s*["{[<]/.test(text)) return '';
-    members = text.split(/[&;]/, MAX_NAMES + 1).map((parameter) => {
-      const [, name = '', value = ''] = /^([^=]*)=?(.*)$/s.exec(parameter) ?? [];
-      return memberOf(parameterText(name), parameterText(value));
-    });
-  } else {
-    const [start, ...pieces] = content.toString('latin1').split(separator, MAX_NAMES + 3);
-    if (start !== '' || !/^--(\r\n)?$/.test(pieces.pop() ?? '')) return '';
-    members = pieces.map((piece) => {
-      const [isValid, , name = '', value = ''] = PART.exec(piece) ?? [];
-      return isValid === undefined ? 'invalid' : memberOf(utf8(name), utf8(value));
-    });
-  }
-  return `{${members.join()}}`;
-}
-
-function memberOf(name: string, value: string): string {
-  const quoted = (text: string): string => JSON.stringify(text.slice(0, MAX_TEXT + 1));
-  const member = `${quoted(name)}:${quoted(value)}`;
-  // Some servers read `name[x]` as an object called `name`.
-  return /\[[^\]]/.test(name) ? `${member},${quoted(name.replace(/\[.*/s, ''))}:{}` : member;
-}
-
-function utf8(text: string): string {
-  return Buffer.from(text, 'latin1').toString();
+  return {
+    field: fail,
+    get json() {
+      return fail();
+    },
+    get content() {
+      return fail();
+    },
+    get textBytes() {
+      return fail();
+    },
+  };
 }

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { JsonFields } from '../../../src/limiter/costs/json-fields.ts';
 import {
   LLM_REQUEST_PATHS,
   LLM_RESPONSE_PATHS,
@@ -9,7 +8,7 @@ import {
   usesTokens,
 } from '../../../src/limiter/costs/llm-tokens.ts';
 import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
-import { facts } from '../setup.ts';
+import { facts, jsonBody } from '../setup.ts';
 
 const STREAM = ['Content-Type', 'text/event-stream'];
 
@@ -18,12 +17,9 @@ function callOf(
   body: string,
   { maxOutput = undefined as number | undefined, headers = {} } = {},
 ): LlmCall {
-  const json = new JsonFields(LLM_REQUEST_PATHS);
-  const content = Buffer.from(body);
-  json.write(content);
   const request = {
     ...facts({ method: 'POST', path, headers }),
-    body: { json, content, field: (name: string) => json.field(name).value ?? undefined },
+    body: jsonBody(Buffer.from(body), LLM_REQUEST_PATHS),
   };
   return new LlmCall(request, maxOutput);
 }
@@ -81,6 +77,16 @@ test('the input has at most one token for each byte, except for files', () => {
   for (const image of [`{"url":"data:image/png;base64,${file}"}`, `{"type":"base64","data": "${file}"}`]) {
     assert(chat(`{"messages":[{"content":[${image},${image}]}]}`).input < 5_000);
   }
+});
+
+test('files have the same size wherever they begin, and however large they are', () => {
+  const sizeOf = (padding: number, fileBytes: number): number => {
+    const file = `data:image/png;base64,${'A'.repeat(fileBytes)}`;
+    return chat(JSON.stringify({ text: ' '.repeat(padding), file })).input - padding;
+  };
+  const expected = sizeOf(0, 2_000);
+  assert.equal(sizeOf(0, 8_000_000), expected);
+  for (let padding = 14_000; padding < 17_000; padding += 7) assert.equal(sizeOf(padding, 20_000), expected);
 });
 
 test('streams are asked for their usage, and the rest of the request stays as it is', () => {

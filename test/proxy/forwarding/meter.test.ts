@@ -96,7 +96,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
     });
   });
   const { decision, events } = metered(['{"a":1}', '{"a":1,"b":2}', undefined]);
-  const limits = { ...limitSet(() => decision), body: { isRequired: false, paths: ['original'] } };
+  const limits = { ...limitSet(() => decision), body: { isRequired: false, paths: ['original'], keyPaths: [] } };
   const { port } = await startGateway(t, { servers: [origin], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
   const { status, body } = await exchange(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
@@ -109,7 +109,7 @@ test('digests and compression do not apply to a changed body, and the next reque
   const { origin } = await startUpstream(t, echo);
   const limits = {
     ...limitSet(() => metered(['{"changed":true}']).decision),
-    body: { isRequired: false, paths: ['original'] },
+    body: { isRequired: false, paths: ['original'], keyPaths: [] },
   };
   const { port } = await startGateway(t, { servers: [origin], limits });
   const request = [

@@ -156,7 +156,7 @@ async function checkRequests(t: TestContext, clientVersion: Version, upstreamVer
     });
   });
   const plain = limitSet(({ path }) => (path === '/denied' ? DENIED : UNLIMITED));
-  const reading: LimitSet = { ...plain, body: { paths: ['user'], isRequired: false } };
+  const reading: LimitSet = { ...plain, body: { paths: ['user'], keyPaths: [], isRequired: false } };
   const { port, events } = await startGateway(t, {
     servers: [oracle.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2', maxConnections: 1 },

@@ -1,16 +1,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { runAtOnce, STEP_BYTES } from '../../../src/core/steps.ts';
 import { AmbiguousField } from '../../../src/limiter/key.ts';
-import { readFields, separatorOf } from '../../../src/proxy/routing/request-fields.ts';
+import { formatOf, readFields } from '../../../src/proxy/routing/request-fields.ts';
 
 const FORM = 'application/x-www-form-urlencoded';
 const MULTIPART = 'multipart/form-data; boundary=XX';
 
 /** What the body has at `path`: a value; or `415`, `400`, `ambiguous`. */
 function read(type: string, body: string | Buffer, path = 'username', fields: readonly string[] = []): unknown {
-  const separator = separatorOf(['Content-Type', type, ...fields]);
-  if (separator === undefined) return 415;
-  const found = readFields(separator, Buffer.from(body), [path]);
+  const format = formatOf(['Content-Type', type, ...fields]);
+  if (format === undefined) return 415;
+  const needed = { isRequired: true, paths: [path], keyPaths: [path] };
+  const found = runAtOnce(readFields(format, Buffer.from(body), needed));
   if (found === undefined) return 400;
   try {
     return found.field(path);
@@ -70,7 +72,6 @@ test('rejects fields that servers could read differently', () => {
 test('finds a field under other names that servers accept', () => {
   assert.equal(read('application/json', '{"userName":"ann"}', 'user_name'), 'ann');
   assert.equal(read('application/json', '{"username":["ann"]}'), 'ann');
-  assert.equal(read(FORM, 'a=1;username=ann'), 'ann');
   assert.equal(read(FORM, 'username[]=ann'), 'ann');
   assert.equal(read(FORM, 'user.name=ann', 'user_name'), 'ann');
 });
@@ -155,5 +156,82 @@ test('reads the forms of common clients', async () => {
     'content-type: text/plain; charset=utf-8\r\ncontent-transfer-encoding: binary\r\ncontent-disposition: form-data; name="username"', // Dart
   ]) {
     assert.equal(read(MULTIPART, `--XX\r\n${head}${value}`), 'ann', head);
+  }
+});
+
+test('rejects a decoy next to a field that only some parsers find', () => {
+  const decoy = part('username', 'decoy');
+  const hidden = 'Content-Disposition: form-data; name="username"\r\n\r\nann';
+  const json = '{"username":"ann","x":"&username=decoy&"}';
+  const cases: readonly (readonly [type: string, body: string | Buffer])[] = [
+    [FORM, 'a=1;username=decoy'],
+    [FORM, 'username=decoy&username[]x=ann'],
+    [FORM, 'username=decoy&[username]x=ann'],
+    [FORM, '/*&username=decoy&*/{"username":"ann"}'],
+    [FORM, Buffer.concat([Buffer.from('{"username":"ann"}', 'utf16le').swap16(), Buffer.from('&username=decoy')])],
+    [FORM, Buffer.concat([Buffer.from('\ufeff{"username":"ann"}', 'utf16le'), Buffer.from('&username=decoy')])],
+    [FORM, `${' '.repeat(20_000)}${json}`],
+    ['application/json', '{"username":"decoy","x":"&username=ann&"}'],
+    ['application/json', `{"username":"decoy","x":"${' '.repeat(STEP_BYTES - 30)}&user%6eame=ann&"}`],
+    ['application/json+x-www-form-urlencoded', 'username=decoy'],
+    ['application/x-www-form-urlencoded+json', '{"username":"decoy"}'],
+    ['multipart/form-data; boundary=XX,Y', `${decoy}--XX--`.replaceAll('XX', 'XX,Y')],
+    [
+      'multipart/form-data; boundary=XX=Y',
+      `${decoy}${part('a', '#')}--XX--`.replaceAll('XX', 'XX=Y').replace('#', `\r\n--XX\r\n${hidden}`),
+    ],
+    ['multipart/form-data; boundary="XXboundary=Y"', `${decoy}--XX--`.replaceAll('XX', 'XXboundary=Y')],
+    [MULTIPART, `${decoy}${part('user%6eame', 'ann')}--XX--`],
+    [MULTIPART, `${decoy}${part('=?utf-8?b?dXNlcm5hbWU=?=', 'ann')}--XX--`],
+    [MULTIPART, `${decoy}${part('a', 'ann', '; filename=""; name*0="username"')}--XX--`],
+    [MULTIPART, `${decoy}${part('a', 'ann').replace('"a"', 'username x')}--XX--`],
+    [MULTIPART, `${part('username', 'anndecoy', '\r\nContent-Length: 3')}--XX--`],
+  ];
+  for (const [type, body] of cases) {
+    assert.match(String(read(type, body)), /^(400|415|ambiguous)$/, `${type} ${String(body).slice(0, 200)}`);
+  }
+});
+
+test('reads bodies that only resemble those with a decoy', () => {
+  for (const next of ['/a?b=1&username=ann&c=2', '/a?b=1&username=bob', '/a?username=bob&c=2']) {
+    assert.equal(read('application/json', JSON.stringify({ username: 'ann', next, x: '&' })), 'ann', next);
+  }
+  const body = `${part('file', '--\r\n', '; filename="my name.txt"')}${part('username', 'ann')}--XX--`;
+  assert.equal(read('multipart/form-data; boundary=--=_1', body.replaceAll('XX', '--=_1')), 'ann');
+  assert.equal(read(FORM, 'a=1;2&username=ann'), 'ann');
+  assert.equal(read(FORM, `username=${'%61'.repeat(1_000)}`), 'a'.repeat(1_000));
+});
+
+test('finds fields and boundaries wherever a step ends', () => {
+  for (let bytes = STEP_BYTES - 120; bytes < STEP_BYTES + 10; bytes++) {
+    const padding = 'x'.repeat(bytes);
+    assert.equal(read(FORM, `a=${padding}&username=ann`), 'ann');
+    assert.equal(read(MULTIPART, `${part('a', padding)}${part('username', 'ann')}--XX--`), 'ann');
+  }
+});
+
+test('converts only small parts of a large body to text, in many steps', (t) => {
+  const fill = (text: string): string => text.repeat(1_000_000 / text.length);
+  const cases = [
+    [FORM, `username=ann&x=${fill('%ff')}`, 'ann'],
+    [FORM, `username=ann${fill('+')}`, 'ambiguous'],
+    [MULTIPART, `${part('x', fill('\r\n--X'))}${part('username', 'ann')}--XX--`, 'ann'],
+    [MULTIPART, `${part('username', fill('a'))}--XX--`, 'ambiguous'],
+    ['application/json', `{"x":[${fill('1,')}1],"username":"ann"}`, 'ann'],
+  ] as const;
+  const toText = t.mock.method(Buffer.prototype, 'toString');
+  for (const [type, body, expected] of cases) {
+    assert.equal(read(type, body), expected);
+
+    const format = formatOf(['Content-Type', type]);
+    assert.ok(format);
+    const needed = { isRequired: true, paths: ['username'], keyPaths: ['username'] };
+    toText.mock.resetCalls();
+    for (const _ of readFields(format, Buffer.from(body), needed)) {
+      let characters = 0;
+      for (const call of toText.mock.calls) characters += String(call.result).length;
+      assert.ok(characters < 4 * STEP_BYTES, `${characters} characters in one step`);
+      toText.mock.resetCalls();
+    }
   }
 });
