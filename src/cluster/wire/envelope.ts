@@ -31,6 +31,8 @@ export interface Opened {
   readonly kind: Kind;
   readonly subject: number;
   readonly from: Peer;
+  /** Whether it was signed for this instance alone. */
+  readonly isAddressed: boolean;
   /** When it was sent, by the sender's clock. */
   readonly time: number;
   /** Part of the received bytes, not copied. */
@@ -148,7 +150,7 @@ export class Envelope {
       const [address, incarnation, sequence, time] = [reader.text(), reader.number(), reader.number(), reader.number()];
       const from = this.#take({ address, incarnation }, sequence, time, kind);
       if ('rejected' in from) return from;
-      return { kind, subject: bytes[2] ?? 0, from, time, payload: reader.rest(), tag: tagOf(bytes) };
+      return { kind, subject: bytes[2] ?? 0, from, isAddressed, time, payload: reader.rest(), tag: tagOf(bytes) };
     } catch (error) {
       if (error instanceof WireError) return rejected('malformed');
       throw error;

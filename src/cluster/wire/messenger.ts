@@ -5,29 +5,37 @@ import { ErrorLog } from '../../core/logger.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Peer, Receiver } from '../cluster.ts';
 import type { Transport } from '../transport/transport.ts';
-import type { Opened, Rejected } from './envelope.ts';
+import type { Kind, Opened, Rejected } from './envelope.ts';
 import { Envelope, envelopeBytes } from './envelope.ts';
 import { PeerClocks } from './peer-clocks.ts';
 
 interface Subject {
   readonly traffic: PeerTraffic;
-  /** Messages are valid for one receiver only. Those of other subjects are signed once for all. */
-  readonly isAddressed: boolean;
+  /**
+   * What is valid only for the member that it was sent to, so that it cannot be replayed to another.
+   * Other messages are signed once for all receivers.
+   */
+  readonly addressed: readonly Kind[];
 }
 
 /** By their byte on the wire. Never reorder them. */
 const SUBJECTS: readonly (Subject | undefined)[] = [
   undefined,
-  { traffic: 'membership', isAddressed: false },
-  { traffic: 'mesh', isAddressed: false },
-  { traffic: 'gossip', isAddressed: false },
+  // An instance joins through any address of a member, before it knows the advertised one.
+  { traffic: 'membership', addressed: [] },
+  { traffic: 'mesh', addressed: ['request'] },
+  { traffic: 'gossip', addressed: ['request'] },
   undefined,
   undefined,
-  { traffic: 'top', isAddressed: true },
-  { traffic: 'leader', isAddressed: true },
-  { traffic: 'random-leaders', isAddressed: true },
-  { traffic: 'records', isAddressed: true },
+  { traffic: 'top', addressed: ['message', 'request'] },
+  { traffic: 'leader', addressed: ['message', 'request'] },
+  { traffic: 'random-leaders', addressed: ['message', 'request'] },
+  { traffic: 'records', addressed: ['message', 'request'] },
 ];
+
+function needsAddress(subject: number, kind: Kind): boolean {
+  return SUBJECTS[subject]?.addressed.includes(kind) === true;
+}
 
 /** A signed message contains the time, so it is not reused for longer than this. */
 const REUSE_MS = 1_000;
@@ -81,7 +89,7 @@ export class Messenger {
   /** Call it once per subject. */
   channel(traffic: PeerTraffic): Channel {
     const subject = SUBJECTS.findIndex((each) => each?.traffic === traffic);
-    const isAddressed = SUBJECTS[subject]?.isAddressed === true;
+    const isAddressed = needsAddress(subject, 'message');
     const { self, transport, clock } = this.#options;
     const maxPayload = transport.maxMessage - envelopeBytes(self);
     const signed = new SignedMessages();
@@ -102,7 +110,8 @@ export class Messenger {
 
   async #request(to: string, subject: number, traffic: PeerTraffic, payload: Uint8Array): Promise<Uint8Array> {
     const { transport } = this.#options;
-    const request = this.#envelope.seal('request', subject, payload);
+    const receiver = needsAddress(subject, 'request') ? to : undefined;
+    const request = this.#envelope.seal('request', subject, payload, receiver);
     this.#count(traffic, 'sent', request.bytes.length + transport.framing.request);
     const bytes = await transport.request(to, request.bytes);
     const response = this.#accept(this.#envelope.openResponse(bytes, request), 'response');
@@ -141,6 +150,10 @@ export class Messenger {
     }
     if (result.kind !== kind) {
       telemetry.peerMessageRejected('malformed');
+      return undefined;
+    }
+    if (!result.isAddressed && needsAddress(result.subject, kind)) {
+      telemetry.peerMessageRejected('unauthenticated');
       return undefined;
     }
     if (result.from.address !== self.address) {

@@ -42,7 +42,7 @@ describe('the envelope', () => {
           const { from, payload: received, ...rest } = opened(b.open(sealed.bytes));
           assert.deepEqual(from, A);
           assert.deepEqual([...received], [...payload]);
-          assert.deepEqual(rest, { kind, subject, time: clock.now(), tag: sealed.tag });
+          assert.deepEqual(rest, { kind, subject, isAddressed, time: clock.now(), tag: sealed.tag });
         },
       ),
     );

@@ -8,7 +8,7 @@ import type { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { TransportName } from '../transport/networks.ts';
 import { network } from '../transport/networks.ts';
 
-const SECRET = 'a secret that is only used in tests';
+export const SECRET = 'a secret that is only used in tests';
 
 interface Seen {
   readonly from: Peer;

@@ -9,7 +9,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Instance } from './instances.ts';
-import { startInstance } from './instances.ts';
+import { SECRET, startInstance } from './instances.ts';
 
 /** Sends packets to an instance from any port. */
 async function inject(to: Instance, ...packets: Uint8Array[]): Promise<void> {
@@ -159,5 +159,45 @@ describe('a message', () => {
     assert.ok(
       b.rejected.every((reason) => ['malformed', 'too_large', 'unauthenticated', 'overloaded'].includes(reason)),
     );
+  });
+});
+
+describe('a request', () => {
+  /** Sends the requests of `sender` to `target`, whichever member they name. */
+  function divert(sender: Instance, target: Instance): void {
+    const request = sender.transport.request.bind(sender.transport);
+    sender.transport.request = (_to, bytes) => request(target.self.address, bytes);
+  }
+
+  for (const subject of ['mesh', 'gossip', 'leader', 'random-leaders', 'records'] as const) {
+    it(`of ${subject} is valid only for the member that it names`, async () => {
+      const [sender, named, other] = [
+        await startInstance('tcp'),
+        await startInstance('tcp'),
+        await startInstance('tcp'),
+      ];
+      other.channel(subject);
+      divert(sender, other);
+      await assert.rejects(sender.channel(subject).request(named.self.address, Buffer.from('?')), { refused: false });
+      assert.deepEqual(other.rejected, ['unauthenticated']);
+    });
+  }
+
+  it('of records is rejected if it names no member', async () => {
+    const RECORDS = 9;
+    const [sender, receiver] = [await startInstance('tcp'), await startInstance('tcp')];
+    receiver.channel('records');
+    const envelope = new Envelope({ address: '127.0.0.1:1', incarnation: 1 }, SECRET, systemClock);
+    const { bytes } = envelope.seal('request', RECORDS, Buffer.from('?'));
+    await assert.rejects(sender.transport.request(receiver.self.address, bytes));
+    assert.deepEqual(receiver.rejected, ['unauthenticated']);
+  });
+
+  it('to join is valid at another address than the advertised one', async () => {
+    const [sender, member] = [await startInstance('tcp'), await startInstance('tcp')];
+    member.channel('membership');
+    divert(sender, member);
+    await sender.channel('membership').request('alias.internal:7946', Buffer.from('?'));
+    assert.deepEqual(member.rejected, []);
   });
 });
