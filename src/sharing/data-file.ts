@@ -1,4 +1,4 @@
-import { mkdir, open, rename } from 'node:fs/promises';
+import { constants, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, Timer } from '../core/clock.ts';
 import { codeOf, reasonOf } from '../core/errors.ts';
@@ -27,6 +27,8 @@ const MIN_WINDOW_MS = 10_000;
 /** An instance starts after this time, even if it has not yet loaded everything. */
 const LOAD_MS = 10_000;
 const END = 'end';
+/** Others may be able to write to the directory. A link there is not followed, and a pipe does not block. */
+const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
  * Saves the counters of a sharing strategy, or the records, every 5 seconds, so that they survive a restart. The file is
@@ -77,7 +79,8 @@ export class DataFile<T extends readonly unknown[]> {
 
   async #load(restore: (savedAt: number, entries: readonly T[]) => Promise<void>): Promise<void> {
     try {
-      await using file = await open(this.#path);
+      await using file = await open(this.#path, READ_FLAGS);
+      if (!(await file.stat()).isFile()) throw new Error('not a regular file');
       let savedAt: number | undefined;
       let last: unknown;
       for await (const line of file.readLines()) {
@@ -93,7 +96,8 @@ export class DataFile<T extends readonly unknown[]> {
       if (last !== END) throw new Error('the end is missing');
     } catch (error) {
       if (codeOf(error) === 'ENOENT') return;
-      const fields = { file: this.#path, reason: reasonOf(error) };
+      const reason = codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
+      const fields = { file: this.#path, reason };
       this.#options.logger.warn(fields, `data: some ${this.#options.content} cannot be loaded`);
     }
   }
@@ -128,8 +132,10 @@ export class DataFile<T extends readonly unknown[]> {
 
   async #write(path: string): Promise<void> {
     const { clock, read } = this.#options;
-    // Names of counters contain addresses of clients.
-    await using file = await open(path, 'w', 0o600);
+    // The file is always a new one: what a crash or another user has left at its path may be a link.
+    await rm(path, { force: true });
+    // Only the owner may read it, because names of counters contain addresses of clients.
+    await using file = await open(path, 'wx', 0o600);
     const write = (line: unknown): Promise<void> => file.appendFile(`${JSON.stringify(line)}\n`);
     await write([this.#format, clock.now()]);
     let page: T[] = [];

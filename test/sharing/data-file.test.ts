@@ -1,5 +1,14 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  linkSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -130,4 +139,37 @@ test('a file whose counters are still loading is not replaced', async (t) => {
   await restoring;
   await file.close();
   assert.equal(readFileSync(path, 'utf8'), before);
+});
+
+test('a save does not write through a link that was planted in the directory', async (t) => {
+  for (const plant of [symlinkSync, linkSync]) {
+    const directory = folder(t);
+    const victim = join(folder(t), 'victim');
+    writeFileSync(victim, 'unchanged');
+    plant(victim, join(directory, 'local-8080.new'));
+
+    const { file, warnings } = await start(directory);
+    await file.close();
+    assert.equal(readFileSync(victim, 'utf8'), 'unchanged');
+    assert.deepEqual([readdirSync(directory), warnings], [['local-8080'], []]);
+  }
+});
+
+test('a link in place of the file is not loaded, but the directory may be a link', async (t) => {
+  const [elsewhere, directory] = [folder(t), folder(t)];
+  const used = check({ algorithm: 'token-bucket', limit: 10, windowMs: 86_400_000, burst: 10 });
+  const first = await start(elsewhere);
+  first.strategy.reserve([used]);
+  await first.file.close();
+  symlinkSync(join(elsewhere, 'local-8080'), join(directory, 'local-8080'));
+  symlinkSync(elsewhere, join(directory, 'linked'));
+
+  const planted = await start(directory);
+  assert.deepEqual(
+    [await remainingOf(planted, used), planted.warnings],
+    [10, ['data: some counters cannot be loaded']],
+  );
+  const linked = await start(join(directory, 'linked'));
+  assert.deepEqual([await remainingOf(linked, used), linked.warnings], [9, []]);
+  await Promise.all([planted.file.close(), linked.file.close()]);
 });
