@@ -1,5 +1,6 @@
 /** The composition root: creates an instance from a configuration, and starts, reloads and stops it. */
 import { availableParallelism } from 'node:os';
+import { adminRules } from './admin/access.ts';
 import { createAdmin } from './admin/admin.ts';
 import type { ReloadReport, StoreReport } from './admin/admin-deps.ts';
 import { summarizeLimits } from './admin/limit-routes.ts';
@@ -112,7 +113,7 @@ export class App {
     const { instance, metrics, limiter, gateway } = this.#dataPlane;
     return createAdmin(
       {
-        tokens: { ...config.admin.tokens, ...(config.admin.token && { 'admin.token': config.admin.token }) },
+        access: () => adminRules(this.#dataPlane.config.admin),
         logger: logs.logger,
         clock,
         version,

@@ -1,5 +1,7 @@
 /** The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics. */
 
+import type { AccessRules } from './admin/access.ts';
+import { forwardAuthRules } from './admin/access.ts';
 import type { Address, Config } from './config/config.ts';
 import { deepFreeze } from './config/config.ts';
 import { partsOf } from './config/config-parts.ts';
@@ -58,6 +60,7 @@ export class DataPlane {
   readonly #tracing: TracingEngine | undefined;
   #rateLimitService: RateLimitService | undefined;
   #config: Config;
+  #forwardAuthRules: AccessRules;
   readonly #isSupervisor: boolean | undefined;
   #isListening = false;
   #isStopping = false;
@@ -108,6 +111,7 @@ export class DataPlane {
     this.#logger = logs.logger;
     this.#isSupervisor = isSupervisor;
     this.#config = config;
+    this.#forwardAuthRules = forwardAuthRules(config);
     this.#declare(config);
     metrics.watch({
       requestsInFlight: () => gateway.inFlight,
@@ -136,7 +140,7 @@ export class DataPlane {
    * @throws SluiceError SLUICE_LISTEN
    */
   async listen(): Promise<Address> {
-    const { listen, tls, forwardAuth, admin, routes } = this.#config;
+    const { listen, tls, forwardAuth, routes } = this.#config;
     const { gateway } = this;
     const service = await this.#startRateLimitService();
     const address = service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
@@ -145,7 +149,7 @@ export class DataPlane {
       const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
       const deps = { clock: this.#clock, logger: this.#logger };
       const errors = new ErrorLog(this.#clock, this.#logger);
-      const service = checkService(denyingAfterErrors(check, errors), forwardAuth.token ?? admin.token, deps);
+      const service = checkService(denyingAfterErrors(check, errors), () => this.#forwardAuthRules, deps);
       await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', { headerBytes: MAX_CHECK_HEADER_BYTES });
     }
     this.#isListening = true;
@@ -197,6 +201,7 @@ export class DataPlane {
     limiter.apply(config, limits);
     this.gateway.apply(snapshot);
     this.#config = config;
+    this.#forwardAuthRules = forwardAuthRules(config);
   }
 
   #declare({ routes, limits, upstreams }: Config): void {

@@ -27,7 +27,7 @@ secrets:
   # -- An existing Secret to use instead of creating one.
   existingSecret: ""
   keys:
-    # -- Key of the admin token in `existingSecret`.
+    # -- Key of the admin token in `existingSecret`. The token must have at least 16 characters.
     adminToken: admin-token
     # -- Key of the peer secret, which is required if instances share a limit without Redis.
     peerSecret: peer-secret
@@ -39,7 +39,7 @@ secrets:
     sentinelPassword: ""
     # -- Key of the etcd password, if there is one.
     etcdPassword: ""
-  # -- Bearer token of the admin listener; if empty, a random one that upgrades keep.
+  # -- Bearer token of the admin listener, at least 16 characters; if empty, a random one that upgrades keep.
   adminToken: ""
   # -- Secret of at least 16 characters with which instances sign their messages; if empty, a random one that upgrades keep.
   peerSecret: ""

@@ -8,15 +8,13 @@ import type { Records } from '../sharing/records/records.ts';
 import type { PeersReport } from '../sharing/replicated/peer-sharing.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
+import type { AccessRules } from './access.ts';
 import type { LimitSummary } from './problems.ts';
 
 /** The functions and data of an instance that the admin API needs. */
 export interface AdminDeps {
-  /**
-   * By name. One is required by all routes except healthz, readyz and metrics. Empty: none, because the listener is on
-   * loopback.
-   */
-  readonly tokens: Readonly<Record<string, string>>;
+  /** Who may use the routes other than healthz, readyz and metrics, by the active configuration. */
+  access(): AccessRules;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly version: string;

@@ -19,7 +19,8 @@ import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../limiter/key.ts';
 import type { OpenConnection } from '../proxy/http/connection-limits.ts';
 import { ConnectionLimits } from '../proxy/http/connection-limits.ts';
-import { accessCheck, TOKEN_HEADER } from './access.ts';
+import type { AccessRules } from './access.ts';
+import { checkAccess, checkNotForwarded, TOKEN_HEADER } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { Problem } from './problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from './problem-error.ts';
@@ -74,7 +75,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   app.decorateReply('problem', function problem(this: FastifyReply, what: Problem) {
     return sendProblem(this, what);
   });
-  guard(app, deps.tokens);
+  guard(app, deps);
   // JSON only: pages of other sites can send text/plain without a CORS preflight.
   app.removeContentTypeParser('text/plain');
   const parseJson = app.getDefaultJsonParser('error', 'error');
@@ -224,27 +225,41 @@ const SECURITY_HEADERS = {
  * Checks before every route:
  * - The token, if one is configured.
  * - Without a token, the Host must be an address or `localhost`. This prevents DNS rebinding attacks.
+ * - Without a token, a request that would need one must not come through a proxy.
  * - Changes must not come from pages of other sites, according to Sec-Fetch-Site and Origin.
  */
-function guard(app: FastifyInstance, tokens: AdminDeps['tokens']): void {
-  const check = accessCheck(tokens);
+function guard(app: FastifyInstance, deps: AdminDeps): void {
   app.decorateRequest('by');
   app.addHook('onRequest', async (request, reply) => {
     const { access } = request.routeOptions.config;
     reply.header('cache-control', 'no-store');
     // Proxies may forward the response to their client, so it contains only the headers of the limits.
     if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
-    const { host, [TOKEN_HEADER]: proxyToken } = request.headers;
-    let found: ReturnType<typeof check>;
-    if (access === 'proxy') found = check(host, proxyToken, 'X-Sluice-Token: TOKEN');
-    else if (access !== 'public' || Object.keys(tokens).length === 0) {
-      found = check(host, credentials(request, access === 'page'), 'Authorization: Bearer TOKEN');
+
+    const found = authenticate(request, deps.access());
+    if (typeof found === 'object') {
+      if (found.status === 401) reply.header('www-authenticate', challenge(access));
+      return sendProblem(reply, found);
     }
-    const denial = typeof found === 'object' ? found : access === 'proxy' ? undefined : checkSite(request);
-    if (denial?.status === 401) reply.header('www-authenticate', challenge(access));
-    if (denial !== undefined) return sendProblem(reply, denial);
-    if (typeof found === 'string') request.by = found;
+    const crossSite = access === 'proxy' ? undefined : checkSite(request);
+    if (crossSite !== undefined) return sendProblem(reply, crossSite);
+    if (found !== undefined) request.by = found;
   });
+}
+
+/** Returns the name of the request's token, a problem, or undefined if the request needs no token. */
+function authenticate(request: FastifyRequest, rules: AccessRules): string | Problem | undefined {
+  const { access } = request.routeOptions.config;
+  const { host, [TOKEN_HEADER]: proxyToken } = request.headers;
+  if (access === 'proxy') return checkAccess(rules, host, proxyToken, 'X-Sluice-Token: TOKEN');
+  if (access === 'public' && !rules.isOpen) return undefined;
+
+  if (access !== 'public' && rules.isOpen) {
+    const forwarded = checkNotForwarded(request.raw);
+    if (forwarded !== undefined) return forwarded;
+  }
+  const token = credentials(request, access === 'page');
+  return checkAccess(rules, host, token, 'Authorization: Bearer TOKEN');
 }
 
 function challenge(access: Access | undefined): string {

@@ -37,7 +37,7 @@ export const ProblemSchema = Type.Object(
 const PROBLEMS = {
   400: 'The request is invalid.',
   401: 'The bearer token is missing or wrong.',
-  403: 'Cross-site request of a browser, or Host that is neither an address nor localhost.',
+  403: 'Cross-site request of a browser. Without a token also: a proxy, or a Host other than an address or localhost.',
   404: 'The limit does not exist.',
   409: 'The configuration of this instance does not support it.',
   413: 'The body is too large.',

@@ -6,6 +6,7 @@ import type { PathMode } from '../core/patterns.ts';
 import { ANY_SEGMENT, loosePattern } from '../core/patterns.ts';
 import { didYouMean } from '../core/suggest.ts';
 import { canonicalHost, isLoopback, isWildcard } from './addresses.ts';
+import { checkAdmin } from './check-admin.ts';
 import { checkCosts } from './check-cost.ts';
 import { checkCustomers, checkLowerLimits } from './check-customers.ts';
 import { checkLimit } from './check-limit.ts';
@@ -25,6 +26,7 @@ export function checkSemantics(subject: Subject): void {
     return;
   }
   checkListeners(subject);
+  checkAdmin(subject);
   checkListenerTls('tls', file, subject);
   checkRateLimitService(subject);
   checkProxies(subject);
@@ -67,20 +69,11 @@ function checkProxies({ file, places, errors }: Subject): void {
   }
 }
 
-/** Checks that listeners do not conflict or lack authentication, and that no upstream is the gateway itself. */
+/** Checks that listeners do not conflict, and that no upstream is the gateway itself. */
 function checkListeners(subject: Subject): void {
   const { file, places } = subject;
   const { admin, peers, tls, forwardAuth, rateLimitService: service, routes } = file;
   const listen = routes.length === 0 ? undefined : file.listen;
-  const checkToken = (path: string, what: string, listener: typeof forwardAuth, variable: string): void => {
-    const hasToken =
-      (listener?.token ?? admin.token ?? (listener === admin ? Object.keys(admin.tokens)[0] : undefined)) !== undefined;
-    if (listener === undefined || hasToken || isLoopback(listener.listen.host)) return;
-    const message = `${what} is reachable from other machines, but has no token`;
-    reporter(subject, 'open-admin').atValue(path, message, `add token: \${${variable}}, or listen on 127.0.0.1`);
-  };
-  checkToken('admin/listen', 'the admin listener', admin, 'SLUICE_ADMIN_TOKEN');
-  checkToken('forwardAuth/listen', 'forward auth', forwardAuth, 'SLUICE_FORWARD_AUTH_TOKEN');
   const listeners: readonly (readonly [name: string, path: string, address: Address | undefined])[] = [
     ['listen', 'listen', listen],
     ['admin', 'admin/listen', admin.listen],

@@ -1,8 +1,10 @@
 /** Checks what identifies customers and blocked clients, and whether their plans have an effect. */
 import { isDeepStrictEqual } from 'node:util';
+import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import { formatRate } from '../core/units.ts';
 import { isLoopback } from './addresses.ts';
 import { checkPresence } from './check-tls.ts';
+import type { ClientPattern } from './config.ts';
 import { customersOf } from './config.ts';
 import type { Subject } from './config-reader.ts';
 import { reporter } from './config-reader.ts';
@@ -19,7 +21,7 @@ export function checkCustomers(subject: Subject): void {
     if (source.kind === 'ip' && value.endsWith('/0'))
       subject.warnings.add(subject.places.valueAt(path), path, { code: 'blocked-all', message, hint: 'remove it' });
   }
-  for (const [i, { source }] of exempt.entries()) checkPresence([source], `exempt/${i}`, subject);
+  for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, subject);
   const isUnclear = customersOf(subject.file) === undefined;
   for (const [name, { key, plan = [], plans }] of limits) {
     const path = `limits/${name}`;
@@ -45,6 +47,28 @@ function checkJwksUrl({ file, places, warnings }: Subject): void {
     message: 'jwks uses http://, so anyone on the network path can replace the keys and forge tokens',
     hint: 'use https://',
   });
+}
+
+/** Warns of an exemption that any client can claim. Messages omit its value, which may be a secret. */
+function checkExemption({ source, value }: ClientPattern, path: string, subject: Subject): void {
+  const { file, places, warnings } = subject;
+  const warn = (message: string, hint: string): void =>
+    warnings.add(places.valueAt(path), path, { code: 'open-exemption', message, hint });
+
+  checkPresence([source], path, subject);
+  if (source.kind === 'ip' && value.endsWith('/0')) warn(`${value} exempts all clients`, 'remove it');
+
+  const isSentByClient = source.kind === 'header' || source.kind === 'query' || source.kind === 'cookie';
+  if (!isSentByClient || CREDENTIAL_NAMES.includes(source.name)) return;
+
+  const field = `${source.kind}:${source.name}`;
+  const alternatives = 'exempt an address, an API key or a claim of a token';
+  if (file.trustedProxies.length === 0) {
+    warn(`any client can send ${field}, so this exempt entry has no effect without trustedProxies`, alternatives);
+  } else {
+    const hint = `${alternatives}, or let the proxy remove it from the requests of clients`;
+    warn(`any client can send ${field} through a trusted proxy, and is then exempt`, hint);
+  }
 }
 
 /**

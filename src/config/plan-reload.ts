@@ -37,11 +37,30 @@ export function planReload(running: Config, loaded: Config, changes = diffConfig
   if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined))
     return { error: 'adding or removing rateLimitService requires a restart' };
   if (loaded.routes.length > 0 && running.routes.length === 0) return { error: 'the first route requires a restart' };
-  const settings: Settings = fileSettings.settings;
-  const kept = Object.entries(running).filter(([key]) => settings[key]?.reload === 'restart');
   // Those of an xDS server are not part of the file.
   const domains = loaded.domains ?? running.domains;
-  return { config: { ...loaded, ...Object.fromEntries(kept), domains }, changes };
+  return { config: { ...loaded, ...keptUntilRestart(running, loaded), domains }, changes };
+}
+
+/** The running values of the settings that require a restart, with their exceptions as loaded. */
+function keptUntilRestart(running: object, loaded: object): Values {
+  const settings: Settings = fileSettings.settings;
+  const kept: Record<string, unknown> = {};
+  for (const [key, old] of Object.entries(running)) {
+    const setting = settings[key];
+    if (setting?.reload !== 'restart') continue;
+
+    const now = (loaded as Values)[key];
+    const isInBoth = setting.kind === 'section' && old !== undefined && now !== undefined;
+    kept[key] = isInBoth ? { ...old, ...immediateValues(setting.settings, now as Values) } : old;
+  }
+  return kept;
+}
+
+function immediateValues(settings: Settings, section: Values): Values {
+  const immediate = Object.entries(settings).filter(([, { reload }]) => reload === 'immediate');
+  const fields = immediate.map(([key, setting]) => fieldOf(key, setting));
+  return Object.fromEntries(fields.map((field) => [field, section[field]]));
 }
 
 const BLOCKS = { redis: 'Redis', peers: 'peers', etcd: 'leaders that are registered in etcd' };
@@ -66,7 +85,8 @@ function* changesIn(
   for (const [key, setting] of Object.entries(settings)) {
     const field = fieldOf(key, setting);
     const [old, now] = [(before as Values)[field], (after as Values)[field]];
-    yield* changesOf(setting, old, now, prefix + key, needsRestart || setting.reload === 'restart');
+    const isDelayed = setting.reload === undefined ? needsRestart : setting.reload === 'restart';
+    yield* changesOf(setting, old, now, prefix + key, isDelayed);
   }
 }
 

@@ -52,6 +52,7 @@ const HTTPS_NAME = /^https:\/\/(?![\d.]+(?:[:/]|$)|\[)/i;
 const FLAG_HINTS: Readonly<Record<string, string>> = {
   'open-admin': 'set SLUICE_ADMIN_TOKEN, or listen on 127.0.0.1',
   'open-peers': 'set SLUICE_PEER_SECRET, the same on all instances, or use addresses such as 127.0.0.1:7946',
+  'unsigned-peers': 'set SLUICE_PEER_SECRET, the same on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
   'made-up-keys': 'use a configuration file, and add a limit with key: ip',
 };

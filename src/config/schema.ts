@@ -37,13 +37,13 @@ const adminSettings = section(
       'A second path for the metrics, next to /metrics.',
     ),
     token: value(
-      'token',
-      { unset: 'none', secret: true, examples: ['${SLUICE_ADMIN_TOKEN}'] },
-      'Bearer token for the admin API. Required unless it listens on loopback. Health checks and metrics need no token.',
+      'adminToken',
+      { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
+      'Bearer token for the admin API, at least 16 characters. Required unless it listens on loopback. Health checks and metrics need no token.',
     ),
     tokens: record(
-      value('token', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),
-      { default: {}, secret: true },
+      value('adminToken', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),
+      { default: {}, secret: true, reload: 'immediate' },
       'More bearer tokens, by name. Each change through the admin API is logged with the name.',
     ),
   },
@@ -60,7 +60,7 @@ const forwardAuthSettings = section(
     ),
     token: value(
       'token',
-      { unset: 'admin.token', secret: true, examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'] },
+      { unset: 'admin.token', secret: true, reload: 'immediate', examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'] },
       'Token that proxies send in X-Sluice-Token. If unset: admin.token.',
     ),
   },

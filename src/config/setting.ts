@@ -11,8 +11,11 @@ export interface Options<U extends string = string> {
   /** For an optional setting without a default: what undefined means, such as `any` or `none`. */
   readonly unset?: U;
   readonly examples?: readonly unknown[];
-  /** Changes to the setting, and to everything in it, apply only after a restart. */
-  readonly reload?: 'restart';
+  /**
+   * `restart`: changes to the setting, and to everything in it, apply only after a restart.
+   * `immediate`: an exception directly within such a top-level section.
+   */
+  readonly reload?: 'restart' | 'immediate';
   /** Reports omit the values. */
   readonly secret?: true;
 }

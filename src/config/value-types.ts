@@ -261,11 +261,14 @@ const TYPES = {
     },
   }),
   /** Messages do not contain it. */
-  token: text('a string', {
+  token: text('a string', { read: readToken }),
+  /** A token that is long enough not to be guessed. */
+  adminToken: text('a string', {
     read: (value) => {
-      if (VISIBLE.test(value)) return { value };
-      const message = value === '' ? 'the token is empty' : 'the token must not contain spaces or non-ASCII characters';
-      return invalid('bad-text', message, 'use visible ASCII characters');
+      const token = readToken(value);
+      if ('error' in token || value.length >= MIN_SECRET) return token;
+      const message = `the token must have at least ${MIN_SECRET} characters`;
+      return invalid('bad-text', message, 'generate one with openssl rand -hex 32');
     },
   }),
   file: matching('the path of a file', /^[^\0]+$/, (shown) => `${shown} is not the path of a file`),
@@ -572,6 +575,12 @@ export function readClient(text: string): Reading<ClientPattern> {
   }
   const hint = 'use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>';
   return invalid('bad-client', 'this is not a client', hint);
+}
+
+function readToken(value: string): Reading<string> {
+  if (VISIBLE.test(value)) return { value };
+  const message = value === '' ? 'the token is empty' : 'the token must not contain spaces or non-ASCII characters';
+  return invalid('bad-text', message, 'use visible ASCII characters');
 }
 
 /** Returns a hint if the source is invalid. */

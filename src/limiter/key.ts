@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { unescape as percentDecoded } from 'node:querystring';
 import ipaddr from 'ipaddr.js';
 import type { KeySource } from '../config/config.ts';
+import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import { SluiceError } from '../core/errors.ts';
 import { KNOWN_METHODS } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
@@ -177,7 +178,6 @@ interface Alternative {
   readonly isShared: boolean;
 }
 
-export const CREDENTIAL_NAMES = ['authorization', 'x-api-key', 'api_key', 'access_token'];
 /** Where requests usually contain an API key or a token. */
 export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kind) =>
   CREDENTIAL_NAMES.map((name) => ({ kind, name })),

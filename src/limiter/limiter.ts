@@ -1,5 +1,6 @@
 import type { HeaderStyle, LimitConfig, RouteLimit } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
+import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
@@ -19,7 +20,7 @@ import type { AppliedRate, EvaluationContext } from './evaluation.ts';
 import { Evaluation, strategiesOf } from './evaluation.ts';
 import { explainLimit } from './explain.ts';
 import type { LimitedRequest } from './key.ts';
-import { AmbiguousField, CREDENTIAL_NAMES } from './key.ts';
+import { AmbiguousField } from './key.ts';
 import type { KeyAdmin } from './key-admin.ts';
 import { checkOf, LimitKeys } from './key-admin.ts';
 import type { Limit } from './limit.ts';

@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer';
-import { accessCheck, TOKEN_HEADER } from '../admin/access.ts';
+import type { AccessRules } from '../admin/access.ts';
+import { checkAccess, TOKEN_HEADER } from '../admin/access.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../admin/problem-error.ts';
 import type { Clock } from '../core/clock.ts';
 import { fieldValue } from '../core/http.ts';
@@ -14,14 +15,13 @@ import { originalRequest, statusFor } from './forward-auth.ts';
  * Answers forward auth with the HTTP code of the proxy, which takes a fraction of the CPU time of the admin listener. All
  * paths are equal, because this is the only service at its address.
  *
- * @param token undefined: the Host must be an address or `localhost`
+ * @param access returns the rules of the active configuration
  */
 export function checkService(
   check: Check,
-  token: string | undefined,
+  access: () => AccessRules,
   deps: { readonly clock: Clock; readonly logger: Logger },
 ): Service {
-  const checkAccess = accessCheck(token === undefined ? {} : { token });
   // Proxies such as nginx do not show the response to anyone.
   const log = new OutageLog({
     ...deps,
@@ -38,8 +38,9 @@ export function checkService(
       else send(statusFor(denial, is403), headers, denial.contentType, denial.body);
     };
     try {
-      const given = token && fieldValue(head.raw, TOKEN_HEADER);
-      const problem = checkAccess(head.host, given, 'X-Sluice-Token: TOKEN');
+      const rules = access();
+      const given = rules.isOpen ? undefined : fieldValue(head.raw, TOKEN_HEADER);
+      const problem = checkAccess(rules, head.host, given, 'X-Sluice-Token: TOKEN');
       if (typeof problem === 'object') throw new ProblemError(problem);
       const decision = check(originalRequest(head, client.peer));
       log.works();

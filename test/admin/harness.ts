@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import type { ValidateFunction } from 'ajv/dist/2020.js';
 import { Ajv2020 } from 'ajv/dist/2020.js';
+import { adminRules, forwardAuthRules } from '../../src/admin/access.ts';
 import type { Admin } from '../../src/admin/admin.ts';
 import { createAdmin } from '../../src/admin/admin.ts';
 import type { AdminDeps } from '../../src/admin/admin-deps.ts';
@@ -47,6 +48,8 @@ export interface Operation {
 }
 type Content = Readonly<Record<string, { readonly schema: object }>>;
 
+const LOOPBACK = { host: '127.0.0.1', port: 0 };
+
 export const LIMIT: LimitSummary = {
   name: 'per-client',
   key: ['header:x-api-key|ip'],
@@ -78,17 +81,18 @@ export interface AdminOptions extends Partial<AdminDeps> {
   /** Decides for forward auth. Default: allows everything. */
   readonly check?: Parameters<typeof checkRoutes>[1];
   readonly token?: string | undefined;
+  readonly tokens?: Readonly<Record<string, string>>;
 }
 
 export async function startAdmin({
   check = async () => UNLIMITED,
   token,
-  tokens,
+  tokens = {},
   ...changes
 }: AdminOptions = {}): Promise<Running> {
   const metrics = new Metrics({ version: '1.2.3' });
   const deps: AdminDeps = {
-    tokens: { ...tokens, ...(token && { 'admin.token': token }) },
+    access: () => adminRules({ listen: LOOPBACK, token, tokens }),
     logger: silentLogger,
     version: '1.2.3',
     clock: systemClock,
@@ -126,7 +130,7 @@ export async function startAdmin({
   };
   const admin = await createAdmin(deps, (app) => checkRoutes(app, check));
   const { port } = await admin.listen({ host: '127.0.0.1', port: 0 });
-  const [any] = Object.values(deps.tokens);
+  const any = token ?? Object.values(tokens)[0];
   const authorization: Record<string, string> = any === undefined ? {} : { authorization: `Bearer ${any}` };
   const document = (await request({ port, path: '/openapi.json', headers: authorization })).json() as OpenApi;
   return {
@@ -156,7 +160,8 @@ export async function startCheckService({
     connectionBytes: 100_000_000,
   });
   await gateway.listen({ host: '127.0.0.1', port: 0 });
-  const service = checkService(check, token, { clock: systemClock, logger: silentLogger });
+  const rules = forwardAuthRules({ admin: { listen: LOOPBACK, token, tokens: {} }, forwardAuth: undefined });
+  const service = checkService(check, () => rules, { clock: systemClock, logger: silentLogger });
   const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'forwardAuth.listen');
   return {
     port,

@@ -13,7 +13,7 @@ import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { request } from '../support/http.ts';
 import { requireServer } from '../support/servers.ts';
-import { startCheckService } from './harness.ts';
+import { startAdmin, startCheckService } from './harness.ts';
 
 const DENIAL = JSON.stringify({ type: 'about:blank', title: 'Too Many Requests', status: 429, detail: 'no' });
 
@@ -224,5 +224,14 @@ describe('nginx auth_request', () => {
     assert.equal((await request({ port: nginx.port })).status, 200);
     assert.equal((await request({ port: nginx.port })).status, 429);
     assert.match(nginx.log(), /\[error\].*auth request unexpected status: 429/);
+  });
+});
+
+describe('an admin listener without a token behind nginx', () => {
+  it('rejects the requests of a plain proxy_pass, except for probes', async () => {
+    await using admin = await startAdmin();
+    await using nginx = await startNginx(`location / { proxy_pass http://127.0.0.1:${admin.port}; }`);
+    assert.equal((await request({ port: nginx.port, path: '/v1/limits' })).status, 403);
+    assert.equal((await request({ port: nginx.port, path: '/readyz' })).status, 200);
   });
 });

@@ -308,7 +308,7 @@ describe('a route', () => {
 describe('listening', () => {
   const clock = new VirtualClock();
   const metrics = new Metrics({ version: '1', clock });
-  const deps = { ...({} as Parameters<typeof createAdmin>[0]), version: '1', tokens: {}, clock, metrics };
+  const deps = { ...({} as Parameters<typeof createAdmin>[0]), version: '1', clock, metrics };
 
   it('on an address in use fails in one line with a hint', async () => {
     await using running = await startAdmin();

@@ -99,10 +99,31 @@ describe('with named tokens only', () => {
 });
 
 describe('without a token', () => {
+  const PROXY_HEADERS = ['via', 'forwarded', 'x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'cf-connecting-ip'];
+
+  it('routes that would need one reject forwarded requests', async () => {
+    await using running = await startAdmin();
+    for (const name of PROXY_HEADERS) {
+      const headers = { host: 'localhost', [name]: '' };
+      for (const path of ['/', '/v1/limits', '/v1/exempt', '/openapi.json']) {
+        const reply = await running.call({ path, headers });
+        assert.equal(reply.status, 403, `${path} ${name}`);
+        assert.match(problemOf(reply).hint ?? '', /admin\.token/);
+      }
+    }
+  });
+
+  it('probes, metrics and forward auth accept forwarded requests', async () => {
+    await using running = await startAdmin();
+    for (const path of ['/healthz', '/readyz', '/metrics', '/v1/check']) {
+      assert.equal((await running.call({ path, headers: { ...FORWARDED, via: '1.1 a' } })).status, 200, path);
+    }
+  });
+
   it('Host must be an IP address or localhost, which prevents DNS rebinding', async () => {
     await using running = await startAdmin();
     const status = async (host: string, path = '/v1/limits') => {
-      const headers = { ...FORWARDED, host };
+      const headers = path === '/v1/check' ? { ...FORWARDED, host } : { host };
       return (await running.call({ path, headers })).status;
     };
     for (const host of ['evil.example', 'evil.example:9090', 'localhost.evil.example', '127.0.0.1.evil.example']) {

@@ -65,7 +65,7 @@ test('a limit is checked with the values of each override', () => {
 
 test('two listeners conflict if the system would reject the second one', () => {
   const listeners = (listen: string, admin: string): string[] =>
-    codesOf(`listen: "${listen}"\nadmin: { listen: "${admin}", token: t }\n${SMALL}`).map(
+    codesOf(`listen: "${listen}"\nadmin: { listen: "${admin}", token: a-token-long-enough }\n${SMALL}`).map(
       (at) => at.split(' ')[1] ?? '',
     );
   for (const [a, b] of [
@@ -151,4 +151,19 @@ test('a route is unreachable only if earlier ones cover all of it', () => {
 test('a limit of an unreachable route is not also reported as unused', () => {
   const text = `${SMALL.replace('    limits: [per-client]\n', '  - match: { path: /a }\n    upstream: api\n    limits: [per-client]\n')}`;
   assert.deepEqual(codesOf(text), ['6:5 shadowed-route']);
+});
+
+test('a route to an admin listener without a token is reported under each spelling of its address', () => {
+  const warningsOf = (admin: object, server: string): readonly string[] => {
+    const file = { admin, upstreams: { status: { servers: [server] } }, routes: [{ upstream: 'status' }] };
+    const result = loadConfig(JSON.stringify(file), '', {});
+    assert.ok('config' in result);
+    return result.warnings.map(({ code }) => code);
+  };
+  for (const host of ['127.0.0.1', 'localhost', 'admin.localhost', '127.1', '0.0.0.0', '[::ffff:127.0.0.1]']) {
+    assert.deepEqual(warningsOf({}, `http://${host}:9090`), ['route-to-admin'], host);
+  }
+  assert.deepEqual(warningsOf({ listen: '[::1]:9090' }, 'http://localhost:9090'), ['route-to-admin']);
+  assert.deepEqual(warningsOf({}, 'http://10.0.0.1:9090'), []);
+  assert.deepEqual(warningsOf({ token: 'a-token-long-enough' }, 'http://127.0.0.1:9090'), []);
 });

@@ -53,7 +53,7 @@ test('no error shows values of the environment', () => {
     const text = 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '';
     for (const value of [FIXTURE_ENV.SLUICE_TEST_WORD, FIXTURE_ENV.SLUICE_ADMIN_TOKEN])
       assert.ok(!text.includes(value));
-    const harmless = /config\/invalid\/\S+|peers\.secret is not set|secret: \$\{SLUICE_PEER_SECRET\}/g;
+    const harmless = /config\/invalid\/\S+|peers\.secret|secret: \$\{SLUICE_PEER_SECRET\}/g;
     assert.ok(!/secret|two words/.test(text.replace(harmless, '')), text);
   }
 });

@@ -53,9 +53,9 @@ test('settings that need a restart are marked', () => {
 
 test('neither secrets nor the keys of clients are shown', () => {
   const text = (n: number): string =>
-    `admin: { token: secret${n} }\nredis: { url: "redis://:secret${n}@h" }\n${SMALL.replace('key: ip', 'key: header:k')}    overrides: [{ key: secret${n}, rate: 1/1s }]\n`;
+    `admin: { token: long-enough-secret${n} }\nredis: { url: "redis://:secret${n}@h" }\n${SMALL.replace('key: ip', 'key: header:k')}    overrides: [{ key: secret${n}, rate: 1/1s }]\n`;
   assert.deepEqual(changesOf(text(2), config(text(1))), [
-    'admin.token changed (restart)',
+    'admin.token changed',
     'redis.password changed (restart)',
     'limit per-client: overrides changed',
   ]);
@@ -63,11 +63,13 @@ test('neither secrets nor the keys of clients are shown', () => {
     changesOf(text(1)).filter((line) => /secret/.test(line)),
     [],
   );
-  assert.ok(changesOf(text(1)).includes('admin.token set (restart)'));
+  assert.ok(changesOf(text(1)).includes('admin.token set'));
 });
 
 test('a reload keeps settings that need a restart and applies the rest', () => {
-  const loaded = config(`listen: 127.0.0.1:81\nadmin: { token: t }\nheaders: none\n${SMALL.replace('100/1m', '7/1m')}`);
+  const loaded = config(
+    `listen: 127.0.0.1:81\nadmin: { listen: 127.0.0.1:82 }\nheaders: none\n${SMALL.replace('100/1m', '7/1m')}`,
+  );
   const plan = planReload(before, loaded);
   assert.ok('config' in plan);
   assert.deepEqual([plan.config.listen, plan.config.admin], [before.listen, before.admin]);

@@ -89,11 +89,11 @@ test('the demo needs no flags, but accepts them', () => {
 });
 
 test('the environment can set Redis and the admin token, and flags override it', () => {
-  const env = { SLUICE_REDIS_URL: 'redis://10.0.0.1', SLUICE_ADMIN_TOKEN: 'abc' };
+  const env = { SLUICE_REDIS_URL: 'redis://10.0.0.1', SLUICE_ADMIN_TOKEN: 'a-token-long-enough' };
   const config = configOf({ ...DROP_IN, admin: '0.0.0.0:9090' }, env);
   assert.equal(redisHost(config), '10.0.0.1');
   assert.equal(config.limits.get('per-client')?.sharing, 'redis');
-  assert.equal(config.admin.token, 'abc');
+  assert.equal(config.admin.token, 'a-token-long-enough');
   assert.equal(redisHost(configOf({ ...DROP_IN, redis: 'redis://10.0.0.2' }, env)), '10.0.0.2');
   assert.equal(configOf(DROP_IN, { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '' }).redis, undefined);
 });

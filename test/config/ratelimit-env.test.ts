@@ -7,7 +7,7 @@ import type { Config } from '../../src/config/config.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
 
 /** Limits come from an xDS server, so that no files are needed. */
-const BASE = { CONFIG_TYPE: 'GRPC_XDS_SOTW', REDIS_URL: 'redis:6379', SLUICE_ADMIN_TOKEN: 'generated' };
+const BASE = { CONFIG_TYPE: 'GRPC_XDS_SOTW', REDIS_URL: 'redis:6379', SLUICE_ADMIN_TOKEN: 'generated-at-the-start' };
 
 function load(env: Record<string, string>): Config {
   const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });

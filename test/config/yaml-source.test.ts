@@ -48,10 +48,10 @@ test('numbers and booleans may come from the environment', () => {
 
 test('a value cannot add structure, references or quotes', () => {
   for (const value of ['a, listen: 1', '"', "'", '${OTHER}', '#', '\n', '{', '*x', 'null', '1']) {
-    const config = load('admin: { token: ${T} }\n', { T: value });
+    const config = load('forwardAuth: { token: ${T} }\n', { T: value });
     if (/^[\x21-\x7e]+$/.test(value))
-      assert.ok(!Array.isArray(config) && 'admin' in config && config.admin.token === value);
-    else assert.deepEqual(config, ['f:1:17: "${T}" has an invalid value, expected a string']);
+      assert.ok(!Array.isArray(config) && 'admin' in config && config.forwardAuth?.token === value);
+    else assert.deepEqual(config, ['f:1:23: "${T}" has an invalid value, expected a string']);
   }
 });
 

@@ -17,7 +17,7 @@ import type { Block } from './markdown.ts';
 import { allPages } from './markdown.ts';
 
 const ENV = {
-  SLUICE_ADMIN_TOKEN: 'a-token',
+  SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
   SLUICE_FORWARD_AUTH_TOKEN: 'another-token',
   SLUICE_PEER_SECRET: 'a secret of sixteen letters',
   SLUICE_REDIS_URL: 'redis://127.0.0.1:6379',

@@ -46,6 +46,7 @@ const BY_TEMPLATES: readonly Case[] = [
     { config: config({ admin: { listen: '0.0.0.0:9' } }) },
     /config\.admin\.listen: the chart sets it/,
   ],
+  ['a short admin token', { secrets: { adminToken: 'x' }, config: config() }, /secrets\.adminToken: .*too short/],
   ['the admin token', { config: config({ admin: { token: 'x' } }) }, /config\.admin\.token: .*secrets\.adminToken/],
   [
     'the address of forward auth',
@@ -99,7 +100,7 @@ const BY_TEMPLATES: readonly Case[] = [
   ['a password without etcd', { secrets: { etcdPassword: 'x' }, config: config() }, /config\.etcd is missing/],
   [
     'a secret in two places',
-    { secrets: { existingSecret: 's', adminToken: 'x' }, config: config() },
+    { secrets: { existingSecret: 's', adminToken: 'a-token-long-enough' }, config: config() },
     /secrets\.adminToken: conflicts with secrets\.existingSecret/,
   ],
   [

@@ -116,7 +116,11 @@ describe('a release without Redis', () => {
             .replace(':7946', `:${port}`)
             .replace('dns: rel-sluice-peers.shop.svc', `hosts: [${ips.map((each) => `'${each}:${port}'`).join()}]`)
             .replace('/var/lib/sluice', join(dir, ip));
-          const env = { SLUICE_ADMIN_TOKEN: 'x', SLUICE_PEER_SECRET: 'the secret of all pods', SLUICE_POD_IP: ip };
+          const env = {
+            SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
+            SLUICE_PEER_SECRET: 'the secret of all pods',
+            SLUICE_POD_IP: ip,
+          };
           mkdirSync(join(dir, ip), { recursive: true });
           return startGateway({ config: text, env });
         }),

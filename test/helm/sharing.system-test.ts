@@ -94,8 +94,8 @@ describe('secrets', { concurrency: 2 }, () => {
     assert.match(secretValue(one, 'admin-token'), /^[A-Za-z0-9]{40}$/);
     assert.notEqual(secretValue(one, 'admin-token'), secretValue(two, 'admin-token'));
     assert.deepEqual(annotations(one), annotations(two));
-    const given = await render({ values: { config: config(), secrets: { adminToken: 'my-token' } } });
-    assert.equal(secretValue(given, 'admin-token'), 'my-token');
+    const given = await render({ values: { config: config(), secrets: { adminToken: 'a-token-long-enough' } } });
+    assert.equal(secretValue(given, 'admin-token'), 'a-token-long-enough');
   });
 
   it('can come from an existing Secret', async () => {

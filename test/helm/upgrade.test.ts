@@ -36,7 +36,7 @@ const BEFORE = {
     labels: { 'app.kubernetes.io/managed-by': 'Helm' },
     annotations: { 'meta.helm.sh/release-name': 'rel', 'meta.helm.sh/release-namespace': 'shop' },
   },
-  data: { 'admin-token': base64('from-before'), 'peer-secret': base64('from-before-and-long-enough') },
+  data: { 'admin-token': base64('token-from-before'), 'peer-secret': base64('from-before-and-long-enough') },
 };
 
 /** The number of replicas, and of those that are ready, by the name of their kind. */
@@ -106,13 +106,13 @@ describe('an upgrade', () => {
   };
 
   it('keeps existing secrets', async () => {
-    const kept = { 'admin-token': 'from-before', 'peer-secret': 'from-before-and-long-enough' };
+    const kept = { 'admin-token': 'token-from-before', 'peer-secret': 'from-before-and-long-enough' };
     assert.deepEqual(await secretsAfter(), kept);
   });
 
   it('generates new secrets, and uses configured ones', async () => {
-    const now = await secretsAfter('--set', 'secrets.adminToken=given', '--set', 'redis.enabled=true');
-    assert.deepEqual([now['admin-token'], now['peer-secret']], ['given', 'from-before-and-long-enough']);
+    const now = await secretsAfter('--set', 'secrets.adminToken=given-by-the-user', '--set', 'redis.enabled=true');
+    assert.deepEqual([now['admin-token'], now['peer-secret']], ['given-by-the-user', 'from-before-and-long-enough']);
     assert.match(now['redis-password'] ?? '', /^[A-Za-z0-9]{40}$/);
   });
 
@@ -164,7 +164,10 @@ describe('an upgrade', () => {
     const before = await podsAfter({});
     const limits = { 'per-client': { key: 'ip', rate: '200/1m' } };
     assert.deepEqual(await podsAfter({ limits, headers: 'both' }), before);
-    for (const changed of [podsAfter({ log: { level: 'warn' } }), podsAfter({}, { secrets: { adminToken: 'new' } })]) {
+    for (const changed of [
+      podsAfter({ log: { level: 'warn' } }),
+      podsAfter({}, { secrets: { adminToken: 'a-new-admin-token' } }),
+    ]) {
       assert.notDeepEqual(await changed, before);
     }
   });

@@ -13,7 +13,7 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
       "redisPassword" (ternary "true" "" .Values.redis.enabled) -}}
 {{- $result := list -}}
 {{- range $name, $about := dict
-      "adminToken" (list "SLUICE_ADMIN_TOKEN" "admin-token" "[!-~]+")
+      "adminToken" (list "SLUICE_ADMIN_TOKEN" "admin-token" "[!-~]{16,}")
       "peerSecret" (list "SLUICE_PEER_SECRET" "peer-secret" ".{16,}")
       "redisUrl" (list "SLUICE_REDIS_URL" "redis-url" "rediss?://.+")
       "redisPassword" (list "SLUICE_REDIS_PASSWORD" "redis-password" ".+")
@@ -23,7 +23,7 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- $key := index $about 1 -}}
 {{- /* Not in the schema, whose errors print the value. */ -}}
 {{- if and $given (not (regexMatch (printf "^%s$" (last $about)) $given)) -}}
-{{- fail (printf "secrets.%s: does not match %s (is there a line break at its end?)" $name (last $about)) -}}
+{{- fail (printf "secrets.%s: does not match %s (is it too short, or is there a line break at its end?)" $name (last $about)) -}}
 {{- end -}}
 {{- $entry := dict "name" $name "env" (first $about) -}}
 {{- if $secrets.existingSecret -}}
@@ -39,6 +39,9 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- end -}}
 {{- else if or $given (get $made $name) -}}
 {{- $value := $given | default (get $before $key | b64dec) | default (randAlphaNum 40) -}}
+{{- if and (eq $name "adminToken") (lt (len $value) 16) -}}
+{{- fail "secrets.adminToken: the token of the last release has fewer than 16 characters; set a longer one" -}}
+{{- end -}}
 {{- $result = append $result (merge $entry (dict "secret" $own "key" $key "value" $value)) -}}
 {{- end -}}
 {{- end -}}

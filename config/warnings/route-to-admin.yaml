@@ -1,0 +1,10 @@
+# expect: 9:15: warning: this route leads to the admin listener, which has no token (set admin.token; without it, forwarded requests get a 403, except for probes, metrics and forward auth)
+upstreams:
+  status:
+    servers: [http://localhost:9090]
+routes:
+  - match: { path: /readyz }
+    upstream: status
+  - match: { path: /status/* }
+    upstream: status
+    replacePrefix: /
