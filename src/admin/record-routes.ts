@@ -5,6 +5,7 @@ import type { Config } from '../config/config.ts';
 import { loadConfig } from '../config/load-config.ts';
 import { formatSource } from '../config/value-types.ts';
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
+import { pagesInTurns } from '../core/pages.ts';
 import { formatRate } from '../core/units.ts';
 import { clientId, parseClient } from '../limiter/client-id.ts';
 import { countedAddress } from '../limiter/key.ts';
@@ -30,12 +31,14 @@ const Override = Type.Object({ rate: Rate, burst: Count, max: Count, unlimited: 
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
 const IMPORT_BYTES = 2 * 1024 * 1024;
+/** Records of an import that are checked or logged in one turn of the event loop. */
+const RECORDS_PER_TURN = 100;
 
 /** Of the limit or client that a route names. */
 type Params = Readonly<Partial<Record<'limit' | 'key' | 'client', string>>>;
 
 export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
-  const { records, logger } = deps;
+  const { records, logger, clock } = deps;
   const route = <T extends object>(summary: string, result: TObject, more: T) => ({
     config: { access: 'page' as const },
     bodyLimit: IMPORT_BYTES,
@@ -50,7 +53,9 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
   });
   const write = async (by: string | undefined, changes: readonly Change[]) => {
     await orUnavailable(records.put(changes));
-    for (const [record, value] of changes) logger.info({ by, record, value }, 'record changed');
+    for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
+      for (const [record, value] of page) logger.info({ by, record, value }, 'record changed');
+    }
   };
 
   /** @param idOf throws a ProblemError if the ID or the new value of the record is invalid */
@@ -93,8 +98,8 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     });
     const Page = Type.Object({ clients: Type.Array(Client), next: Text });
     const querystring = Type.Object({ after: Text }, closed);
-    app.get(`/v1/${path}`, route(`list ${path}`, Page, { querystring }), ({ query: { after = '' } }) => {
-      const page = records.list(prefix, after && prefix + after, PAGE_SIZE);
+    app.get(`/v1/${path}`, route(`list ${path}`, Page, { querystring }), async ({ query: { after = '' } }) => {
+      const page = await records.list(prefix, after && prefix + after, PAGE_SIZE);
       const { block, exempt } = deps.config();
       const inFile = after !== '' || prefix === 'c:' ? [] : prefix === 'b:' ? block : exempt;
       return {
@@ -109,12 +114,13 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
   const body = Type.Object({ customers: Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE }) }, closed);
   const Imported = Type.Object({ imported: Type.Integer() });
   app.put('/v1/customers', route('import customers', Imported, { body }), async ({ body: { customers }, by }) => {
-    const all = Object.entries(customers);
-    await write(
-      by,
-      all.map(([client, value]) => [idOfClient('c:', client, value, deps), value]),
-    );
-    return { imported: all.length };
+    // All customers are checked before the first is stored.
+    const changes: Change[] = [];
+    for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
+      for (const [client, value] of page) changes.push([idOfClient('c:', client, value, deps), value]);
+    }
+    await write(by, changes);
+    return { imported: changes.length };
   });
 }
 

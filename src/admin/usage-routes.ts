@@ -1,7 +1,13 @@
+import { Readable } from 'node:stream';
+import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import type { LimitConfig } from '../config/config.ts';
+import type { Period } from '../core/calendar.ts';
 import { periodAt } from '../core/calendar.ts';
+import { pagesInTurns } from '../core/pages.ts';
 import { customerWith } from '../limiter/callers.ts';
 import { totalName, usageUnitOf } from '../limiter/plans.ts';
+import type { Records } from '../sharing/records/records.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
@@ -15,6 +21,18 @@ const Row = Type.Object({
   from: Type.String({ description: 'When the period began, in UTC.' }),
   to: Type.String({ description: 'When it ends.' }),
 });
+
+type Pages = AsyncIterable<readonly Static<typeof Row>[]>;
+
+/** The units of all keys in one period. */
+interface Total {
+  readonly period: Period;
+  readonly unitsByKey: ReadonlyMap<string, number>;
+}
+
+/** Rows that are written in one turn of the event loop, which takes a few milliseconds. */
+const ROWS_PER_TURN = 250;
+const LONGEST_MONTH_DAYS = 31;
 
 export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
@@ -44,32 +62,54 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         const hint = 'it needs redis and a rate that follows the calendar, such as 1000/1mo';
         throw new ProblemError({ status: 409, detail: 'the usage of this limit is not counted', hint });
       }
-      const rows = new Map<string, object[]>();
+
+      // All is read before the response begins, so that a failure of Redis cannot shorten the list.
+      const totals = new Map<string, Total>();
       // The months of each customer may begin on another day.
-      for (let firstDay = 1; firstDay <= 31; firstDay++) {
+      for (let firstDay = 1; firstDay <= LONGEST_MONTH_DAYS; firstDay++) {
         const calendar = { timeZone: 'UTC', ...limit.calendar, firstDay };
         const current = periodAt(clock.now(), unit, calendar);
         const period = query.period === 'last' ? periodAt(current.start - 1, unit, calendar) : current;
         const name = totalName(limit.name, period);
-        if (rows.has(name)) continue;
-        const [from, to] = [period.start, period.end].map((at) => new Date(at).toISOString());
-        const used = await orUnavailable(usage.read(name));
-        rows.set(
-          name,
-          Array.from(used, ([key, units]) => ({
-            key,
-            label: customerWith(key, limit, records)?.label ?? '',
-            units,
-            from,
-            to,
-          })),
-        );
+        if (totals.has(name)) continue;
+        totals.set(name, { period, unitsByKey: await orUnavailable(usage.read(name)) });
       }
-      const all = [...rows.values()].flat();
-      if (headers.accept?.includes('text/csv') !== true) return { usage: all };
-      const quote = (value: unknown): string => `"${String(value).replaceAll('"', '""')}"`;
-      const lines = all.map((row) => Object.values(row).map(quote).join());
-      return reply.type('text/csv').send(['key,label,units,from,to', ...lines, ''].join('\r\n'));
+
+      const pages = pagesInTurns(clock, rowsOf(totals.values(), limit, records), ROWS_PER_TURN);
+      if (headers.accept?.includes('text/csv')) return reply.type('text/csv').send(Readable.from(asCsv(pages)));
+      return reply.type('application/json; charset=utf-8').send(Readable.from(asJson(pages)));
     },
   );
+}
+
+function* rowsOf(totals: Iterable<Total>, limit: LimitConfig, records: Records): Generator<Static<typeof Row>> {
+  for (const { period, unitsByKey } of totals) {
+    const from = new Date(period.start).toISOString();
+    const to = new Date(period.end).toISOString();
+    for (const [key, units] of unitsByKey) {
+      yield { key, label: customerWith(key, limit, records)?.label ?? '', units, from, to };
+    }
+  }
+}
+
+async function* asJson(pages: Pages): AsyncGenerator<string> {
+  yield '{"usage":[';
+  let separator = '';
+  for await (const rows of pages) {
+    yield separator + rows.map((row) => JSON.stringify(row)).join(',');
+    separator = ',';
+  }
+  yield ']}';
+}
+
+/** Follows RFC 4180. */
+async function* asCsv(pages: Pages): AsyncGenerator<string> {
+  yield 'key,label,units,from,to\r\n';
+  for await (const rows of pages) {
+    yield rows.map((row) => `${Object.values(row).map(csvCell).join(',')}\r\n`).join('');
+  }
+}
+
+function csvCell(value: string | number): string {
+  return `"${String(value).replaceAll('"', '""')}"`;
 }

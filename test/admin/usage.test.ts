@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../src/config/config.ts';
+import { systemClock } from '../../src/core/clock.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { limit } from '../limiter/setup.ts';
+import { request } from '../support/http.ts';
 import type { Running } from './harness.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
@@ -38,6 +40,36 @@ describe('GET /v1/limits/{limit}/usage', () => {
     assert.ok(current.includes('2027-02-28 2027-03-30') && current.includes('2027-02-28 2027-03-31'));
     assert.ok(last.includes('2027-02-28 2027-03-28') && last.includes('2027-01-30 2027-02-28'));
     assert.equal(new Set([...current, ...last]).size, 62);
+  });
+
+  it('writes a long list over many turns of the event loop, with each row once', async (t) => {
+    const keys = Array.from({ length: 3_000 }, (_, i) => `key-${i}`);
+    const daily = limit({
+      name: 'daily',
+      rates: [{ count: 10, windowMs: 86_400_000, calendar: 'd' }],
+      calendar: { timeZone: 'UTC', firstDay: 1 },
+    });
+    await using admin = await startAdmin({
+      config: () => ({ limits: new Map([[daily.name, daily]]) }) as never,
+      usage: { read: async () => new Map(keys.map((key) => [key, 7])) },
+    });
+    const turns = t.mock.method(systemClock, 'endOfTurn');
+    const path = '/v1/limits/daily/usage';
+
+    const { usage } = (await admin.call({ path })).json() as { usage: { key: string }[] };
+    assert.deepEqual(
+      usage.map(({ key }) => key),
+      keys,
+    );
+    assert.ok(turns.mock.callCount() >= 10);
+
+    const csv = await request({ port: admin.port, path, headers: { accept: 'text/csv' } });
+    const cells = csv
+      .text()
+      .split('\r\n')
+      .map((line) => line.split(',')[0]);
+    assert.deepEqual(cells, ['key', ...keys.map((key) => `"${key}"`), '']);
+    assert.ok(turns.mock.callCount() >= 20);
   });
 
   it('explains which limits have it', async () => {

@@ -3,6 +3,7 @@ import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import { pagesInTurns } from '../../core/pages.ts';
 
 /** What operators can set about a client or key, as JSON. */
 export interface Value {
@@ -24,6 +25,8 @@ const SYNC_MS = 500;
 const CLEAN_MS = 86_400_000;
 /** Maximum wait for the first sync. */
 const START_MS = 2_000;
+/** Records that a search examines in one turn of the event loop. */
+const SEARCH_PAGE = 5_000;
 
 /**
  * What operators change at run time: customers (`c:`), blocked and exempt clients (`b:`, `e:`) and overrides (`o:`). Each
@@ -68,8 +71,7 @@ export class Records {
       });
     this.#timers = [
       this.#clock.every(SYNC_MS, () => void sync()),
-      // Reading all removes expired ones.
-      this.#clock.every(CLEAN_MS, () => void this.entries().toArray()),
+      this.#clock.every(CLEAN_MS, () => void this.#removeObsolete()),
     ];
     void sync();
     await withDeadline(this.#clock, START_MS, synced.promise, () => new Error(reason)).catch(() =>
@@ -106,19 +108,21 @@ export class Records {
   *entries(after = ''): Generator<Entry, undefined> {
     let isFound = after === '';
     for (const entry of this.#entries.values()) {
-      if (this.#hasExpired(entry[2], KEEP_MS)) {
-        this.#entries.delete(entry[0]);
-        this.#digest -= digestOf(entry);
-      } else if (isFound) yield entry;
-      else isFound = entry[0] === after;
+      if (!isFound) isFound = entry[0] === after;
+      else if (!this.#removeIfObsolete(entry)) yield entry;
     }
   }
 
   /** A page of the records whose IDs start with `prefix`. `after`: the last ID of the previous page, or '' */
-  list(prefix: string, after: string, count: number): readonly Entry[] {
+  async list(prefix: string, after: string, count: number): Promise<readonly Entry[]> {
     const isListed = ([id, , value]: Entry): boolean =>
       id.startsWith(prefix) && value !== null && !this.#hasExpired(value);
-    return this.entries(after).filter(isListed).take(count).toArray();
+    const listed: Entry[] = [];
+    for await (const page of pagesInTurns(this.#clock, this.entries(after), SEARCH_PAGE)) {
+      listed.push(...page.filter(isListed));
+      if (listed.length >= count) break;
+    }
+    return listed.slice(0, count);
   }
 
   /** Calls `listener` after each change, wherever it was made. */
@@ -145,6 +149,24 @@ export class Records {
       return true;
     });
     if (changed.length > 0) for (const listener of this.#listeners) listener(changed);
+  }
+
+  async #removeObsolete(): Promise<void> {
+    for await (const ids of pagesInTurns(this.#clock, this.#entries.keys(), SEARCH_PAGE)) {
+      for (const id of ids) {
+        const entry = this.#entries.get(id);
+        if (entry !== undefined) this.#removeIfObsolete(entry);
+      }
+    }
+  }
+
+  /** Removes the entry if it has expired long ago. Returns whether it was removed. */
+  #removeIfObsolete(entry: Entry): boolean {
+    const [id, , value] = entry;
+    if (!this.#hasExpired(value, KEEP_MS)) return false;
+    this.#entries.delete(id);
+    this.#digest -= digestOf(entry);
+    return true;
   }
 
   /** Whether a record has expired at least `ms` milliseconds ago. */

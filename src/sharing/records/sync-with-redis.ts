@@ -1,4 +1,5 @@
 import type { Clock } from '../../core/clock.ts';
+import { pagesOf } from '../../core/pages.ts';
 import type { Random } from '../../core/random.ts';
 import type { ScriptRunner } from '../redis/lua-script.ts';
 import { loadScript } from '../redis/lua-script.ts';
@@ -47,8 +48,8 @@ export function syncWithRedis(
     }
   }
 
-  async function write(entries: readonly Entry[]): Promise<void> {
-    for (let i = 0; i < entries.length; i += WRITTEN) await exchange(entries.slice(i, i + WRITTEN));
+  async function write(entries: Iterable<Entry>): Promise<void> {
+    for (const page of pagesOf(entries, WRITTEN)) await exchange(page);
   }
 
   records.put = (changes) => write(changes.map(([id, value]) => [id, 0, value]));
@@ -62,6 +63,6 @@ export function syncWithRedis(
     if (now < restoreAt) return;
     restoreAt = now + RESTORE_MS;
     last = 0;
-    await write([...records.entries()]);
+    await write(records.entries());
   };
 }

@@ -1,6 +1,7 @@
 import type { Timer } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import { pagesInTurns, pagesOf } from '../../core/pages.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisTopKeysOptions } from './redis-top-keys.ts';
 
@@ -25,6 +26,10 @@ const COPY_MS = 60_000;
 /** Keys per call, which blocks Redis for about a millisecond. */
 const PAGE = 200;
 const READ_PAGE = 1_000;
+/** Keys that are copied in one turn of the event loop. */
+const COPY_PAGE = 5_000;
+/** Entries with this prefix number the batches of a process, see `usage_add.lua`. */
+const PROCESS = 'process ';
 /** Maximum number of keys in memory for one period. Clients can invent more. */
 const MAX_KEYS = 200_000;
 /** Its keys are the names of all others. */
@@ -60,17 +65,21 @@ export class RedisUsage {
   async read(name: string): Promise<ReadonlyMap<string, number>> {
     const { runner, keys } = this.#options;
     const found = new Map<string, number>();
+    const processes = new Set<string>();
     let count = MAX_KEYS;
-    for (let rank = 0; found.size < count; rank += READ_PAGE) {
+    for (let rank = 0; found.size + processes.size < count; rank += READ_PAGE) {
       const run = (): Promise<unknown> => runner.run(this.#scripts.read, [keys.usage(name)], [rank, READ_PAGE]);
       // One of many pages may take too long.
       const [all, page] = (await run().catch(run)) as [number, string[]];
-      for (let i = 0; i < page.length; i += 2) found.set(page[i] ?? '', Number(page[i + 1]));
+      for (let i = 0; i < page.length; i += 2) {
+        const key = String(page[i]);
+        if (key.startsWith(PROCESS)) processes.add(key);
+        else found.set(key, Number(page[i + 1]));
+      }
       count = Math.min(MAX_KEYS, all);
       // Keys that are used meanwhile may have moved to a page that was already read.
       if (rank + READ_PAGE >= all) rank = -READ_PAGE;
     }
-    for (const key of found.keys()) if (key.startsWith('process ')) found.delete(key);
     return found;
   }
 
@@ -113,17 +122,14 @@ export class RedisUsage {
     const { added, copy } = total;
     const now = this.#options.clock.monotonic();
     if (total.number === 0) {
-      const known = [...copy];
-      for (let i = 0; i === 0 || i < known.length; i += PAGE) await this.#run(name, total, known.slice(i, i + PAGE));
+      // Redis learns of this process with its first batch, even if that is empty.
+      if (copy.size === 0) await this.#run(name, total, []);
+      for (const page of pagesOf(copy, PAGE)) await this.#run(name, total, page);
       total.number = 1;
       total.restoredAt = now;
     }
     if (now >= total.copiedAt + COPY_MS) {
-      // Other processes may end before Redis loses what they have added.
-      for (const [key, units] of await this.read(name)) {
-        set(copy, key, Math.max(units, copy.get(key) ?? 0));
-        if (name === NAMES && !this.#isOld(key)) this.#totalOf(key);
-      }
+      await this.#updateCopy(name, total);
       total.copiedAt = now;
     }
     // A batch without units shows whether Redis has lost data.
@@ -135,6 +141,17 @@ export class RedisUsage {
       total.number = (await this.#run(name, total, total.batch)) ? total.number + 1 : 0;
       if (total.number > 0) total.batch = undefined;
       if (added.size === 0) return;
+    }
+  }
+
+  /** Copies the units of all processes, because others may end before Redis loses what they have added. */
+  async #updateCopy(name: string, { copy }: Total): Promise<void> {
+    const stored = await this.read(name);
+    for await (const page of pagesInTurns(this.#options.clock, stored, COPY_PAGE)) {
+      for (const [key, units] of page) {
+        set(copy, key, Math.max(units, copy.get(key) ?? 0));
+        if (name === NAMES && !this.#isOld(key)) this.#totalOf(key);
+      }
     }
   }
 

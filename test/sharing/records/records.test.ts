@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Records } from '../../../src/sharing/records/records.ts';
@@ -27,8 +28,19 @@ test('the highest version wins in any order, and only changes are reported', asy
 test('pages have only existing records with the prefix', async () => {
   const records = new Records(new VirtualClock());
   await records.put([...['c:1', 'b:1', 'c:2', 'c:3', 'c:4'].map((id) => [id, {}] as const), ['c:2', null]]);
-  const idsAfter = (id: string): readonly string[] => records.list('c:', id, 2).map(([each]) => each);
-  assert.deepEqual([idsAfter(''), idsAfter('c:3'), idsAfter('c:4')], [['c:1', 'c:3'], ['c:4'], []]);
+  const idsAfter = async (id: string) => (await records.list('c:', id, 2)).map(([each]) => each);
+  assert.deepEqual(await Promise.all(['', 'c:3', 'c:4'].map(idsAfter)), [['c:1', 'c:3'], ['c:4'], []]);
+});
+
+test('a search through many records lets other work run', async () => {
+  const records = new Records(systemClock);
+  await records.put([...Array.from({ length: 20_000 }, (_, i) => [`c:${i}`, {}] as const), ['b:1', {}]]);
+  const listed = records.list('b:', '', 10);
+  assert.equal(await Promise.race([listed, turn('other work')]), 'other work');
+  assert.deepEqual(
+    (await listed).map(([id]) => id),
+    ['b:1'],
+  );
 });
 
 test('expired records are removed after 30 days', async () => {
@@ -59,6 +71,7 @@ test('expired records do not fill the memory if nobody lists them', async (t) =>
   t.after(() => records.stop());
   assert.equal(records.size, 1);
   clock.advance(DAY);
+  await turn();
   assert.equal(records.size, 0);
 });
 

@@ -106,7 +106,7 @@ test('an old backup of Redis neither brings deleted records back nor loses new o
   await redis.restart();
   await eventually('Redis has all records', async () => (await redis.cli('ZCARD', 'team:{fleet}:records')) === '3');
   const b = await join(t, redis);
-  const ids = b.list('', '', 10).map(([id]) => id);
+  const ids = (await b.list('', '', 10)).map(([id]) => id);
   assert.deepEqual(ids.sort(), ['b:ip=2.2.2.2', 'b:ip=3.3.3.3']);
 });
 
