@@ -188,15 +188,16 @@ class RouteLimits implements LimitSet {
     try {
       const caller = request.caller ?? callers.find(request, this.#callerNeeds);
       if (!(caller instanceof Promise)) return known(caller);
-      return caller.then(known, (error: unknown) => this.#unidentified(error));
+      return caller.then(known, (error: unknown) => this.#denyUnidentified(request, error));
     } catch (error) {
-      return this.#unidentified(error);
+      return this.#denyUnidentified(request, error);
     }
   }
 
   /** After an unexpected error in the search for the caller, the client may be a blocked one. */
-  #unidentified(error: unknown): RequestDecision {
+  #denyUnidentified(request: LimitedRequest, error: unknown): RequestDecision {
     this.#context.errors.report('limiter', error);
+    request.caller = { customer: undefined, isExempt: false, denial: INTERNAL_ERROR };
     return INTERNAL_ERROR;
   }
 

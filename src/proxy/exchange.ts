@@ -146,8 +146,10 @@ export class Exchange implements CarrierUser {
   /** Denies blocked clients and invalid tokens before their body is read. */
   #identifyCaller(route: Route, needed: NeededBody): void {
     const proceed = (denial: RequestDecision | undefined): void => {
-      if (denial !== undefined) this.#decided(route, denial);
-      else if (!this.#over && !this.response.started) this.#receiveBody(route, needed);
+      if (this.#over || this.response.started) return;
+      // The decision repeats the denial, and charges the address for an invalid token.
+      if (denial !== undefined) this.#decide(route);
+      else this.#receiveBody(route, needed);
     };
     const denial = route.limits.denies(this.request);
     if (denial instanceof Promise) void denial.then(proceed);

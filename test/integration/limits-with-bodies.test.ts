@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { Callers } from '../../src/limiter/callers.ts';
 import { JsonFields } from '../../src/limiter/costs/json-fields.ts';
 import { KeyReader } from '../../src/limiter/key.ts';
 import { Router } from '../../src/proxy/routing/router.ts';
@@ -9,12 +10,13 @@ import { RawClient } from '../proxy/helpers.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { request, startUpstream } from '../support/http.ts';
+import { startIssuer } from '../support/issuer.ts';
 
 const PATH = '/v1/chat/completions';
 const USER = { key: 'body:username', rate: '100/1h' };
 
 /** A gateway with all of `limits` on its only route. */
-async function start(t: TestContext, limits: Record<string, object>): Promise<RunningApp> {
+async function start(t: TestContext, limits: Record<string, object>, settings = {}): Promise<RunningApp> {
   const stack = new AsyncDisposableStack();
   t.after(() => stack.disposeAsync());
   const upstream = await startUpstream(async (message, response) => {
@@ -27,6 +29,7 @@ async function start(t: TestContext, limits: Record<string, object>): Promise<Ru
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: Object.keys(limits) }],
     limits,
+    ...settings,
   });
   return stack.use(app);
 }
@@ -75,6 +78,23 @@ for (const [name, limit] of Object.entries(USED_UP_BY_ONE_REQUEST)) {
     }
   });
 }
+
+test('an invalid token is denied and charged before the body is sent', async (t) => {
+  await using issuer = await startIssuer();
+  const limits = { user: USER, subject: { key: 'jwt:sub', rate: '100/1h' }, address: USED_UP_BY_ONE_REQUEST.requests };
+  const app = await start(t, limits, { jwt: issuer.jwt });
+  const expired = await issuer.sign({ exp: 1 });
+  for (const status of [401, 429]) {
+    const client = await announce(t, app, 8_000_000, `Authorization: Bearer ${expired}\r\n`);
+    await client.until((text) => text.startsWith(`HTTP/1.1 ${status}`));
+  }
+});
+
+test('an unexpected error in identifying the client is a 500', async (t) => {
+  const app = await start(t, { user: USER }, { block: ['192.0.2.1'] });
+  t.mock.method(Callers.prototype, 'find', bug, { times: 1 });
+  assert.deepEqual([await post(app, {}), await post(app, {})], [500, 200]);
+});
 
 test('the body of a denied request is not read as the next request', async (t) => {
   const app = await start(t, { user: USER, address: USED_UP_BY_ONE_REQUEST.requests });
