@@ -25,14 +25,14 @@ import { ProblemError } from '../admin/problem-error.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { badRequest, INTERNAL_ERROR } from '../limiter/problem.ts';
-import type { RequestDecision } from '../limiter/request-decision.ts';
+import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import { HTTP_ERRORS, ownResponse } from '../proxy/http/http-errors.ts';
 import type { RequestHead } from '../proxy/http/http-message.ts';
 import { otherSpelling } from '../proxy/routing/credential-spellings.ts';
 import type { DescribedRequest, NormalizedRequest } from '../proxy/routing/normalized-request.ts';
 import { normalizeDescribed, normalizeHost, parseTarget } from '../proxy/routing/normalized-request.ts';
-import type { Route, Router } from '../proxy/routing/router.ts';
+import type { Router } from '../proxy/routing/router.ts';
 
 /** Checks and charges a request that another proxy has received. Never throws or rejects. */
 export type Check = (original: DescribedRequest) => RequestDecision | Promise<RequestDecision>;
@@ -147,11 +147,12 @@ export function decideForProxy(
   const request = normalizeDescribed(original, router.trustedProxies);
   request.isCheck = true;
   const route = router.find(request);
-  const problem = targetProblem(original, request) ?? problemOf(request, route);
+  const applied = route?.limits ?? limits?.set([]);
+  const problem = targetProblem(original, request) ?? problemOf(request, applied);
   if (problem !== undefined) {
     return withOwnResponse({ ...UNLIMITED, response: badRequest('bad_request', problem) }, fields);
   }
-  const decision = (route?.limits ?? limits?.set([]))?.decide(request) ?? UNLIMITED;
+  const decision = applied?.decide(request) ?? UNLIMITED;
   if (decision instanceof Promise) return decision.then((decided) => withOwnResponse(decided, fields));
   return withOwnResponse(decision, fields);
 }
@@ -213,13 +214,13 @@ function targetProblem({ method, target }: DescribedRequest, request: Normalized
  * The reason for a 400. The proxy forwards the request unchanged, so anything that the gateway would rewrite is an
  * error.
  */
-function problemOf(request: NormalizedRequest, route: Route | undefined): string | undefined {
+function problemOf(request: NormalizedRequest, limits: LimitSet | undefined): string | undefined {
   const { error, head, forwardedPath, spellings } = request;
   if (error !== undefined && error !== HTTP_ERRORS.noRoute) return error.detail;
   if (forwardedPath !== spellings.forward) {
     return 'The path starts with several slashes, which some servers read as a host. Remove them.';
   }
-  const credentials = route?.limits.credentials;
+  const credentials = limits?.credentials;
   const other = credentials === undefined ? undefined : otherSpelling(head.raw, credentials.headers);
   if (other === undefined) return undefined;
   return `The header ${other} could be read as one that a rate limit depends on. Remove it.`;

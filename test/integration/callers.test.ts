@@ -65,5 +65,6 @@ describe('a client', () => {
     };
     assert.equal(await check(from), 403);
     assert.equal(await check({ 'X-Forwarded-For': '203.0.113.8' }), 200);
+    assert.equal(await check({ 'X-Forwarded-For': '203.0.113.8', X_Api_Key: 'stolen' }), 400);
   });
 });
