@@ -56,12 +56,13 @@ export function canonicalAuthorization(value: string): string {
 }
 
 /**
- * All texts that an application could take as the API key or token in a value; at most four. Use
+ * All texts that an application could take as the API key or token in a value; at most five. Use
  * them to deny a request, never to grant it something.
  */
 export function possibleKeys(value: string): readonly string[] {
   const { scheme, credential } = parseAuthorization(value);
-  const keys = [credential, FIRST_VALUE.exec(credential)?.[1]];
+  const [firstWord] = credential.split(WHITE_SPACE, 1);
+  const keys = [credential, firstWord, FIRST_VALUE.exec(credential)?.[1]];
 
   if (scheme === 'basic') {
     // Stripe expects the key as the user name, and GitHub as the password.

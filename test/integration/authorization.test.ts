@@ -149,9 +149,10 @@ describe('an API key', () => {
   }
 
   it('that is blocked in the file is blocked under every scheme and usual name', async () => {
-    const block = ['header:x-api-key=sk-1', 'header:authorization=Token sk-2'];
+    const block = ['header:x-api-key=sk-1', 'header:authorization=Token sk-2', 'query:api_key=a=b'];
     await using app = await startApp({ block, ...withRoutes({}) });
     for (const key of ['sk-1', 'sk-2']) await assertBlocked(app, key);
+    assert.equal(await statusOf(app, '/', { authorization: 'Token a=b x' }), 403);
   });
 
   for (const authorization of ['sk-1', 'Bearer sk-1', 'ApiKey sk-1', `Basic ${btoa('sk-1:')}`]) {
