@@ -180,6 +180,22 @@ describe('an invalid token', () => {
     }
   });
 
+  it('is charged once on a route that reads bodies', async () => {
+    await using issuer = await startIssuer();
+    const limits = {
+      user: { key: ['jwt:sub', 'body:name'], rate: '9/1h' },
+      address: { key: 'ip', rate: '2/1h' },
+    };
+    const routes = [{ respond: {}, limits: Object.keys(limits) }];
+    await using app = await startApp({ jwt: issuer.jwt, limits, routes });
+    const headers = { ...JSON_TYPE, Authorization: `Bearer ${await issuer.sign({ exp: 1 })}` };
+
+    const post = { port: app.port, method: 'POST', headers, body: '{"name":"ada"}' };
+    const statuses: number[] = [];
+    for (let i = 0; i < 3; i++) statuses.push((await request(post)).status);
+    assert.deepEqual(statuses, [401, 401, 429]);
+  });
+
   it('costs one unit of the limits by address, and nothing else', async () => {
     await using issuer = await startIssuer();
     const limits = {
