@@ -162,10 +162,10 @@ export class DataPlane {
     if (settings === undefined) return undefined;
     const counters = limiter.redis?.hitCounter(settings) ?? UNCOUNTED;
     const { RateLimitService } = await import('./services/rate-limit/rate-limit-service.ts');
-    const service = new RateLimitService(counters, { clock: this.#clock, metrics });
+    const service = new RateLimitService(counters, { clock: this.#clock, metrics, logger: this.#logger });
     this.#rateLimitService = service;
     service.use(this.#config.domains, settings);
-    const handler = grpcService(service.methods, service.endpoints);
+    const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
     for (const address of settings.http) await gateway.serveAt(address, handler, 'rateLimitService.http');
     const tls = () => this.#config.rateLimitService?.tls;
     return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', { tls });

@@ -1,4 +1,5 @@
 import { SluiceError } from '../core/errors.ts';
+import { cutIfLong, hashIfLong } from '../core/long-text.ts';
 import { compileGlob } from '../core/patterns.ts';
 
 export interface DomainConfig {
@@ -32,6 +33,13 @@ export interface RateLimit {
 export const UNITS = ['UNKNOWN', 'SECOND', 'MINUTE', 'HOUR', 'DAY', 'MONTH', 'YEAR', 'WEEK'];
 /** Months have 30 days, years 365. */
 const SECONDS = [0, 1, 60, 3_600, 86_400, 2_592_000, 31_536_000, 604_800];
+
+/** Longer names of counters are hashed. Names with a JWT or a URL stay those of the reference. */
+const MAX_COUNTER_BYTES = 4_096;
+/** In metrics, longer keys and values of requests are cut. */
+const MAX_LABEL_LENGTH = 256;
+/** Metrics have the labels `key1` and `key2`. */
+const LABELED_ENTRIES = 2;
 
 /** Finds the limits of descriptors, like envoyproxy/ratelimit. */
 export class LimitTree {
@@ -71,30 +79,58 @@ export class LimitTree {
     }
   }
 
-  /** Returns undefined if no limit applies. @param sent the limit that the request has for these entries */
+  /**
+   * Returns undefined if no limit applies. The size of the result does not depend on the request.
+   * @param sent the limit that the request has for these entries
+   */
   find(domain: string, entries: readonly Entry[], sent: RateLimit | undefined) {
     let level = this.#domains.get(domain);
-    /** In Redis, where the start of the window follows. */
-    let counter = `${domain}_`;
-    let [path, detailed, configured] = ['', '', ''];
+    if (level === undefined) return undefined;
+
+    const steps: Step[] = [];
     for (const entry of entries) {
-      if (sent === undefined) level = level && childFor(entry, level);
+      if (sent === undefined) level = childFor(entry, level);
       if (level === undefined) return undefined;
-      const { shareThreshold, valueToMetric } = level.config ?? {};
-      const name = nameOf(level.config ?? { key: entry.key, value: '' });
-      const value = shareThreshold ? name : nameOf(entry);
-      counter += shareThreshold ? `${name}_` : `${entry.key}_${entry.value}_`;
-      configured += `.${name}`;
-      path += `.${valueToMetric ? value : name}`;
-      detailed += `.${value}`;
+      steps.push({ entry, config: level.config });
     }
-    const { limit = sent, shadow = false, quota = false, detailedMetric = true } = level?.config ?? {};
+    const { limit = sent, shadow = false, quota = false, detailedMetric = true } = level.config ?? {};
     if (limit === undefined) return undefined;
+
     const windowMs = (SECONDS[limit.unit] ?? 0) * limit.multiplier * 1_000;
-    /** For metrics: with values of the request if the configuration wants them, and always without. */
-    const paths = [(detailedMetric ? detailed : path).slice(1), configured.slice(1)] as const;
-    return { limit, windowMs, shadow, quota, counter, paths };
+    const counter = counterOf(domain, steps);
+    return { limit, windowMs, shadow, quota, counter, paths: metricPathsOf(steps, detailedMetric) };
   }
+}
+
+/** An entry of a request, and the descriptor that it matches unless it has its own limit. */
+interface Step {
+  readonly entry: Entry;
+  readonly config: DescriptorConfig | undefined;
+}
+
+/** Returns the name in Redis, where the start of the window follows. */
+function counterOf(domain: string, steps: readonly Step[]): string {
+  let counter = `${domain}_`;
+  for (const { entry, config } of steps) {
+    counter += config?.shareThreshold ? `${nameOf(config)}_` : `${entry.key}_${entry.value}_`;
+  }
+  return hashIfLong(counter, MAX_COUNTER_BYTES);
+}
+
+/** Returns a path with the values that the configuration wants in metrics, and one without. */
+function metricPathsOf(steps: readonly Step[], isDetailed: boolean): readonly [string, string] {
+  const withValues: string[] = [];
+  const withoutValues: string[] = [];
+  for (const { entry, config } of steps.slice(0, LABELED_ENTRIES)) {
+    const key = cutIfLong(entry.key, MAX_LABEL_LENGTH);
+    const name = config === undefined ? key : nameOf(config);
+    const isWanted = isDetailed || config?.valueToMetric === true;
+    const showsValue = isWanted && !config?.shareThreshold && entry.value !== config?.value;
+    const value = cutIfLong(entry.value, MAX_LABEL_LENGTH);
+    withValues.push(showsValue ? nameOf({ key, value }) : name);
+    withoutValues.push(name);
+  }
+  return [withValues.join('.'), withoutValues.join('.')];
 }
 
 type Entry = Pick<DescriptorConfig, 'key' | 'value'>;

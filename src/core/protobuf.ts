@@ -24,8 +24,26 @@ export function messagesOf(message: Buffer, field: number): readonly Buffer[] {
   return valuesOf(message, field, (_, start, end) => message.subarray(start, end));
 }
 
+/** Counts the fields of all numbers, without those of nested messages. Stops counting at `max`. */
+export function countFields(message: Buffer, max: number): number {
+  let count = 0;
+  scan(message, () => ++count < max);
+  return count;
+}
+
 function valuesOf<T>(message: Buffer, field: number, read: (value: number, start: number, end: number) => T): T[] {
   const values: T[] = [];
+  scan(message, (found, value, start, end) => {
+    if (found === field) values.push(read(value, start, end));
+    return true;
+  });
+  return values;
+}
+
+/** Receives a field, its value or length, and its position. Returns whether to continue. */
+type FieldVisitor = (field: number, value: number, start: number, end: number) => boolean;
+
+function scan(message: Buffer, visit: FieldVisitor): void {
   let at = 0;
   const varint = (): number => {
     let value = 0;
@@ -43,9 +61,8 @@ function valuesOf<T>(message: Buffer, field: number, read: (value: number, start
     const start = at;
     if (type !== VARINT) at += value;
     if (tag < 8 || at > message.length) throw new RangeError('malformed protobuf message');
-    if (Math.floor(tag / 8) === field) values.push(read(value, start, at));
+    if (!visit(Math.floor(tag / 8), value, start, at)) return;
   }
-  return values;
 }
 
 // Fields to write are Latin-1 text, which connections send fastest. Default values are left out.

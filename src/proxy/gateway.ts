@@ -142,7 +142,7 @@ export class Gateway {
   serveAt(address: Address, service: Service, setting: string, { tls, headerBytes = 0 }: ServiceOptions = {}) {
     const { limits } = this.#context;
     const context = this.#makeContext({
-      serve: serveWith(service),
+      serve: serveWith(service, this.#memory),
       register: ({ socket }) => this.#limits.add(undefined, () => socket.destroy()),
       invalidRequest: () => {},
       // A request may not have the time for a new connection.

@@ -1,9 +1,20 @@
 import type { ListenerTls } from '../config/config.ts';
-import type { CarrierUser, ClientConnection, ConnectionOwner } from './http/client-connection.ts';
+import type { CarrierUser, ClientConnection, ConnectionOwner, RequestCarrier } from './http/client-connection.ts';
+import type { HttpError } from './http/http-errors.ts';
 import type { ClientRequest } from './http/http-message.ts';
 
-/** Answers the requests to an address of its own, instead of the proxy. Only its first call of `respond` has an effect. */
-export type Service = (request: ClientRequest, client: ClientConnection, respond: Respond) => void;
+/**
+ * Answers the requests to an address of its own, instead of the proxy. Only its first call of
+ * `respond` has an effect. A service that collects the body returns a {@link PendingRequest}.
+ */
+// biome-ignore lint/suspicious/noConfusingVoidType: services that read no body return nothing
+export type Service = (request: ClientRequest, client: ClientConnection, respond: Respond) => PendingRequest | void;
+
+/** Counts toward the memory of connections, and responds if the request cannot be read. */
+export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
+
+/** Heap bytes of a pending request with its stream, without header and body. */
+const PENDING_BYTES = 3_000;
 
 /** @param fields flat, without Content-Length @param body Latin-1 @param trailers flat; only HTTP/2 has them */
 export type Respond = (status: number, fields: readonly string[], body: string, trailers?: readonly string[]) => void;
@@ -16,23 +27,55 @@ export interface ServiceOptions {
   readonly headerBytes?: number;
 }
 
-export function serveWith(service: Service): ConnectionOwner['serve'] {
+export function serveWith(service: Service, memory: ConnectionOwner['memory']): ConnectionOwner['serve'] {
   return (carrier, request, response) => {
-    const end = (): void => carrier.endExchange(user);
-    const user: CarrierUser = {
-      buffered: 0,
-      mayPause: false,
-      clientDisconnected: end,
-      requestFailed: ({ status }) => respond(status, [], ''),
-    };
-    carrier.beginExchange(user);
     const respond: Respond = (status, fields, body, trailers) => {
       const all = [...fields, 'Content-Length', String(body.length)];
       if (!response.started && !response.destroyed) response.send(status, all, body, trailers);
-      end();
+      carrier.endExchange(user);
     };
+    const user = new ServedRequest(carrier, request, respond);
+    carrier.beginExchange(user);
+
     const { refusal } = carrier.client;
-    if (refusal === undefined) service(request, carrier.client, respond);
-    else respond(refusal.status, ['Content-Type', 'application/problem+json'], refusal.body);
+    if (refusal !== undefined) {
+      respond(refusal.status, ['Content-Type', 'application/problem+json'], refusal.body);
+      return;
+    }
+    user.pending = service(request, carrier.client, respond) ?? undefined;
+    // A few bytes of compressed headers open a stream, so received bytes do not show this memory.
+    if (user.pending !== undefined && !request.complete) memory.added(PENDING_BYTES);
   };
+}
+
+/** A request to a service, as its connection sees it. */
+class ServedRequest implements CarrierUser {
+  readonly mayPause = false;
+  pending: PendingRequest | undefined = undefined;
+  readonly #carrier: RequestCarrier;
+  readonly #request: ClientRequest;
+  readonly #respond: Respond;
+
+  constructor(carrier: RequestCarrier, request: ClientRequest, respond: Respond) {
+    this.#carrier = carrier;
+    this.#request = request;
+    this.#respond = respond;
+  }
+
+  get buffered(): number {
+    if (this.pending === undefined) return 0;
+
+    let bytes = PENDING_BYTES + this.#request.target.length + this.pending.buffered;
+    for (const text of this.#request.head.raw) bytes += text.length;
+    return bytes;
+  }
+
+  clientDisconnected(): void {
+    this.#carrier.endExchange(this);
+  }
+
+  requestFailed(error: HttpError): void {
+    if (this.pending === undefined) this.#respond(error.status, [], '');
+    else this.pending.requestFailed(error);
+  }
 }

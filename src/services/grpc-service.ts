@@ -1,6 +1,12 @@
 import { Buffer } from 'node:buffer';
+import { isIP } from 'node:net';
+import { fieldValue } from '../core/http.ts';
 import { grpcTimeout, statusFields } from '../proxy/http/grpc.ts';
-import type { Service } from '../proxy/service.ts';
+import type { HttpError } from '../proxy/http/http-errors.ts';
+import { HTTP_ERRORS } from '../proxy/http/http-errors.ts';
+import type { BodyConsumer, ClientRequest } from '../proxy/http/http-message.ts';
+import { HeldBytes } from '../proxy/http/http2/held-bytes.ts';
+import type { PendingRequest, Respond, Service } from '../proxy/service.ts';
 
 /** Ends a call with a status other than OK. */
 export class GrpcError extends Error {
@@ -24,45 +30,162 @@ export interface HttpReply {
   readonly body: string;
 }
 
-/** Envoy can copy long header fields into several descriptors. */
-const MAX_BYTES = 1_048_576;
+/** What a service does where no method or endpoint can answer. */
+export interface Fallbacks {
+  /**
+   * Answers a request whose body is too large, too slow, or does not fit into memory. Returns a
+   * message for a method, a reply for an endpoint, or undefined for an HTTP error.
+   */
+  readonly answerUnread?: (path: string, reason: string) => string | HttpReply | undefined;
+  /** Reports what a method or endpoint has thrown unexpectedly. */
+  readonly reportError?: (error: unknown) => void;
+}
+
+interface Handlers extends Fallbacks {
+  readonly methods: ReadonlyMap<string, UnaryMethod>;
+  readonly endpoints: ReadonlyMap<string, HttpEndpoint>;
+}
+
+/** Each message starts with one byte for its compression and four for its length. */
+const PREFIX_BYTES = 5;
+/** The default of gRPC servers. Envoy can copy long header fields into several descriptors. */
+const MAX_MESSAGE_BYTES = 4 * 1024 ** 2;
 const INTERNAL = 13;
 const GRPC = ['Content-Type', 'application/grpc'];
+const CROSS_SITE = 'Cross-site requests are not allowed. Use curl or a script.\n';
+const UNREAD_REASONS = new Map<HttpError, string>([
+  [HTTP_ERRORS.bodyTooLarge, `the call has more than ${MAX_MESSAGE_BYTES} bytes`],
+  [HTTP_ERRORS.memory, 'unfinished calls have used up the memory for connections'],
+  [HTTP_ERRORS.requestTimeout, 'the call did not arrive in time'],
+]);
 
 /** Answers calls of gRPC methods without streaming, and HTTP requests to a few other paths. */
 export function grpcService(
   methods: ReadonlyMap<string, UnaryMethod>,
   endpoints: ReadonlyMap<string, HttpEndpoint>,
+  fallbacks: Fallbacks = {},
 ): Service {
+  const handlers = { ...fallbacks, methods, endpoints };
   return (request, _client, respond) => {
-    const { method, target, head } = request;
-    const chunks: Buffer[] = [];
-    const call = async (unary: UnaryMethod): Promise<void> => {
-      try {
-        // Each message has a prefix: whether it is compressed, and its length in 4 bytes.
-        const message = await unary(Buffer.concat(chunks).subarray(5), grpcTimeout(head.raw));
-        const { length } = message;
-        const prefix = String.fromCharCode(0, 0, length >> 16, (length >> 8) % 256, length % 256);
-        respond(200, GRPC, prefix + message, ['grpc-status', '0']);
-      } catch (error) {
-        if (!(error instanceof GrpcError || error instanceof RangeError)) throw error;
-        const code = error instanceof GrpcError ? error.code : INTERNAL;
-        respond(200, [...GRPC, ...statusFields(code, error.message)], '');
-      }
-    };
-    const bodyEnd = async (): Promise<void> => {
-      const unary = methods.get(target);
-      if (unary !== undefined) return call(unary);
-      const reply = await endpoints.get(target.split('?', 1)[0] ?? '')?.(method, Buffer.concat(chunks));
-      // gRPC clients take 404 for UNIMPLEMENTED.
-      if (reply === undefined) respond(404, [], '');
-      else respond(reply.status, ['Content-Type', reply.contentType], Buffer.from(reply.body).toString('latin1'));
-    };
-    const bodyData = (chunk: Buffer): void => {
-      chunks.push(chunk);
-      if (request.received > MAX_BYTES) respond(413, [], '');
-    };
-    if (request.complete) void bodyEnd();
-    else request.consume({ bodyData, bodyEnd });
+    if (isFromWebPage(request)) {
+      respond(403, ['Content-Type', 'text/plain'], CROSS_SITE);
+      return undefined;
+    }
+
+    const call = new Call(handlers, request, respond);
+    if (request.complete) call.bodyEnd();
+    else request.consume(call);
+    return call;
   };
+}
+
+/** Collects the body of one request, and passes it to its method or endpoint. */
+class Call implements BodyConsumer, PendingRequest {
+  readonly #handlers: Handlers;
+  readonly #request: ClientRequest;
+  readonly #respond: Respond;
+  readonly #path: string;
+  /** Becomes undefined when the body is passed on or discarded. */
+  #body: HeldBytes | undefined = new HeldBytes();
+
+  constructor(handlers: Handlers, request: ClientRequest, respond: Respond) {
+    this.#handlers = handlers;
+    this.#request = request;
+    this.#respond = respond;
+    const query = request.target.indexOf('?');
+    this.#path = query < 0 ? request.target : request.target.slice(0, query);
+  }
+
+  get buffered(): number {
+    return this.#body?.size ?? 0;
+  }
+
+  bodyData(chunk: Buffer): void {
+    if (this.#isTooLarge) this.#body = undefined;
+    else this.#body?.push(chunk);
+  }
+
+  bodyEnd(): void {
+    const body = this.#body?.takeAll();
+    this.#body = undefined;
+    if (body !== undefined) this.#dispatch(body);
+    // Only now, because a client that is still sending may miss the response.
+    else if (this.#isTooLarge) this.requestFailed(HTTP_ERRORS.bodyTooLarge);
+  }
+
+  requestFailed(error: HttpError): void {
+    this.#body = undefined;
+    const reason = UNREAD_REASONS.get(error);
+    const { answerUnread } = this.#handlers;
+    const answer = reason === undefined ? undefined : answerUnread?.(this.#path, reason);
+    this.#send(answer ?? { status: error.status, contentType: 'text/plain', body: '' });
+  }
+
+  get #isTooLarge(): boolean {
+    return this.#request.received > PREFIX_BYTES + MAX_MESSAGE_BYTES;
+  }
+
+  /** An async function would keep the body in memory while the answer is pending. */
+  #dispatch(body: Buffer): void {
+    const { methods, endpoints } = this.#handlers;
+    const { method, head } = this.#request;
+    const unary = methods.get(this.#path);
+    try {
+      const answer = unary
+        ? unary(body.subarray(PREFIX_BYTES), grpcTimeout(head.raw))
+        : endpoints.get(this.#path)?.(method, body);
+      void this.#sendWhenReady(answer);
+    } catch (error) {
+      this.#sendError(error);
+    }
+  }
+
+  async #sendWhenReady(pending: ReturnType<UnaryMethod | HttpEndpoint> | undefined): Promise<void> {
+    try {
+      // gRPC clients take 404 for UNIMPLEMENTED.
+      this.#send((await pending) ?? { status: 404, contentType: 'text/plain', body: '' });
+    } catch (error) {
+      this.#sendError(error);
+    }
+  }
+
+  #send(answer: string | HttpReply): void {
+    if (typeof answer !== 'string') {
+      const { status, contentType, body } = answer;
+      this.#respond(status, ['Content-Type', contentType], Buffer.from(body).toString('latin1'));
+      return;
+    }
+    const { length } = answer;
+    const prefix = String.fromCharCode(0, 0, length >> 16, (length >> 8) % 256, length % 256);
+    this.#respond(200, GRPC, prefix + answer, ['grpc-status', '0']);
+  }
+
+  /** A RangeError stands for a malformed message. */
+  #sendError(error: unknown): void {
+    if (error instanceof GrpcError || error instanceof RangeError) {
+      const code = error instanceof GrpcError ? error.code : INTERNAL;
+      this.#respond(200, [...GRPC, ...statusFields(code, error.message)], '');
+      return;
+    }
+    this.#handlers.reportError?.(error);
+    this.#respond(500, [], '');
+  }
+}
+
+/**
+ * Whether a browser sends a body for a page of another site, which needs no CORS preflight. A page
+ * can also point its own name at this address (DNS rebinding), so a matching name is not enough.
+ */
+function isFromWebPage({ method, head }: ClientRequest): boolean {
+  if (method === 'GET' || method === 'HEAD') return false;
+
+  const site = fieldValue(head.raw, 'sec-fetch-site');
+  if (site !== undefined && site !== 'same-origin' && site !== 'none') return true;
+
+  const origin = fieldValue(head.raw, 'origin');
+  if (origin === undefined) return false;
+
+  const url = URL.parse(origin);
+  if (url === null || url.host !== fieldValue(head.raw, 'host')?.toLowerCase()) return true;
+  return url.hostname !== 'localhost' && isIP(url.hostname.replace(/^\[|\]$/g, '')) === 0;
 }

@@ -16,8 +16,10 @@ import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/type
 import type { AccessLog } from './access-log.ts';
 import type { ProcessUsage, Reading } from './exposition.ts';
 import { Exposition, processMetrics, processUsage, readFamily, sampleLag } from './exposition.ts';
+import type { LimitHits, LimitSource } from './limit-hits.ts';
+import { LimitHitSeries } from './limit-hits.ts';
 import type { Families } from './metric-families.ts';
-import { createFamilies, HITS } from './metric-families.ts';
+import { createFamilies } from './metric-families.ts';
 import type { Counter, Histogram, SeriesChange } from './series.ts';
 import { eachOf, UNDECLARED } from './series.ts';
 
@@ -40,11 +42,6 @@ export interface Declaration {
   readonly upstreams: Iterable<{ readonly name: string; readonly servers: readonly string[] }>;
 }
 
-/** The counters of one limit of `rateLimitService`. */
-export type LimitHits = Readonly<Record<(typeof HITS)[number], Counter>>;
-
-const MAX_LIMIT_HITS = 10_000;
-
 /** How requests end for their clients. `failed`: a status 5xx. Those that clients gave up are in none of them. */
 export const RESULTS = ['successful', 'throttled', 'failed'] as const;
 type Result = (typeof RESULTS)[number];
@@ -62,8 +59,7 @@ export class Metrics implements Telemetry {
   readonly #routes = new SeriesByName(() => new RouteSeries(this.#families, UNDECLARED));
   readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED, 'local'));
   readonly #upstreams = new SeriesByName(() => new UpstreamSeries(this.#families, UNDECLARED));
-  /** By domain and path. */
-  readonly #limitHits = new Map<string, LimitHits>();
+  readonly #limitHits = new LimitHitSeries(this.#families);
   readonly #decisionDurations: Readonly<Record<SharingName, Histogram>>;
   readonly #roundtrip: Histogram;
   readonly #batch: Histogram;
@@ -103,16 +99,9 @@ export class Metrics implements Telemetry {
     this.#lagSampling = sampleLag(families.eventLoopLag.series(), clock);
   }
 
-  /** @param path `key_value.key_value` @param configured the same without values of the request, which may be too many */
-  limitHits(domain: string, path: string, configured = path): LimitHits {
-    const id = `${domain}.${path}`;
-    const known = this.#limitHits.get(id);
-    if (known !== undefined) return known;
-    if (path !== configured && this.#limitHits.size >= MAX_LIMIT_HITS) return this.limitHits(domain, configured);
-    const labels = id.replace(/\d+(?:\.\d+){3}|[:|]/g, (part) => part.replace(/[.:|]/g, '_')).split('.', 3);
-    const hits = eachOf(HITS, (name) => this.#families[name].series(...labels));
-    this.#limitHits.set(id, hits);
-    return hits;
+  /** Returns the counters of a limit of `rateLimitService`. See {@link LimitHitSeries.get}. */
+  limitHits(domain: string, path: string, withoutValues = path, source: LimitSource = 'config'): LimitHits {
+    return this.#limitHits.get(domain, path, withoutValues, source);
   }
 
   /** Counts a call of ShouldRateLimit. */

@@ -108,7 +108,7 @@ describe('a gRPC service', { concurrency: true }, () => {
         client.makeUnaryRequest(path, () => bytes, String, 0, resolve);
       });
     assert.equal((await failure('/test.Echo/Other', 1))?.code, status.UNIMPLEMENTED);
-    assert.match((await failure(PATH, 2_000_000))?.details ?? '', /413/);
+    assert.match((await failure(PATH, 5_000_000))?.details ?? '', /413/);
     assert.equal(await failure(PATH, 1), null);
   });
 

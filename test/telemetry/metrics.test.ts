@@ -470,6 +470,28 @@ describe('metrics of the rate limit service', () => {
     assert.doesNotMatch(await scrapeText(metrics), /ratelimit/);
   });
 
+  it('bound the size of labels from requests', () => {
+    const metrics = started(undefined, true);
+    const seriesFor = (hitsOf: (i: number) => object): number =>
+      new Set(Array.from({ length: 20_000 }, (_, i) => hitsOf(i))).size;
+    assert.equal(
+      seriesFor((i) => metrics.limitHits('shop', `user_${i}…`, 'user')),
+      100 + 1,
+    );
+    assert.equal(
+      seriesFor((i) => metrics.limitHits('shop', `user_${i}`.padEnd(245, 'x'), 'user')),
+      4_000 + 1,
+    );
+    assert.equal(
+      seriesFor((i) => metrics.limitHits('shop', `key${i}`, `key${i}`, 'request')),
+      1_000 + 1,
+    );
+    assert.equal(
+      seriesFor((i) => metrics.limitHits('shop', `configured${i}`)),
+      20_000,
+    );
+  });
+
   it('count values of requests separately, up to 10,000', () => {
     const metrics = started(undefined, true);
     const all = Array.from({ length: 20_000 }, (_, i) => metrics.limitHits('shop', `user_${i}`, 'user'));

@@ -2,7 +2,15 @@
 import { Buffer } from 'node:buffer';
 import type { RateLimit } from '../../config/limit-tree.ts';
 import { UNITS } from '../../config/limit-tree.ts';
-import { integerField, integerOf, messageField, messagesOf, textField, textOf } from '../../core/protobuf.ts';
+import {
+  countFields,
+  integerField,
+  integerOf,
+  messageField,
+  messagesOf,
+  textField,
+  textOf,
+} from '../../core/protobuf.ts';
 
 const CODES = ['UNKNOWN', 'OK', 'OVER_LIMIT'];
 const PAIR = ['key', 'value'];
@@ -17,23 +25,63 @@ const FIELDS: Readonly<Record<string, readonly string[]>> = {
   ...{ unitMultiplier: ['value'], durationUntilReset: ['seconds'], responseHeadersToAdd: PAIR },
 };
 
-/** @throws RangeError */
-export function readRequest(request: Buffer) {
-  const descriptors = messagesOf(request, 2).map(readDescriptor);
-  return { domain: textOf(request, 1), descriptors, hits: integerOf(request, 3) };
+/** Envoy sends one descriptor for each rule of a route. Counting this many takes 20 to 50 ms. */
+const MAX_DESCRIPTORS = 1_000;
+/** The maximum for a whole request. An entry has three fields: itself, its key and its value. */
+const MAX_FIELDS = 32_000;
+
+/** A request may be valid, but reading and counting it would block the event loop. */
+export class TooLargeError extends Error {}
+
+const TOO_MANY_DESCRIPTORS = `the call has more than ${MAX_DESCRIPTORS} descriptors`;
+const TOO_MANY_FIELDS = `the call has more than ${MAX_FIELDS} fields`;
+
+/** Counts the fields of one request, before they are read. */
+class FieldBudget {
+  #left = MAX_FIELDS;
+
+  /** Returns the message. Throws a TooLargeError if its fields exceed what is left. */
+  admit(message: Buffer): Buffer {
+    this.#left -= countFields(message, this.#left + 1);
+    if (this.#left < 0) throw new TooLargeError(TOO_MANY_FIELDS);
+    return message;
+  }
 }
 
-function readDescriptor(descriptor: Buffer) {
+export type RateLimitRequest = ReturnType<typeof readRequest>;
+
+/**
+ * @throws RangeError if the request is invalid
+ * @throws TooLargeError
+ */
+export function readRequest(request: Buffer) {
+  const budget = new FieldBudget();
+  const descriptors = messagesOf(budget.admit(request), 2);
+  if (descriptors.length > MAX_DESCRIPTORS) throw new TooLargeError(TOO_MANY_DESCRIPTORS);
+
+  return {
+    domain: textOf(request, 1),
+    descriptors: descriptors.map((descriptor) => readDescriptor(descriptor, budget)),
+    hits: integerOf(request, 3),
+  };
+}
+
+function readDescriptor(descriptor: Buffer, budget: FieldBudget) {
+  const entries = messagesOf(budget.admit(descriptor), 1);
   const [limit] = messagesOf(descriptor, 2);
   const [hits] = messagesOf(descriptor, 3);
   return {
-    entries: messagesOf(descriptor, 1).map((entry) => ({ key: textOf(entry, 1), value: textOf(entry, 2) })),
-    /** Replaces that of the configuration. */
-    limit: limit && readLimit(limit),
-    /** Instead of those of the request. */
-    hits: hits && integerOf(hits, 1),
+    entries: entries.map((entry) => readEntry(budget.admit(entry))),
+    /** Replaces the limit of the configuration. */
+    limit: limit && readLimit(budget.admit(limit)),
+    /** Replaces the units of the request. */
+    hits: hits && integerOf(budget.admit(hits), 1),
     isRefund: integerOf(descriptor, 4) === 1,
   };
+}
+
+function readEntry(entry: Buffer) {
+  return { key: textOf(entry, 1), value: textOf(entry, 2) };
 }
 
 function readLimit(limit: Buffer): RateLimit {
@@ -62,18 +110,62 @@ function writeField(field: number, name: string, value: unknown): string {
   return typeof value === 'string' ? textField(field, value) : integerField(field, Number(value));
 }
 
-/** Returns the request in protobuf. @throws an error if it is invalid */
-export function requestFromJson(json: string): Buffer {
-  // The names of the protocol are valid, too: `hits_addend`.
-  const text = json.replace(/"\w+"\s*:/g, (name) => name.replace(/_./g, (part) => part.slice(1).toUpperCase()));
-  const { hitsAddend, ...request } = JSON.parse(text, (name, value) => {
-    if (name === 'unit' && typeof value === 'string') return Math.max(0, UNITS.indexOf(value));
-    if (!['hitsAddend', 'requestsPerUnit', 'unit'].includes(name)) return value;
-    if (!Number.isSafeInteger(Number(value)) || value < 0) throw new RangeError(`${name} must be a whole number`);
-    return Number(value);
-  });
+/**
+ * Converts a request from JSON to protobuf.
+ * @throws SyntaxError, TypeError or RangeError if the request is invalid
+ * @throws TooLargeError
+ */
+export function requestFromJson(json: Buffer): Buffer {
+  if (countJsonValues(json) > MAX_FIELDS) throw new TooLargeError(TOO_MANY_FIELDS);
+
+  const fields = normalize('request', JSON.parse(json.toString()));
+  if (!(fields instanceof Object)) throw new TypeError('the request must be an object');
+
+  const { hitsAddend, ...request } = { hitsAddend: undefined, ...fields };
   if ('hits' in request) throw new RangeError('unknown field hits');
   return Buffer.from(writeMessage('request', { ...request, hits: hitsAddend }), 'latin1');
+}
+
+const [QUOTE, BACKSLASH, COMMA, OPEN_OBJECT, OPEN_ARRAY] = Buffer.from('"\\,{[');
+
+/** Estimates the work of parsing. Each nested value follows a comma or a bracket. */
+function countJsonValues(json: Buffer): number {
+  let count = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length && count <= MAX_FIELDS; at++) {
+    const byte = json[at];
+    if (byte === QUOTE) isInString = !isInString;
+    else if (isInString && byte === BACKSLASH) at++;
+    else if (isInString) continue;
+    else if (byte === COMMA || byte === OPEN_OBJECT || byte === OPEN_ARRAY) count++;
+  }
+  return count;
+}
+
+const NUMBERS = ['hitsAddend', 'requestsPerUnit', 'unit'];
+/** JSON may also have the names of the protocol. */
+const CAMEL_CASE = new Map([
+  ['hits_addend', 'hitsAddend'],
+  ['requests_per_unit', 'requestsPerUnit'],
+  ['is_negative_hits', 'isNegativeHits'],
+]);
+
+/** Converts the value of the JSON field `name` to what {@link writeMessage} expects. */
+function normalize(name: string, value: unknown): unknown {
+  if (name === 'unit' && typeof value === 'string') return Math.max(0, UNITS.indexOf(value));
+  if (NUMBERS.includes(name)) {
+    const number = Number(value);
+    if (Number.isSafeInteger(number) && number >= 0) return number;
+    throw new RangeError(`${name} must be a whole number`);
+  }
+  if (Array.isArray(value)) return value.map((each) => normalize(name, each));
+  if (typeof value !== 'object' || value === null) return value;
+
+  const fields = Object.entries(value).map(([written, content]) => {
+    const field = CAMEL_CASE.get(written) ?? written;
+    return [field, normalize(field, content)];
+  });
+  return Object.fromEntries(fields);
 }
 
 export function responseAsJson(response: object): string {

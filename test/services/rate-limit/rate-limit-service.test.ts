@@ -28,6 +28,7 @@ descriptors:
   - {key: free, rate_limit: {unlimited: true, replaces: [{name: base}]}}
   - {key: long, rate_limit: {unit: day, unit_multiplier: 10, requests_per_unit: 2}}
   - {key: shadow, shadow_mode: true, rate_limit: {unit: year, requests_per_unit: 1}}
+  - {key: detailed, detailed_metric: true, rate_limit: {unit: year, requests_per_unit: 1}}
   - {key: quota, quota_mode: true, rate_limit: {unit: year, requests_per_unit: 1}}
   - key: model_name_override
     quota_mode: true
@@ -289,6 +290,61 @@ describe('the rate limit service', () => {
     assert.deepEqual(counts, { total_hits: 12, over_limit: 2, near_limit: 2, within_limit: 9, shadow_mode: 0 });
   });
 
+  it('counts long values under their hash, and cuts them in metrics', async () => {
+    const start = `detailed=${'1'.repeat(2_000_000)}`;
+    assert.equal((await service.ask([`${start}a`]))[0], 'OK');
+    assert.equal((await service.ask([`${start}b`]))[0], 'OK');
+    assert.equal((await service.ask([`${start}a`]))[0], 'OVER_LIMIT');
+
+    await eventually('Redis has both counters', async () => {
+      assert.match(await redis.cli('keys', 'd_detailed_1*'), /^(?:d_detailed_1{117}_sha256_\w{64}_\d+\n?){2}$/);
+      return true;
+    });
+    const text = (await request({ port: service.adminPort, path: '/metrics' })).text();
+    const lines = text.match(/total_hits\{domain="d",key1="detailed_1.*/g);
+    assert.deepEqual(lines, [`total_hits{domain="d",key1="detailed_${'1'.repeat(256)}…",key2=""} 3`]);
+  });
+
+  it('keeps the keys of the reference for values of the size of a JWT', async () => {
+    const value = 'j'.repeat(4_000);
+    await service.ask([`plain=${value}`]);
+    await eventually('Redis has the counter', async () => (await redis.cli('keys', `d_plain_${value}_*`)) !== '');
+  });
+
+  it('denies calls that are too large to count, because Envoy allows them after an error', async () => {
+    const many = (count: number): readonly string[] => Array.from({ length: count }, (_, i) => `many=n${i}`);
+    assert.equal((await service.ask(many(1_000))).length, 1 + 1_000);
+
+    const tooLarge = [many(1_001), many(50_000), [many(11_000).join()], [`many=${'x'.repeat(4_200_000)}`]];
+    for (const descriptors of tooLarge) {
+      assert.deepEqual(await service.ask(descriptors), ['OVER_LIMIT']);
+      const json = descriptors.map((text) => ({
+        entries: described(text).entries.map(([key, value]) => ({ key, value })),
+      }));
+      assert.equal((await service.json({ domain: 'd', descriptors: json })).status, 429);
+    }
+    await eventually('the reason is logged', () => service.app.stdout().includes('more than 1000 descriptors'));
+  });
+
+  it('rejects posts of pages on other sites', async () => {
+    const body = JSON.stringify({ domain: 'd', descriptors: [{ entries: [{ key: 'plain', value: 'site' }] }] });
+    const post = async (headers: Record<string, string>, path = '/json'): Promise<number> =>
+      (await request({ port: service.port, method: 'POST', path, headers, body })).status;
+    for (const headers of [
+      { origin: 'https://evil.example' },
+      { origin: 'null' },
+      { 'sec-fetch-site': 'cross-site' },
+      { 'sec-fetch-site': 'same-site' },
+      { origin: 'http://rebound.example', host: 'rebound.example', 'sec-fetch-site': 'same-origin' },
+    ]) {
+      assert.equal(await post(headers), 403, JSON.stringify(headers));
+      assert.equal(await post(headers, '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit'), 403);
+    }
+    // Like curl -d.
+    assert.equal(await post({ 'content-type': 'application/x-www-form-urlencoded' }), 200);
+    assert.equal(await post({ origin: `http://127.0.0.1:${service.port}` }), 200);
+  });
+
   it('counts its first configuration', async () => {
     const text = (await request({ port: service.adminPort, path: '/metrics' })).text();
     assert.match(text, /^ratelimit_service_config_load_success 1$/m);
@@ -324,6 +380,7 @@ describe('the rate limit service', () => {
   it('never denies with mode: shadow', async () => {
     await using other = await Service.start(redis, { mode: 'shadow' });
     assert.deepEqual(await other.ask(['never=s']), ['OK', 'OVER_LIMIT 0/YEAR 0']);
+    assert.deepEqual(await other.ask(new Array(1_001).fill('never=s')), ['OK']);
   });
 
   it('takes all limits for quotas with mode: quota', async () => {
