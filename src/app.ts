@@ -119,7 +119,7 @@ export class App {
         version,
         instance,
         metrics,
-        metricsPath: config.admin.metricsPath,
+        metricsPath: config.rateLimitService?.metricsPath,
         keys: {
           peek: (limit, key) => limiter.limits.keys.peek(limit, key),
           reset: (limit, key) => limiter.limits.keys.reset(limit, key),

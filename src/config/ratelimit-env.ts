@@ -66,7 +66,6 @@ export function readRateLimitEnv(given: Env) {
     admin: {
       listen: refer('PROMETHEUS_ADDR', metrics?.replace(/^:/, '0.0.0.0:')),
       token: refer('SLUICE_ADMIN_TOKEN'),
-      metricsPath: refer('PROMETHEUS_PATH'),
     },
     log: { level: refer('LOG_LEVEL', LEVELS[level] ?? level) },
     redis: {
@@ -87,6 +86,7 @@ export function readRateLimitEnv(given: Env) {
       mode: isOn('SHADOW_MODE') ? 'shadow' : ifOn('QUOTA_MODE', 'quota'),
       keyPrefix: refer('CACHE_KEY_PREFIX'),
       headers: isOn('LIMIT_RESPONSE_HEADERS_ENABLED'),
+      metricsPath: refer('PROMETHEUS_PATH'),
     },
   };
   return {

@@ -31,11 +31,6 @@ const adminSettings = section(
       { default: '127.0.0.1:9090', examples: ['127.0.0.1:9090', '0.0.0.0:9090'] },
       'Address for health checks, metrics and the admin API. Requires a token unless it is on loopback.',
     ),
-    metricsPath: value(
-      'metricsPath',
-      { unset: 'none', examples: ['/stats/prometheus'] },
-      'A second path for the metrics, next to /metrics.',
-    ),
     token: value(
       'adminToken',
       { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
@@ -589,6 +584,11 @@ const rateLimitServiceSettings = section(
     mode: word(['enforce', 'shadow', 'quota'], { default: 'enforce' }, 'shadow: never deny. quota: all are quotas.'),
     keyPrefix: value('sentence', { unset: 'none', reload: 'restart' }, 'Prefix of the counters.'),
     headers: flag({ default: false }, 'Envoy adds RateLimit-Limit, -Remaining and -Reset to responses.'),
+    metricsPath: value(
+      'metricsPath',
+      { unset: 'none', reload: 'restart', examples: ['/stats/prometheus'] },
+      'A second path for /metrics on the admin listener.',
+    ),
   },
 );
 

@@ -146,7 +146,7 @@ test('Redis is on a Unix socket by default, unless its address has a port', () =
 });
 
 test('PROMETHEUS_PATH cannot hide the admin API or a probe', () => {
-  assert.equal(load({ PROMETHEUS_PATH: '/stats/prometheus' }).admin.metricsPath, '/stats/prometheus');
+  assert.equal(load({ PROMETHEUS_PATH: '/stats/prometheus' }).rateLimitService?.metricsPath, '/stats/prometheus');
   for (const path of ['/v1/limits', '/readyz', 'stats']) {
     assert.match(errorsOf({ PROMETHEUS_PATH: path }).join(), /PROMETHEUS_PATH/);
   }

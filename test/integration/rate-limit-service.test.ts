@@ -75,9 +75,9 @@ test('Redis may be on a Unix socket, and the metrics at a second path', async (t
   const socket = join(folder, '.redis');
   await using redis = await startRedis({ args: ['--unixsocket', socket] });
   await using app = await startApp({
-    admin: { listen: '127.0.0.1:0', token: 'a-token-for-the-test', metricsPath: '/stats/prometheus' },
+    admin: { listen: '127.0.0.1:0', token: 'a-token-for-the-test' },
     redis: { url: `unix:${socket}` },
-    rateLimitService: { listen: '127.0.0.1:0', config: folder },
+    rateLimitService: { listen: '127.0.0.1:0', config: folder, metricsPath: '/stats/prometheus' },
   });
   assert.deepEqual(await ask(app.port, 'alice', 2), [200, 429]);
   await eventually('Redis has the counter', async () => (await redis.cli('keys', 'shop_client_alice_*')) !== '');
