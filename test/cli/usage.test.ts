@@ -68,7 +68,7 @@ describe('sluice with a usage error: one line on stderr and exit code 2', { conc
     [['chekc', 'sluice.yaml'], /^sluice: unknown command "chekc" \(did you mean "check"\?\)$/],
     [
       ['frobnicate'],
-      /unknown command "frobnicate" \(known: run, check, explain, import, schema, healthcheck, top, block, unblock, replay, suggest\)/,
+      /unknown command "frobnicate" \(known: run, check, explain, schema, healthcheck, top, block, unblock, replay, suggest\)/,
     ],
     [['http://localhost:3000'], /unknown command "http:\/\/localhost:3000" \(to protect a service, use --upstream\)$/],
     [['run', 'a.yaml', '-c', 'b.yaml'], /^sluice: two configuration files: a\.yaml and --config b\.yaml \(give one\)$/],

@@ -1,5 +1,6 @@
 import type { KeySource } from '../../config/config.ts';
 import { hash, mix } from '../../core/hash.ts';
+import type { ErrorLog } from '../../core/logger.ts';
 import type { LimitedRequest } from '../../limiter/key.ts';
 import { KeyReader } from '../../limiter/key.ts';
 import type { ServerEntry, UpstreamServer } from './server-entry.ts';
@@ -10,14 +11,17 @@ import type { ServerEntry, UpstreamServer } from './server-entry.ts';
  */
 export class StickyServers {
   readonly #reader: KeyReader;
+  readonly #errors: ErrorLog;
   readonly #entries: readonly { readonly entry: ServerEntry; readonly id: number; readonly weight: number }[];
 
   constructor(
     key: readonly KeySource[],
     ipv6Prefix: number,
     entries: readonly ServerEntry[],
+    errors: ErrorLog,
     weights: readonly number[] = [],
   ) {
+    this.#errors = errors;
     this.#reader = new KeyReader([key], ipv6Prefix);
     this.#entries = entries.map((entry, i) => ({ entry, id: hash(entry.origin, 0), weight: weights[i] ?? 1 }));
   }
@@ -26,7 +30,8 @@ export class StickyServers {
   keyOf(request: LimitedRequest): string | undefined {
     try {
       return this.#reader.read(request);
-    } catch {
+    } catch (error) {
+      this.#errors.reportIfBug('sticky sessions', error);
       return undefined;
     }
   }

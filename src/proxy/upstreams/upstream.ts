@@ -1,6 +1,7 @@
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
 import type { UpstreamServer } from './server-entry.ts';
@@ -33,7 +34,8 @@ export class Upstream {
     );
     const { weights, sticky } = options;
     this.#turns = weights === undefined ? this.entries : weightedTurns(this.entries, weights);
-    this.sticky = sticky && new StickyServers(sticky, ipv6Prefix, this.entries, weights);
+    const errors = new ErrorLog(deps.clock, deps.logger);
+    this.sticky = sticky && new StickyServers(sticky, ipv6Prefix, this.entries, errors, weights);
     // Start at random, so that instances do not all send their first requests to the same server.
     this.#turn = deps.random.below(this.#turns.length);
   }
