@@ -1,9 +1,11 @@
-# expect: 5:5: warning: any client can send header:user-agent through a trusted proxy, and is then exempt (exempt an address, an API key or a claim of a token, or let the proxy remove it from the requests of clients)
-# expect: 6:5: warning: 0.0.0.0/0 exempts all clients (remove it)
+# expect: 6:5: warning: any client can send header:x-internal through a trusted proxy, and is then exempt (exempt an address, an API key or a claim of a token, or let the proxy remove it from the requests of clients)
+# expect: 7:5: warning: 0.0.0.0/0 exempts all clients (remove it)
+# expect: 8:5: warning: any client can send header:user-agent, so it exempts only the requests of trusted proxies themselves (exempt an address, an API key or a claim of a token)
 trustedProxies: [10.0.0.0/8]
 exempt:
-  - header:user-agent=probe
+  - header:x-internal=1
   - 0.0.0.0/0
+  - header:user-agent=probe
   - header:x-api-key=sk-partner
   - 198.51.100.7
 upstreams:

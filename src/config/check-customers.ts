@@ -65,6 +65,8 @@ function checkExemption({ source, value }: ClientPattern, path: string, subject:
   const alternatives = 'exempt an address, an API key or a claim of a token';
   if (file.trustedProxies.length === 0) {
     warn(`any client can send ${field}, so this exempt entry has no effect without trustedProxies`, alternatives);
+  } else if (field === 'header:user-agent') {
+    warn(`any client can send ${field}, so it exempts only the requests of trusted proxies themselves`, alternatives);
   } else {
     const hint = `${alternatives}, or let the proxy remove it from the requests of clients`;
     warn(`any client can send ${field} through a trusted proxy, and is then exempt`, hint);

@@ -64,9 +64,7 @@ export class ListReaders {
     if (kind.startsWith('jwt:')) this.needsToken = true;
     if (kind.startsWith('jwt:') && list === 'b:') this.blocksTokens = true;
     if (kind === 'credential') this.hasCredentials = true;
-    // Anybody can send `User-Agent: probe`.
-    const isForged = list === 'e:' && /^(?:header|query|cookie):/.test(kind);
-    this[list].set(kind, isForged ? (request) => (request.isPeerTrusted ? read(request) : []) : read);
+    this[list].set(kind, list === 'e:' ? exemptionReader(kind, read) : read);
   }
 
   /** Those of the records, also after they change. */
@@ -78,6 +76,16 @@ export class ListReaders {
     });
     return readers;
   }
+}
+
+/** Restricts exemptions by what any client can send to the requests for which a trusted proxy vouches. */
+function exemptionReader(kind: string, read: ClientReader): ClientReader {
+  // Proxies pass on the User-Agent of their clients, so it identifies only their own health checks.
+  if (kind === 'header:user-agent') {
+    return (request) => (request.isPeerTrusted && !request.isForwarded ? read(request) : []);
+  }
+  if (/^(?:header|query|cookie):/.test(kind)) return (request) => (request.isPeerTrusted ? read(request) : []);
+  return read;
 }
 
 export interface CallersDeps {

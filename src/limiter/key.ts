@@ -428,6 +428,8 @@ export interface LimitedRequest {
   readonly certificate?: string | undefined;
   /** The sender is a trusted proxy, so it may determine the cost. */
   readonly isPeerTrusted: boolean;
+  /** Whether a trusted proxy has named another client than itself. */
+  readonly isForwarded?: boolean;
   /** Who sends the request, as far as the configuration and records identify it. */
   caller?: Caller;
   /** Another proxy has received the request (forward auth), so limits that need its body or response do not apply. */

@@ -103,6 +103,7 @@ export class Exchange implements CarrierUser {
     const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
     this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;
+    this.request.isForwarded = isPeerTrusted && clientIp !== peer;
     carrier.beginExchange(this);
     active.add(this);
   }

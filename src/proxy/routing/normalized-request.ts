@@ -40,6 +40,7 @@ export class NormalizedRequest implements LimitedRequest {
   readonly clientIp: string;
   readonly certificate: string | undefined;
   isPeerTrusted = false;
+  isForwarded = false;
   isCheck = false;
   body: RequestFields | undefined = undefined;
   /** Set if the request is invalid or has no route. Properties that could not be parsed are empty. */
@@ -189,6 +190,7 @@ export function normalizeDescribed(described: DescribedRequest, trustedProxies: 
   const request = new NormalizedRequest({ method, target, version, head }, clientIp);
   if (peer === undefined) request.error ??= CLIENT_ERROR;
   request.isPeerTrusted = isPeerTrusted;
+  request.isForwarded = isPeerTrusted && clientIp !== peer;
   return request;
 }
 
