@@ -19,7 +19,7 @@ interface Client {
 
 interface NodeRedisOptions {
   readonly url?: string;
-  /** Also has the options of TLS. */
+  /** This object also contains the options of TLS. */
   readonly socket?: {
     readonly host?: string;
     readonly port?: number;
@@ -39,7 +39,7 @@ interface Server {
   readonly database: number | undefined;
   readonly username: string | undefined;
   readonly password: string | undefined;
-  /** The options of `tls.connect`; undefined: the connection is not encrypted. */
+  /** The options of `tls.connect`, or undefined if the connection is not encrypted. */
   readonly tls: object | undefined;
 }
 
@@ -71,7 +71,8 @@ export function accessOfClient(redis: unknown): RedisAccess | undefined {
     throw new TypeError(`redis: only clients of a single server can be used (${hint})`);
   }
   if (options.path || options.socket?.path) {
-    throw new TypeError('redis: a client on a Unix socket cannot be used (pass a redis:// URL)');
+    const hint = 'pass its URL, such as unix:/run/redis.sock';
+    throw new TypeError(`redis: a client on a Unix socket cannot be used (${hint})`);
   }
 
   // ioredis always fills in the host.

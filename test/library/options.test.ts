@@ -120,7 +120,7 @@ describe('options of a limiter', () => {
     const errorWith = (redis: object): string => errorOf({ name: 'api', rate: '1/1s', redis });
     assert.match(errorWith({ isOpen: false }), /only clients of a single server/);
     assert.match(errorWith({ options: { socket: { path: '/run/redis.sock' } } }), /Unix socket/);
-    assert.match(errorWith(new Redis('/run/redis.sock', { lazyConnect: true })), /Unix socket/);
+    assert.match(errorWith(new Redis('/run/redis.sock', { lazyConnect: true })), /pass its URL, such as unix:/);
     assert.match(errorWith({ options: { credentialsProvider: {} } }), /credentialsProvider/);
   });
 
