@@ -149,8 +149,10 @@ export class DataPlane {
       const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
       const deps = { clock: this.#clock, logger: this.#logger };
       const errors = new ErrorLog(this.#clock, this.#logger);
-      const service = checkService(denyingAfterErrors(check, errors), () => this.#forwardAuthRules, deps);
-      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', { headerBytes: MAX_CHECK_HEADER_BYTES });
+      const safeCheck = denyingAfterErrors(check, errors);
+      const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
+      const options = { headerBytes: MAX_CHECK_HEADER_BYTES };
+      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', options);
     }
     this.#isListening = true;
     return address;

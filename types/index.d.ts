@@ -11,7 +11,9 @@ export type Duration = string;
  */
 export type Key = KeyValue | readonly KeyValue[] | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
 export type KeyValue = string | number | bigint | Id;
-/** An object with a `toString` of its own, such as an ObjectId of MongoDB. It counts as that text. */
+/**
+ * An object with a `toString` of its own, such as an ObjectId of MongoDB. It counts as that text.
+ */
 export type Id = object & { toString(): string; readonly then?: never };
 
 /** Numbers that replace those of the limit. */
@@ -134,7 +136,10 @@ export interface LimiterOptions extends LimitOptions {
   readonly name?: string;
   /** Several limits instead of one, by name. Each call charges all of them or none. */
   readonly limits?: { readonly [name: string]: LimitOptions };
-  /** A URL, the `redis` block of the configuration file, or a client of Redis. Without it, this process counts alone. */
+  /**
+   * A URL, the `redis` block of the configuration file, or a client of Redis. Without it, this
+   * process counts alone.
+   */
   readonly redis?: string | RedisOptions | RedisClient | undefined;
   readonly peers?: PeersOptions | undefined;
   /** Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the framework */
@@ -231,7 +236,8 @@ export interface Adapters {
   ): (context: HonoContextLike, next: () => Promise<void>) => Promise<Response | undefined>;
   /**
    * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a `concurrency` limit is
-   * released when the handler returns its response. If the handler returns nothing, so does the wrapper.
+   * released when the handler returns its response. If the handler returns nothing, so does the
+   * wrapper.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
   fetch<R extends Request, A extends unknown[], T extends Response | null | undefined | void>(

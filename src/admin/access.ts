@@ -33,8 +33,13 @@ export function adminRules({ listen, token, tokens }: AdminSettings): AccessRule
   return rulesOf(listen, token === undefined ? tokens : { ...tokens, 'admin.token': token });
 }
 
-export function forwardAuthRules(config: { admin: AdminSettings; forwardAuth: Config['forwardAuth'] }): AccessRules {
-  const { admin, forwardAuth } = config;
+interface ListenerSettings {
+  readonly admin: AdminSettings;
+  readonly forwardAuth: Config['forwardAuth'];
+}
+
+/** The listener for forward auth accepts its own token, or else `admin.token`. */
+export function forwardAuthRules({ admin, forwardAuth }: ListenerSettings): AccessRules {
   const { listen, token = admin.token } = forwardAuth ?? admin;
   return rulesOf(listen, token === undefined ? {} : { token });
 }
@@ -65,8 +70,8 @@ const PROXY_HEADER =
   /^(?:via|forwarded|cdn-loop|x-forwarded(?:-.*)?|x-(?:envoy|original)-.*|.*-(?:real|client|connecting)-ip)$/;
 
 /**
- * Rejects a request that a proxy has forwarded. An open listener trusts the programs on its machine,
- * but a proxy among them passes on the requests of any client, with any Host.
+ * Rejects a request that a proxy has forwarded. An open listener trusts the programs on its
+ * machine, but a proxy among them passes on the requests of any client, with any Host.
  *
  * A proxy that adds no header and uses HTTP/1.1 cannot be recognized.
  */

@@ -247,7 +247,9 @@ function guard(app: FastifyInstance, deps: AdminDeps): void {
   });
 }
 
-/** Returns the name of the request's token, a problem, or undefined if the request needs no token. */
+/**
+ * Returns the name of the request's token, a problem, or undefined if the request needs no token.
+ */
 function authenticate(request: FastifyRequest, rules: AccessRules): string | Problem | undefined {
   const { access } = request.routeOptions.config;
   const { host, [TOKEN_HEADER]: proxyToken } = request.headers;

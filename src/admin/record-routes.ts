@@ -117,7 +117,9 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     // All customers are checked before the first is stored.
     const changes: Change[] = [];
     for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
-      for (const [client, value] of page) changes.push([idOfClient('c:', client, value, deps), value]);
+      for (const [client, value] of page) {
+        changes.push([idOfClient('c:', client, value, deps), value]);
+      }
     }
     await write(by, changes);
     return { imported: changes.length };

@@ -22,7 +22,8 @@ const Row = Type.Object({
   to: Type.String({ description: 'When it ends.' }),
 });
 
-type Pages = AsyncIterable<readonly Static<typeof Row>[]>;
+type UsageRow = Static<typeof Row>;
+type Pages = AsyncIterable<readonly UsageRow[]>;
 
 /** The units of all keys in one period. */
 interface Total {
@@ -63,7 +64,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         throw new ProblemError({ status: 409, detail: 'the usage of this limit is not counted', hint });
       }
 
-      // All is read before the response begins, so that a failure of Redis cannot shorten the list.
+      // All totals are read before the response begins, so a failure of Redis cannot cut the list.
       const totals = new Map<string, Total>();
       // The months of each customer may begin on another day.
       for (let firstDay = 1; firstDay <= LONGEST_MONTH_DAYS; firstDay++) {
@@ -76,13 +77,15 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       }
 
       const pages = pagesInTurns(clock, rowsOf(totals.values(), limit, records), ROWS_PER_TURN);
-      if (headers.accept?.includes('text/csv')) return reply.type('text/csv').send(Readable.from(asCsv(pages)));
+      if (headers.accept?.includes('text/csv')) {
+        return reply.type('text/csv').send(Readable.from(asCsv(pages)));
+      }
       return reply.type('application/json; charset=utf-8').send(Readable.from(asJson(pages)));
     },
   );
 }
 
-function* rowsOf(totals: Iterable<Total>, limit: LimitConfig, records: Records): Generator<Static<typeof Row>> {
+function* rowsOf(totals: Iterable<Total>, limit: LimitConfig, records: Records): Generator<UsageRow> {
   for (const { period, unitsByKey } of totals) {
     const from = new Date(period.start).toISOString();
     const to = new Date(period.end).toISOString();

@@ -24,8 +24,8 @@ export interface Channel {
    */
   send(to: string, payload: Uint8Array): void;
   /**
-   * Sends a request and resolves with the response. Except for membership, `to` must be the address that
-   * the peer advertises.
+   * Sends a request and resolves with the response. Except for membership, `to` must be the address
+   * that the peer advertises.
    * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's machine refused the
    * connection
    * @throws UnsentRequestError if this instance cannot send another request now

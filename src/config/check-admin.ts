@@ -47,7 +47,9 @@ function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
   for (const [i, { upstream, match, replacePrefix }] of file.routes.entries()) {
     if (upstream === undefined) continue;
     if (replacePrefix === undefined && PUBLIC_PATHS.has(match.path)) continue;
-    if (!file.upstreams.get(upstream)?.servers.some((server) => leadsTo(server, file.admin.listen))) continue;
+
+    const servers = file.upstreams.get(upstream)?.servers;
+    if (!servers?.some((server) => leadsTo(server, file.admin.listen))) continue;
 
     const path = `routes/${i}/upstream`;
     warnings.add(places.valueAt(path), path, {

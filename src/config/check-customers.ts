@@ -40,7 +40,7 @@ export function checkCustomers(subject: Subject): void {
 function checkJwksUrl({ file, places, warnings }: Subject): void {
   if (file.jwt === undefined) return;
   const { protocol, hostname } = new URL(file.jwt.jwks);
-  if (protocol !== 'http:' || isLoopback(hostname.replace(/^\[|\]$/g, ''))) return;
+  if (protocol !== 'http:' || isLoopback(hostname)) return;
 
   warnings.add(places.valueAt('jwt/jwks'), 'jwt/jwks', {
     code: 'jwks-without-tls',
@@ -49,27 +49,32 @@ function checkJwksUrl({ file, places, warnings }: Subject): void {
   });
 }
 
-/** Warns of an exemption that any client can claim. Messages omit its value, which may be a secret. */
+/**
+ * Warns of an exemption that any client can claim. Messages omit its value, which may be a secret.
+ */
 function checkExemption({ source, value }: ClientPattern, path: string, subject: Subject): void {
   const { file, places, warnings } = subject;
   const warn = (message: string, hint: string): void =>
     warnings.add(places.valueAt(path), path, { code: 'open-exemption', message, hint });
 
   checkPresence([source], path, subject);
-  if (source.kind === 'ip' && value.endsWith('/0')) warn(`${value} exempts all clients`, 'remove it');
+  if (source.kind === 'ip' && value.endsWith('/0')) {
+    warn(`${value} exempts all clients`, 'remove it');
+  }
 
   const isSentByClient = source.kind === 'header' || source.kind === 'query' || source.kind === 'cookie';
   if (!isSentByClient || CREDENTIAL_NAMES.includes(source.name)) return;
 
   const field = `${source.kind}:${source.name}`;
   const alternatives = 'exempt an address, an API key or a claim of a token';
+  const risk = `any client can send ${field}`;
   if (file.trustedProxies.length === 0) {
-    warn(`any client can send ${field}, so this exempt entry has no effect without trustedProxies`, alternatives);
+    warn(`${risk}, so this exempt entry has no effect without trustedProxies`, alternatives);
   } else if (field === 'header:user-agent') {
-    warn(`any client can send ${field}, so it exempts only the requests of trusted proxies themselves`, alternatives);
+    warn(`${risk}, so it exempts only the requests of trusted proxies themselves`, alternatives);
   } else {
     const hint = `${alternatives}, or let the proxy remove it from the requests of clients`;
-    warn(`any client can send ${field} through a trusted proxy, and is then exempt`, hint);
+    warn(`${risk} through a trusted proxy, and is then exempt`, hint);
   }
 }
 

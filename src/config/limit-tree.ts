@@ -34,7 +34,10 @@ export const UNITS = ['UNKNOWN', 'SECOND', 'MINUTE', 'HOUR', 'DAY', 'MONTH', 'YE
 /** Months have 30 days, years 365. */
 const SECONDS = [0, 1, 60, 3_600, 86_400, 2_592_000, 31_536_000, 604_800];
 
-/** Longer names of counters are hashed. Names with a JWT or a URL stay those of the reference. */
+/**
+ * Longer names of counters are hashed. A name with a JWT or a URL is shorter, so it stays the same
+ * as in envoyproxy/ratelimit.
+ */
 const MAX_COUNTER_BYTES = 4_096;
 /** In metrics, longer keys and values of requests are cut. */
 const MAX_LABEL_LENGTH = 256;
@@ -47,15 +50,20 @@ export class LimitTree {
   text = '';
   readonly #domains = new Map<string, Level>();
 
-  /** @param merge whether a domain may exist several times. @throws SluiceError if a limit is invalid */
+  /**
+   * @param merge whether a domain may exist several times
+   * @throws SluiceError if a limit is invalid
+   */
   constructor(domains: readonly DomainConfig[], merge: boolean) {
     for (const domain of domains) this.add(domain, merge);
   }
 
   add({ domain, descriptors }: DomainConfig, merge: boolean): void {
     if (domain === '') throw new SluiceError('SLUICE_CONFIG_INVALID', 'domain is missing');
-    if (this.#domains.has(domain) && !merge)
+    if (this.#domains.has(domain) && !merge) {
       throw new SluiceError('SLUICE_CONFIG_INVALID', `duplicate domain ${domain}`);
+    }
+
     const level = this.#domains.get(domain) ?? { config: undefined, children: new Map(), patterns: [] };
     this.#domains.set(domain, level);
     this.#addTo(level, descriptors, domain);
@@ -80,7 +88,7 @@ export class LimitTree {
   }
 
   /**
-   * Returns undefined if no limit applies. The size of the result does not depend on the request.
+   * Returns undefined if no limit applies. Long values are cut or hashed in the result.
    * @param sent the limit that the request has for these entries
    */
   find(domain: string, entries: readonly Entry[], sent: RateLimit | undefined) {

@@ -42,7 +42,10 @@ export function planReload(running: Config, loaded: Config, changes = diffConfig
   return { config: { ...loaded, ...keptUntilRestart(running, loaded), domains }, changes };
 }
 
-/** The running values of the settings that require a restart, with their exceptions as loaded. */
+/**
+ * Returns the running values of the settings that require a restart. Within their sections, the
+ * settings with `reload: 'immediate'` get the loaded values.
+ */
 function keptUntilRestart(running: object, loaded: object): Values {
   const settings: Settings = fileSettings.settings;
   const kept: Record<string, unknown> = {};

@@ -12,8 +12,6 @@ const UNSUPPORTED = `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPON
   CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS CONFIG_GRPC_XDS_NODE_METADATA LIMIT_LIMIT_HEADER LIMIT_REMAINING_HEADER
   LIMIT_RESET_HEADER NEAR_LIMIT_RATIO`.split(/\s+/);
 const DEFAULT_REDIS_SOCKET = '/var/run/nutcracker/ratelimit.sock';
-/** A true value, as Go's strconv.ParseBool reads it. */
-const TRUE = /^(?:1|t|true)$/i;
 /** Values that change nothing. */
 const DEFAULTS = /^(?:|0|f|false|redis|thursday|0\.8)$/i;
 const LEVELS: Readonly<Record<string, string>> = { trace: 'debug', warning: 'warn', fatal: 'error', panic: 'error' };
@@ -26,7 +24,7 @@ export function readRateLimitEnv(given: Env) {
     env[name] = value;
     return value ? `\${${name}}` : undefined;
   };
-  const isOn = (name: string): boolean => TRUE.test(given[name] ?? '');
+  const isOn = (name: string): boolean => isTrue(given[name]);
   const isUsed = (name: string): boolean => !DEFAULTS.test(given[name] ?? '');
   const ifOn = <T>(name: string, value: T): T | undefined => (isOn(name) ? value : undefined);
   const address = (prefix: string, port: string): string => {
@@ -97,22 +95,30 @@ export function readRateLimitEnv(given: Env) {
   };
 }
 
+/** Whether a variable is true, as Go's strconv.ParseBool reads it. */
+function isTrue(value: string | undefined): boolean {
+  return value !== undefined && /^(?:1|t|true)$/i.test(value);
+}
+
 /**
  * Converts one address of `REDIS_URL`. The default of `REDIS_SOCKET_TYPE` is `unix`, but an address
  * with a port is always TCP.
  */
 function redisUrlOf(address: string, given: Env): string {
   const type = given['REDIS_SOCKET_TYPE']?.toLowerCase();
-  const isSocket = address.startsWith('/') ? !type?.startsWith('tcp') : type === 'unix' && !address.includes(':');
-  if (isSocket) return `unix:${resolve(address)}`;
+  const isAbsoluteSocket = address.startsWith('/') && !type?.startsWith('tcp');
+  const isRelativeSocket = type === 'unix' && !address.includes(':');
+  if (isAbsoluteSocket || isRelativeSocket) return `unix:${resolve(address)}`;
 
-  const scheme = TRUE.test(given['REDIS_TLS'] ?? '') ? 'rediss://' : 'redis://';
+  const scheme = isTrue(given['REDIS_TLS']) ? 'rediss://' : 'redis://';
   return address.replace(/^(?:redis:\/\/)?(?!rediss:)/, scheme);
 }
 
-/** Returns a warning for each kind of telemetry that the reference would send, but Sluice does not. */
+/**
+ * Returns a warning for each kind of telemetry that the reference would send, but Sluice does not.
+ */
 function telemetryWarnings(given: Env): readonly string[] {
-  const isOn = (name: string): boolean => TRUE.test(given[name] ?? '');
+  const isOn = (name: string): boolean => isTrue(given[name]);
   const hint = 'for metrics, set USE_PROMETHEUS=true';
   const enabled = ['USE_STATSD', 'USE_DOG_STATSD', 'TRACING_ENABLED'].filter(isOn);
   const warnings = enabled.map((name) => `${name}: no effect (${hint})`);

@@ -13,7 +13,7 @@ export interface Options<U extends string = string> {
   readonly examples?: readonly unknown[];
   /**
    * `restart`: changes to the setting, and to everything in it, apply only after a restart.
-   * `immediate`: an exception directly within such a top-level section.
+   * `immediate`: a reload applies the setting, although its top-level section has `restart`.
    */
   readonly reload?: 'restart' | 'immediate';
   /** Reports omit the values. */

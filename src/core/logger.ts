@@ -67,6 +67,7 @@ const MAX_PLACES = 100;
 
 /** A stack frame with a line and a column, outside of Node.js itself. */
 const FRAME_WITH_POSITION = /^(?!.*[( ]node:).*:\d+:\d+\)?$/;
+/** A stack frame in a package other than Sluice, which can itself be in `node_modules`. */
 const FRAME_OF_DEPENDENCY = /node_modules(?!.*sluice-gateway)/;
 
 /** Logs unexpected errors with their stack frames, once a minute for each place in the code. */

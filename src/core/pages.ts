@@ -1,7 +1,9 @@
 /** Splits long lists into pages, so that work on them does not block the event loop. */
 import type { Clock } from './clock.ts';
 
-/** Yields pages of at most `size` items, and no empty page. Items are read when their page is due. */
+/**
+ * Yields pages of at most `size` items, and no empty page. Items are read when their page is due.
+ */
 export function* pagesOf<T>(items: Iterable<T>, size: number): Generator<readonly T[], undefined> {
   let page: T[] = [];
   for (const item of items) {

@@ -57,8 +57,8 @@ export function adaptersOf(limiter: KeyLimiter, settings: LibraryConfig): Adapte
 
     fastify(options) {
       const check = new RequestCheck(context, options);
-      // After an async hook, Fastify runs the handler unless the reply has been sent. If the client
-      // leaves while an `onSend` hook waits, it has not. A hook that never calls `done` is safe.
+      // This hook is not async. After an async hook, Fastify runs the handler unless the reply has
+      // been sent, and a denial stays unsent if the client leaves while an `onSend` hook waits.
       return (request, reply, done) => {
         check
           .run(request, nodeExchange(request.raw, reply.raw))

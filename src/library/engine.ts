@@ -139,7 +139,9 @@ function checkSameRates({ config }: LibraryConfig, others: Iterable<LibraryConfi
     for (const [name, { rates }] of other.config.limits) {
       const own = config.limits.get(name);
       if (own === undefined || isDeepStrictEqual(own.rates, rates)) continue;
-      throw new TypeError(`${name}: another limiter has this name and other rates (rename or close it)`);
+
+      const hint = 'rename or close it';
+      throw new TypeError(`${name}: another limiter has this name and other rates (${hint})`);
     }
   }
 }

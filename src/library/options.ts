@@ -24,7 +24,7 @@ export interface LibraryConfig {
 const FILE_SETTINGS =
   'limits redis peers etcd trustedProxies clientIpHeader ipv6Prefix headers jwt customers block exempt'.split(' ');
 
-/** The `redis` block for a client, whose address replaces this one after the checks. */
+/** Stands in for a client of Redis while the options are checked. The client's address follows. */
 const CLIENT_PLACEHOLDER = { url: 'redis://client' };
 
 const warn = (fields: object, message: string): void =>

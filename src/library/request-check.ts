@@ -40,7 +40,7 @@ export interface Denial {
   readonly body: string;
 }
 
-/** A key function is reported if it has no valid key for this number of requests from its start. */
+/** A warning is logged if a key function returns no valid key for this many first requests. */
 const KEYLESS_REQUESTS_TO_WARN = 5;
 
 const NO_KEYS: KeyTexts = new Map();
@@ -100,7 +100,8 @@ export class RequestCheck<R extends object> {
   async #decide(request: R, exchange: AdaptedExchange): Promise<RequestDecision> {
     const { limiter, trustedProxies, untrustedProxies } = this.#context;
 
-    // Otherwise, a throttled client would get another quota by resetting its connections.
+    // A request without an address is denied. If such requests shared a counter, a throttled client
+    // would get another quota by resetting its connections.
     const address = this.#addressFromApplication(request) ?? exchange.peer;
     if (address === undefined && this.#isEnforced) {
       return invalidKey('The connection has ended before the address of the client was known.');

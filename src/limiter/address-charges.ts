@@ -5,9 +5,9 @@ import type { Limit } from './limit.ts';
 import { findPlan } from './limit.ts';
 
 /**
- * Adds one unit for each limit that counts the request by its client address. This is the charge for
- * an invalid token. Its sender is unknown, so it must not use up a quota that others share, or one
- * that measures work of the upstream. Do not settle the evaluation: that would count usage.
+ * Adds one unit for each limit that counts the request by its client address. This is the charge
+ * for an invalid token. Its sender is unknown, so it must not use up a quota that others share, or
+ * one that measures work of the upstream. Do not settle the evaluation: that would count usage.
  */
 export function addAddressCharges(evaluation: Evaluation, limits: readonly Limit[], request: LimitedRequest): void {
   for (const limit of limits) {

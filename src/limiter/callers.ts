@@ -78,14 +78,19 @@ export class ListReaders {
   }
 }
 
-/** Restricts exemptions by what any client can send to the requests for which a trusted proxy vouches. */
+/**
+ * Any client can send a header, a parameter or a cookie. An exemption by such a field therefore
+ * applies only to requests that come from a trusted proxy.
+ */
 function exemptionReader(kind: string, read: ClientReader): ClientReader {
   // Proxies pass on the User-Agent of their clients, so it identifies only their own health checks.
   if (kind === 'header:user-agent') {
     return (request) => (request.isPeerTrusted && !request.isForwarded ? read(request) : []);
   }
-  if (/^(?:header|query|cookie):/.test(kind)) return (request) => (request.isPeerTrusted ? read(request) : []);
-  return read;
+
+  const isSentByClient = /^(?:header|query|cookie):/.test(kind);
+  if (!isSentByClient) return read;
+  return (request) => (request.isPeerTrusted ? read(request) : []);
 }
 
 export interface CallersDeps {
@@ -134,7 +139,7 @@ export class Callers {
     return this.#deps.readers.hasCredentials;
   }
 
-  /** Identifies the caller, and sets it on the request. Never throws or rejects. */
+  /** Identifies the caller, and sets it on the request. Throws or rejects only after a bug. */
   find(request: LimitedRequest, needs: CallerNeeds): Caller | Promise<Caller> {
     try {
       const token = this.#readToken(request, needs);

@@ -46,14 +46,17 @@ function kindOf(source: KeySource): string {
 /** Returns the IDs of the records that a request could have by its sources. */
 export type ClientReader = (request: LimitedRequest) => readonly string[];
 
+/** The prefix length that keeps all bits of an IPv6 address. */
+const WHOLE_IPV6_ADDRESS = 128;
+
 /**
  * Reads the IDs of a client from one source.
  *
  * @param list what the IDs of records begin with
  */
 export function clientReader(list: string, source: KeySource): ClientReader {
-  const read = readerOf(source, 128);
-  const key = new KeyReader([[source]], 128);
+  const read = readerOf(source, WHOLE_IPV6_ADDRESS);
+  const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
   const kind = list + kindOf(source);
   const idsOf = remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
@@ -109,7 +112,9 @@ function blockedKeyReader(list: string): ClientReader {
   return combined(readers);
 }
 
-/** The values by which limits can count an API key. The dashboard blocks the hash of one of them. */
+/**
+ * The values by which limits can count an API key. The dashboard blocks the hash of one of them.
+ */
 function countedSpellings(key: string): readonly string[] {
   return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }

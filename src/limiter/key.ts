@@ -39,8 +39,7 @@ export class KeyReader {
         const isShared = hasSeveral && isCredential(source);
         const tag = tags[isShared ? sources.findIndex(isCredential) : i] ?? '';
         const isOptional = !isRequired && i === sources.length - 1;
-        const read =
-          source.kind === 'body' && isOptional ? optionalBodyReader(source.name) : keyReaderOf(source, ipv6Prefix);
+        const read = keyReaderOf(source, ipv6Prefix, isOptional);
         return { source, read, writtenTag: tags[i] ?? '', tag, isShared };
       });
     });
@@ -94,7 +93,9 @@ export class KeyReader {
       .join(' or ');
   }
 
-  /** Whether a part of the request's key is its client address, so that no other client shares it. */
+  /**
+   * Whether a part of the request's key is its client address, so that no other client shares it.
+   */
   hasAddress(request: LimitedRequest): boolean {
     return this.#parts.some((part) => part.find(({ read }) => read(request))?.source.kind === 'ip');
   }
@@ -222,8 +223,16 @@ function withCanonicalScheme(text: string): string {
   return escapeValue(canonicalAuthorization(percentDecoded(text)));
 }
 
-/** Like {@link readerOf}, but a credential has one spelling, or is an error. */
-function keyReaderOf(source: KeySource, ipv6Prefix: number): Alternative['read'] {
+type KeyPartReader = Alternative['read'];
+
+/**
+ * Like {@link readerOf}, but a credential has one spelling, or is an error.
+ *
+ * @param isOptional whether the limit does not apply to a request without this source
+ */
+function keyReaderOf(source: KeySource, ipv6Prefix: number, isOptional: boolean): KeyPartReader {
+  if (source.kind === 'body' && isOptional) return optionalBodyReader(source.name);
+
   const read = readerOf(source, ipv6Prefix);
   if (!isCredential(source) || !('name' in source)) return read;
 
@@ -271,7 +280,7 @@ export function readerOf(source: KeySource, ipv6Prefix: number): Alternative['re
  * query counts in requests without a body. Next to a body, it could be a decoy that avoids
  * `whenMissing: deny` or a later source, while the application finds another value in the body.
  */
-function bodyReader(path: string): Alternative['read'] {
+function bodyReader(path: string): KeyPartReader {
   const read = optionalBodyReader(path);
   return (request) => {
     if (request.body === undefined || request.queryField(path) === undefined) return read(request);
@@ -285,7 +294,7 @@ function bodyReader(path: string): Alternative['read'] {
  * Reads a field of the body, or else of the query, for a limit that does not apply without it. A
  * decoy in the query gains nothing there.
  */
-function optionalBodyReader(path: string): Alternative['read'] {
+function optionalBodyReader(path: string): KeyPartReader {
   return (request) => {
     const inBody = request.body?.field(path);
     const inQuery = request.queryField(path);

@@ -207,12 +207,13 @@ class RouteLimits implements LimitSet {
       if (isPreflight(request)) return undefined;
       for (const limit of this.#limits) {
         if (limit.shadow || limit.bodyKeys.length > 0) continue;
-        const denied = this.#apply(limit, request, 'header', evaluation);
+        const denied = this.#apply(limit, request, 'before-body', evaluation);
         if (denied !== undefined) return denied;
       }
       if (!(await evaluation.expectsDenial())) return undefined;
 
-      // Only a real check has the numbers for the response. It is allowed if units have just returned.
+      // Only a real check has the numbers for the response. The check can still allow the request,
+      // if units have just returned.
       await evaluation.run();
       if (evaluation.isDenied) return this.#respond(evaluation, this.#headers, request.route);
     } catch (error) {
@@ -224,11 +225,13 @@ class RouteLimits implements LimitSet {
 
   decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision> {
     const denial = this.denies(request);
-    if (denial instanceof Promise) return denial.then((denied) => this.#decideAfter(denied, request, trace));
+    if (denial instanceof Promise) {
+      return denial.then((denied) => this.#decideAfter(denied, request, trace));
+    }
     return this.#decideAfter(denial, request, trace);
   }
 
-  /** @param denial of the caller, before any limit is checked */
+  /** Decides once the caller is known. `denial` is the result of {@link denies}. */
   #decideAfter(
     denial: RequestDecision | undefined,
     request: LimitedRequest,
@@ -330,7 +333,7 @@ class RouteLimits implements LimitSet {
       if ((isExempt || planned === undefined) && (preflight || plan.total === undefined)) return undefined;
       // Without rates, the units only count as usage.
       const rates = (isExempt ? undefined : planned) ?? [];
-      if (subject === 'header' && hasCostInBody(limit)) {
+      if (subject === 'before-body' && hasCostInBody(limit)) {
         this.#meterOf(request, evaluation).addUnread(limit, plan, rates, key);
         return undefined;
       }
@@ -352,7 +355,8 @@ class RouteLimits implements LimitSet {
     } catch (error) {
       if (error instanceof AmbiguousField) {
         // Shadow limits never deny requests.
-        return limit.shadow ? undefined : { ...UNLIMITED, response: badRequest('ambiguous_credential', error.message) };
+        if (limit.shadow) return undefined;
+        return { ...UNLIMITED, response: badRequest('ambiguous_credential', error.message) };
       }
       // A client may be able to cause the error, so the other limits must still decide.
       this.#context.errors.report('limiter', error);
@@ -453,8 +457,8 @@ class RouteLimits implements LimitSet {
   }
 }
 
-/** What limits decide on. `header`: a request whose body has not been read yet. */
-type Subject = 'request' | 'preflight' | 'header';
+/** What limits decide on. `before-body` is a request whose body has not been read yet. */
+type Subject = 'request' | 'preflight' | 'before-body';
 
 /** Whether a request may continue after an unexpected error in this limit. */
 function allowsAfterError({ shadow, onFailure }: Limit): boolean {

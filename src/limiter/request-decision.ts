@@ -93,7 +93,10 @@ export const UNLIMITED: RequestDecision = {
 };
 
 export interface ProblemResponse {
-  /** 429: a limit denies the request. 403: the key is blocked. 503: `onFailure: deny`. 400: invalid key or cost. 500: a bug. */
+  /**
+   * 429 if a limit denies the request, 403 if the key is blocked, 503 for `onFailure: deny`, 400
+   * for an invalid key or cost, 401 for an invalid token, and 500 after a bug.
+   */
   readonly status: number;
   /** What happened, as a sentence. */
   readonly detail: string;

@@ -32,7 +32,7 @@ const JWT = /^ey[^.]*\.[^.]*\.[^.]*$/;
 /** Both keys and verified tokens are used for this time, so tokens of a removed key stay valid for at most twice as long. */
 const RELOAD_MS = 600_000;
 const RETRY_MS = 5_000;
-/** After a download has ended, with or without success, unknown key IDs cause none for this time. */
+/** Unknown key IDs cause no download for this time after the last one, even if that has failed. */
 const DOWNLOAD_PAUSE_MS = 30_000;
 const DOWNLOAD_TIMEOUT_MS = 2_000;
 const TOLERANCE_S = 30;
@@ -117,7 +117,9 @@ export class Tokens {
     return possibleKeys(authorization).findLast((key) => this.#namesIssuer(key));
   }
 
-  /** Whether the second part of the text is a payload with the configured issuer. Verifies nothing. */
+  /**
+   * Whether the second part of the text is a payload with the configured issuer. Verifies nothing.
+   */
   #namesIssuer(text: string): boolean {
     const [, payload] = text.split('.', 2);
     if (!payload?.startsWith('ey')) return false;

@@ -162,7 +162,8 @@ export class Exchange implements CarrierUser {
     const { head } = this.received;
     const format = formatOf(head.raw);
     if (format === undefined || (head.contentLength ?? 0) > MAX_READ_BYTES) {
-      this.#decideAfterBody(route, format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge);
+      const error = format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge;
+      this.#decideAfterBody(route, error);
       return;
     }
 

@@ -23,7 +23,9 @@ export type Respond = (status: number, fields: readonly string[], body: string, 
 export interface ServiceOptions {
   /** Called for each connection. Without a result, the connection uses plain HTTP. */
   readonly tls?: (() => ListenerTls | undefined) | undefined;
-  /** Request headers of up to this size are accepted, even if `server.maxHeaderBytes` is smaller. */
+  /**
+   * Request headers of up to this size are accepted, even if `server.maxHeaderBytes` is smaller.
+   */
   readonly headerBytes?: number;
 }
 

@@ -44,6 +44,7 @@ export class StepQueue {
     const deadline = this.#clock.monotonic() + TURN_MS;
     for (const steps of this.#waiting) {
       const { done } = steps.next();
+      // The step itself may have removed its computation.
       const isWanted = this.#waiting.delete(steps);
       if (isWanted && !done) this.#waiting.add(steps);
       if (this.#clock.monotonic() >= deadline) break;

@@ -52,8 +52,8 @@ const SINGLE: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The largest header of a check, in bytes, unless `server.maxHeaderBytes` is larger. By default, nginx
- * accepts 32 KiB from a client, and a check repeats the target and the host.
+ * The largest header of a check, in bytes, unless `server.maxHeaderBytes` is larger. By default,
+ * nginx accepts 32 KiB from a client, and a check repeats the target and the host.
  */
 export const MAX_CHECK_HEADER_BYTES = 65_536;
 

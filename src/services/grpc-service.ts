@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer';
 import { isIP } from 'node:net';
+import { canonicalHost } from '../config/addresses.ts';
 import { fieldValue } from '../core/http.ts';
 import { grpcTimeout, statusFields } from '../proxy/http/grpc.ts';
 import type { HttpError } from '../proxy/http/http-errors.ts';
@@ -50,7 +51,8 @@ interface Handlers extends Fallbacks {
 const PREFIX_BYTES = 5;
 /** The default of gRPC servers. Envoy can copy long header fields into several descriptors. */
 const MAX_MESSAGE_BYTES = 4 * 1024 ** 2;
-const INTERNAL = 13;
+/** The status of gRPC for a malformed message. */
+export const INTERNAL = 13;
 const GRPC = ['Content-Type', 'application/grpc'];
 const CROSS_SITE = 'Cross-site requests are not allowed. Use curl or a script.\n';
 const UNREAD_REASONS = new Map<HttpError, string>([
@@ -108,9 +110,12 @@ class Call implements BodyConsumer, PendingRequest {
   bodyEnd(): void {
     const body = this.#body?.takeAll();
     this.#body = undefined;
-    if (body !== undefined) this.#dispatch(body);
-    // Only now, because a client that is still sending may miss the response.
-    else if (this.#isTooLarge) this.requestFailed(HTTP_ERRORS.bodyTooLarge);
+    if (body !== undefined) {
+      this.#dispatch(body);
+    } else if (this.#isTooLarge) {
+      // The error waits for the end, because a client that is still sending may miss the response.
+      this.requestFailed(HTTP_ERRORS.bodyTooLarge);
+    }
   }
 
   requestFailed(error: HttpError): void {
@@ -125,7 +130,10 @@ class Call implements BodyConsumer, PendingRequest {
     return this.#request.received > PREFIX_BYTES + MAX_MESSAGE_BYTES;
   }
 
-  /** An async function would keep the body in memory while the answer is pending. */
+  /**
+   * Passes the body to its method or endpoint. This function is not async, because it would then
+   * keep the body in memory while the answer is pending.
+   */
   #dispatch(body: Buffer): void {
     const { methods, endpoints } = this.#handlers;
     const { method, head } = this.#request;
@@ -187,5 +195,6 @@ function isFromWebPage({ method, head }: ClientRequest): boolean {
 
   const url = URL.parse(origin);
   if (url === null || url.host !== fieldValue(head.raw, 'host')?.toLowerCase()) return true;
-  return url.hostname !== 'localhost' && isIP(url.hostname.replace(/^\[|\]$/g, '')) === 0;
+  // The canonical form of `localhost` is an address, too.
+  return isIP(canonicalHost(url.hostname)) === 0;
 }

@@ -27,7 +27,10 @@ const MIN_WINDOW_MS = 10_000;
 /** An instance starts after this time, even if it has not yet loaded everything. */
 const LOAD_MS = 10_000;
 const END = 'end';
-/** Others may be able to write to the directory. A link there is not followed, and a pipe does not block. */
+/**
+ * Others may be able to write to the directory. A link there is not followed, and a pipe does not
+ * block.
+ */
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
@@ -132,7 +135,7 @@ export class DataFile<T extends readonly unknown[]> {
 
   async #write(path: string): Promise<void> {
     const { clock, read } = this.#options;
-    // The file is always a new one: what a crash or another user has left at its path may be a link.
+    // The file is always new, because what a crash or another user has left there may be a link.
     await rm(path, { force: true });
     // Only the owner may read it, because names of counters contain addresses of clients.
     await using file = await open(path, 'wx', 0o600);

@@ -31,7 +31,7 @@ export interface Opened {
   readonly kind: Kind;
   readonly subject: number;
   readonly from: Peer;
-  /** Whether it was signed for this instance alone. */
+  /** Whether the message was signed for this instance alone. */
   readonly isAddressed: boolean;
   /** When it was sent, by the sender's clock. */
   readonly time: number;

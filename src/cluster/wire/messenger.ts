@@ -12,8 +12,8 @@ import { PeerClocks } from './peer-clocks.ts';
 interface Subject {
   readonly traffic: PeerTraffic;
   /**
-   * What is valid only for the member that it was sent to, so that it cannot be replayed to another.
-   * Other messages are signed once for all receivers.
+   * The kinds that are signed for their receiver, so that nobody can replay them to another member.
+   * Other kinds are signed once for all receivers.
    */
   readonly addressed: readonly Kind[];
 }

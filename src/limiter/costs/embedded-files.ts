@@ -1,11 +1,12 @@
 import type { Buffer } from 'node:buffer';
 import type { Steps } from '../../core/steps.ts';
-import { STEP_BYTES } from '../../core/steps.ts';
+import { findByte, STEP_BYTES } from '../../core/steps.ts';
 
 /** Shorter Base64 counts as text, and each file counts as a text of this length. */
 const FILE_BYTES = 2_000;
 /** What precedes a file: in a data URL (OpenAI), or as a field of its own (Anthropic). */
 const MARKER = String.raw`(?:;base64,|"data":\s{0,64}")`;
+/** The longest match of {@link MARKER}. */
 const MAX_MARKER_BYTES = 72;
 /** Both alphabets of Base64, and the escapes of JSON. */
 const BASE64 = String.raw`\w+/=\\-`;
@@ -27,19 +28,10 @@ export function* measureText(content: Buffer): Steps<number> {
       at += STEP_BYTES;
     } else {
       const start = at + file.index;
-      at = yield* findFileEnd(content, start + file[0].length);
+      at = yield* findByte(content, FILE_END, start + file[0].length);
       textBytes -= at - start - FILE_BYTES;
     }
     yield;
   }
   return textBytes;
-}
-
-function* findFileEnd(content: Buffer, from: number): Steps<number> {
-  for (let at = from; at < content.length; at += STEP_BYTES) {
-    const end = content.toString('latin1', at, at + STEP_BYTES).search(FILE_END);
-    if (end !== -1) return at + end;
-    yield;
-  }
-  return content.length;
 }

@@ -138,8 +138,8 @@ function prefersHtml(raw: readonly string[]): boolean {
 }
 
 /**
- * Enough for a scheme, a host name of 253 characters and a port. A client could use a longer origin to
- * make a denial too large for nginx, which treats that as a failure of forward auth.
+ * Enough for a scheme, a host name of 253 characters and a port. A client could use a longer origin
+ * to make a denial too large for nginx, which treats that as a failure of forward auth.
  */
 const MAX_ORIGIN_LENGTH = 300;
 

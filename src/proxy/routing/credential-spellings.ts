@@ -9,7 +9,8 @@ import { isReadAs } from '../http/http-syntax.ts';
 const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
 
 /**
- * The trimmed value of a header field. For `Authorization`, also normalizes the scheme and the spaces after it.
+ * The trimmed value of a header field. For `Authorization`, also normalizes the scheme and the
+ * spaces after it.
  */
 export function headerValue(lowerName: string, value: string): string {
   const text = trimmed(fieldText(value));

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer';
 import type { Steps } from '../../core/steps.ts';
-import { STEP_BYTES } from '../../core/steps.ts';
+import { findByte, STEP_BYTES } from '../../core/steps.ts';
 import type { JsonField } from '../../limiter/costs/json-fields.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from '../../limiter/costs/json-fields.ts';
 import { remembered } from '../../limiter/key.ts';
@@ -22,10 +22,12 @@ export class FormFields {
 
   /** @param paths the fields to collect, such as `user.name` */
   constructor(paths: readonly string[]) {
-    for (const path of paths) this.#fields.set(foldedName(path), { names: 0, values: 0, value: undefined });
+    for (const path of paths) {
+      this.#fields.set(foldedName(path), { names: 0, values: 0, value: undefined });
+    }
   }
 
-  /** @param path one of those of the constructor */
+  /** Returns what the form has at one of the paths that the constructor has received. */
   field(path: string): Readonly<FormField> {
     const field = this.#fields.get(foldedName(path));
     if (field === undefined) throw new Error(`the field ${path} was not collected`);
@@ -72,8 +74,8 @@ export function readingsOf(name: string): readonly [whole: string, ...parents: s
 }
 
 /**
- * How no form begins. Some applications parse JSON or XML whatever Content-Type says, also after a
- * comment, after a byte order mark, or in UTF-16.
+ * Matches the beginning of a body that is not a form. Some applications parse JSON or XML whatever
+ * Content-Type says, also after a comment, after a byte order mark, or in UTF-16.
  */
 const OTHER_FORMAT = /^\s*["'{[</#\ufffd]|^.?\0|^\s*[^\s -\uffff]/s;
 const SEPARATOR = /[&;]/;
@@ -89,7 +91,7 @@ export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<bool
 
   let start = 0;
   for (let count = 0; count < MAX_NAMES; count++) {
-    const end = yield* findSeparator(content, start);
+    const end = yield* findByte(content, SEPARATOR, start);
     const parameter = content.subarray(start, end);
     const equals = parameter.subarray(0, MAX_ENCODED_BYTES).indexOf('=');
     const nameBytes = equals === -1 ? parameter.length : equals;
@@ -99,9 +101,9 @@ export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<bool
     if (name.length > MAX_TEXT) return false;
 
     // Some servers separate parameters at `;`, and others read it as a part of the value.
-    const isSeparated = content[start - 1] !== SEMICOLON && content[end] !== SEMICOLON;
+    const hasClearBounds = content[start - 1] !== SEMICOLON && content[end] !== SEMICOLON;
     const value = parameter.subarray(nameBytes + 1);
-    const isReadable = isSeparated && value.length <= MAX_ENCODED_BYTES;
+    const isReadable = hasClearBounds && value.length <= MAX_ENCODED_BYTES;
     fields.add(name, () => (isReadable ? parameterText(value.toString()) : undefined));
 
     if (end === content.length) return true;
@@ -109,16 +111,6 @@ export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<bool
     yield;
   }
   return false;
-}
-
-/** Finds the end of the parameter that begins at `from`. */
-function* findSeparator(content: Buffer, from: number): Steps<number> {
-  for (let at = from; at < content.length; at += STEP_BYTES) {
-    const end = content.toString('latin1', at, at + STEP_BYTES).search(SEPARATOR);
-    if (end !== -1) return at + end;
-    yield;
-  }
-  return content.length;
 }
 
 /** A value up to the next `&` in the same string of JSON, or the beginning of a long value. */

@@ -1,4 +1,4 @@
-/** Reads multipart forms (RFC 7578). Rejects all that common servers divide or name differently. */
+/** Reads multipart forms (RFC 7578). Rejects a form that common servers read differently. */
 import { Buffer } from 'node:buffer';
 import type { Steps } from '../../core/steps.ts';
 import { STEP_BYTES } from '../../core/steps.ts';
@@ -12,6 +12,7 @@ const HEADER_END = CRLF + CRLF;
 /** What follows the last boundary. */
 const ENDINGS = ['--', `--${CRLF}`];
 
+/** Captures the name with quotation marks, the name without them, and the file parameters. */
 const DISPOSITION = /^content-disposition: ?form-data; ?name=(?:"([^";\\\r\n]*)"|([^\s";\\,=]*))(; ?filename.*)?$/i;
 /** A second name behind the name of a file, also in the pieces of RFC 2231: `name*0=`. */
 const SECOND_NAME = /\bname(?:\*\d*\*?)?\s*=/i;
@@ -41,7 +42,10 @@ export function* readMultipart(content: Buffer, boundary: Boundary, fields: Form
   let start = delimiter.length;
   for (let count = 0; count <= MAX_NAMES; count++) {
     const end = yield* find(content, delimiter, start);
-    if (end === undefined) return ENDINGS.some((ending) => Buffer.from(ending).equals(content.subarray(start)));
+    if (end === undefined) {
+      const rest = content.subarray(start);
+      return ENDINGS.some((ending) => rest.equals(Buffer.from(ending)));
+    }
     if (!readPart(content.subarray(start, end), fields)) return false;
     start = end + delimiter.length;
     yield;
@@ -78,9 +82,11 @@ function* find(content: Buffer, text: string, from: number): Steps<number | unde
  */
 function readPart(part: Buffer, fields: FormFields): boolean {
   const headerEnd = part.subarray(0, MAX_ENCODED_BYTES).indexOf(HEADER_END);
+  if (headerEnd === -1) return false;
+
   const valueStart = headerEnd + HEADER_END.length;
   const valueEnd = part.length - CRLF.length;
-  if (headerEnd === -1 || valueStart > valueEnd || part.toString('latin1', valueEnd) !== CRLF) return false;
+  if (valueStart > valueEnd || part.toString('latin1', valueEnd) !== CRLF) return false;
 
   const value = part.subarray(valueStart, valueEnd);
   const [afterBoundary, ...lines] = part.toString('latin1', 0, headerEnd).split(CRLF);

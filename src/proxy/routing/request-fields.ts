@@ -33,20 +33,23 @@ export type BodyFormat =
 /**
  * The format of a request body; undefined if limits cannot read it.
  *
- * @param header of the request, flat
+ * @param header the names and values of the request's header fields, alternating
  */
 export function formatOf(header: readonly string[]): BodyFormat | undefined {
-  const joined = (name: string): string =>
-    header.filter((_, i) => i % 2 === 1 && header[i - 1]?.toLowerCase() === name).join();
-  if (!/^(identity)?$/i.test(joined('content-encoding'))) return undefined;
+  if (!/^(identity)?$/i.test(joinedValues(header, 'content-encoding'))) return undefined;
 
-  const type = joined('content-type');
+  const type = joinedValues(header, 'content-type');
   if (FORM_TYPE.test(type)) return { kind: 'url-encoded' };
   if (JSON_TYPE.test(type)) return /urlencoded/i.test(type) ? undefined : { kind: 'json' };
 
   const [, quote, text] = MULTIPART_TYPE.exec(type) ?? [];
   if (text === undefined || MISLEADING_WORD.test(text)) return undefined;
   return { kind: 'multipart', boundary: { text, isQuoted: quote !== '' } };
+}
+
+/** Joins the values of a repeated header field by commas. Returns '' if the field is missing. */
+function joinedValues(header: readonly string[], name: string): string {
+  return header.filter((_, i) => i % 2 === 1 && header[i - 1]?.toLowerCase() === name).join();
 }
 
 /** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */
@@ -70,7 +73,8 @@ function* readJson(content: Buffer, { paths, keyPaths }: NeededBody): Steps<Requ
   const textBytes = yield* measureText(content);
   const field: RequestFields['field'] = (path) => {
     if (!hidden.has(path)) return singleValue(json, path);
-    throw new AmbiguousField(`The body must not contain "&${path}=": a rate limit depends on this field.`);
+    const rule = `The body must not contain "&${path}="`;
+    throw new AmbiguousField(`${rule}: a rate limit depends on this field.`);
   };
   return { content, textBytes, json, field };
 }
@@ -94,7 +98,8 @@ function singleValue(fields: JsonFields | FormFields, path: string): ReturnType<
   if (isSingle && (values === 0 || value !== undefined)) return value ?? undefined;
 
   const expected = 'only once, as a number or a text of up to 1,000 characters';
-  throw new AmbiguousField(`The body must have the field ${path} ${expected}: a rate limit depends on it.`);
+  const rule = `The body must have the field ${path} ${expected}`;
+  throw new AmbiguousField(`${rule}: a rate limit depends on it.`);
 }
 
 /**

@@ -30,7 +30,7 @@ const MAX_DESCRIPTORS = 1_000;
 /** The maximum for a whole request. An entry has three fields: itself, its key and its value. */
 const MAX_FIELDS = 32_000;
 
-/** A request may be valid, but reading and counting it would block the event loop. */
+/** The request may be valid, but reading and counting it would block the event loop. */
 export class TooLargeError extends Error {}
 
 const TOO_MANY_DESCRIPTORS = `the call has more than ${MAX_DESCRIPTORS} descriptors`;
@@ -143,7 +143,7 @@ function countJsonValues(json: Buffer): number {
 }
 
 const NUMBERS = ['hitsAddend', 'requestsPerUnit', 'unit'];
-/** JSON may also have the names of the protocol. */
+/** A request in JSON may also spell its fields in snake case, as the `.proto` file does. */
 const CAMEL_CASE = new Map([
   ['hits_addend', 'hitsAddend'],
   ['requests_per_unit', 'requestsPerUnit'],

@@ -11,7 +11,7 @@ import { integerField, textOf } from '../../core/protobuf.ts';
 import type { Counted, HitCounter } from '../../sharing/redis/hit-counters.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from '../grpc-service.ts';
-import { GrpcError } from '../grpc-service.ts';
+import { GrpcError, INTERNAL } from '../grpc-service.ts';
 import type { RateLimitRequest } from './messages.ts';
 import { readRequest, requestFromJson, responseAsJson, TooLargeError, writeMessage } from './messages.ts';
 
@@ -19,7 +19,6 @@ const SHOULD_RATE_LIMIT = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRa
 const JSON_PATH = '/json';
 const UNKNOWN = 2;
 const NOT_FOUND = 5;
-const INTERNAL = 13;
 const OK = 1;
 const OVER_LIMIT = 2;
 const MAX_UNITS = 2 ** 32 - 1;
@@ -37,7 +36,7 @@ interface RateLimitServiceDeps {
   readonly logger: Logger;
 }
 
-/** A response with the names of JSON. */
+/** The response to a call. Its fields have the names that they have in JSON. */
 interface Response {
   readonly overallCode: typeof OK | typeof OVER_LIMIT;
   /** Is missing if the call was not counted. */
@@ -256,8 +255,9 @@ function responseTo(
 ): Response {
   /** The quotas that are used up. undefined stands for limits that are not quotas. */
   const exceeded = new Set<string | undefined>();
-  /** The values of the headers. */
+  /** The values of {@link HEADERS}: from the limit that denies, or has the fewest units left. */
   let shown: readonly number[] = [];
+  let shownRemaining = Number.POSITIVE_INFINITY;
   for (const [i, check] of checks.entries()) {
     const { match, limit, quota, isRefund, currentLimit } = check;
     const { count, resetMs } = counted[i] ?? assert.fail('a check has no count');
@@ -275,17 +275,19 @@ function responseTo(
 
     if (isDenied) exceeded.add(quota);
     const denies = isDenied && quota === undefined;
-    if (denies || limitRemaining < (shown[1] ?? Number.POSITIVE_INFINITY)) {
+    if (denies || limitRemaining < shownRemaining) {
       shown = [limit, limitRemaining, durationUntilReset];
+      shownRemaining = limitRemaining;
     }
     if (!isRefund) countHits(check, count);
   }
 
+  const headerFields = shown.map((value, i) => ({ key: HEADERS[i], value: String(value) }));
   const isDenied = exceeded.has(undefined) || (quotas > 0 && exceeded.size === quotas);
   return {
     overallCode: isDenied && mode !== 'shadow' ? OVER_LIMIT : OK,
     statuses,
-    responseHeadersToAdd: headers ? shown.map((value, i) => ({ key: HEADERS[i], value: String(value) })) : [],
+    responseHeadersToAdd: headers ? headerFields : [],
   };
 }
 

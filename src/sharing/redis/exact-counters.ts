@@ -6,6 +6,8 @@ import type { Counted, Hits } from './hit-counters.ts';
 import { HitCounters } from './hit-counters.ts';
 
 const DAY_MS = 86_400_000;
+/** The number of buckets into which a sliding window is divided. */
+const BUCKETS = 36;
 /** Requests can bring their own rates, so the configuration does not bound their number. */
 const MAX_POLICIES = 10_000;
 
@@ -14,7 +16,7 @@ const MAX_POLICIES = 10_000;
  * of envoyproxy/ratelimit, because new ones would give each client another quota.
  */
 export class ExactCounters extends HitCounters {
-  /** By rate, because strategies compare them by identity. In the order of their last use. */
+  /** One policy per rate, as strategies compare policies by identity. The last used comes last. */
   readonly #policies = new Map<string, Policy>();
 
   override async add(hits: readonly Hits[], timeoutMs?: number): Promise<readonly Counted[]> {
@@ -35,7 +37,9 @@ export class ExactCounters extends HitCounters {
     return results;
   }
 
-  /** Applies the refunds and own costs of descriptors, and refunds the units of a denied request. */
+  /**
+   * Applies the refunds and own costs of descriptors, and refunds the units of a denied request.
+   */
   #settle(sliding: readonly Hits[], checks: readonly Check[], reservation: Reservation, isDenied: boolean): void {
     const { strategy, clock } = this.options;
     for (const [i, { isRefund, isForced, units }] of sliding.entries()) {
@@ -68,7 +72,8 @@ export class ExactCounters extends HitCounters {
 
   #policyOf(limit: number, windowMs: number): Policy {
     const rate = `${limit}/${windowMs}`;
-    const policy = this.#policies.get(rate) ?? { algorithm: 'sliding-window', limit, windowMs, buckets: 36 };
+    const known = this.#policies.get(rate);
+    const policy = known ?? { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
     this.#policies.delete(rate);
     this.#policies.set(rate, policy);
     if (this.#policies.size > MAX_POLICIES) {
@@ -101,6 +106,7 @@ function inOrderOf(
     if (decision === undefined) return { count: 0, resetMs: 0 };
 
     const used = Math.max(0, limit - decision.remaining) + (isForced ? units : 0);
-    return { count: decision.allowed ? used : limit + Math.max(1, units), resetMs: decision.resetMs };
+    const count = decision.allowed ? used : limit + Math.max(1, units);
+    return { count, resetMs: decision.resetMs };
   });
 }

@@ -48,7 +48,7 @@ interface Counter extends CounterEntry {
   count: number;
   /** Units that Redis certainly has not received. */
   unsent: number;
-  /** Whether it has expired or was evicted. Its units are then not sent again. */
+  /** Whether the counter has expired or was evicted. Its units are then not sent again. */
   isGone: boolean;
 }
 

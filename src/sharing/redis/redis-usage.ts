@@ -144,7 +144,10 @@ export class RedisUsage {
     }
   }
 
-  /** Copies the units of all processes, because others may end before Redis loses what they have added. */
+  /**
+   * Copies the units of all processes, because others may end before Redis loses what they have
+   * added.
+   */
   async #updateCopy(name: string, { copy }: Total): Promise<void> {
     const stored = await this.read(name);
     for await (const page of pagesInTurns(this.#options.clock, stored, COPY_PAGE)) {
