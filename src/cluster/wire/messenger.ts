@@ -12,7 +12,7 @@ import { PeerClocks } from './peer-clocks.ts';
 interface Subject {
   readonly traffic: PeerTraffic;
   /**
-   * The kinds that are signed for their receiver, so that nobody can replay them to another member.
+   * The kinds that are signed for their receiver, so they cannot be replayed to another member.
    * Other kinds are signed once for all receivers.
    */
   readonly addressed: readonly Kind[];
