@@ -58,7 +58,7 @@ export interface NeededBody {
   readonly isRequired: boolean;
   /** Fields of the body, such as `user.name`. */
   readonly paths: readonly string[];
-  /** The paths that are a part of a key. */
+  /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
   readonly keyPaths: readonly string[];
 }
 

@@ -4,6 +4,7 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
+import { usesTokens } from '../limiter/costs/llm-tokens.ts';
 import { countedAddress } from '../limiter/key.ts';
 import { withCharset } from '../limiter/problem.ts';
 import type { NeededBody, ProblemResponse, RequestDecision } from '../limiter/request-decision.ts';
@@ -219,8 +220,10 @@ export class Exchange implements CarrierUser {
     const { route, needed, format } = pending;
     const { request } = this;
     const isEmpty = content.length === 0;
+    // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
+    const fields = usesTokens(request) ? { ...needed, keyPaths: [] } : needed;
     try {
-      request.body = isEmpty ? undefined : yield* readFields(format, content, needed);
+      request.body = isEmpty ? undefined : yield* readFields(format, content, fields);
     } catch (error) {
       request.body = failedFields(error);
     }

@@ -162,3 +162,13 @@ test('forward auth responds to an unexpected error with deniedStatus', async (t)
   t.mock.method(Router.prototype, 'find', bug);
   assert.deepEqual([await check('?deniedStatus=403'), await check('')], [403, 500]);
 });
+
+test('a prompt may contain a URL with a parameter that is named like a key', async (t) => {
+  const app = await start(t, { model: { key: 'body:model', rate: '1/1h' } });
+  const json = { model: 'a', messages: [{ content: 'Read https://a.example/?x=1&model=b&y=2' }] };
+  assert.deepEqual([await post(app, json), await post(app, { model: 'a' })], [200, 429]);
+
+  const sent = { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(json) };
+  const other = await request({ port: app.port, method: 'POST', path: '/login', ...sent });
+  assert.equal(other.status, 400);
+});

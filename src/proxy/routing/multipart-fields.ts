@@ -1,5 +1,5 @@
 /** Reads multipart forms (RFC 7578). Rejects a form that common servers read differently. */
-import { Buffer } from 'node:buffer';
+import { Buffer, isAscii } from 'node:buffer';
 import type { Steps } from '../../core/steps.ts';
 import { STEP_BYTES } from '../../core/steps.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from '../../limiter/costs/json-fields.ts';
@@ -20,6 +20,8 @@ const LENGTH = /^content-length: (\d+)$/i;
 /** The other lines in the header of a part. Some servers decode further encodings and charsets. */
 const HARMLESS_LINE = /^content-(?:transfer-encoding: (?:8bit|binary)|type: .*)$/i;
 const OTHER_CHARSET = /charset\s*[*=](?!"?utf-8"?$)/i;
+/** The default of Apache HttpClient. Only values in ASCII are the same in these charsets and UTF-8. */
+const ASCII_TYPE = /^content-type: text\/plain; ?charset=(?:iso-8859-1|us-ascii)$/i;
 /** Where some servers end a boundary without quotation marks, which must be a token. */
 const NOT_IN_TOKENS = /[()/:=?]/;
 
@@ -94,11 +96,18 @@ function readPart(part: Buffer, fields: FormFields): boolean {
   // Some servers decode `=?utf-8?b?…?=` (RFC 2047).
   if (name === undefined || name.length > MAX_TEXT || name.includes('=?')) return false;
 
-  fields.add(name, () => (value.length <= MAX_TEXT ? value.toString() : undefined));
+  fields.add(name, () => textOf(value, lines));
   // Only some servers decode percent-encoding in names.
   const decodedName = parameterText(name);
   if (foldedName(decodedName) !== foldedName(name)) fields.add(decodedName, () => undefined);
   return true;
+}
+
+/** The value of a part with this header; undefined if it is too long, or depends on the charset. */
+function textOf(value: Buffer, lines: readonly string[]): string | undefined {
+  if (value.length > MAX_TEXT) return undefined;
+  const isUtf8 = !lines.some((line) => ASCII_TYPE.test(line));
+  return isUtf8 || isAscii(value) ? value.toString() : undefined;
 }
 
 /** The name in the header of a part; undefined if the header is invalid or ambiguous. */
@@ -116,5 +125,6 @@ function isHarmless(line: string, valueBytes: number): boolean {
   const length = LENGTH.exec(line);
   // Some servers end the value after this length, and others at the boundary.
   if (length !== null) return Number(length[1]) === valueBytes;
+  if (ASCII_TYPE.test(line)) return true;
   return HARMLESS_LINE.test(line) && !OTHER_CHARSET.test(line);
 }

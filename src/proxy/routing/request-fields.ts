@@ -22,7 +22,8 @@ const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
 const JSON_TYPE = new RegExp(`^application/(?:[\\w.-]+\\+)?json${CHARSET}$`, 'i');
 const FORM_TYPE = new RegExp(`^application/x-www-form-urlencoded${CHARSET}$`, 'i');
 /** The boundary has no comma: PHP and Rack end it there, and repeated headers are joined by one. */
-const MULTIPART_TYPE = /^multipart\/form-data; *boundary=("?)([\w'()+./:=?-]{1,256})\1$/i;
+const BOUNDARY = /; *boundary=("?)([\w'()+./:=?-]{1,256})\1/.source;
+const MULTIPART_TYPE = new RegExp(`^multipart/form-data${CHARSET}${BOUNDARY}${CHARSET}$`, 'i');
 /** Some servers search Content-Type for these words, and would find them in a boundary. */
 const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
 

@@ -159,6 +159,20 @@ test('reads the forms of common clients', async () => {
   }
 });
 
+test('reads multipart forms with the charsets of Java clients', () => {
+  const ann = `${part('username', 'ann')}--XX--`;
+  assert.equal(read('multipart/form-data;charset=UTF-8;boundary=XX', ann), 'ann');
+  assert.equal(read(`${MULTIPART}; charset=UTF-8`, ann), 'ann');
+  assert.equal(read(`${MULTIPART}; charset=UTF-16`, ann), 415);
+
+  for (const charset of ['ISO-8859-1', 'US-ASCII']) {
+    const type = `\r\nContent-Type: text/plain; charset=${charset}`;
+    const other = part('password', 'é', type);
+    assert.equal(read(MULTIPART, `${other}${part('username', 'ann', type)}--XX--`), 'ann');
+    assert.equal(read(MULTIPART, `${part('username', 'é', type)}--XX--`), 'ambiguous');
+  }
+});
+
 test('rejects a decoy next to a field that only some parsers find', () => {
   const decoy = part('username', 'decoy');
   const hidden = 'Content-Disposition: form-data; name="username"\r\n\r\nann';
