@@ -13,8 +13,9 @@ import type { CounterMessage } from '../src/cluster/wire/counter-message.ts';
 import { systemClock } from '../src/core/clock.ts';
 import { systemRandom } from '../src/core/random.ts';
 import { silentTelemetry } from '../src/core/telemetry.ts';
-import { Callers, ListReaders } from '../src/limiter/callers.ts';
+import { Callers } from '../src/limiter/callers.ts';
 import { parseClient } from '../src/limiter/client-id.ts';
+import { ListedKinds } from '../src/limiter/list-readers.ts';
 import { LocalStrategy } from '../src/sharing/local-strategy.ts';
 import { Records } from '../src/sharing/records/records.ts';
 import { GossipStrategy } from '../src/sharing/replicated/gossip-strategy.ts';
@@ -195,7 +196,7 @@ function identifying(): void {
   for (const blocked of [undefined, '203.0.113.0/24', 'header:x-api-key=sk-stolen']) {
     for (const count of [0, keys.length]) {
       const records = new Records(systemClock);
-      const deps = { records, readers: ListReaders.of(records) };
+      const deps = { records, listedKinds: new ListedKinds(records) };
       const callers = new Callers({ block: [], exempt: [], customers: count === 0 ? [] : customers }, deps);
       records.merge(keys.slice(0, count).map((key) => [`c:${idOf(`header:x-api-key=${key}`)}`, 1, { plan: 'pro' }]));
       if (blocked !== undefined) records.merge([[`b:${idOf(blocked)}`, 1, {}]]);

@@ -9,9 +9,10 @@ import { SHARING_NAMES } from './core/sharings.ts';
 import type { Telemetry } from './core/telemetry.ts';
 import { silentTelemetry } from './core/telemetry.ts';
 import type { SharingName } from './core/types.ts';
-import { Callers, ListReaders } from './limiter/callers.ts';
+import { Callers } from './limiter/callers.ts';
 import type { CompiledLimits, Limiter } from './limiter/limiter.ts';
 import { createLimiter } from './limiter/limiter.ts';
+import { ListedKinds } from './limiter/list-readers.ts';
 import type { Tokens } from './limiter/tokens.ts';
 import { CounterMemory } from './sharing/counter-map.ts';
 import { DataFile } from './sharing/data-file.ts';
@@ -69,7 +70,7 @@ export class InstanceLimiter {
   readonly #local: LocalStrategy;
   readonly #localFile: DataFile<SavedCounter> | undefined;
   readonly #recordsFile: DataFile<Entry> | undefined;
-  readonly #listReaders: ListReaders;
+  readonly #listedKinds: ListedKinds;
   readonly tokens: Tokens | undefined;
   readonly #limiter: Limiter;
   readonly #logger: Logger;
@@ -138,7 +139,7 @@ export class InstanceLimiter {
     }
     for (const [sharing, strategy] of supervisorStrategies) strategies.set(sharing, strategy);
     this.strategies = strategies;
-    this.#listReaders = ListReaders.of(records);
+    this.#listedKinds = new ListedKinds(records);
     this.tokens = jwt && new jwt.Tokens(jwt.config, clock, logger);
     this.#limiter = createLimiter({
       ...options,
@@ -200,7 +201,7 @@ export class InstanceLimiter {
 
   /** Prepares the limits of a configuration for {@link apply}. */
   compile(config: Config): CompiledLimits {
-    const deps = { records: this.records, readers: this.#listReaders, tokens: this.tokens };
+    const deps = { records: this.records, listedKinds: this.#listedKinds, tokens: this.tokens };
     return this.#limiter.compile(config.limits.values(), config.headers, new Callers(config, deps));
   }
 

@@ -132,6 +132,7 @@ export class Instance {
       cookie: () => undefined,
       query: () => undefined,
       queryField: () => undefined,
+      queryValues: () => [],
     };
     return this.#limits.decide(request, { decided() {}, roundTrip() {}, fallback: onFallback });
   }

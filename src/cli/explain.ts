@@ -3,7 +3,8 @@ import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { createOfflineLimiter } from '../create-limiter.ts';
-import { Callers, ListReaders } from '../limiter/callers.ts';
+import { Callers } from '../limiter/callers.ts';
+import { ListedKinds } from '../limiter/list-readers.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import { Router } from '../proxy/routing/router.ts';
 import type { ExplainedRequest } from '../services/explain.ts';
@@ -42,7 +43,8 @@ export async function explainCommand(url: string, flags: ExplainFlags): Promise<
 function explainOffline(config: Config, request: ExplainedRequest): Explanation {
   // An explanation reads no counters.
   const strategy = new LocalStrategy({ clock: systemClock, maxKeys: 1, telemetry: silentTelemetry });
-  const callers = new Callers(config, { records: new Records(systemClock), readers: new ListReaders() });
+  const records = new Records(systemClock);
+  const callers = new Callers(config, { records, listedKinds: new ListedKinds(records) });
   const limits = createOfflineLimiter(strategy, systemClock).compile(config.limits.values(), 'none', callers);
   const routes = config.routes.map((route) => ({ ...route, limits: limits.set(route.limits) }));
   return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);

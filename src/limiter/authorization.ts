@@ -6,12 +6,12 @@
 
 /** Python also splits at U+0085, which `\s` does not include. */
 const WHITE_SPACE = /[\s\x85]+/;
-/** Starts with `name=value`. The padding at the end of Base64 is not a parameter. */
-const PARAMETERS = /^[\w.-]+=[^=\s\x85]/;
+/** Starts with `name=value` or `name*=value` (RFC 8187). The padding of Base64 is not a parameter. */
+const PARAMETERS = /^[\w.-]+\*?=[^=\s\x85]/;
 /** The format of Rails: `Token token="key", nonce="1"`. */
-const TOKEN_PARAMETER = /^token="?([^\s",;]+)/;
+const TOKEN_PARAMETER = /^token="*([^\s",;]+)/;
 /** The first word, or the value of the first parameter, without quotes. */
-const FIRST_VALUE = /^(?:[\w.-]+=(?!=))?"?([^\s\x85",;]+)/;
+const FIRST_VALUE = /^(?:[\w.-]+=(?!=))?"*([^\s\x85",;]+)/;
 
 interface Authorization {
   /** In lower case; '' if the value is a single word. */
@@ -52,7 +52,11 @@ export function canonicalAuthorization(value: string): string {
 
   const token = TOKEN_PARAMETER.exec(credential)?.[1];
   if (token !== undefined) return `Bearer ${token}`;
-  return hasParameters(authorization) ? value : `Bearer ${credential}`;
+  if (hasParameters(authorization)) return value;
+
+  // Rails removes quotation marks, also if they are not balanced. A token never contains any.
+  const unquoted = credential.replaceAll('"', '');
+  return `Bearer ${unquoted === '' ? credential : unquoted}`;
 }
 
 /**

@@ -2,9 +2,11 @@ import type { Config, LimitConfig } from '../config/config.ts';
 import { formatPart } from '../config/value-types.ts';
 import type { Records } from '../sharing/records/records.ts';
 import type { ClientReader } from './client-id.ts';
-import { clientId, clientReader, parseClient, readerLike } from './client-id.ts';
+import { clientId, clientReader, parseClient } from './client-id.ts';
 import type { LimitedRequest } from './key.ts';
 import { AmbiguousField, checkCredential, isAuthorization } from './key.ts';
+import type { ListedKinds, ListReaders } from './list-readers.ts';
+import { listReadersOf } from './list-readers.ts';
 import type { Denial } from './plans.ts';
 import { badRequest, invalidToken, keyBlocked, tooManyTokens } from './problem.ts';
 import type { Token, Tokens } from './tokens.ts';
@@ -44,58 +46,9 @@ export interface Customer {
   readonly expires?: string;
 }
 
-/**
- * How to read the clients in both lists. Requests are only searched for what some client in a list is known by. Shared by
- * all configurations, and kept when a client leaves a list.
- */
-export class ListReaders {
-  readonly 'b:' = new Map<string, ClientReader>();
-  readonly 'e:' = new Map<string, ClientReader>();
-  needsToken = false;
-  /** Whether some client is blocked by a claim of its token. */
-  blocksTokens = false;
-  hasCredentials = false;
-
-  /** @param id of a record. Others than those of lists are ignored */
-  add(id: string): void {
-    const list = id.slice(0, 2);
-    if (list !== 'b:' && list !== 'e:') return;
-    const { kind, read } = readerLike(list, id.slice(2));
-    if (kind.startsWith('jwt:')) this.needsToken = true;
-    if (kind.startsWith('jwt:') && list === 'b:') this.blocksTokens = true;
-    if (kind === 'credential') this.hasCredentials = true;
-    this[list].set(kind, list === 'e:' ? exemptionReader(kind, read) : read);
-  }
-
-  /** Those of the records, also after they change. */
-  static of(records: Records): ListReaders {
-    const readers = new ListReaders();
-    for (const [id] of records.entries()) readers.add(id);
-    records.onChange((changed) => {
-      for (const [id] of changed) readers.add(id);
-    });
-    return readers;
-  }
-}
-
-/**
- * Any client can send a header, a parameter or a cookie. An exemption by such a field therefore
- * applies only to requests that come from a trusted proxy.
- */
-function exemptionReader(kind: string, read: ClientReader): ClientReader {
-  // Proxies pass on the User-Agent of their clients, so it identifies only their own health checks.
-  if (kind === 'header:user-agent') {
-    return (request) => (request.isPeerTrusted && !request.isForwarded ? read(request) : []);
-  }
-
-  const isSentByClient = /^(?:header|query|cookie):/.test(kind);
-  if (!isSentByClient) return read;
-  return (request) => (request.isPeerTrusted ? read(request) : []);
-}
-
 export interface CallersDeps {
   readonly records: Records;
-  readonly readers: ListReaders;
+  readonly listedKinds: ListedKinds;
   /** undefined: the configuration has no `jwt`. */
   readonly tokens?: Pick<Tokens, 'read'> | undefined;
 }
@@ -107,8 +60,12 @@ export class Callers {
   readonly #customer: ClientReader;
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
+  /** Whether a claim of the token can identify a customer. */
+  readonly #hasCustomersInToken: boolean;
   /** The records of clients in the configuration. */
   readonly #listed: ReadonlyMap<string, Customer>;
+  /** The readers, and the IDs of the records for which they were created. */
+  #cached: { readonly examples: readonly string[]; readonly readers: ListReaders } | undefined;
 
   constructor({ block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>, deps: CallersDeps) {
     this.#deps = deps;
@@ -123,20 +80,28 @@ export class Callers {
     };
     const ids = [...block.map((client) => `b:${clientId(client)}`), ...exempt.map((client) => `e:${clientId(client)}`)];
     this.#listed = new Map(ids.map((id) => [id, {}]));
-    for (const id of ids) deps.readers.add(id);
-    if (customers.some(({ kind }) => kind === 'jwt')) deps.readers.needsToken = true;
+    this.#hasCustomersInToken = customers.some(({ kind }) => kind === 'jwt');
+  }
+
+  /** How to find the clients that are blocked or exempt now, in the configuration or by a record. */
+  get #readers(): ListReaders {
+    const examples = this.#deps.listedKinds.examples();
+    if (this.#cached?.examples !== examples) {
+      this.#cached = { examples, readers: listReadersOf([...this.#listed.keys(), ...examples]) };
+    }
+    return this.#cached.readers;
   }
 
   /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
   isNeeded(needs: CallerNeeds): boolean {
-    const { records, readers, tokens } = this.#deps;
-    const listed = records.size + readers['b:'].size + readers['e:'].size;
+    const { records, tokens } = this.#deps;
+    const listed = records.size + this.#listed.size;
     return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
   }
 
   /** Whether some clients are known by their API key, so that other spellings of its header must not be forwarded. */
   get hasCredentials(): boolean {
-    return this.#deps.readers.hasCredentials;
+    return this.#readers.hasCredentials;
   }
 
   /** Identifies the caller, and sets it on the request. Throws or rejects only after a bug. */
@@ -155,18 +120,19 @@ export class Callers {
 
   /** @throws AmbiguousField */
   #readToken(request: LimitedRequest, needs: CallerNeeds): Token | Promise<Token> {
-    const { tokens, readers } = this.#deps;
+    const { tokens } = this.#deps;
     if (this.#dependsOnAuthorization(needs)) {
       checkCredential('authorization', request.header('authorization'));
     }
 
-    if (tokens === undefined || !(needs.readsToken || readers.needsToken)) return 'absent';
-    return tokens.read(request.header('authorization'), request.clientIp);
+    if (tokens === undefined) return 'absent';
+    const isRead = needs.readsToken || this.#hasCustomersInToken || this.#readers.needsToken;
+    return isRead ? tokens.read(request.header('authorization'), request.clientIp) : 'absent';
   }
 
   /** Whether a client could pass a block or an enforced limit by hiding who it is. */
   #dependsOnAuthorization({ enforcesToken, enforcesCustomer }: CallerNeeds): boolean {
-    if (enforcesToken || this.#deps.readers.blocksTokens) return true;
+    if (enforcesToken || this.#readers.blocksTokens) return true;
     return enforcesCustomer && this.#hasCustomersInAuthorization;
   }
 
@@ -178,14 +144,15 @@ export class Callers {
     // Keys by `jwt` and `customer` read it there.
     request.caller = caller;
 
-    const { records, readers } = this.#deps;
+    const { records } = this.#deps;
+    const { blocked, exempt } = this.#readers;
     if (records.size > 0) caller.customer = this.#find([this.#customer], request);
-    if (this.#find(readers['b:'].values(), request)) {
+    if (this.#find(blocked, request)) {
       caller.denial = { response: keyBlocked(), headers: [] };
       return caller;
     }
 
-    caller.isExempt = this.#find(readers['e:'].values(), request) !== undefined;
+    caller.isExempt = this.#find(exempt, request) !== undefined;
     // A misspelled token could be that of a blocked user, and the application could accept it.
     const isEnforced = invalid?.isMisspelled ? this.#dependsOnAuthorization(needs) : needs.enforcesToken;
     if (invalid !== undefined && isEnforced) {

@@ -91,6 +91,12 @@ function combined(readers: readonly ClientReader[]): ClientReader {
 const MORE_KEY_HEADERS = ['api-key', 'access-token', 'apikey', 'x-goog-api-key'];
 
 /**
+ * The query parameters in which a blocked key is found under any spelling, such as `apiKey`. Google
+ * uses `key`. Applications use that name for other data, too, so repeating it is not an error.
+ */
+const KEY_PARAMETERS = ['api_key', 'access_token', 'key'];
+
+/**
  * Reads the IDs under which any key in a request could be blocked. Unlike exemptions and customers,
  * blocks apply to all that an application could take as a key.
  */
@@ -109,7 +115,8 @@ function blockedKeyReader(list: string): ClientReader {
       return value ? idsOf(value) : NO_IDS;
     };
   });
-  return combined(readers);
+  const inQuery: ClientReader = (request) => request.queryValues(KEY_PARAMETERS).flatMap((value) => idsOf(value));
+  return combined([...readers, inQuery]);
 }
 
 /**
@@ -119,20 +126,27 @@ function countedSpellings(key: string): readonly string[] {
   return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }
 
-/** Reads those IDs of requests that `id` could be equal to. `kind`: the same for all IDs with the same reader. */
-export function readerLike(list: string, id: string): { readonly kind: string; readonly read: ClientReader } {
+/** What a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a kind. */
+export function kindOfClient(id: string): string {
+  if (!id.startsWith('ip=')) return id.slice(0, id.indexOf('='));
+  const [, length = ''] = id.split('/');
+  return `ip/${length}`;
+}
+
+/** Reads those IDs of requests that `id` could be equal to. */
+export function readerLike(list: string, id: string): ClientReader {
   if (id.startsWith('ip=')) {
     const [, length] = id.split('/');
     const idsOf = remembered((ip) => [`${list}ip=${length ? networkOf(ip, Number(length)) : ip}`]);
-    return { kind: `ip/${length}`, read: ({ clientIp }) => idsOf(clientIp) };
+    return ({ clientIp }) => idsOf(clientIp);
   }
-  const kind = id.slice(0, id.indexOf('='));
-  if (kind === 'credential' && list === 'b:') return { kind, read: blockedKeyReader(list) };
+  const kind = kindOfClient(id);
+  if (kind === 'credential' && list === 'b:') return blockedKeyReader(list);
 
   const part = readKeyPart(kind);
   const named = 'value' in part ? part.value : [];
   const sources = kind === 'credential' ? CREDENTIALS : named;
-  return { kind, read: combined(sources.map((source) => clientReader(list, source))) };
+  return combined(sources.map((source) => clientReader(list, source)));
 }
 
 /** The address block of this length that contains the address. */

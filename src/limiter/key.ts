@@ -471,6 +471,12 @@ export interface LimitedRequest {
    * @throws AmbiguousField
    */
   queryField(path: string): string | undefined;
+  /**
+   * The different values of all query parameters that a server could read as one of these names.
+   *
+   * @throws AmbiguousField if there are too many
+   */
+  queryValues(names: readonly string[]): readonly string[];
 }
 
 /** The body of a request: a JSON object or a form. */

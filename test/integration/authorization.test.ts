@@ -24,6 +24,7 @@ const EXTRA_WORDS = [
 const WITH_PARAMETERS = [
   'AWS4-HMAC-SHA256 Credential=AK/20260101/s3, SignedHeaders=host, Signature=f0',
   'Digest username="Ada L", realm="api", response="f0"',
+  `Digest username*=UTF-8''Ad%C3%A4, realm="api", response="f0"`,
   'OAuth oauth_consumer_key="c", oauth_token="t"',
 ];
 
@@ -91,6 +92,25 @@ describe('white space inside a credential', () => {
     }
   });
 
+  it('is accepted again after the last block is removed', async () => {
+    await using app = await startApp(withRoutes({}));
+    const change = (method: string, key: string) => {
+      const path = `/v1/blocked/header:x-api-key=${key}`;
+      const content = method === 'PUT' ? { headers: JSON_TYPE, body: '{}' } : {};
+      return request({ port: app.adminPort, method, path, ...content });
+    };
+    const send = () => statusOf(app, '/', { authorization: 'Bearer k x' });
+
+    await change('PUT', 'a');
+    await change('PUT', 'b');
+    await change('DELETE', 'a');
+    assert.equal(await send(), 400);
+    await change('DELETE', 'b');
+    assert.equal(await send(), 200);
+    await change('PUT', 'a');
+    assert.equal(await send(), 400);
+  });
+
   it('is a 400 in the library', async (t) => {
     const limiter = createLimiter(byHeader);
     t.after(() => limiter.close());
@@ -116,6 +136,9 @@ describe('an API key', () => {
       'Token k': 429,
       'Invented k': 429,
       'Token token="k", nonce="1"': 429,
+      'Bearer "k"': 429,
+      'Token k"': 429,
+      'Token token=""k""': 429,
       'Token other': 200,
       'Token banned': 403,
       'Bearer banned': 403,
@@ -143,7 +166,10 @@ describe('an API key', () => {
     ];
     for (const send of [statusOf, forwardAuthStatusOf]) {
       for (const fields of spellings) assert.equal(await send(app, '/', fields), 403, JSON.stringify(fields));
-      assert.equal(await send(app, `/?api_key=${key}`, {}), 403);
+      for (const query of ['api_key', 'apikey', 'apiKey', 'accessToken', 'key', 'key=a&key']) {
+        assert.equal(await send(app, `/?${query}=${key}`, {}), 403, query);
+      }
+      assert.equal(await send(app, '/?key=a&key[]=b;apiKey=c', {}), 200);
       assert.equal(await send(app, '/', { authorization: `Bearer ${key}2` }), 200);
     }
   }

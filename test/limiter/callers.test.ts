@@ -4,10 +4,11 @@ import type { KeySource } from '../../src/config/config.ts';
 import { readClient } from '../../src/config/value-types.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller } from '../../src/limiter/callers.ts';
-import { Callers, ListReaders } from '../../src/limiter/callers.ts';
+import { Callers } from '../../src/limiter/callers.ts';
 import { parseClient } from '../../src/limiter/client-id.ts';
 import type { LimitedRequest } from '../../src/limiter/key.ts';
 import { AmbiguousField, hashText } from '../../src/limiter/key.ts';
+import { ListedKinds } from '../../src/limiter/list-readers.ts';
 import type { Token } from '../../src/limiter/tokens.ts';
 import { Records } from '../../src/sharing/records/records.ts';
 import type { FactParts } from './setup.ts';
@@ -40,7 +41,7 @@ function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) 
     { block: block.map(pattern), exempt: exempt.map(pattern), customers },
     {
       records,
-      readers: ListReaders.of(records),
+      listedKinds: new ListedKinds(records),
       tokens: tokens && { read: (authorization = '') => tokens[authorization] ?? 'absent' },
     },
   );

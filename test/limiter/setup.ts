@@ -74,6 +74,7 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     cookie: (name) => own(parts.cookies, name),
     query: (name) => own(parts.query, name),
     queryField: (path) => own(parts.query, path),
+    queryValues: (names) => names.flatMap((name) => own(parts.query, name) ?? []),
   };
 }
 

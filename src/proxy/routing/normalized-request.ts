@@ -15,6 +15,9 @@ import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
+/** Bounds the work for one request, because each value is hashed in several spellings. */
+const MAX_QUERY_VALUES = 100;
+
 /**
  * A request before normalization: received by the gateway or the forward-auth endpoint, or described by an operator.
  */
@@ -142,6 +145,24 @@ export class NormalizedRequest implements LimitedRequest {
 
   queryField(path: string): string | undefined {
     return this.#parameter(path, isReadAsField);
+  }
+
+  queryValues(names: readonly string[]): readonly string[] {
+    if (this.search === '') return [];
+
+    const wanted = names.map(foldedName);
+    const values = new Set<string>();
+    for (const parameter of this.search.slice(1).split(/[&;]/)) {
+      const equals = parameter.indexOf('=');
+      if (equals === -1) continue;
+      const [name = ''] = parameterText(parameter.slice(0, equals)).split('[', 1);
+      if (!wanted.includes(foldedName(name))) continue;
+      values.add(detached(trimmed(parameterText(parameter.slice(equals + 1)))));
+    }
+
+    if (values.size <= MAX_QUERY_VALUES) return [...values];
+    const most = `at most ${MAX_QUERY_VALUES} values for ${names.join(', ')}`;
+    throw new AmbiguousField(`The query must have ${most}: a rate limit depends on them.`);
   }
 
   /** @param isSpelling whether a server could read the given name as `name` */
