@@ -1,7 +1,7 @@
 /** Reads the address and the credentials from an application's client of ioredis or node-redis. */
 import type { RedisOptions as IoredisOptions } from 'ioredis';
 import { readRedisUrl } from '../config/addresses.ts';
-import type { RedisConfig } from '../config/config.ts';
+import type { Address, RedisConfig } from '../config/config.ts';
 
 /** The settings of the `redis` block that a client replaces. */
 interface RedisAccess extends Pick<RedisConfig, 'username' | 'password' | 'tls'> {
@@ -59,7 +59,7 @@ const TLS_OPTIONS: ReadonlySet<string> = new Set([
 /**
  * Returns how to reach the server of a client. Returns undefined if the option `redis` is not a
  * client, but a URL or a block of settings.
- * @throws TypeError if the client is not one for a single server with a TCP address
+ * @throws TypeError if the client is not one for a single server
  */
 export function accessOfClient(redis: unknown): RedisAccess | undefined {
   if (typeof redis !== 'object' || redis === null) return undefined;
@@ -70,18 +70,20 @@ export function accessOfClient(redis: unknown): RedisAccess | undefined {
     const hint = 'set redis: { url }, { cluster } or { sentinel }';
     throw new TypeError(`redis: only clients of a single server can be used (${hint})`);
   }
-  if (options.path || options.socket?.path) {
-    const hint = 'pass its URL, such as unix:/run/redis.sock';
-    throw new TypeError(`redis: a client on a Unix socket cannot be used (${hint})`);
-  }
 
   // ioredis always fills in the host.
   const server = options.host === undefined ? nodeRedisServer(options) : ioredisServer(options);
-  const address = { host: server.host ?? DEFAULT_HOST, port: server.port ?? DEFAULT_PORT };
+  const address = addressOf(server, options.path ?? options.socket?.path);
   const { database, username, password } = server;
   const tls = server.tls as RedisConfig['tls'];
   const url = { address, database, tls: Boolean(tls), username: undefined, password: undefined };
   return { url, username, password, tls };
+}
+
+/** In both libraries, the path of a Unix socket takes precedence over the host and the port. */
+function addressOf({ host, port }: Server, socketPath: string | undefined): Address {
+  if (socketPath) return { host: `unix:${socketPath}`, port: 0 };
+  return { host: host ?? DEFAULT_HOST, port: port ?? DEFAULT_PORT };
 }
 
 function ioredisServer({ host, port, db, username, password, tls }: IoredisOptions): Server {

@@ -116,11 +116,22 @@ describe('options of a limiter', () => {
     assert.partialDeepStrictEqual(accessOf({}), { host: 'localhost', port: 6379 });
   });
 
+  it('can be a client on a Unix socket, with its database and password', () => {
+    const path = '/run/redis.sock';
+    const clients = [
+      new Redis(path, { lazyConnect: true, db: 3, password: 'p' }),
+      { isOpen: false, options: { socket: { path }, database: 3, password: 'p' } },
+    ];
+    for (const client of clients) {
+      const { redis } = readOptions({ name: 'api', rate: '1/1s', redis: client }, {}).config;
+      assert.deepEqual(redis?.url?.address, { host: `unix:${path}`, port: 0 });
+      assert.deepEqual([redis?.url?.database, redis?.password], [3, 'p']);
+    }
+  });
+
   it('name the reason if a client cannot be used', () => {
     const errorWith = (redis: object): string => errorOf({ name: 'api', rate: '1/1s', redis });
     assert.match(errorWith({ isOpen: false }), /only clients of a single server/);
-    assert.match(errorWith({ options: { socket: { path: '/run/redis.sock' } } }), /Unix socket/);
-    assert.match(errorWith(new Redis('/run/redis.sock', { lazyConnect: true })), /pass its URL, such as unix:/);
     assert.match(errorWith({ options: { credentialsProvider: {} } }), /credentialsProvider/);
   });
 
