@@ -1,5 +1,5 @@
 /** Checks that involve several settings. They run once each setting is valid. */
-import { reasonOf } from '../core/errors.ts';
+import { isBug, reasonOf } from '../core/errors.ts';
 import type { Ordered } from '../core/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
 import type { PathMode } from '../core/patterns.ts';
@@ -114,6 +114,7 @@ function checkRateLimitService(subject: Subject): void {
   try {
     subject.pem.readDomains(service.config, service.mergeDomains);
   } catch (error) {
+    if (isBug(error)) throw error;
     reporter(subject, 'bad-domains').atValue(path, reasonOf(error));
   }
   if (subject.pem.domains?.length !== 0) return;

@@ -50,7 +50,7 @@ export class PemFiles {
     return error === undefined ? reading : { error };
   }
 
-  /** Sets `domains`. @throws Error with one line */
+  /** Sets `domains`. @throws SluiceError, or an error of the file system */
   readDomains(path: string, merge: boolean): void {
     const folder = this.resolve(path);
     // First, so that a change while they are read is noticed.

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
-import { reasonOf } from '../core/errors.ts';
+import { isBug, reasonOf, SluiceError } from '../core/errors.ts';
 import type { DescriptorConfig, DomainConfig, RateLimit } from './limit-tree.ts';
 import { LimitTree, UNITS } from './limit-tree.ts';
 
@@ -9,10 +9,13 @@ import { LimitTree, UNITS } from './limit-tree.ts';
 const KEYS = `domain descriptors key value rate_limit unit unit_multiplier requests_per_unit unlimited name replaces
   shadow_mode quota_mode detailed_metric value_to_metric share_threshold metadata`.split(/\s+/);
 
+/** An alias can nest descriptors without end. Real files have only a few levels. */
+const MAX_DEPTH = 100;
+
 /**
  * Reads the limits in a directory of configuration files for envoyproxy/ratelimit.
  * @param merge whether several files may have the same domain
- * @throws Error with one line, which names the file
+ * @throws SluiceError with one line, which names the file
  */
 export function readDomains(directory: string, merge: boolean): readonly DomainConfig[] {
   const domains: DomainConfig[] = [];
@@ -28,26 +31,50 @@ export function readDomains(directory: string, merge: boolean): readonly DomainC
       domains.push(domain);
     }
   } catch (error) {
-    throw new Error(`${name}: ${reasonOf(error).replace(/:$/, '')}`);
+    if (isBug(error)) throw error;
+    throw invalid(`${name}: ${reasonOf(error).replace(/:$/, '')}`);
   }
   return domains;
 }
 
+function invalid(message: string): SluiceError {
+  return new SluiceError('SLUICE_CONFIG_INVALID', message);
+}
+
 function readDomain(text: string): DomainConfig {
+  const map = mapOf(parseYaml(text) ?? {});
+  return { domain: textOf(map, 'domain'), descriptors: readDescriptors(map, 0) };
+}
+
+function parseYaml(text: string): unknown {
   // Values stay as written, such as 010 and yes.
   const document = parseDocument(text, { schema: 'failsafe', customTags: ['null'], merge: true, uniqueKeys: false });
-  if (document.errors[0] !== undefined) throw document.errors[0];
-  const map = mapOf(document.toJS({ maxAliasCount: 100_000 }) ?? {});
-  return { domain: textOf(map, 'domain'), descriptors: listOf(map, 'descriptors').map(readDescriptor) };
+  if (document.errors[0] !== undefined) throw invalid(reasonOf(document.errors[0]));
+
+  try {
+    return document.toJS({ maxAliasCount: 100_000 });
+  } catch (error) {
+    // Wrong aliases and merge keys cause errors without a code, which would look like bugs.
+    throw invalid(reasonOf(error));
+  }
 }
 
 type YamlMap = Readonly<Record<string, unknown>>;
 
-function readDescriptor(map: YamlMap): DescriptorConfig {
+/** @param depth the number of descriptors around the list */
+function readDescriptors(parent: YamlMap, depth: number): readonly DescriptorConfig[] {
+  if (depth > MAX_DEPTH) {
+    const hint = 'check for an alias inside its own anchor';
+    throw invalid(`descriptors are nested more than ${MAX_DEPTH} levels deep (${hint})`);
+  }
+  return listOf(parent, 'descriptors').map((map) => readDescriptor(map, depth));
+}
+
+function readDescriptor(map: YamlMap, depth: number): DescriptorConfig {
   const limit = map['rate_limit'];
   return {
     ...{ key: textOf(map, 'key'), value: textOf(map, 'value'), limit: limit ? readLimit(mapOf(limit)) : undefined },
-    descriptors: listOf(map, 'descriptors').map(readDescriptor),
+    descriptors: readDescriptors(map, depth + 1),
     ...{ shadow: isOn(map, 'shadow_mode'), quota: isOn(map, 'quota_mode') },
     ...{ detailedMetric: isOn(map, 'detailed_metric'), valueToMetric: isOn(map, 'value_to_metric') },
     shareThreshold: isOn(map, 'share_threshold'),
@@ -65,21 +92,21 @@ function readLimit(map: YamlMap): RateLimit {
 }
 
 function mapOf(value: unknown): YamlMap {
-  if (!(value instanceof Object) || Array.isArray(value)) throw new TypeError('expected keys with values');
+  if (!(value instanceof Object) || Array.isArray(value)) throw invalid('expected keys with values');
   const unknown = Object.keys(value).find((key) => !KEYS.includes(key));
-  if (unknown !== undefined) throw new TypeError(`unknown key ${unknown}`);
+  if (unknown !== undefined) throw invalid(`unknown key ${unknown}`);
   return value as YamlMap;
 }
 
 function listOf(map: YamlMap, key: string): readonly YamlMap[] {
   const list = map[key] ?? [];
-  if (!Array.isArray(list)) throw new TypeError(`${key} must be a list`);
+  if (!Array.isArray(list)) throw invalid(`${key} must be a list`);
   return list.map(mapOf);
 }
 
 function textOf(map: YamlMap, key: string): string {
   const text = map[key] ?? '';
-  if (typeof text !== 'string') throw new TypeError(`${key} must be a single value`);
+  if (typeof text !== 'string') throw invalid(`${key} must be a single value`);
   return text;
 }
 

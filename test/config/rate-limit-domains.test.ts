@@ -5,6 +5,8 @@ import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { DomainConfig } from '../../src/config/limit-tree.ts';
+import { LimitTree } from '../../src/config/limit-tree.ts';
+import { loadConfig } from '../../src/config/load-config.ts';
 import { readDomains } from '../../src/config/rate-limit-domains.ts';
 
 function read(t: TestContext, files: Readonly<Record<string, string>>, merge = false): readonly DomainConfig[] {
@@ -100,7 +102,7 @@ ${descriptors.join('\n')}
 
   test('may have no files, but must exist', (t) => {
     assert.deepEqual(read(t, {}), []);
-    assert.throws(() => readDomains('/nonexistent', false), /^Error: \/nonexistent: ENOENT/);
+    assert.throws(() => readDomains('/nonexistent', false), /^SluiceError: \/nonexistent: ENOENT/);
   });
 
   test('has several files of one domain only if they are merged', (t) => {
@@ -139,6 +141,27 @@ describe('an invalid configuration file', () => {
   for (const [keys, error] of Object.entries(cases)) {
     test(keys, (t) => assert.throws(() => read(t, withKeys(keys)), { message: `shop.yaml: ${error}` }));
   }
+
+  test('has a wrong alias, which is not reported as a bug', (t) => {
+    const reasons = {
+      'descriptors: &a [{ key: k, descriptors: *a }]': /^a\.yaml: descriptors are nested more than/,
+      'descriptors: *unknown': /^a\.yaml: Unresolved alias/,
+      '<<: text': /^a\.yaml: Merge sources must be maps/,
+    };
+    for (const [text, message] of Object.entries(reasons)) {
+      const files = { 'a.yaml': `domain: shop\n${text}` };
+      assert.throws(() => read(t, files), { code: 'SLUICE_CONFIG_INVALID', message });
+    }
+  });
+
+  test('is not blamed for a bug', (t) => {
+    const bug = new TypeError('a bug');
+    t.mock.method(LimitTree.prototype, 'add', () => {
+      throw bug;
+    });
+    const text = 'redis: { url: "redis://redis" }\nrateLimitService: { config: config/examples/envoy }';
+    assert.throws(() => loadConfig(text, 'sluice.yaml', {}), bug);
+  });
 
   test('is empty, has no domain or is not YAML', (t) => {
     for (const text of ['', 'descriptors: []'])
