@@ -1,11 +1,11 @@
 import { hash } from 'node:crypto';
-import type { CryptoKey, JWTVerifyOptions, RemoteJWKSet } from 'jose';
+import type { CryptoKey, JWSHeaderParameters, JWTVerifyOptions, RemoteJWKSet } from 'jose';
 import { createRemoteJWKSet, decodeJwt, decodeProtectedHeader, errors, jwtVerify } from 'jose';
 import type { JwtConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
-import { OutageLog } from '../core/logger.ts';
+import { ErrorLog, OutageLog } from '../core/logger.ts';
 import { parseAuthorization, possibleKeys } from './authorization.ts';
 import { countedAddress } from './key.ts';
 import { Turns } from './turns.ts';
@@ -37,6 +37,8 @@ const DOWNLOAD_PAUSE_MS = 30_000;
 const DOWNLOAD_TIMEOUT_MS = 2_000;
 const TOLERANCE_S = 30;
 const MAX_VERIFIED = 10_000;
+/** RFC 7518 requires RSA keys of at least this size. */
+const MIN_RSA_BITS = 2_048;
 
 /**
  * Signatures are checked in the thread pool of Node.js, which serves tasks in the order of their
@@ -54,6 +56,8 @@ export class Tokens {
   readonly #keys: RemoteJWKSet;
   readonly #required: JWTVerifyOptions;
   readonly #outages: OutageLog;
+  readonly #unusableKeys: OutageLog;
+  readonly #errors: ErrorLog;
   readonly #checks = new Turns({ maxRunning: MAX_RUNNING_CHECKS, maxWaiting: MAX_WAITING_CHECKS });
   /** By hash. */
   readonly #verified = new Map<string, { readonly claims: ReadonlyMap<string, string>; readonly until: number }>();
@@ -78,6 +82,14 @@ export class Tokens {
       failing: 'cannot load the keys that verify tokens',
       working: 'loaded the keys that verify tokens',
     });
+    this.#unusableKeys = new OutageLog({
+      clock,
+      logger,
+      fields: { jwks },
+      failing: 'a key of the issuer cannot verify tokens',
+      working: 'the keys of the issuer can verify tokens',
+    });
+    this.#errors = new ErrorLog(clock, logger);
   }
 
   /** Loads the keys, for at most two seconds. Does not fail: they are loaded again later. */
@@ -136,6 +148,8 @@ export class Tokens {
       const key = await this.#keyOf(jwt);
       return (await this.#checks.run(client, () => this.#check(jwt, id, key))) ?? 'busy';
     } catch (error) {
+      if (!(error instanceof errors.JOSEError)) this.#errors.report('jwt', error);
+
       const problem = problemOf(error);
       const isMisspelled = !isCanonical(jwt) && this.#namesIssuer(jwt);
       return isMisspelled ? { problem, isMisspelled } : { problem };
@@ -144,9 +158,9 @@ export class Tokens {
 
   /** Finds the key that a JWT names. An unknown key may be new, so it can cause a download. */
   async #keyOf(jwt: string): Promise<CryptoKey> {
-    const header = decodeProtectedHeader(jwt);
+    const header = headerOf(jwt);
     try {
-      return await this.#keys(header);
+      return await this.#knownKey(header);
     } catch (error) {
       if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
     }
@@ -154,7 +168,26 @@ export class Tokens {
     const isPaused = this.#clock.monotonic() - this.#downloadedAt < DOWNLOAD_PAUSE_MS;
     if (!isPaused) this.#download ??= this.#downloadKeys();
     await this.#download;
-    return this.#keys(header);
+    return this.#knownKey(header);
+  }
+
+  /**
+   * Finds a key among those that were downloaded. Warns if the issuer has published an unusable key.
+   * @throws JOSEError
+   */
+  async #knownKey(header: JWSHeaderParameters): Promise<CryptoKey> {
+    try {
+      const key = await this.#keys(header);
+      if ('modulusLength' in key.algorithm && Number(key.algorithm.modulusLength) < MIN_RSA_BITS) {
+        throw new RangeError(`an RSA key must have at least ${MIN_RSA_BITS} bits`);
+      }
+      return key;
+    } catch (error) {
+      if (error instanceof errors.JOSEError) throw error;
+      // For a malformed key, jose and Web Crypto throw errors of general types.
+      this.#unusableKeys.failed(reasonOf(error));
+      throw new errors.JWKInvalid();
+    }
   }
 
   async #downloadKeys(): Promise<void> {
@@ -180,6 +213,15 @@ export class Tokens {
     if (this.#verified.size >= MAX_VERIFIED) this.#verified.clear();
     this.#verified.set(id, { claims, until });
     return { claims };
+  }
+}
+
+/** @throws JOSEError if the header is malformed, for which jose itself throws a TypeError */
+function headerOf(jwt: string): JWSHeaderParameters {
+  try {
+    return decodeProtectedHeader(jwt);
+  } catch {
+    throw new errors.JWSInvalid();
   }
 }
 

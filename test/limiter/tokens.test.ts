@@ -19,12 +19,14 @@ async function start(t: TestContext, works = true) {
   const issuer = await startIssuer(() => clock.now());
   t.after(() => issuer[Symbol.asyncDispose]());
   issuer.works = works;
-  const tokens = new Tokens(issuer.jwt, clock, silentLogger);
+  const logged: string[] = [];
+  const log = (_fields: object, message: string): void => void logged.push(message);
+  const tokens = new Tokens(issuer.jwt, clock, { ...silentLogger, warn: log, error: log });
   t.after(() => tokens.close());
   await tokens.start();
   const read = async (jwt: string): Promise<Token> => await tokens.read(`Bearer ${jwt}`, CLIENT);
   const isValid = async (jwt: string): Promise<boolean> => 'claims' in Object(await read(jwt));
-  return { clock, issuer, tokens, read, isValid };
+  return { clock, issuer, tokens, read, isValid, logged };
 }
 
 test('the claims of a valid token are strings, numbers and booleans, by their literal names', async (t) => {
@@ -63,6 +65,46 @@ test('forged tokens are invalid', async (t) => {
     'ey..',
   ];
   for (const jwt of forged) assert.deepEqual(await read(jwt), UNSIGNED, jwt);
+});
+
+/** A JWT with this header, and a signature that is wrong. */
+function withHeader(header: string): string {
+  return `${Buffer.from(header).toString('base64url')}.e30.AAAA`;
+}
+
+test('malformed tokens are not logged', async (t) => {
+  const { read, logged } = await start(t);
+  const algorithms = ['"ES256"', '"none"', '"HS256"', '"constructor"', '5', '{"toString":1}'];
+  const fields = ['"kid":{"toString":1}', '"crit":5', '"crit":["b64"],"b64":false', '"jwk":1', '"a'];
+  for (const alg of algorithms) {
+    for (const field of fields) {
+      assert.deepEqual(await read(withHeader(`{"alg":${alg},${field}}`)), UNSIGNED);
+    }
+  }
+  assert.deepEqual(logged, []);
+});
+
+test('a bug during verification is logged, and the token is not accepted', async (t) => {
+  const { clock, issuer, read, logged } = await start(t);
+  const jwt = await issuer.sign();
+  t.mock.method(clock, 'now', () => {
+    throw new TypeError('a bug');
+  });
+  assert.deepEqual(await read(jwt), UNSIGNED);
+  assert.deepEqual(logged, ['unexpected error']);
+});
+
+test('a key of the issuer that is too short causes one warning, and is no bug', async (t) => {
+  const { issuer, tokens, read, logged } = await start(t);
+  const exponent = Uint8Array.of(1, 0, 1);
+  const rsa = { name: 'RSASSA-PKCS1-v1_5', hash: 'SHA-256', publicExponent: exponent };
+  const short = await crypto.subtle.generateKey({ ...rsa, modulusLength: 1_024 }, true, ['sign']);
+  await issuer.publish(short, 'short');
+  await tokens.start();
+
+  const jwt = withHeader('{"alg":"RS256","kid":"short"}');
+  assert.deepEqual([await read(jwt), await read(jwt)], [UNSIGNED, UNSIGNED]);
+  assert.deepEqual(logged, ['a key of the issuer cannot verify tokens']);
 });
 
 test('other credentials are absent', async (t) => {
