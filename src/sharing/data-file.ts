@@ -1,9 +1,10 @@
 import { constants, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, Timer } from '../core/clock.ts';
-import { codeOf, reasonOf } from '../core/errors.ts';
+import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
-import { OutageLog } from '../core/logger.ts';
+import { ErrorLog, OutageLog } from '../core/logger.ts';
+import { isEntry } from './records/records.ts';
 
 export interface DataFileOptions<T> {
   readonly content: 'counters' | 'records';
@@ -81,27 +82,33 @@ export class DataFile<T extends readonly unknown[]> {
   }
 
   async #load(restore: (savedAt: number, entries: readonly T[]) => Promise<void>): Promise<void> {
+    const { content, clock, logger } = this.#options;
+    const isWellFormed = content === 'records' ? isEntry : isCounter;
     try {
       await using file = await open(this.#path, READ_FLAGS);
-      if (!(await file.stat()).isFile()) throw new Error('not a regular file');
+      if (!(await file.stat()).isFile()) throw damaged('not a regular file');
       let savedAt: number | undefined;
       let last: unknown;
       for await (const line of file.readLines()) {
-        last = JSON.parse(line);
+        last = parseLine(line);
         if (savedAt !== undefined) {
-          if (Array.isArray(last)) await restore(savedAt, last);
-        } else if (Array.isArray(last) && last[0] === this.#format) {
-          savedAt = Number(last[1]);
+          if (!Array.isArray(last)) continue;
+          if (!last.every(isWellFormed)) throw damaged('an entry is malformed');
+          await restore(savedAt, last);
+        } else if (Array.isArray(last) && last[0] === this.#format && typeof last[1] === 'number') {
+          savedAt = last[1];
         } else {
-          throw new Error('unknown format');
+          throw damaged('unknown format');
         }
       }
-      if (last !== END) throw new Error('the end is missing');
+      if (last !== END) throw damaged('the end is missing');
     } catch (error) {
       if (codeOf(error) === 'ENOENT') return;
+      new ErrorLog(clock, logger).reportIfBug('data file', error);
+
       const reason = codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
       const fields = { file: this.#path, reason };
-      this.#options.logger.warn(fields, `data: some ${this.#options.content} cannot be loaded`);
+      logger.warn(fields, `data: some ${content} cannot be loaded`);
     }
   }
 
@@ -152,6 +159,24 @@ export class DataFile<T extends readonly unknown[]> {
     await write(END);
     await file.sync();
   }
+}
+
+function damaged(reason: string): SluiceError {
+  return new SluiceError('SLUICE_DATA_INVALID', reason);
+}
+
+function parseLine(line: string): unknown {
+  try {
+    return JSON.parse(line);
+  } catch {
+    throw damaged('a line is not valid JSON');
+  }
+}
+
+/** Whether an entry has the shape of a counter. Its sharing strategy checks the values. */
+function isCounter(entry: unknown): boolean {
+  if (!Array.isArray(entry) || typeof entry[0] !== 'string') return false;
+  return entry.every((part) => typeof part !== 'object' || part === null);
 }
 
 /** Permits (`c`) end with the process. Records have no window. */

@@ -1,7 +1,7 @@
 import type { Policy, WindowedState } from '../algorithms/algorithm.ts';
 import { algorithmOf, policyOf } from '../algorithms/registry.ts';
 import type { Clock, Timer } from '../core/clock.ts';
-import { StoreError } from '../core/errors.ts';
+import { SluiceError, StoreError } from '../core/errors.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import type { CounterEntry, CounterMemory } from './counter-map.ts';
 import { CounterMap } from './counter-map.ts';
@@ -86,7 +86,7 @@ export class LocalStrategy implements Strategy {
     for (const [counter, code, limit, periodMs, extra, ...numbers] of counters) {
       const policy = policyOf([code, limit, periodMs, extra]);
       if (policy === undefined || policy.algorithm === 'concurrency' || !numbers.every(Number.isSafeInteger)) {
-        throw new RangeError('a counter is malformed');
+        throw new SluiceError('SLUICE_DATA_INVALID', 'a counter is malformed');
       }
       const next = algorithmOf(policy).stateOf(numbers as number[]);
       this.#charge({ counter, policy }, { at, next, permit: undefined });

@@ -32,10 +32,11 @@ function folder(t: TestContext): string {
 /** An instance with a file in this directory. Returns its warnings, too. */
 async function start(directory: string) {
   const warnings: string[] = [];
+  const log = (_fields: object, message: string): void => void warnings.push(message);
   const strategy = new LocalStrategy({ clock: systemClock, maxKeys: 100_000, telemetry: silentTelemetry });
   const file = new DataFile({
     ...{ content: 'counters', directory, name: 'local-8080', clock: systemClock, read: () => strategy.read() },
-    logger: { ...silentLogger, warn: (_, message) => void warnings.push(message) },
+    logger: { ...silentLogger, warn: log, error: log },
   });
   await file.start(async (_, counters) => strategy.restore(counters));
   return { strategy, file, warnings };
@@ -80,6 +81,10 @@ test('a damaged file causes a warning, and the counters before the damage are us
     [text.slice(0, text.length / 2), 1_000],
     [text.slice(0, text.lastIndexOf('"end"')), 3_000],
     [malformed, 0],
+    [malformed.replace('["a"]', 'null'), 0],
+    [malformed.replace('"a"', '5,"f",10,86400000,0,1,1'), 0],
+    [malformed.replace('"a"', '"a",{"toString":1},{"toString":1}'), 0],
+    ['[\n', 0],
     ['{}', 0],
     ['', 0],
   ] as const) {
@@ -89,6 +94,18 @@ test('a damaged file causes a warning, and the counters before the damage are us
     assert.deepEqual(warnings, ['data: some counters cannot be loaded']);
     await file.close();
   }
+});
+
+test('a bug while a file is loaded is logged as one', async (t) => {
+  const directory = folder(t);
+  await (await start(directory)).file.close();
+  t.mock.method(LocalStrategy.prototype, 'restore', () => {
+    throw new TypeError('a bug');
+  });
+
+  const { file, warnings } = await start(directory);
+  await file.close();
+  assert.deepEqual(warnings, ['unexpected error', 'data: some counters cannot be loaded']);
 });
 
 test('a damaged file does not stay open', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {

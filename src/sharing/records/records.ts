@@ -18,6 +18,13 @@ export type Change = readonly [id: string, value: Value | null];
  */
 export type Entry = readonly [id: string, version: number, value: Value | null];
 
+/** Whether what a file or a peer has provided has the shape of an entry. */
+export function isEntry(entry: unknown): entry is Entry {
+  if (!Array.isArray(entry)) return false;
+  const [id, version, value]: readonly unknown[] = entry;
+  return typeof id === 'string' && typeof version === 'number' && typeof value === 'object';
+}
+
 /** Records are removed this long after `expires`. Until then, an instance could have an older copy without it. */
 const KEEP_MS = 30 * 86_400_000;
 const SYNC_MS = 500;
