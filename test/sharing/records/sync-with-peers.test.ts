@@ -1,6 +1,7 @@
 /** Records that instances share without Redis. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { WireError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { Records } from '../../../src/sharing/records/records.ts';
 import { syncWithPeers } from '../../../src/sharing/records/sync-with-peers.ts';
@@ -42,4 +43,19 @@ test('a change reaches all peers at once, and others later', async () => {
   for (const each of [a, b, c]) {
     assert.deepEqual([each.read('c:jwt:sub=1'), each.read('c:jwt:sub=2'), each.size], [undefined, undefined, 2_500]);
   }
+});
+
+test('malformed records of a peer are invalid input, and change nothing', async (t) => {
+  const net = new PeerNet();
+  const host = net.host('a:1');
+  const receive = t.mock.method(host.channel, 'receive');
+  const records = await join(net, host);
+  const receiver = receive.mock.calls[0]?.arguments[0];
+  assert.ok(receiver);
+
+  const texts = ['', 'null', '[]', '[[null],0,""]', '[[["b:a",1,{}],[5]],0,""]', '[[],0,5]'];
+  for (const text of texts) {
+    assert.throws(() => receiver.request(host.membership.self, Buffer.from(text)), WireError, text);
+  }
+  assert.equal(records.size, 0);
 });
