@@ -110,7 +110,7 @@ describe('the npm package', { concurrency: 3 }, () => {
       for (const path of ['/', '/metrics', '/openapi.json']) {
         assert.equal((await request({ port: gateway.adminPort, path })).status, 200, path);
       }
-      assert.equal(gateway.stderr(), '');
+      assert.equal(gateway.stderrWithoutGreeting(), '');
     });
 
     it(`runs workers on Node.js ${release}, and reloads`, async () => {
@@ -129,7 +129,7 @@ describe('the npm package', { concurrency: 3 }, () => {
       writeFileSync(gateway.configFile ?? '', JSON.stringify(respondWith(202)));
       gateway.signal('SIGHUP');
       await eventually('the new route applies', async () => (await request({ port: gateway.port })).status === 202);
-      assert.equal(gateway.stderr(), '');
+      assert.equal(gateway.stderrWithoutGreeting(), '');
     });
 
     it(`limits calls of an application on Node.js ${release}`, () =>

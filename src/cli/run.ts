@@ -122,8 +122,9 @@ async function serve(
         : undefined;
     if (watcher) await watcher.start();
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);
-    process.stdout.write(`sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`);
-    if (demo !== undefined) process.stdout.write(`${demoHint(url, config)}\n`);
+    // Standard output is for the log only, so that tools such as jq can parse each line.
+    process.stderr.write(`sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`);
+    if (demo !== undefined) process.stderr.write(`${demoHint(url, config)}\n`);
     const signal = await signals.stop;
     logger.info({ signal }, 'shutting down, finishing requests in flight');
     if (watcher) await watcher.close();

@@ -24,9 +24,23 @@ describe('sluice run', { concurrency: 3 }, () => {
     const gateway = await startGateway({ args: [...FREE_PORTS, '--limit', '3/1m', '--access-log', 'off'] });
     assert.equal((await request({ port: gateway.port })).status, 200);
     await gateway.stop();
-    assert.match(gateway.stdout(), /^demo: an echo service with the limit 3\/1m\. Try:\n {2}for i in \$\(seq 5\);/m);
+    assert.match(gateway.stderr(), /^demo: an echo service with the limit 3\/1m\. Try:\n {2}for i in \$\(seq 5\);/m);
     assert.doesNotMatch(gateway.stdout(), /"msg":"request"/);
   });
+
+  for (const workers of [1, 2]) {
+    it(`writes only JSON lines to standard output, with workers: ${workers}`, async () => {
+      const listeners = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
+      const config = { ...listeners, workers, routes: [{ respond: {} }] };
+      await using gateway = await startGateway({ config });
+      await request({ port: gateway.port });
+      await gateway.stop();
+      await eventually('the request is logged', () => gateway.stdout().includes('"msg":"request"'));
+
+      for (const line of gateway.stdout().trimEnd().split('\n')) JSON.parse(line);
+      assert.match(gateway.stderr(), /^sluice \S+ listening on \S+, admin on \S+\n$/);
+    });
+  }
 
   it('returns the messages of WebSockets of up to 64 KiB, if it has no upstream', async () => {
     const gateway = await startGateway({ args: FREE_PORTS });
@@ -88,7 +102,7 @@ describe('sluice run', { concurrency: 3 }, () => {
   for (const [name, options] of Object.entries(programs)) {
     it(`recommends ${name}, if started so, and ends when that gets SIGTERM`, async () => {
       const gateway = await startGateway({ ...options, args: FREE_PORTS });
-      await eventually('the hint', () => gateway.stdout().includes(`your own service: ${name} --upstream`));
+      await eventually('the hint', () => gateway.stderr().includes(`your own service: ${name} --upstream`));
       await gateway.stop();
       const isClosed = (): Promise<boolean> =>
         request({ port: gateway.port }).then(

@@ -206,7 +206,7 @@ describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and ch
       const output = outputOf(gateway);
       await eventually('the gateway listens', () => {
         assert.equal(gateway.exitCode, null, output.stderr);
-        return output.stdout.includes('listening on');
+        return output.stderr.includes('listening on');
       });
       const status = readFileSync(`/proc/${gateway.pid}/status`, 'utf8');
       assert.match(status, /^Uid:\t65532\t/m);

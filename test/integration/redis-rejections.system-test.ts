@@ -111,7 +111,7 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     await redis.cli('ACL', 'SETUSER', 'dave', ...USER);
     await using gateway = await startGateway({ config: configOf(as('dave:pw', redis)) });
     assert.equal(await gateway.stop(), 0);
-    assert.equal(gateway.stderr(), '');
+    assert.equal(gateway.stderrWithoutGreeting(), '');
     const left = (await redis.cli('KEYS', '*'))
       .split('\n')
       .filter((key) => !/^$|^team:(\{fleet\}|probe|recovery)/.test(key));

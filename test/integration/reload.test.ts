@@ -128,7 +128,7 @@ describe('a changed configuration', { concurrency: 5 }, () => {
     assert.match((await reload(gateway)).errors?.join('\n') ?? '', /the file does not exist/);
     writeFileSync(gateway.configFile, text('3/1h'));
     await eventually('a valid one is applied', async () => (await policy(gateway)) === '"l";q=3;w=3600');
-    assert.equal(gateway.stderr(), '');
+    assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 
   it('has its warnings logged, at start and after a change', async () => {

@@ -108,7 +108,7 @@ class Fleet {
     this.#service.release(slot.name);
     await held;
     const { code } = await eventually(`${slot.name} has ended`, () => gateway.exit(), WAIT);
-    assert.deepEqual([code, gateway.stderr()], [0, '']);
+    assert.deepEqual([code, gateway.stderrWithoutGreeting()], [0, '']);
     this.#running.delete(slot);
     await gateway.stop();
   }

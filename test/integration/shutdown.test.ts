@@ -70,7 +70,7 @@ describe('an instance that stops', { concurrency: 4 }, () => {
     const reply = await running;
     assert.deepEqual([reply.status, reply.text(), reply.complete], [200, 'finished', true]);
     assert.deepEqual(await eventually('it has exited', () => gateway.exit()), { code: 0 });
-    assert.equal(gateway.stderr(), '');
+    assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 
   it('accepts connections during shutdownDelay, ignores repeated signals for a second, and exits on the next', async () => {

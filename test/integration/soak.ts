@@ -211,7 +211,7 @@ async function settle(): Promise<void> {
   stdout.write(
     `${complaints.length} warnings or errors logged${complaints.length > 0 ? `:\n${complaints.slice(0, 5).join('\n')}` : ''}\n`,
   );
-  if (gateway.stderr() !== '' || complaints.length > 0) process.exitCode = 1;
+  if (gateway.stderrWithoutGreeting() !== '' || complaints.length > 0) process.exitCode = 1;
 }
 
 async function heldPermits(): Promise<string> {

@@ -95,7 +95,7 @@ describe('the files of a release', () => {
     assert.equal((await request({ port: gateway.adminPort, path: '/page/main.js' })).status, 200);
     configure(202, '9/1h');
     await eventually('the changed file applies', async () => (await status()) === 202);
-    assert.equal(gateway.stderr(), '');
+    assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 });
 

@@ -11,6 +11,11 @@ import { requireServer } from './servers.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
+/** `sluice 0.1.0 listening on http://127.0.0.1:8080, admin on http://127.0.0.1:9090` */
+const GREETING = /^sluice \S+ listening on .*, admin on .*\n/m;
+/** The lines that follow the greeting if Sluice runs without an upstream. */
+const DEMO_HINT = /^demo: .*\n.*\nTo protect your own service: .*\n/m;
+
 export interface GatewayOptions {
   /** YAML text, or an object. It is written to a temporary file. */
   readonly config?: string | object;
@@ -43,6 +48,8 @@ export interface Gateway extends AsyncDisposable {
   readonly configFile: string | undefined;
   readonly stdout: () => string;
   readonly stderr: () => string;
+  /** Standard error without the greeting. It is empty unless something went wrong. */
+  readonly stderrWithoutGreeting: () => string;
   signal(name: NodeJS.Signals): void;
   /** Undefined while it runs. */
   exit(): { readonly code: number | null } | undefined;
@@ -84,6 +91,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       configFile,
       stdout: () => output.stdout,
       stderr: () => output.stderr,
+      stderrWithoutGreeting: () => output.stderr.replace(GREETING, '').replace(DEMO_HINT, ''),
       signal: (name) => void child.kill(name),
       exit: () => (hasEnded(child) ? { code: child.exitCode } : undefined),
       stop: dispose,
@@ -173,8 +181,8 @@ async function readyUrls(
 ): Promise<{ url: string; adminUrl: string }> {
   const deadline = performance.now() + withinMs;
   for (;;) {
-    // For example: `sluice listening on http://127.0.0.1:8080, admin on http://127.0.0.1:9090`.
-    const line = output.stdout.split('\n').find((text) => /listening on .*admin on /.test(text));
+    // `npm run bench -- --before` also starts older versions, which greet on standard output.
+    const line = (GREETING.exec(output.stderr) ?? GREETING.exec(output.stdout))?.[0];
     const urls = [...(line ?? '').matchAll(/https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+/g)].map((match) => match[0]);
     const [url, adminUrl] = urls;
     if (url !== undefined && adminUrl !== undefined) return { url: reachable(url), adminUrl: reachable(adminUrl) };

@@ -184,7 +184,7 @@ describe('two workers', { concurrency: 3 }, () => {
     await eventually('the workers have exited', () => !workers.some((pid) => existsSync(`/proc/${pid}`)));
     isRunning = false;
     await Promise.all(clients);
-    assert.equal(gateway.stderr(), '');
+    assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 
   it('report the busiest keys of all limits', async () => {
