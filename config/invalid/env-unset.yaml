@@ -1,4 +1,4 @@
-# expect: 2:17: the environment variable SLUICE_UNSET_TOKEN is not set (set it, or write $${ for a literal ${)
+# expect: 2:17: the environment variable SLUICE_UNSET_TOKEN is not set (set it, add a default with ${SLUICE_UNSET_TOKEN:-value}, or write $${ for a literal ${)
 admin: { token: ${SLUICE_UNSET_TOKEN} }
 upstreams:
   api:

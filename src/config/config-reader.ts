@@ -214,7 +214,7 @@ class Reader {
       return { value, shown: node.source ?? String(value), fromEnv: false };
     }
     if (typeof value !== 'string') return this.#wrongType(node, setting, path);
-    const shown = JSON.stringify(shorten(this.#mask.unmask(value)));
+    const shown = JSON.stringify(shorten(this.#mask.show(value)));
     const substitution = this.#mask.substitute(value, this.#env);
     switch (substitution.kind) {
       case 'none':
@@ -225,14 +225,14 @@ class Reader {
         return this.#report(offsetOf(node), path, {
           code: 'env-unset',
           message: `the environment variable ${substitution.name} is not set`,
-          hint: 'set it, or write $${ for a literal ${',
+          hint: `set it, add a default with \${${substitution.name}:-value}, or write $\${ for a literal \${`,
         });
       case 'syntax':
         return this.#report(offsetOf(node), path, {
           code: 'env-syntax',
           message: `${shorten(substitution.reference)} is not a valid reference to an environment variable`,
           // biome-ignore lint/suspicious/noTemplateCurlyInString: this is the file’s own notation
-          hint: 'use ${NAME}, or $${ for a literal ${',
+          hint: 'use ${NAME}, ${NAME:-default} without braces or quotes in the default, or $${ for a literal ${',
         });
     }
   }

@@ -268,10 +268,11 @@ export class YamlMaps {
 }
 
 /**
- * Environment variables, `${NAME}`, are inserted after parsing, so that their values cannot change the structure. But
- * inside a flow map (`{ token: ${NAME} }`), the brace of a reference would end the map. Before parsing, the special
- * characters of references are therefore replaced by characters of Unicode's private use area that the text does not
- * contain. Each replaces one UTF-16 code unit, so positions stay correct.
+ * Environment variables, `${NAME}` and `${NAME:-default}`, are inserted after parsing, so that
+ * their values cannot change the structure. But inside a flow map (`{ token: ${NAME} }`), the brace
+ * of a reference would end the map. Before parsing, the special characters of references are
+ * therefore replaced by marks: characters of Unicode's private use area that the text does not
+ * contain. Each mark replaces one UTF-16 code unit, so positions stay correct.
  */
 
 export type Env = Readonly<Record<string, string | undefined>>;
@@ -283,68 +284,120 @@ export type Substitution =
   | { readonly kind: 'unset'; readonly name: string }
   | { readonly kind: 'syntax'; readonly reference: string };
 
-const NAME = /^[A-Za-z_][A-Za-z0-9_]*$/;
-/** `$${NAME}` or `$${` (escaped), `${…}`, or an unclosed `${`. Excludes characters that would end a YAML scalar. */
-const MARK = /\$\$\{(?:[A-Za-z_][A-Za-z0-9_]*\})?|\$\{(?:[^\s{}"',#[\]]*\})?/g;
+const NAME = '[A-Za-z_][A-Za-z0-9_]*';
+/** A default ends with its line. It has no quotes, because they may end the YAML scalar. */
+const DEFAULT = String.raw`:-[^{}"'\r\n]*`;
+/** Other text between braces. It is masked too, so that it is reported as an invalid reference. */
+const OTHER = String.raw`[^\s{}"',#[\]]*`;
+/** An escaped reference, or a reference. If the rest does not match, only `$${` or `${`. */
+const MASKABLE = new RegExp(
+  String.raw`\$\$\{(?:${NAME}(?:${DEFAULT})?\})?|\$\{(?:(?:${NAME}${DEFAULT}|${OTHER})\})?`,
+  'g',
+);
+/** The text between the braces of a valid reference: its name, and its default. */
+const VALID_CONTENT = new RegExp(`^(${NAME})(?::-([^{}]*))?$`);
+
+/** Characters that YAML would interpret within a default, such as in `[::1]:8080`. */
+const PUNCTUATION = ' \t,#[]';
 const PRIVATE_USE = { from: 0xe000, to: 0xf8ff };
-/** The masked characters: `${` and `}` of a reference; the escaping `$`; `$`, `{` and `}` of an escaped reference. */
-const MEANING = ['$', '{', '}', '$', '$', '{', '}'] as const;
 
 /** Masks the references of a text. */
 export class EnvMask {
   /** The text to parse, with the length of the original. */
   readonly masked: string;
-  readonly #marks: readonly string[];
-  readonly #any: RegExp;
+  /** The character for which each mark stands. */
+  readonly #originals = new Map<string, string>();
+  readonly #punctuationMarks = new Map<string, string>();
+  /** The marks for `${` and `}`. */
+  readonly #reference: Delimiters;
+  /** The marks for `$${` and `}`. */
+  readonly #escape: Delimiters;
+  readonly #anyMark: RegExp;
+  /** A masked reference, the masked start of an escape, or any other mark. */
   readonly #token: RegExp;
 
   constructor(text: string) {
-    this.#marks = unusedCharacters(text, MEANING.length);
-    const [dollar, open, close] = this.#marks;
-    this.#any = new RegExp(`[${this.#marks.join('')}]`);
-    this.#token = new RegExp(`${dollar}${open}(?:([^${close}]*)${close})?|[${this.#marks.join('')}]`, 'g');
-    this.masked = text.replace(MARK, (found) => this.#mask(found));
+    const unused = unusedCharacters(text);
+    const newMark = (original: string): string => {
+      const mark = unused.next().value;
+      this.#originals.set(mark, original);
+      return mark;
+    };
+    this.#reference = { start: newMark('$') + newMark('{'), end: newMark('}') };
+    this.#escape = { start: newMark('$') + newMark('$') + newMark('{'), end: newMark('}') };
+    for (const character of PUNCTUATION) this.#punctuationMarks.set(character, newMark(character));
+
+    const { start, end } = this.#reference;
+    const anyMark = `[${[...this.#originals.keys()].join('')}]`;
+    const reference = `${start}(?:([^${end}]*)${end})?`;
+    this.#anyMark = new RegExp(anyMark);
+    this.#token = new RegExp(`${reference}|${this.#escape.start}|${anyMark}`, 'g');
+    this.masked = text.replace(MASKABLE, (found) => this.#mask(found));
   }
 
   #mask(found: string): string {
-    const [dollar, open, close, escaping, ...literal] = this.#marks;
-    const escaped = found.startsWith('$$');
-    const start = escaped ? `${escaping}${literal[0]}${literal[1]}` : `${dollar}${open}`;
+    const { start, end } = found.startsWith('$$') ? this.#escape : this.#reference;
     if (!found.endsWith('}')) return start;
-    return start + found.slice(start.length, -1) + (escaped ? literal[2] : close);
+    return start + translate(found.slice(start.length, -1), this.#punctuationMarks) + end;
   }
 
-  /** Restores the original text, for messages. */
+  /** Restores the original text. */
   unmask(masked: string): string {
-    if (!this.#any.test(masked)) return masked;
-    return Array.from(masked, (c) => MEANING[this.#marks.indexOf(c)] ?? c).join('');
+    return this.#anyMark.test(masked) ? translate(masked, this.#originals) : masked;
   }
 
-  /** The value of a masked scalar; `none`: it contains neither references nor escapes. */
+  /** Restores the original text for a message, without defaults, because they may be secret. */
+  show(masked: string): string {
+    return this.unmask(masked).replace(/(\$\{\w*:-)[^}]+/g, '$1…');
+  }
+
+  /**
+   * Returns the value of a masked scalar, or `none` if it contains neither references nor escapes.
+   * As in a POSIX shell, a default applies if its variable is unset or empty.
+   */
   substitute(masked: string, env: Env): Substitution {
-    if (!this.#any.test(masked)) return { kind: 'none' };
+    if (!this.#anyMark.test(masked)) return { kind: 'none' };
+
     let error: Substitution | undefined;
     let referred = false;
-    const text = masked.replace(this.#token, (found, name: string | undefined) => {
-      const mark = this.#marks.indexOf(found);
-      if (mark >= 3) return mark === 3 ? '' : (MEANING[mark] ?? '');
-      const value = name !== undefined && Object.hasOwn(env, name) ? env[name] : undefined;
-      if (name === undefined || !NAME.test(name)) error ??= { kind: 'syntax', reference: this.unmask(found) };
-      else if (value === undefined) error ??= { kind: 'unset', name };
+    const text = masked.replace(this.#token, (found, content: string | undefined) => {
+      if (found === this.#escape.start) return '${';
+      if (!found.startsWith(this.#reference.start)) return this.unmask(found);
+
       referred = true;
-      return value ?? '';
+      const parts = content === undefined ? null : VALID_CONTENT.exec(this.unmask(content));
+      const [, name, defaultValue] = parts ?? [];
+      if (name === undefined) {
+        error ??= { kind: 'syntax', reference: this.show(found) };
+        return found;
+      }
+
+      const value = Object.hasOwn(env, name) ? env[name] : undefined;
+      if (defaultValue !== undefined) return value || defaultValue;
+      if (value !== undefined) return value;
+      error ??= { kind: 'unset', name };
+      return found;
     });
     return error ?? { kind: 'text', text, referred };
   }
 }
 
-function unusedCharacters(text: string, count: number): string[] {
-  const found: string[] = [];
-  for (let code = PRIVATE_USE.from; code <= PRIVATE_USE.to && found.length < count; code++) {
+interface Delimiters {
+  readonly start: string;
+  readonly end: string;
+}
+
+/** Replaces the characters that are keys of `replacements`. */
+function translate(text: string, replacements: ReadonlyMap<string, string>): string {
+  return Array.from(text, (character) => replacements.get(character) ?? character).join('');
+}
+
+/** Yields the characters of the private use area that `text` does not contain. */
+function* unusedCharacters(text: string): Generator<string, never> {
+  for (let code = PRIVATE_USE.from; code <= PRIVATE_USE.to; code++) {
     const character = String.fromCharCode(code);
-    if (!text.includes(character)) found.push(character);
+    if (!text.includes(character)) yield character;
   }
-  // If a text contains almost all 6,400 characters, some of them are mistaken for masks.
-  while (found.length < count) found.push(String.fromCharCode(PRIVATE_USE.to - found.length));
-  return found;
+  // If a text contains almost all 6,400 characters, some of them are mistaken for marks.
+  for (let code = PRIVATE_USE.to; ; code--) yield String.fromCharCode(code);
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { parse } from 'yaml';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { EnvMask } from '../../src/config/yaml-source.ts';
@@ -70,18 +71,58 @@ test('$${ is a literal ${', () => {
 
 test('an unset variable and an invalid name are errors; an empty variable is a value', () => {
   assert.deepEqual(load('headers: ${H}\n', {}), [
-    'f:1:10: the environment variable H is not set (set it, or write $${ for a literal ${)',
+    'f:1:10: the environment variable H is not set (set it, add a default with ${H:-value}, or write $${ for a literal ${)',
   ]);
   assert.deepEqual(load('headers: ${1H}\n', {}), [
-    'f:1:10: ${1H} is not a valid reference to an environment variable (use ${NAME}, or $${ for a literal ${)',
+    'f:1:10: ${1H} is not a valid reference to an environment variable (use ${NAME}, ${NAME:-default} without braces or quotes in the default, or $${ for a literal ${)',
   ]);
   assert.deepEqual(load('headers: "${"\n', {}), [
-    'f:1:10: ${ is not a valid reference to an environment variable (use ${NAME}, or $${ for a literal ${)',
+    'f:1:10: ${ is not a valid reference to an environment variable (use ${NAME}, ${NAME:-default} without braces or quotes in the default, or $${ for a literal ${)',
   ]);
   assert.deepEqual(load('admin: { token: ${EMPTY} }\n', { EMPTY: '' }), [
     'f:1:17: "${EMPTY}" has an invalid value, expected a string',
   ]);
   assert.deepEqual(load('headers: ${toString}\n', {}).toString().includes('not set'), true);
+});
+
+test('a default applies if the variable is unset or empty', () => {
+  const listenOf = (written: string, env: Record<string, string>) => {
+    const config = load(`listen: ${written}\n`, env);
+    return Array.isArray(config) ? config : config.listen;
+  };
+  const written = '${HOST:-127.0.0.1}:${PORT:-8080}';
+  assert.deepEqual(listenOf(written, {}), { host: '127.0.0.1', port: 8080 });
+  assert.deepEqual(listenOf(written, { PORT: '' }), { host: '127.0.0.1', port: 8080 });
+  assert.deepEqual(listenOf(written, { PORT: '81' }), { host: '127.0.0.1', port: 81 });
+});
+
+test('a default may be a number, an IPv6 address or a sentence, also inside { }', () => {
+  const config = load('memory: { maxKeys: ${N:-77} }\nadmin: { listen: ${A:-[::1]:91} }\n', {});
+  assert.ok(!Array.isArray(config), String(config));
+  assert.deepEqual([config.memory.maxKeys, config.admin.listen], [77, { host: '::1', port: 91 }]);
+
+  for (const text of ['', 'a, b: c #d [e]', '$5', 'x:-y', 'http://a:1/?b=c']) {
+    const mask = new EnvMask(`{ used: \${A:-${text}}, escaped: $\${A:-${text}} }`);
+    const { used, escaped } = parse(mask.masked) as { used: string; escaped: string };
+    assert.deepEqual(mask.substitute(used, {}), { kind: 'text', text, referred: true });
+    const literal = { kind: 'text', text: `\${A:-${text}}`, referred: false };
+    assert.deepEqual(mask.substitute(escaped, {}), literal);
+  }
+});
+
+test('a default with a reference or quotes is an error', () => {
+  for (const written of ['${A:-${B}}', '${A:-"both"}', '${A:-both']) {
+    assert.match(String(load(`headers: ${written}\n`, { B: 'both' })), /is not a valid reference/);
+  }
+});
+
+test('an error does not show a default, which may be secret', () => {
+  for (const written of ['${R:-redis://:hunter2@host:99999}', '${1R:-hunter2}', '${R:-hunter2${B}}']) {
+    const errors = load(`redis:\n  url: ${written}\n`, {});
+    assert.ok(Array.isArray(errors));
+    assert.match(String(errors), /R:-…\}/);
+    assert.doesNotMatch(String(errors), /hunter2/);
+  }
 });
 
 test('names of sections and comments are not changed', () => {
@@ -107,7 +148,7 @@ test('an error in a value from the environment shows its reference, not the valu
 });
 
 test('masking keeps every position and is reversible, for any text', () => {
-  const piece = fc.constantFrom('$', '{', '}', '$${', '${A}', '${', 'x', '\n', '"', ',', '\uE000', '\uE003', '€');
+  const piece = fc.constantFrom('$', '{', '}', '$${', '${A}', '${A:-', ' ', '[', '${', 'x', '\n', '"', ',', '\uE000', '\uE003', '€');
   fc.assert(
     fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => {
       const text = pieces.join('');
