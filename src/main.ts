@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import manifest from '../package.json' with { type: 'json' };
 import type { BlockFlags } from './cli/block.ts';
+import type { CheckFlags } from './cli/check.ts';
 import type { ExplainFlags } from './cli/explain.ts';
 import type { HealthcheckFlags } from './cli/healthcheck.ts';
 import { createProgram, runProgram } from './cli/program.ts';
@@ -39,10 +40,13 @@ function commandLine(): Command {
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
     .option('--envoy-config <directory>', 'limits of envoyproxy/ratelimit, to serve as its replacement')
     .option('--rls-listen <address>', 'address for Envoy’s rate limit requests (default: 127.0.0.1:8081)')
-    .option('--listen <address>', 'address for clients (default: 127.0.0.1:8080)')
+    .option('--listen <address>', 'address for clients; overrides listen (default: 127.0.0.1:8080)')
     .option('--tls-cert <file>', 'accept HTTPS with this certificate (PEM, with its intermediate certificates)')
     .option('--tls-key <file>', 'private key of the certificate (PEM)')
-    .option('--admin <address>', 'address for metrics and the admin API (default: 127.0.0.1:9090)')
+    .option(
+      '--admin <address>',
+      'address for metrics and the admin API; overrides admin.listen (default: 127.0.0.1:9090)',
+    )
     .option('--access-log <fraction>', 'fraction of allowed requests in the access log, or off (default: 1)')
     .addOption(
       new Option('--log-level <level>', 'minimum severity; overrides log.level').choices([
@@ -58,9 +62,13 @@ function commandLine(): Command {
     );
 
   program
-    .command('check <file>')
-    .description('validate a configuration file')
-    .action(async (file: string) => exit(await (await import('./cli/check.ts')).checkCommand(file)));
+    .command('check [file]')
+    .description('validate a configuration file (default: sluice.yaml)')
+    .option('-c, --config <file>', 'configuration file, same as the argument')
+    .option('--strict', 'exit with code 1 if there are warnings')
+    .action(async (file: string | undefined, flags: CheckFlags) =>
+      exit(await (await import('./cli/check.ts')).checkCommand(file, flags)),
+    );
 
   program
     .command('explain <url>')

@@ -31,7 +31,7 @@ test('reloads run one at a time, and the last one reads the latest file', async 
       running--;
     };
     const reloader = new Reloader({
-      source: file,
+      source: { file },
       config: result.config,
       clock: systemClock,
       logger: silentLogger,

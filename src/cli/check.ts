@@ -2,11 +2,28 @@
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
 import { loadConfigFile } from '../config/load-config.ts';
 import type { Env } from '../config/yaml-source.ts';
+import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';
 
-/** Prints all errors and warnings, or a summary of a valid file. Returns the exit code. */
-export async function checkCommand(file: string): Promise<number> {
-  const { lines, exitCode } = checkFile(file, process.env);
+export interface CheckFlags {
+  readonly config?: string;
+  /** Whether a warning fails the check. */
+  readonly strict?: boolean;
+}
+
+/**
+ * Prints all errors and warnings, or a summary of a valid file. Returns the exit code.
+ * @throws SluiceError SLUICE_USAGE if arguments contradict each other
+ */
+export async function checkCommand(argument: string | undefined, flags: CheckFlags): Promise<number> {
+  const file = findConfigFile(argument, flags.config);
+  if (file === undefined) {
+    const problem = `${DEFAULT_FILE} does not exist in the working directory`;
+    process.stderr.write(`sluice: ${problem} (name a file: sluice check FILE)\n`);
+    return 1;
+  }
+
+  const { lines, exitCode } = checkFile(file, process.env, flags);
   const text = `${lines.join('\n')}\n`;
   if (exitCode === 0) await print(text);
   else process.stderr.write(text);
@@ -14,13 +31,23 @@ export async function checkCommand(file: string): Promise<number> {
 }
 
 /** Checks a configuration file. Never throws. @returns the output and the exit code */
-export function checkFile(file: string, env: Env): { readonly lines: readonly string[]; readonly exitCode: 0 | 1 } {
+export function checkFile(
+  file: string,
+  env: Env,
+  { strict }: CheckFlags = {},
+): { readonly lines: readonly string[]; readonly exitCode: 0 | 1 } {
   const result = loadConfigFile(file, env);
   if ('errors' in result) {
     const { errors } = result;
     return { lines: [...errors.map(formatConfigError), `${file}: ${count(errors.length, 'error')}`], exitCode: 1 };
   }
+
   const { config, warnings } = result;
+  if (strict && warnings.length > 0) {
+    const summary = `${file}: ${count(warnings.length, 'warning')}, which --strict does not allow`;
+    return { lines: [...warnings.map(formatWarning), summary], exitCode: 1 };
+  }
+
   const { upstreams, routes, limits } = config;
   const parts = [count(routes.length, 'route'), count(limits.size, 'limit'), count(upstreams.size, 'upstream')];
   if (warnings.length > 0) parts.push(count(warnings.length, 'warning'));

@@ -1,7 +1,6 @@
 /** `sluice run`: runs an instance with a configuration from a file or from flags until a signal stops it. */
-import { existsSync } from 'node:fs';
 import { App } from '../app.ts';
-import { formatAddress, socketPath } from '../config/addresses.ts';
+import { formatAddress, readAddress, readListener, socketPath } from '../config/addresses.ts';
 import type { Address, Config, LogConfig } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
 import type { QuickFlags } from '../config/quick-config.ts';
@@ -14,6 +13,7 @@ import { createLogger } from '../telemetry/log.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import type { DemoUpstream } from './demo-upstream.ts';
 import { startDemoUpstream } from './demo-upstream.ts';
+import { findConfigFile } from './find-config-file.ts';
 import { EXIT_CODES, listenForSignals, usageError } from './program.ts';
 
 export interface RunFlags {
@@ -46,15 +46,16 @@ interface Loaded {
   readonly warnings: readonly string[];
 }
 
-/** Read from the working directory if neither a file nor an upstream is given. */
-const DEFAULT_FILE = 'sluice.yaml';
+/** The flags that can be combined with a configuration file. */
+const FLAGS_WITH_FILE: readonly string[] = ['config', 'listen', 'admin', 'logLevel'];
 
 /**
  * Runs until SIGTERM or SIGINT. Returns the exit code. Prints errors in the configuration, one per line.
  * @throws SluiceError SLUICE_USAGE if arguments contradict each other
  */
 export async function runCommand(argument: string | undefined, flags: RunFlags, version: string): Promise<number> {
-  const file = configFile(argument, flags);
+  const usesOnlyFlags = hasPurpose(flags) && (argument ?? flags.config) === undefined;
+  const file = usesOnlyFlags ? undefined : findConfigFile(argument, flags.config);
   const demo = file === undefined && !hasPurpose(flags) ? await startDemoUpstream() : undefined;
   const token = flags.ratelimit && { SLUICE_ADMIN_TOKEN: systemRandom.hex(16) };
   const env = { ...token, ...process.env, ...(demo && { SLUICE_DEMO_UPSTREAM: demo.origin }) };
@@ -69,29 +70,39 @@ function hasPurpose({ upstream, envoyConfig, ratelimit }: RunFlags): boolean {
   return (upstream ?? envoyConfig ?? ratelimit) !== undefined;
 }
 
-function configFile(argument: string | undefined, { config, ...flags }: RunFlags): string | undefined {
-  if (argument !== undefined && config !== undefined) {
-    throw usageError(`two configuration files: ${argument} and --config ${config} (give one)`);
-  }
-  const file = argument ?? config;
-  if (file !== undefined || hasPurpose(flags)) return file;
-  return existsSync(DEFAULT_FILE) ? DEFAULT_FILE : undefined;
-}
-
 function fromFlags(flags: QuickFlags): Loaded | undefined {
   const loaded = configFromFlags(flags);
   return loaded && { ...loaded, source: flags, text: undefined };
 }
 
-function fromFile(file: string, { config: _, logLevel: __, ...others }: RunFlags): Loaded | undefined {
-  if (file === '') throw usageError('the name of the configuration file is empty');
-  const [other] = Object.keys(others);
+function fromFile(file: string, flags: RunFlags): Loaded | undefined {
+  const other = Object.keys(flags).find((name) => !FLAGS_WITH_FILE.includes(name));
   if (other !== undefined) {
     const flag = other.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     throw usageError(`--${flag} cannot be combined with a configuration file (set it in ${file})`);
   }
-  const loaded = configFromFile(file);
-  return loaded && { ...loaded, source: file, warnings: loaded.warnings.map(formatConfigError) };
+
+  const listeners = {
+    listen: parseAddressFlag('--listen', flags.listen, readListener),
+    admin: parseAddressFlag('--admin', flags.admin, readAddress),
+  };
+  const loaded = configFromFile(file, listeners);
+  if (loaded === undefined) return undefined;
+
+  const warnings = loaded.warnings.map(formatConfigError);
+  if (flags.listen !== undefined && loaded.config.routes.length === 0) {
+    const hint = 'the rate limit service uses rateLimitService.listen';
+    warnings.push(`--listen has no effect, because ${file} has no routes (${hint})`);
+  }
+  return { ...loaded, source: { file, ...listeners }, warnings };
+}
+
+/** @throws SluiceError SLUICE_USAGE if the flag is given, but is not an address */
+function parseAddressFlag(flag: string, text: string | undefined, read: typeof readAddress): Address | undefined {
+  if (text === undefined) return undefined;
+  const reading = read(text);
+  if ('value' in reading) return reading.value;
+  throw usageError(`${flag}: ${reading.error.message} (${reading.error.hint})`);
 }
 
 async function serve(
@@ -117,8 +128,8 @@ async function serve(
     const { gateway, admin } = await app.start();
     const onChange = (): void => void reload();
     const watcher =
-      typeof source === 'string'
-        ? new FileWatcher({ file: source, subject: 'configuration file', text, clock, logger, onChange })
+      'file' in source
+        ? new FileWatcher({ file: source.file, subject: 'configuration file', text, clock, logger, onChange })
         : undefined;
     if (watcher) await watcher.start();
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);

@@ -2,8 +2,9 @@
 export interface ConfigError {
   /** The kind of error, which `config/invalid/<code>.yaml` shows; for warnings, `config/warnings/<code>.yaml`. */
   readonly code: string;
+  /** The file, or the flag that overrides the setting. */
   readonly file: string;
-  /** From 1; 0 if the file cannot be read. */
+  /** From 1; 0 for a flag, or if the file cannot be read. */
   readonly line: number;
   /** From 1, in UTF-16 code units; 0 if the line is 0. */
   readonly column: number;

@@ -19,17 +19,20 @@ import { EnvMask, parseYaml, YamlMaps } from './yaml-source.ts';
 /**
  * Reads `text` according to `setting`, and adds all errors to `errors`. If there are any, parts of the value may be
  * undefined, despite their type.
+ * @param ignoredPaths single values that are not read, because the caller replaces them
  */
 export function readYaml<T>(
   text: string,
   setting: Setting<T>,
   env: Env,
   errors: ConfigErrorList,
+  ignoredPaths: readonly string[] = [],
 ): { readonly value: T | undefined; readonly places: Places } {
   const mask = new EnvMask(text);
   const source = parseYaml(mask.masked, errors);
   // A syntax error is reported alone, because it can make everything else look wrong.
-  const reader = new Reader(source, mask, env, errors.empty ? errors : new ConfigErrorList('', text));
+  const valueErrors = errors.empty ? errors : new ConfigErrorList('', text);
+  const reader = new Reader(source, mask, env, valueErrors, ignoredPaths);
   const value = source.root && reader.read(source.root, setting, '');
   return { value: value as T | undefined, places: reader.places };
 }
@@ -40,9 +43,11 @@ class Reader {
   readonly #env: Env;
   readonly #errors: ConfigErrorList;
   readonly #maps: YamlMaps;
+  readonly #ignoredPaths: readonly string[];
   #reported = 0;
 
-  constructor(source: YamlSource, mask: EnvMask, env: Env, errors: ConfigErrorList) {
+  constructor(source: YamlSource, mask: EnvMask, env: Env, errors: ConfigErrorList, ignoredPaths: readonly string[]) {
+    this.#ignoredPaths = ignoredPaths;
     this.#mask = mask;
     this.#env = env;
     this.#errors = errors;
@@ -200,6 +205,7 @@ class Reader {
   }
 
   #value(node: Scalar, setting: Setting & { readonly kind: 'value' }, path: string): unknown {
+    if (this.#ignoredPaths.includes(path)) return undefined;
     const given = this.#given(node, setting, path);
     if (given === undefined) return undefined;
     if (given.fromEnv) this.places.setReference(path, given.shown);

@@ -24,11 +24,17 @@ export type LoadResult =
 /** Enough for about 100,000 overrides. */
 export const MAX_CONFIG_BYTES = 8 * 1024 * 1024;
 
+/** Addresses from the flags `--listen` and `--admin`, which replace those of a file. */
+export interface ListenerFlags {
+  readonly listen?: Address | undefined;
+  readonly admin?: Address | undefined;
+}
+
 /** Includes the text of the file, for `FileWatcher`. */
 type FileLoadResult = LoadResult & { readonly text: string | undefined };
 
 /** Loads a configuration file. Never throws: an unreadable file is an error in the result. Synchronous. */
-export function loadConfigFile(file: string, env: Env): FileLoadResult {
+export function loadConfigFile(file: string, env: Env, flags: ListenerFlags = {}): FileLoadResult {
   const whole = (line: number, error: ErrorDescription): FileLoadResult => ({
     errors: [{ file, line, column: Math.min(1, line), path: '', hint: undefined, ...error }],
     text: undefined,
@@ -48,7 +54,7 @@ export function loadConfigFile(file: string, env: Env): FileLoadResult {
     });
   }
   const text = bytes.toString('utf8');
-  return { ...loadConfig(text, file, env), text };
+  return { ...loadConfig(text, file, env, flags), text };
 }
 
 const tooLarge = {
@@ -69,17 +75,41 @@ function firstLineNotUtf8(bytes: Buffer): number {
  * Loads a configuration from YAML. Never throws. Synchronous, and reads the files that the configuration refers to.
  * @param fileName for error messages; paths in the configuration are relative to its directory
  */
-export function loadConfig(text: string, fileName: string, env: Env): LoadResult {
+export function loadConfig(text: string, fileName: string, env: Env, flags: ListenerFlags = {}): LoadResult {
   const plain = text.startsWith('\uFEFF') ? text.slice(1) : text;
   const errors = new ConfigErrorList(fileName, plain);
   if (plain.length > MAX_CONFIG_BYTES) {
     errors.add(0, '', tooLarge);
     return { errors: errors.sorted() };
   }
+
+  const flagsByPath = flagNamesByPath(flags);
+  const { value, places } = readYaml(plain, fileSettings, env, errors, [...flagsByPath.keys()]);
+  if (!errors.empty || value === undefined) {
+    return { errors: errors.sorted(), adminListen: value?.admin?.listen };
+  }
+
+  // The flags apply before the checks, so that `--admin` cannot open a listener without a token.
+  const admin = { ...value.admin, listen: flags.admin ?? value.admin.listen };
+  const file = { ...value, listen: flags.listen ?? value.listen, admin };
+  for (const path of flagsByPath.keys()) places.setValue(path, 0);
+
   const warnings = new ConfigErrorList(fileName, plain);
   const pem = new PemFiles(dirname(fileName));
-  const { value: file, places } = readYaml(plain, fileSettings, env, errors);
-  if (errors.empty && file !== undefined) checkSemantics({ file, places, errors, warnings, pem });
-  if (!errors.empty || file === undefined) return { errors: errors.sorted(), adminListen: file?.admin?.listen };
-  return { config: buildConfig(file, pem), warnings: warnings.sorted() };
+  checkSemantics({ file, places, errors, warnings, pem });
+
+  const locate = (error: ConfigError): ConfigError => {
+    const flag = flagsByPath.get(error.path);
+    return flag === undefined ? error : { ...error, file: flag, line: 0, column: 0 };
+  };
+  if (!errors.empty) return { errors: errors.sorted().map(locate), adminListen: admin.listen };
+  return { config: buildConfig(file, pem), warnings: warnings.sorted().map(locate) };
+}
+
+/** Returns the names of the given flags, by the path of the setting that each replaces. */
+function flagNamesByPath({ listen, admin }: ListenerFlags): ReadonlyMap<string, string> {
+  const names = new Map<string, string>();
+  if (listen !== undefined) names.set('listen', '--listen');
+  if (admin !== undefined) names.set('admin/listen', '--admin');
+  return names;
 }

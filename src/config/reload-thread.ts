@@ -12,14 +12,20 @@ import { SluiceError } from '../core/errors.ts';
 import type { Config } from './config.ts';
 import { formatConfigError } from './config-errors.ts';
 import { joinParts, partsOf } from './config-parts.ts';
+import type { ListenerFlags } from './load-config.ts';
 import { loadConfigFile } from './load-config.ts';
 import type { ReloadPlan } from './plan-reload.ts';
 import { diffConfigs, planReload } from './plan-reload.ts';
 import type { QuickFlags, QuickResult } from './quick-config.ts';
 import { quickConfig } from './quick-config.ts';
 
-/** Where a configuration comes from: the path of a file, or flags of the command line. */
-export type ConfigSource = string | QuickFlags;
+/** Where a configuration comes from: a file, or only flags of the command line. */
+export type ConfigSource = FileSource | QuickFlags;
+
+/** The path of a configuration file, and the flags that override it at each reload. */
+export interface FileSource extends ListenerFlags {
+  readonly file: string;
+}
 
 /** Input of the thread. `name` distinguishes it from other threads that import this file. */
 interface Task {
@@ -71,8 +77,8 @@ function run({ source, lastLoaded }: Task) {
 }
 
 function load(source: ConfigSource): QuickResult {
-  if (typeof source !== 'string') return quickConfig(source);
-  const result = loadConfigFile(source, process.env);
+  if (!('file' in source)) return quickConfig(source);
+  const result = loadConfigFile(source.file, process.env, source);
   if ('errors' in result) return { errors: result.errors.map(formatConfigError) };
   return { config: result.config, warnings: result.warnings.map(formatConfigError) };
 }

@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
 import { FIXTURE_ENV } from '../config/fixtures.ts';
@@ -41,6 +44,27 @@ describe('sluice check', { concurrency: 3 }, () => {
     const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redis://127.0.0.1:1' };
     const stdout = `${file}: ok, 1 route, 2 limits, 1 upstream\n`;
     assert.deepEqual(await runSluice(['check', file], { env }), { code: 0, stdout, stderr: '' });
+  });
+
+  it('reads sluice.yaml in the working directory, and fails if there is none', async (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'sluice-check-'));
+    t.after(() => rmSync(cwd, { recursive: true }));
+
+    const missing = await runSluice(['check'], { cwd });
+    assert.equal(missing.code, 1);
+    assert.match(missing.stderr, /^sluice: sluice\.yaml does not exist in the working directory/);
+
+    copyFileSync('config/sluice.yaml', join(cwd, 'sluice.yaml'));
+    const found = await runSluice(['check', '--strict'], { cwd });
+    assert.equal(found.code, 0);
+    assert.match(found.stdout, /^sluice\.yaml: ok/);
+  });
+
+  it('fails on warnings with --strict', async () => {
+    const file = 'config/warnings/blocked-all.yaml';
+    const { code, stdout, stderr } = await runSluice(['check', '--strict', '--config', file]);
+    assert.deepEqual([code, stdout], [1, '']);
+    assert.match(stderr, /:3:9: warning: .*: 2 warnings, which --strict does not allow\n$/s);
   });
 
   it('prints errors to stderr and exits with 1', async () => {

@@ -36,7 +36,7 @@ test('a file loaded in a thread has the same result as in the main thread', asyn
   write('a');
   const before = load();
   write('b');
-  const result = await planInThread(file, before, before, systemClock);
+  const result = await planInThread({ file }, before, before, systemClock);
   assert.ok('loaded' in result && 'config' in result.plan);
   assert.deepEqual(result, { loaded: load(), plan: planReload(before, load()), warnings: [] });
 });
@@ -45,7 +45,7 @@ test('errors of the thread have positions', async () => {
   write('a');
   const before = load();
   writeFileSync(file, 'routes: 1\n');
-  const result = await planInThread(file, before, before, systemClock);
+  const result = await planInThread({ file }, before, before, systemClock);
   assert.ok('errors' in result);
   assert.match(result.errors.join('\n'), /sluice\.yaml:1:9: expected a list/);
 });
@@ -54,7 +54,7 @@ test('with more routes and limits, only copying the result takes longer in the m
   write('a');
   const before = load();
   write('b', 2_000);
-  const lookups = await countLookupsDuring(() => planInThread(file, before, before, systemClock));
+  const lookups = await countLookupsDuring(() => planInThread({ file }, before, before, systemClock));
   assert.ok(lookups < 1_000, String(lookups));
 });
 

@@ -148,7 +148,24 @@ test('an error in a value from the environment shows its reference, not the valu
 });
 
 test('masking keeps every position and is reversible, for any text', () => {
-  const piece = fc.constantFrom('$', '{', '}', '$${', '${A}', '${A:-', ' ', '[', '${', 'x', '\n', '"', ',', '\uE000', '\uE003', '€');
+  const piece = fc.constantFrom(
+    '$',
+    '{',
+    '}',
+    '$${',
+    '${A}',
+    '${A:-',
+    ' ',
+    '[',
+    '${',
+    'x',
+    '\n',
+    '"',
+    ',',
+    '\uE000',
+    '\uE003',
+    '€',
+  );
   fc.assert(
     fc.property(fc.array(piece, { maxLength: 30 }), (pieces) => {
       const text = pieces.join('');

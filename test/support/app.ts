@@ -41,7 +41,7 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
   const logs = createLogger({ level: loaded.config.log.level, destination: logFile });
   const app = await App.create({
     config: loaded.config,
-    source: file,
+    source: { file },
     version: '0.0.0',
     clock,
     random: systemRandom,

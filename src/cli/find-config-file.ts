@@ -1,0 +1,21 @@
+import { existsSync } from 'node:fs';
+import { usageError } from './program.ts';
+
+/** The file that `run` and `check` read from the working directory if the command names none. */
+export const DEFAULT_FILE = 'sluice.yaml';
+
+/**
+ * Returns the configuration file that the argument or `--config` names, or else the default file if
+ * it exists.
+ * @throws SluiceError SLUICE_USAGE if both name a file, or if the name is empty
+ */
+export function findConfigFile(argument: string | undefined, configFlag: string | undefined): string | undefined {
+  if (argument !== undefined && configFlag !== undefined) {
+    throw usageError(`two configuration files: ${argument} and --config ${configFlag} (give one)`);
+  }
+
+  const named = argument ?? configFlag;
+  if (named === '') throw usageError('the name of the configuration file is empty');
+  if (named !== undefined) return named;
+  return existsSync(DEFAULT_FILE) ? DEFAULT_FILE : undefined;
+}
