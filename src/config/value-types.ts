@@ -103,8 +103,8 @@ const YES_NO: Readonly<Record<string, string>> = {
   no: 'write false',
   off: 'write false',
 };
-/** Any value may contain `${NAME}`. */
-const REFERENCE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*\\}';
+/** Any value may contain `${NAME}` or `${NAME:-default}`. */
+const REFERENCE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*(:-[^{}]*)?\\}';
 const REFERRED = { type: 'string', pattern: REFERENCE };
 /** Names appear in headers, metrics, keys and URLs, so only a few characters are valid. */
 const NAME = '[A-Za-z0-9][A-Za-z0-9._-]{0,63}';

@@ -83,3 +83,8 @@ for (const { name, file, text } of invalidFixtures()) {
     assert.ok('errors' in loadConfigFile(file, FIXTURE_ENV));
   });
 }
+
+test('a value may refer to a variable with a default', () => {
+  const text = `workers: \${WORKERS:-2}\nheaders: \${HEADERS:-both}\nroutes: [{ respond: {} }]\n`;
+  assert.ok(validate(asWritten(text)), JSON.stringify(validate.errors));
+});
