@@ -9,6 +9,7 @@ import { canonicalHost, isLoopback, isWildcard } from './addresses.ts';
 import { checkAdmin } from './check-admin.ts';
 import { checkCosts } from './check-cost.ts';
 import { checkCustomers, checkLowerLimits } from './check-customers.ts';
+import { checkDurability } from './check-durability.ts';
 import { checkLimit } from './check-limit.ts';
 import { checkRoute } from './check-route.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
@@ -48,6 +49,7 @@ export function checkSemantics(subject: Subject): void {
     checkLimit(limit, path, subject);
     checkPresence(limit.key.flat(), `${path}/key`, subject);
     checkSharing(limit, path, subject);
+    checkDurability(limit, path, subject);
   }
 }
 

@@ -54,6 +54,7 @@ const FLAG_HINTS: Readonly<Record<string, string>> = {
   'open-peers': 'set SLUICE_PEER_SECRET, the same on all instances, or use addresses such as 127.0.0.1:7946',
   'unsigned-peers': 'set SLUICE_PEER_SECRET, the same on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
+  'forgotten-quota': 'use --redis, or a configuration file with data: <directory>',
   'made-up-keys': 'use a configuration file, and add a limit with key: ip',
 };
 

@@ -1,6 +1,6 @@
 import type { CalendarUnit, Rate } from './types.ts';
 
-const DAY_MS = 86_400_000;
+export const DAY_MS = 86_400_000;
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const DURATION_PATTERN = /^(\d+)(ms|s|m|h|d)$/;
 

@@ -56,6 +56,7 @@ test('limits are shared through Redis if there is a redis block, unless configur
 });
 
 const CUSTOMERS = `
+data: counters
 admin: { listen: 0.0.0.0:9090, tokens: { billing: secret-of-billing } }
 jwt: { jwks: https://id.example.com/jwks.json, issuer: https://id.example.com/, audience: api }
 block: [203.0.113.0/24, "header:x-api-key=sk-stolen", "jwt:sub=42"]

@@ -33,7 +33,10 @@ function errorsOf(block: Block, name: string): readonly string[] {
   const text = withFiles(block.info === 'yaml partial' ? completed(block.text) : block.text, files);
   const result = loadConfig(text, name, ENV);
   if ('errors' in result) return result.errors.map(formatConfigError);
-  return block.info === 'yaml' ? result.warnings.map(formatConfigError) : [];
+  if (block.info === 'yaml') return result.warnings.map(formatConfigError);
+
+  // The added keys can cause other warnings.
+  return result.warnings.filter(({ code }) => code === 'forgotten-quota').map(formatConfigError);
 }
 
 /** Appends the required top-level keys that are missing. */
