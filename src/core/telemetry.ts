@@ -78,6 +78,8 @@ export interface RequestEvent {
   readonly violated: readonly string[];
   /** Their keys, as far as the request had them. */
   readonly keys?: readonly DeniedKey[] | undefined;
+  /** Names the part of the key for which `whenMissing: deny` has denied the request. */
+  readonly missingKeyPart?: string | undefined;
   readonly upstream: string | undefined;
   readonly durationMs: number;
   readonly decisionMs: number;

@@ -51,7 +51,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     shadow: config.mode === 'shadow',
     lease: config.lease === 'auto',
     key,
-    whenMissing: config.whenMissing === 'deny' ? denyMissing(config, response) : undefined,
+    whenMissing: config.whenMissing === 'deny' ? denyMissing(config.name, response) : undefined,
     response,
     reserve: config.reserve,
     charge: config.charge,
@@ -72,11 +72,12 @@ export function withCost(limit: Omit<Limit, 'cost' | 'isMetered'>, cost: CostCon
   return { ...limit, cost, isMetered: !isKnown || limit.charge !== undefined };
 }
 
-function denyMissing({ name, rates }: LimitConfig, response: ThrottledResponse): (missing: string) => Denial {
-  // Without the key, a retry fails at any time, so suggest the longest window.
-  const retryAfter = Math.ceil(Math.max(1_000, ...rates.map(({ windowMs }) => windowMs)) / 1_000);
-  const headers = ['Retry-After', String(retryAfter), ...response.headers];
-  return (missing) => ({ response: response.problem?.(retryAfter) ?? keyMissing(name, missing), headers });
+/**
+ * Creates the denial of requests without the key. No retry can succeed, so it has no Retry-After.
+ * A configured body is not used, because it describes an exceeded limit and would hide the cause.
+ */
+function denyMissing(limit: string, { headers }: ThrottledResponse): (missing: string) => Denial {
+  return (missing) => ({ response: keyMissing(limit, missing), headers });
 }
 
 function namesIn({ key }: LimitConfig, kind: KeySource['kind']): string[] {

@@ -25,6 +25,7 @@ import type { KeyAdmin } from './key-admin.ts';
 import { checkOf, LimitKeys } from './key-admin.ts';
 import type { Limit } from './limit.ts';
 import { compileLimit, findPlan, isPreflight, MAX_COST, readCost, sourceOf, withCost } from './limit.ts';
+import { MissingKeyLog } from './missing-key-log.ts';
 import { badRequest, costTooHigh, INTERNAL_ERROR, quotaExceeded, reducedCapacity } from './problem.ts';
 import { RateLimitFields, withCostField } from './rate-limit-headers.ts';
 import type {
@@ -83,6 +84,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     clock,
     telemetry,
     errors: new ErrorLog(clock, deps.logger),
+    missingKeys: new MissingKeyLog(clock, deps.logger),
     top: new TopKeys(clock),
     estimates: new Map(),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: MAX_FALLBACK_KEYS }),
@@ -131,7 +133,11 @@ export function createLimiter(deps: LimiterDeps): Limiter {
 }
 
 /** The state that all requests of a limiter share. Kept across reloads. */
-type LimiterContext = EvaluationContext & MeteringContext & { readonly callers?: Callers | undefined };
+type LimiterContext = EvaluationContext &
+  MeteringContext & {
+    readonly callers?: Callers | undefined;
+    readonly missingKeys: MissingKeyLog;
+  };
 
 /** Finds the limits of a route that apply to a request, evaluates them, and creates the response. */
 class RouteLimits implements LimitSet {
@@ -324,8 +330,7 @@ class RouteLimits implements LimitSet {
       const found = findPlan(limit, request, preflight);
       if (found === undefined) {
         if (isExempt || call !== undefined) return undefined;
-        const denial = limit.whenMissing?.(limit.key.missing(request) ?? 'a key');
-        return denial && deny(limit, denial, undefined, evaluation);
+        return this.#applyWithoutKey(limit, request, evaluation);
       }
       const { key, plan } = found;
       if (plan.block !== undefined && !isExempt) return deny(limit, plan.block, key, evaluation);
@@ -363,6 +368,17 @@ class RouteLimits implements LimitSet {
       if (!allowsAfterError(limit)) evaluation.failed.push(limit.name);
       return undefined;
     }
+  }
+
+  /** Returns the denial of a request without the key, if the limit has `whenMissing: deny`. */
+  #applyWithoutKey(limit: Limit, request: LimitedRequest, evaluation: Evaluation): RequestDecision | undefined {
+    if (limit.whenMissing === undefined) return undefined;
+
+    // The keys that an application passes replace the parts in the configuration.
+    const configuredPart = request.keys === undefined ? limit.key.missing(request) : undefined;
+    const missing = configuredPart ?? `the key of the limit ${limit.name}`;
+    if (!limit.shadow) this.#context.missingKeys.report(limit.name, missing);
+    return deny(limit, limit.whenMissing(missing), undefined, evaluation);
   }
 
   #meterOf(request: LimitedRequest, evaluation: Evaluation): Metering {

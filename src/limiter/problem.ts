@@ -60,7 +60,9 @@ export function reducedCapacity(limits: readonly string[]): ProblemResponse {
 /** The 429 response to a request without the key of a limit with `whenMissing: deny`. */
 export function keyMissing(limit: string, missing: string): ProblemResponse {
   const detail = `Missing from the request: ${missing}.`;
-  return problem(429, PROBLEMS.quotaExceeded, detail, { 'violated-policies': [limit] }, 'Request denied');
+  const members = { 'violated-policies': [limit] };
+  const response = problem(429, PROBLEMS.quotaExceeded, detail, members, 'Request denied');
+  return { ...response, missingKeyPart: missing };
 }
 
 /** The 403 response to a blocked client. @param limit the one with an override that blocks the key */

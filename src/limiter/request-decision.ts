@@ -107,6 +107,8 @@ export interface ProblemResponse {
   readonly page?: () => string;
   /** The request is invalid: the error code, for the access log. */
   readonly code?: string;
+  /** Names the part of the key for which `whenMissing: deny` has denied the request. */
+  readonly missingKeyPart?: string;
 }
 
 /** The headers (in lower case) and cookies that limits use as keys. Other spellings of them are not forwarded. */

@@ -496,6 +496,7 @@ export class Exchange implements CarrierUser {
       clientIp,
       violated: violated.length === 0 ? shadowed : violated,
       keys: decision?.keys,
+      missingKeyPart: decision?.response?.missingKeyPart,
       upstream: forwarding === undefined ? undefined : this.#route?.upstream,
       durationMs: now - this.#startedAt,
       decisionMs: this.#decisionMs,

@@ -1,4 +1,5 @@
 import type { Clock } from '../core/clock.ts';
+import { explainMissingKey } from '../core/missing-key.ts';
 import type { Random } from '../core/random.ts';
 import type { RequestEvent, UpstreamError } from '../core/telemetry.ts';
 
@@ -86,9 +87,11 @@ function toMicroseconds(ms: number): number {
 
 type Explanation = Omit<UpstreamError, 'server'>;
 
-function explainError({ upstreamError, error, outcome, status }: RequestEvent): Explanation | undefined {
+function explainError(event: RequestEvent): Explanation | undefined {
+  const { upstreamError, error, outcome, status, missingKeyPart, violated } = event;
   if (upstreamError !== undefined) return upstreamError;
   if (error !== undefined) return EXPLANATIONS[error];
+  if (missingKeyPart !== undefined) return explainMissingKey(violated.join(', '), missingKeyPart);
   return outcome === 'denied' && status === 503 ? STORE_UNREACHABLE : undefined;
 }
 

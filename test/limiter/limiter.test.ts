@@ -113,7 +113,7 @@ describe('a request under one limit', () => {
     const { set, events } = bench([limit({ key: [[API_KEY]], whenMissing: 'deny' })]);
     const denial = sync(set.decide(facts()));
     assert.equal(denial.response?.status, 429);
-    assert.deepEqual(denial.headers, ['Retry-After', '60']);
+    assert.deepEqual(denial.headers, []);
     assert.equal(problemOf(denial)['detail'], 'Missing from the request: header x-api-key.');
     assert.deepEqual(denial.denied, ['per-client']);
     assert.deepEqual(events, ['decision per-client local denied']);

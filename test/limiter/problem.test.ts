@@ -69,9 +69,9 @@ describe('the response to a request over the limit', () => {
     assert.match((await denied(roomy, plain, second)).response?.body ?? '', /"plain"/);
   });
 
-  it('is the configured one for requests without the key, too', async () => {
+  it('has the configured headers for requests without the key, but a body that names the cause', async () => {
     const { response, headers } = await denied(limit({ key: [[API_KEY]], whenMissing: 'deny', response: OWN }));
-    assert.equal(response?.body, 'Retry in 60 s, not earlier than 60 s.');
+    assert.match(response?.body ?? '', /Missing from the request: header x-api-key/);
     assert.equal(field(headers, 'X-Docs'), 'https://example.com/limits');
   });
 });

@@ -1,0 +1,11 @@
+/**
+ * Explains to an operator why `whenMissing: deny` has denied a request.
+ *
+ * @param part names the missing part of the key, such as `header x-api-key`
+ */
+export function explainMissingKey(limit: string, part: string): { cause: string; hint: string } {
+  return {
+    cause: `missing from the request: ${part}`,
+    hint: `if clients send it under another name, correct the key of the limit ${limit}`,
+  };
+}
