@@ -68,11 +68,8 @@ describe('docs/recipes.md', { concurrency: 8 }, () => {
   const received = async (...args: Parameters<typeof get>): Promise<Received> =>
     (await get(...args)).json() as Received;
 
-  it('Logins and API keys: limits both', async () => {
-    await using app = await start('Logins and API keys');
-    const login = () => request({ port: app.port, method: 'POST', path: '/login' });
-    const logins = await Promise.all(Array.from({ length: 6 }, login));
-    assert.deepEqual(logins.map(({ status }) => status).sort(), [401, 401, 401, 401, 401, 429]);
+  it('API keys: limits the key and the address', async () => {
+    await using app = await start('API keys');
     const reply = await request({ port: app.port, headers: { 'X-API-Key': 'k' } });
     assert.equal(reply.header('ratelimit-policy'), '"per-key";q=100;w=60, "per-address";q=300;w=60');
   });
@@ -175,6 +172,16 @@ describe('docs/recipes.md', { concurrency: 8 }, () => {
     const statuses: number[] = [];
     for (let i = 0; i < 6; i++) statuses.push(await login('bob', 'right'), await login(i % 2 ? 'ada' : 'Ada', 'wrong'));
     assert.deepEqual(statuses, [302, 401, 302, 401, 302, 401, 302, 401, 302, 401, 302, 429]);
+  });
+
+  it('Failed logins: names the field if the form calls it differently', async () => {
+    await using app = await start('Failed logins');
+    const headers = { 'Content-Type': 'application/x-www-form-urlencoded' };
+    const login = { method: 'POST', path: '/login', headers, body: 'email=ada' };
+    const reply = await request({ port: app.port, ...login });
+    assert.deepEqual([reply.status, reply.header('retry-after')], [429, undefined]);
+    assert.match(reply.text(), /body username/);
+    await eventually('the log names the field', () => /"status":429.*body username/.test(app.stdout()));
   });
 
   it('LLM API: counts the tokens of each API key', async () => {
