@@ -2,6 +2,7 @@ import type { ReloadReport, TimedReload } from './admin/admin-deps.ts';
 import type { Config, XdsSettings } from './config/config.ts';
 import type { DomainConfig } from './config/limit-tree.ts';
 import type { ConfigChange } from './config/plan-reload.ts';
+import { pendingChanges } from './config/plan-reload.ts';
 import type { ConfigSource } from './config/reload-thread.ts';
 import { planInThread } from './config/reload-thread.ts';
 import type { Clock } from './core/clock.ts';
@@ -35,6 +36,8 @@ export class Reloader {
   #running: Config;
   /** The running configuration, including changes that take effect after a restart. */
   #loaded: Config;
+  /** When `#loaded` was applied, in milliseconds since the Unix epoch. */
+  #inForceSince: number;
   #last: TimedReload | undefined;
   #current: Promise<unknown> = Promise.resolve();
   #next: Promise<ReloadReport> | undefined;
@@ -47,6 +50,7 @@ export class Reloader {
     this.#errors = new ErrorLog(options.clock, options.logger);
     this.#running = options.config;
     this.#loaded = options.config;
+    this.#inForceSince = options.clock.now();
   }
 
   /** The last reload; undefined: none yet. */
@@ -107,7 +111,8 @@ export class Reloader {
     } else if (report.result === 'success') {
       logger.info({ changes: report.changes }, 'reloaded');
     } else {
-      logger.info({}, 'reload: nothing has changed');
+      const inForceSince = new Date(this.#inForceSince).toISOString();
+      logger.info({ inForceSince }, 'reload: nothing has changed');
     }
     return report;
   }
@@ -120,11 +125,20 @@ export class Reloader {
     const { loaded, plan } = result;
     void this.#watch(loaded.pemFiles);
     if ('error' in plan) return { result: 'failure', errors: [plan.error] };
-    if (plan.changes.length === 0) return { result: 'unchanged', changes: [] };
+    if (plan.changes.length === 0) return this.#reportUnchanged();
+
     await apply(plan.config);
     this.#running = plan.config;
     this.#loaded = loaded;
+    this.#inForceSince = clock.now();
     return { result: 'success', changes: plan.changes.map(describeChange) };
+  }
+
+  /** The file watcher may have applied an edit already, so the report says when that happened. */
+  #reportUnchanged(): ReloadReport {
+    const pending = pendingChanges(this.#options.config, this.#running, this.#loaded);
+    const pendingRestart = pending.map(({ text }) => text);
+    return { result: 'unchanged', changes: [], inForceSince: this.#inForceSince, pendingRestart };
   }
 
   /** Watches these files, and no others. @param texts their content as loaded, by path */

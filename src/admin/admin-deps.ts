@@ -70,6 +70,10 @@ export interface ReloadReport {
   readonly errors?: readonly string[];
   /** One line each. */
   readonly changes?: readonly string[];
+  /** With `unchanged`: when the file was applied, in milliseconds since the Unix epoch. */
+  readonly inForceSince?: number;
+  /** With `unchanged`: the settings that take effect only after a restart, one line each. */
+  readonly pendingRestart?: readonly string[];
 }
 
 export interface TimedReload extends ReloadReport {

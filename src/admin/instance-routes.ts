@@ -56,8 +56,19 @@ export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
             {
               result: Type.Union([Type.Literal('success'), Type.Literal('unchanged')]),
               changes: Type.Array(Type.String(), { description: 'One line each.' }),
+              inForceSince: Type.Optional(
+                Type.String({
+                  format: 'date-time',
+                  description: 'With unchanged: when the settings of the file were applied.',
+                }),
+              ),
+              pendingRestart: Type.Optional(
+                Type.Array(Type.String(), {
+                  description: 'With unchanged: settings that take effect only after a restart.',
+                }),
+              ),
             },
-            { description: 'The new configuration is active, or nothing has changed.' },
+            { description: 'The file is in force. unchanged: it already was before this request.' },
           ),
           ...problems(400, 401, 413, 415, 422),
         },
@@ -65,7 +76,7 @@ export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ by }) => {
       deps.logger.info({ by }, 'reload requested');
-      const { result, errors, changes } = await deps.reload();
+      const { result, errors, changes, inForceSince, pendingRestart } = await deps.reload();
       if (result === 'failure') {
         throw new ProblemError({
           status: 422,
@@ -73,7 +84,14 @@ export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
           errors: errors ?? [],
         });
       }
-      return { result, changes: [...(changes ?? [])] };
+      return {
+        result,
+        changes: [...(changes ?? [])],
+        ...some({
+          inForceSince: inForceSince === undefined ? undefined : timeText(inForceSince),
+          pendingRestart: pendingRestart && [...pendingRestart],
+        }),
+      };
     },
   );
 }

@@ -75,6 +75,19 @@ export function diffConfigs(before: Config, after: Config): readonly ConfigChang
   return [...changes, { text: 'limits of rateLimitService changed', needsRestart: false }];
 }
 
+/**
+ * Returns the changes of a loaded configuration that still wait for a restart. This is fast for
+ * any number of routes, because `running` shares all other settings with `loaded`.
+ *
+ * @param started the configuration at the start of the process
+ * @param running the configuration that {@link planReload} has made of `loaded`
+ */
+export function pendingChanges(started: Config, running: Config, loaded: Config): readonly ConfigChange[] {
+  // A reload replaces this section as a whole, although some of its settings are read only once.
+  const effective = { ...running, rateLimitService: started.rateLimitService };
+  return diffConfigs(effective, loaded).filter(({ needsRestart }) => needsRestart);
+}
+
 type Values = Readonly<Record<string, unknown>>;
 
 /** @param prefix for the names of the settings, such as `server.` or `limit per-client: ` */
