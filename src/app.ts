@@ -139,7 +139,7 @@ export class App {
           return explainRequest(gateway.router, request);
         },
         top: (limit) => limiter.top(limit),
-        fleetTop: limiter.redis?.fleetTop ?? limiter.peers?.topKeys,
+        fleetTop: limiter.fleetTop,
         usage: limiter.redis?.usage,
         reload: () => this.reload(),
         upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),

@@ -1,7 +1,7 @@
 /** Creates limiters: for an instance, with all sharing strategies, and for commands that work offline. */
 import type { Config } from './config/config.ts';
 import type { Clock } from './core/clock.ts';
-import { reasonOf } from './core/errors.ts';
+import { reasonOf, StoreError } from './core/errors.ts';
 import type { Logger } from './core/logger.ts';
 import { ErrorLog, silentLogger } from './core/logger.ts';
 import type { Random } from './core/random.ts';
@@ -23,7 +23,7 @@ import { Records } from './sharing/records/records.ts';
 import type { RedisSharing, RedisSharingOptions } from './sharing/redis/redis-sharing.ts';
 import type { PeerSharing } from './sharing/replicated/peer-sharing.ts';
 import type { Strategy } from './sharing/strategy.ts';
-import type { TopSummary } from './telemetry/top-keys.ts';
+import type { FleetTop, TopSummary } from './telemetry/top-keys.ts';
 import { mergeTops } from './telemetry/top-keys.ts';
 
 export interface InstanceLimiterOptions {
@@ -118,6 +118,7 @@ export class InstanceLimiter {
         liveInstances: () => this.liveInstances,
         maxKeys,
         memory,
+        // Without the keys of workers, because each worker publishes its own keys to Redis.
         top: (limit) => this.#limits.top(limit),
       });
       strategies.set('redis', this.redis.strategy);
@@ -163,6 +164,22 @@ export class InstanceLimiter {
   top(limit: string): TopSummary | undefined {
     const own = this.#limits.top(limit);
     return own && mergeTops([own, ...this.topsOfWorkers(limit)]);
+  }
+
+  /**
+   * Collects the busiest keys of all instances through Redis, or from the peers if there is no
+   * Redis or it fails. undefined: this instance has neither.
+   */
+  get fleetTop(): { collect(limit: string): Promise<FleetTop> } | undefined {
+    const { redis, peers } = this;
+    if (redis === undefined || peers === undefined) return redis?.fleetTop ?? peers?.topKeys;
+    return {
+      collect: (limit) =>
+        redis.fleetTop.collect(limit).catch((error: unknown) => {
+          if (!(error instanceof StoreError)) throw error;
+          return peers.topKeys.collect(limit);
+        }),
+    };
   }
 
   /** Number of known instances that share limits, including this one. */

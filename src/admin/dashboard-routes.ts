@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
+import { FleetView } from './fleet-view.ts';
 import { History } from './history.ts';
 import { asIs, content, PAGE, problems } from './problems.ts';
 import { Snapshot, snapshot } from './snapshot.ts';
@@ -37,6 +38,7 @@ const FILES = [
   'fleet.js',
   'format.js',
   'icon.svg',
+  'latency.js',
   'limits.js',
   'main.js',
   'peers.js',
@@ -115,8 +117,18 @@ function mediaType(file: string): string {
   return file.endsWith('.css') ? MEDIA_TYPES.css : file.endsWith('.svg') ? MEDIA_TYPES.svg : MEDIA_TYPES.js;
 }
 
+const SnapshotQuery = Type.Object({
+  fleet: Type.Optional(
+    Type.String({
+      description: 'false: do not ask other instances for their busiest keys. Default true.',
+      pattern: '^(true|false)$',
+    }),
+  ),
+});
+
 export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
   const history = new History(deps);
+  const fleetView = deps.fleetTop && new FleetView(deps, deps.fleetTop);
   app.addHook('onClose', async () => history.close());
   app.get(
     '/v1/snapshot',
@@ -127,9 +139,13 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
         tags: ['page'],
         operationId: 'snapshot',
         summary: 'State of the instance, as the dashboard shows it',
-        response: { 200: Snapshot, ...problems(401) },
+        querystring: SnapshotQuery,
+        response: { 200: Snapshot, ...problems(400, 401) },
       },
     },
-    () => snapshot(deps, history),
+    async ({ query }) => {
+      const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
+      return snapshot(deps, history, fleet);
+    },
   );
 }

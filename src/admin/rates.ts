@@ -1,3 +1,4 @@
+import type { SharingName } from '../core/types.ts';
 import type { ResponseClass, Totals } from '../telemetry/metrics.ts';
 import type { HistogramTotals } from '../telemetry/series.ts';
 import { eachOf } from '../telemetry/series.ts';
@@ -26,6 +27,15 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
         /** The fraction that failed or got a 5xx. undefined: there were too few requests. */
         failedShare: requests < MIN_REQUESTS ? undefined : failed / requests,
         seconds: totals && quantiles(then?.seconds, totals.seconds),
+      };
+    },
+    /** The decisions of one sharing strategy, without cached denials. */
+    decisions(sharing: SharingName) {
+      const then = before.decisionSecondsBySharing[sharing];
+      const totals = now.decisionSecondsBySharing[sharing];
+      return {
+        perSecond: per(sum(then.counts), sum(totals.counts)),
+        seconds: quantiles(then, totals),
       };
     },
     storeCalls: per(sum(before.storeSeconds.counts), sum(now.storeSeconds.counts)),

@@ -1,8 +1,11 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import type { FleetState } from './fleet-view.ts';
+import { MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
 import { STEP_SECONDS } from './history.ts';
 import { PeersReport, peersReport, ServerReport, serverReport, some, timeText } from './instance-routes.ts';
@@ -12,8 +15,6 @@ import { TopSchema, topReport } from './top-routes.ts';
 
 /** Limits the size of snapshots, because every open dashboard gets one every few seconds. */
 const MAX_LIMITS = 200;
-/** The number of limits whose busiest keys are included. Sorting them takes time. */
-const MAX_TOPS = 12;
 const MAX_KEYS = 6;
 const MAX_PEERS = 256;
 const WORST = ['dead', 'suspect', 'alive', 'gone'];
@@ -22,7 +23,8 @@ const MAX_LINE_LENGTH = 400;
 
 type Peer = Snapshot['peers']['peers'][number];
 
-export function snapshot(deps: AdminDeps, history: History): Snapshot {
+/** @param fleet undefined: the busiest keys are those of this instance */
+export function snapshot(deps: AdminDeps, history: History, fleet: FleetState | undefined): Snapshot {
   const { totals, rates } = history.read();
   const { ready, reasons } = deps.readiness();
   const peers = peersReport(deps);
@@ -36,11 +38,12 @@ export function snapshot(deps: AdminDeps, history: History): Snapshot {
     untrustedProxies: [...deps.untrustedProxies()],
     requests: some({ latency: rates.requestSeconds }),
     history: { stepSeconds: STEP_SECONDS, ...history.requests },
-    decisions: { fallbackPerSecond: rates.fallbacks, ...some({ latency: rates.decisionSeconds }) },
+    decisions: decisionsOf(deps, rates),
     ...some({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
     ...snapshotUpstreams(deps, rates),
-    ...snapshotLimits(deps, totals, rates),
+    ...snapshotLimits(deps, totals, rates, fleet),
+    ...some({ fleet: fleet && fleetOf(deps, fleet) }),
     fleetTop: deps.fleetTop !== undefined,
     peers: { ...peers, peers: shown, leaders: peers.leaders.slice(0, MAX_PEERS) },
     peersLeftOut: Math.max(0, peers.peers.length - MAX_PEERS),
@@ -49,6 +52,28 @@ export function snapshot(deps: AdminDeps, history: History): Snapshot {
 
 function worstFirst(a: Peer, b: Peer): number {
   return WORST.indexOf(a.state) - WORST.indexOf(b.state);
+}
+
+function decisionsOf(deps: AdminDeps, rates: Rates): Snapshot['decisions'] {
+  const configured = new Set(deps.limits().map(({ sharing }) => sharing));
+  const bySharing = SHARING_NAMES.flatMap((sharing) => {
+    const { perSecond, seconds } = rates.decisions(sharing);
+    const isInUse = configured.has(sharing) || perSecond > 0;
+    return isInUse ? [{ sharing, perSecond, ...some({ latency: seconds }) }] : [];
+  });
+  return {
+    fallbackPerSecond: rates.fallbacks,
+    ...some({ latency: rates.decisionSeconds }),
+    bySharing,
+  };
+}
+
+function fleetOf(deps: AdminDeps, fleet: FleetState): Snapshot['fleet'] {
+  const { tops, denyingLimits, instances, missing, error } = fleet;
+  const shadowLimits = deps.limits().filter(({ mode }) => mode === 'shadow');
+  const shadowNames = new Set(shadowLimits.map(({ name }) => name));
+  const others = denyingLimits.filter((name) => !tops.has(name) && !shadowNames.has(name));
+  return { instances, missing, ...some({ error }), otherThrottlingLimits: others };
 }
 
 function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store'] {
@@ -72,18 +97,27 @@ function reloadOf(deps: AdminDeps): Snapshot['reload'] {
 }
 
 /** In the order of the configuration. Limits that deny requests have priority, so that every throttled client is included. */
-function snapshotLimits(deps: AdminDeps, totals: Totals, rates: Rates): Pick<Snapshot, 'limits' | 'limitsLeftOut'> {
+function snapshotLimits(
+  deps: AdminDeps,
+  totals: Totals,
+  rates: Rates,
+  fleet: FleetState | undefined,
+): Pick<Snapshot, 'limits' | 'limitsLeftOut'> {
   const limits = deps.limits().map((limit) => {
     const { allowed = 0, denied = 0, shadowDenied = 0 } = totals.limits.get(limit.name) ?? {};
     const now = rates.limit(limit.name);
     return { limit, now, denies: now.denied + now.shadowDenied > 0, decisions: allowed + denied + shadowDenied };
   });
-  const first = limits.toSorted((a, b) => Number(b.denies) - Number(a.denies) || b.decisions - a.decisions);
+  const isCollected = ({ limit }: (typeof limits)[number]) => Number(fleet?.tops.has(limit.name) === true);
+  const first = limits.toSorted(
+    (a, b) => isCollected(b) - isCollected(a) || Number(b.denies) - Number(a.denies) || b.decisions - a.decisions,
+  );
+  const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
   const shown = new Set(first.slice(0, MAX_LIMITS));
   const withTop = new Set(first.slice(0, MAX_TOPS));
   const report = (each: (typeof limits)[number]): SnapshotLimit => {
     const { limit, now } = each;
-    const top = withTop.has(each) ? deps.top(limit.name) : undefined;
+    const top = withTop.has(each) ? topOf(limit.name) : undefined;
     return {
       ...limit,
       routes: lines(limit.routes),
@@ -110,7 +144,9 @@ const Limit = Type.Object({
   shadowDeniedPerSecond: PerSecond,
   top: Type.Optional(
     Type.Object(TopSchema.properties, {
-      description: 'Busiest keys on this instance. Left out if other limits are busier: use GET /v1/top.',
+      description:
+        'Busiest keys on the instances in `fleet`, or else on this instance. ' +
+        'Left out if other limits are busier: use GET /v1/top.',
     }),
   ),
 });
@@ -128,6 +164,24 @@ const Upstream = Type.Object({
   servers: Type.Array(ServerReport),
   serversLeftOut: Type.Integer({ description: 'Servers beyond those listed.' }),
 });
+
+const SharingDecisions = Type.Object({
+  sharing: Type.String({ description: 'The sharing strategy.' }),
+  perSecond: PerSecond,
+  latency: Type.Optional(Quantiles),
+});
+
+const Fleet = Type.Object(
+  {
+    instances: Type.Integer({ description: 'Instances whose keys are included, with this one.' }),
+    missing: Type.Integer({ description: 'Known instances whose keys are not included.' }),
+    error: Type.Optional(Type.String({ description: 'Why other instances could not be asked.' })),
+    otherThrottlingLimits: Type.Array(Type.String(), {
+      description: 'Limits that throttle on some instance, and whose keys are not included.',
+    }),
+  },
+  { description: 'What `top` of each limit covers. Left out: no other instance was asked.' },
+);
 
 export const Snapshot = Type.Object(
   {
@@ -152,6 +206,9 @@ export const Snapshot = Type.Object(
     decisions: Type.Object({
       fallbackPerSecond: PerSecond,
       latency: Type.Optional(Quantiles),
+      bySharing: Type.Array(SharingDecisions, {
+        description: 'The latency that each sharing strategy in use adds, without cached denials.',
+      }),
     }),
     store: Type.Optional(
       Type.Object({
@@ -168,6 +225,7 @@ export const Snapshot = Type.Object(
     upstreams: Type.Array(Upstream, { description: 'Those with the most failures, if some are left out.' }),
     upstreamsLeftOut: Type.Integer({ description: 'Upstreams beyond those listed.' }),
     limits: Type.Array(Limit),
+    fleet: Type.Optional(Fleet),
     fleetTop: Type.Boolean({ description: 'Whether GET /v1/top?fleet=true is available.' }),
     limitsLeftOut: Type.Integer({ description: 'Limits beyond those listed.' }),
     peers: PeersReport,
@@ -184,7 +242,11 @@ export const Snapshot = Type.Object(
       ),
     ),
   },
-  { description: 'State of one instance. Rates and latency are those of the last minute.' },
+  {
+    description:
+      'State of one instance, with the busiest keys of all instances. ' +
+      'Rates and latency are those of the last minute.',
+  },
 );
 
 export type Snapshot = Static<typeof Snapshot>;

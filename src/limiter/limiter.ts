@@ -10,7 +10,7 @@ import { LocalStrategy } from '../sharing/local-strategy.ts';
 import type { Records } from '../sharing/records/records.ts';
 import type { Decision, Strategy } from '../sharing/strategy.ts';
 import type { TopSummary } from '../telemetry/top-keys.ts';
-import { TopKeys } from '../telemetry/top-keys.ts';
+import { ALL_LIMITS, TopKeys } from '../telemetry/top-keys.ts';
 import { addAddressCharges } from './address-charges.ts';
 import type { Caller, CallerNeeds, Callers } from './callers.ts';
 import { LLM_REQUEST_PATHS } from './costs/llm-tokens.ts';
@@ -126,7 +126,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
           const limit = limits.get(name)?.();
           return limit?.plans.recordId(limit.key.normalize(key));
         },
-        top: (name) => (limits.has(name) ? context.top.of(name) : undefined),
+        top: (name) => (limits.has(name) || name === ALL_LIMITS ? context.top.of(name) : undefined),
       };
     },
   };

@@ -148,6 +148,7 @@ export class Metrics implements Telemetry {
       upstreams: this.#upstreams.map((upstream) => upstream.totals()),
       requestSeconds: requestDuration.totals(),
       decisionSeconds: decisionDuration.totals(),
+      decisionSecondsBySharing: eachOf(SHARING_NAMES, (name) => this.#decisionDurations[name].totals()),
       storeSeconds: storeRoundtrip.totals(),
       storeErrors: storeErrors.sumBy('kind'),
       storeCircuit: this.#state.circuit,

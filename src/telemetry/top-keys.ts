@@ -9,6 +9,12 @@ const PERIOD_MS = 60_000;
 const MAX_ROUTES = 3;
 
 /**
+ * In place of the name of a limit, asks for a summary whose keys are the names of limits. It tells
+ * other instances which limits are worth asking for. No limit can have this name.
+ */
+export const ALL_LIMITS = '*';
+
+/**
  * The busiest and most throttled keys of each limit over the last one to two minutes, in bounded memory, and those that
  * have used the most units, if a request can cost more than one. Denials in shadow mode count. Keys are given by their id.
  */
@@ -31,7 +37,9 @@ export class TopKeys {
   observe(limit: string, key: string, route: string | undefined): void {
     const { current, previous } = this.#countsOf(limit);
     current.requested.add(key);
+    current.totals.requested += 1;
     if (route === undefined) return;
+    current.totals.denied += 1;
     const entry = current.denied.add(key);
     if (entry === undefined) return;
     entry.denials ??= { since: previous?.denied.get(key)?.denials?.since ?? this.#clock.now(), routes: [] };
@@ -45,7 +53,9 @@ export class TopKeys {
     if (units > 0 && this.inUnits.has(limit)) this.#countsOf(limit).current.used.add(key, units);
   }
 
+  /** @param limit the name of a limit, or {@link ALL_LIMITS} */
   of(limit: string): TopSummary {
+    if (limit === ALL_LIMITS) return this.#ofAllLimits();
     const { startedAt, current, previous } = this.#countsOf(limit);
     const periods = previous === undefined ? [current] : [previous, current];
     return {
@@ -53,6 +63,22 @@ export class TopKeys {
       requested: mergeSummaries(periods.map(({ requested }) => requested.summary())),
       denied: mergeSummaries(periods.map(({ denied }) => denied.summary())),
       used: mergeSummaries(periods.map(({ used }) => used.summary())),
+    };
+  }
+
+  #ofAllLimits(): TopSummary {
+    const limitsBy = (kind: keyof Period['totals']): Summary => {
+      const keys = Array.from(this.#limits.keys(), (limit) => {
+        const { current, previous } = this.#countsOf(limit);
+        return { key: limit, count: current.totals[kind] + (previous?.totals[kind] ?? 0), error: 0 };
+      });
+      return { keys: keys.filter(({ count }) => count > 0).sort(mostFirst), floor: 0 };
+    };
+    return {
+      seconds: (2 * PERIOD_MS) / 1_000,
+      requested: limitsBy('requested'),
+      denied: limitsBy('denied'),
+      used: { keys: [], floor: 0 },
     };
   }
 
@@ -83,6 +109,8 @@ interface LimitCounts {
 }
 
 class Period {
+  /** Requests of all keys together. */
+  readonly totals = { requested: 0, denied: 0 };
   readonly requested = new SpaceSaving(CAPACITY);
   readonly denied = new SpaceSaving(CAPACITY);
   readonly used = new SpaceSaving(CAPACITY);

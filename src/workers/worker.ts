@@ -19,7 +19,7 @@ import type { Entry } from '../sharing/records/records.ts';
 import type { LogSink } from '../telemetry/log.ts';
 import { createLogger } from '../telemetry/log.ts';
 import type { MetricsReport } from '../telemetry/metrics.ts';
-import { writeTop } from '../telemetry/top-keys.ts';
+import { ALL_LIMITS, writeTop } from '../telemetry/top-keys.ts';
 import { warmUp } from '../warm-up.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
@@ -129,7 +129,8 @@ function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport 
     const report = metrics.takeReport();
     for (const [[limit = '']] of report.changes['limitUsed'] ?? []) changed.add(limit);
     const tops: [limit: string, top: string][] = [];
-    for (const limit of [...changed].slice(0, MAX_TOPS)) {
+    const due = changed.size === 0 ? [] : [ALL_LIMITS, ...[...changed].slice(0, MAX_TOPS)];
+    for (const limit of due) {
       changed.delete(limit);
       const top = limiter.limits.top(limit);
       if (top !== undefined) tops.push([limit, writeTop({ host: '', ...top })]);

@@ -5,7 +5,7 @@ import type { Snapshot } from '../../src/admin/snapshot.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/sharing/records/records.ts';
 import { Metrics } from '../../src/telemetry/metrics.ts';
-import { TopKeys } from '../../src/telemetry/top-keys.ts';
+import { addUpTops, TopKeys } from '../../src/telemetry/top-keys.ts';
 import { requestEvent } from '../telemetry/events.ts';
 import type { AdminOptions, Running } from './harness.ts';
 import { LIMIT, startAdmin } from './harness.ts';
@@ -121,6 +121,75 @@ describe('a snapshot', () => {
     assert.deepEqual(limits[0]?.top?.requested, [{ ...shown, count: 2 }]);
     const since = new Date(clock.now()).toISOString();
     assert.deepEqual(limits[0].top.denied, [{ ...shown, count: 1, since, routes: ['orders'] }]);
+  });
+});
+
+describe('the latency that limits add', () => {
+  it('is separate for each sharing strategy in use', async () => {
+    await using instance = await watched({ limits: () => [LIMIT, { ...LIMIT, sharing: 'mesh' }] });
+    for (let i = 0; i < 900; i++) instance.metrics.decisionTime('local', 0.000_015);
+    for (let i = 0; i < 10; i++) instance.metrics.decisionTime('redis', 0.004);
+    for (let i = 0; i < 10; i++) instance.metrics.storeRoundtrip(0.004, 1);
+    instance.clock.advance(10_000);
+
+    const { bySharing } = (await instance.snapshot()).decisions;
+    const medians = bySharing.map(({ sharing, perSecond, latency }) => {
+      return [sharing, perSecond, latency && Math.round(latency.p50 * 1e6)];
+    });
+    assert.deepEqual(medians, [
+      ['local', 90, 15],
+      ['redis', 1, 3_500],
+      ['mesh', 0, undefined],
+    ]);
+  });
+});
+
+describe('the fleet in a snapshot', () => {
+  /** An instance without traffic, and the keys of another one. `asked` lists the collections. */
+  async function besideAnother(limitCount: number, missing: readonly string[] = []) {
+    const limits = Array.from({ length: limitCount }, (_, i) => ({ ...LIMIT, name: `l${i}` }));
+    const own = new TopKeys(new VirtualClock());
+    const other = new TopKeys(new VirtualClock());
+    const asked: string[] = [];
+    const collect = async (limit: string) => {
+      asked.push(limit);
+      const found = [own, other].map((top, i) => [`${i}`, { host: '', ...top.of(limit) }] as const);
+      return addUpTops(new Map(found), missing);
+    };
+    const instance = await watched({ limits: () => limits, top: (limit) => own.of(limit), fleetTop: { collect } });
+    return { ...instance, other, asked };
+  }
+
+  it('includes a limit that throttles only on another instance, among many', async () => {
+    await using instance = await besideAnother(300);
+    for (let i = 0; i < 40; i++) instance.other.observe(`l${i % 20}`, 'busy', undefined);
+    instance.other.observe('l299', 'greedy', 'orders');
+
+    const { limits, fleet } = await instance.snapshot();
+    assert.equal(limits.find(({ name }) => name === 'l299')?.top?.denied[0]?.key, 'greedy');
+    assert.deepEqual(fleet, { instances: 2, missing: 0, otherThrottlingLimits: [] });
+    assert.equal(instance.asked.length, 13);
+  });
+
+  it('names missing instances, and limits that only another instance has', async () => {
+    await using instance = await besideAnother(1, ['frozen']);
+    instance.other.observe('new', 'greedy', 'orders');
+    const { fleet } = await instance.snapshot();
+    assert.deepEqual(fleet, { instances: 2, missing: 1, otherThrottlingLimits: ['new'] });
+  });
+
+  it('is collected once for all pages, and not with fleet=false', async () => {
+    await using instance = await besideAnother(1);
+    await instance.running.call({ path: '/v1/snapshot?fleet=false' });
+    assert.equal(instance.asked.length, 0);
+
+    await Promise.all([instance.snapshot(), instance.snapshot()]);
+    await instance.snapshot();
+    assert.equal(instance.asked.length, 2);
+
+    instance.clock.advance(1_000);
+    await instance.snapshot();
+    assert.equal(instance.asked.length, 4);
   });
 });
 

@@ -114,15 +114,13 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
-  it('shows the busiest keys of all instances on request', async () => {
+  it('shows the busiest keys of all instances, or on request of this one', async () => {
     for (let i = 0; i < 90; i++) await request({ port: other.port, headers: { 'x-api-key': 'elsewhere' } });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
     const card = page.locator('.limit', { hasText: 'per-client' });
     const elsewhere = `${hashText('elsewhere').slice(7, 15)}…`;
-    assert.ok(!(await card.innerText()).includes(elsewhere));
-    await page.check('#fleet');
     await eventually('both', async () => /\(2\)/.test(await textOf(page, '#fleet-note')));
     await eventually('the other one’s key', async () =>
       new RegExp(`${elsewhere}\\s+90\\s+85`).test(await card.innerText()),

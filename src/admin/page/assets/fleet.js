@@ -1,65 +1,54 @@
-/** The busiest keys over all instances. Requested only while the checkbox is set. */
-import { callApi } from './api.js';
+/** Says which instances each section covers, and lets the user choose between all and this one. */
 import { byId, setText } from './dom.js';
+import { count, plural } from './format.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
-/** @typedef {NonNullable<Snapshot['limits'][number]['top']>} Top */
-/** @typedef {Top & { readonly fleet: { readonly instances: readonly object[], readonly missing: readonly string[] } }} FleetTop */
-
-const KEYS = 6;
 
 export class Fleet {
   #choice = byId('fleet-choice');
   #box = /** @type {HTMLInputElement} */ (byId('fleet'));
   #note = byId('fleet-note');
-  /** @type {ReadonlyMap<string, FleetTop>} */
-  #tops = new Map();
-  #isPending = false;
+  #warning = byId('fleet-warning');
+  #limitsScope = byId('limits-scope');
 
-  /**
-   * Returns the snapshot with the busiest keys over all instances, as far as they are known. Does not wait for them.
-   * @param {Snapshot} snapshot @returns {Snapshot}
-   */
-  applied(snapshot) {
-    this.#choice.hidden = !snapshot.fleetTop;
-    if (!snapshot.fleetTop || !this.#box.checked) {
-      this.#tops = new Map();
-      setText(this.#note, '');
-      return snapshot;
-    }
-    if (!this.#isPending)
-      void this.#request(snapshot.limits.filter(({ top }) => top !== undefined).map(({ name }) => name));
-    const limits = snapshot.limits.map((limit) => {
-      const top = this.#tops.get(limit.name);
-      return top === undefined ? limit : { ...limit, top };
-    });
-    return { ...snapshot, limits };
+  /** @param {() => void} onChange */
+  constructor(onChange) {
+    this.#box.addEventListener('change', onChange);
   }
 
-  /** @param {readonly string[]} names */
-  async #request(names) {
-    this.#isPending = true;
-    try {
-      const query = `&count=${KEYS}&fleet=true`;
-      const found = await Promise.all(
-        names.map((name) => callApi(`/v1/top?limit=${encodeURIComponent(name)}${query}`)),
-      );
-      const tops = /** @type {FleetTop[]} */ (found);
-      this.#tops = new Map(tops.map((top, i) => [names[i] ?? '', top]));
-      setText(this.#note, noteOf(tops[0]?.fleet));
-    } catch (reason) {
-      setText(this.#note, reason instanceof Error ? reason.message : String(reason));
-    } finally {
-      this.#isPending = false;
-    }
+  /** Whether the user wants to see the clients of all instances. */
+  get isChosen() {
+    return this.#box.checked;
+  }
+
+  /** @param {Snapshot} snapshot */
+  show({ fleetTop, fleet }) {
+    document.body.classList.toggle('in-fleet', fleetTop);
+    this.#choice.hidden = !fleetTop;
+    setText(this.#note, fleet === undefined ? '' : noteOf(fleet));
+    setText(this.#warning, fleet === undefined ? '' : warningOf(fleet));
+    setText(this.#limitsScope, fleetTop ? `, on ${scopeOf(fleet)}` : '');
   }
 }
 
-/** @param {FleetTop['fleet'] | undefined} fleet */
-function noteOf(fleet) {
-  if (fleet === undefined) return '';
+/** @param {NonNullable<Snapshot['fleet']>} fleet */
+function noteOf({ instances, missing, error }) {
+  if (missing > 0) return `(${count(instances)} of ${count(instances + missing)})`;
+  return error === undefined ? `(${count(instances)})` : '';
+}
+
+/** @param {NonNullable<Snapshot['fleet']>} fleet */
+function warningOf({ missing, error }) {
+  if (error !== undefined) {
+    return `Only this instance is shown. The others cannot be asked: ${error}.`;
+  }
+  return missing > 0 ? `Incomplete: no data from ${plural(missing, 'instance')}.` : '';
+}
+
+/** @param {Snapshot['fleet']} fleet */
+function scopeOf(fleet) {
+  if (fleet === undefined || fleet.instances === 1) return 'this instance';
   const { instances, missing } = fleet;
-  return missing.length === 0
-    ? `(${instances.length})`
-    : `(${instances.length}; no response from ${missing.join(', ')})`;
+  if (missing === 0) return `all ${count(instances)} instances`;
+  return `${count(instances)} of ${count(instances + missing)} instances`;
 }

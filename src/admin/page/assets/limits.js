@@ -32,7 +32,8 @@ class KeyRow {
 class Card {
   #title = el('h3');
   #rule = el('p', { class: 'quiet' });
-  #rate = el('p', { class: 'quiet' });
+  #rate = el('span');
+  #scope = el('span', { class: 'scope' }, ' on this instance');
   #unit = th('Requests');
   #body = el('tbody');
   #rows = new Rows(this.#body, () => new KeyRow());
@@ -46,7 +47,7 @@ class Card {
   element = el(
     'article',
     { class: 'panel limit' },
-    el('div', { class: 'head' }, this.#title, this.#rate),
+    el('div', { class: 'head' }, this.#title, el('p', { class: 'quiet' }, this.#rate, this.#scope)),
     this.#rule,
     this.#table,
     this.#idle,
@@ -73,14 +74,15 @@ export class Limits {
   #none = byId('no-limits');
 
   /** @param {Snapshot} snapshot */
-  show({ limits, limitsLeftOut }) {
+  show({ limits, limitsLeftOut, fleetTop }) {
     this.#none.hidden = limits.length > 0;
     this.#cards.show(limits.filter(({ top }) => top !== undefined));
     const others = limits
       .filter(({ top }) => top === undefined)
       .map((limit) => [limit.name, ruleOf(limit), ...trafficOf(limit)]);
     this.#others.hidden = others.length === 0;
-    setText(this.#title, plural(others.length + limitsLeftOut, 'less busy limit'));
+    const scope = fleetTop ? ', with their traffic on this instance' : '';
+    setText(this.#title, plural(others.length + limitsLeftOut, 'less busy limit') + scope);
     rebuild(this.#table, others, () => [
       el('thead', {}, el('tr', {}, th('Name'), th('Rule'), th('Requests'), th('Throttled'))),
       el(

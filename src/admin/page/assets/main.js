@@ -5,6 +5,7 @@ import { Clients } from './clients.js';
 import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
+import { Latency } from './latency.js';
 import { Limits } from './limits.js';
 import { Peers } from './peers.js';
 import { Reload } from './reload.js';
@@ -20,11 +21,14 @@ const INTERVAL_MS = 2_000;
 /** The title also shows problems while another tab is open. */
 const HIDDEN_MS = 20_000;
 
-const [status, fleet] = [new Status(), new Fleet()];
+const status = new Status();
+const fleet = new Fleet(() => void update());
 const parts = [
+  fleet,
   new Requests(),
   new Throttled(),
   new Limits(),
+  new Latency(),
   new Upstreams(),
   new Peers(),
   new Store(),
@@ -35,9 +39,15 @@ const parts = [
 let last;
 
 async function update() {
+  const isOfFleet = fleet.isChosen;
+  // A hidden page only updates its status, so that a forgotten tab costs other instances nothing.
+  const isHidden = document.hidden;
+  const path = isOfFleet && !isHidden ? '/v1/snapshot' : '/v1/snapshot?fleet=false';
   let isLost = false;
   try {
-    const snapshot = /** @type {Snapshot} */ (await callApi('/v1/snapshot'));
+    const snapshot = /** @type {Snapshot} */ (await callApi(path));
+    // The user has changed the choice in the meantime, which has started another update.
+    if (isOfFleet !== fleet.isChosen) return;
     // This page may not understand the data of another version.
     if (last !== undefined && last.version !== snapshot.version) location.reload();
     last = snapshot;
@@ -47,10 +57,9 @@ async function update() {
   document.body.classList.toggle('stale', isLost);
   setText(byId('link'), isLost ? 'no connection, retrying' : 'live');
   status.show(last, isLost);
-  if (last === undefined || isLost) return;
+  if (last === undefined || isLost || isHidden) return;
   setText(byId('instance'), `${last.version} · ${last.instance}`);
-  const snapshot = fleet.applied(last);
-  for (const part of parts) part.show(snapshot);
+  for (const part of parts) part.show(last);
 }
 
 async function run() {

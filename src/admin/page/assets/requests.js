@@ -55,18 +55,10 @@ export class Requests {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ history, requests, decisions }) {
+  show({ history, requests, fleetTop }) {
     this.#history = history;
     this.#draw(history);
-    const times =
-      requests.latency && `Latency ${secondsText(requests.latency.p50)}, p99 ${secondsText(requests.latency.p99)}`;
-    const added = decisions.latency ? `; limits add ${secondsText(decisions.latency.p50)}` : '';
-    setText(
-      this.#facts,
-      times === undefined
-        ? 'No requests in the last minute. Check that clients use the address of Sluice.'
-        : times + added,
-    );
+    setText(this.#facts, factsOf(requests, fleetTop));
   }
 
   /** @param {number | undefined} part */
@@ -105,6 +97,15 @@ export class Requests {
     const now = this.#parts.map(({ kind }) => `${amount(history[kind].at(-1) ?? 0)} ${kind}`).reverse();
     setText(this.#description, `Now ${now.join(', ')}. Maximum: ${amount(Math.max(0, ...sums))}.`);
   }
+}
+
+/** @param {Snapshot['requests']} requests @param {boolean} isInFleet */
+function factsOf({ latency }, isInFleet) {
+  if (latency !== undefined) {
+    return `Response time: median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
+  }
+  if (isInFleet) return 'This instance got no requests in the last minute.';
+  return 'No requests in the last minute. Check that clients use the address of Sluice.';
 }
 
 /** The next number whose half is as round as itself: 1, 2, 3, 4, 5, 6, 8, 10, 20, … @param {number} value */

@@ -27,7 +27,7 @@ export class Store {
       ['Circuit breaker', CIRCUITS[circuit]],
       [
         'Latency',
-        latency === undefined ? 'no calls now' : `${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
+        latency === undefined ? 'no calls now' : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
       ],
       ['Calls', `${amount(callsPerSecond)}/s; ${amount(decisions.fallbackPerSecond)}/s decided without Redis`],
       [

@@ -31,13 +31,30 @@ export class Throttled {
   #none = byId('not-throttled');
 
   /** @param {Snapshot} snapshot */
-  show({ limits, at }) {
+  show(snapshot) {
+    const { limits, at } = snapshot;
     const all = limits
       .filter(({ mode }) => mode === 'enforce')
       .flatMap((limit) => (limit.top?.denied ?? []).map((entry) => ({ ...entry, limit })))
       .toSorted((a, b) => b.count - a.count);
     const clients = [...Map.groupBy(all, ({ key }) => key).values()];
     this.#rows.show(clients.slice(0, ROWS).map((denied) => ({ denied: /** @type {[Denied]} */ (denied), at })));
-    setText(this.#none, all.length === 0 ? 'No client is throttled.' : '');
+    setText(this.#none, noteOf(snapshot, all.length > 0));
   }
+}
+
+/**
+ * Says that nobody is throttled only if that is known of every instance and limit.
+ * @param {Snapshot} snapshot
+ * @param {boolean} hasClients whether any throttled client is listed
+ */
+function noteOf({ fleetTop, fleet }, hasClients) {
+  const others = fleet?.otherThrottlingLimits ?? [];
+  if (others.length > 0) return `Not listed: clients that are throttled by ${listed(others)}.`;
+  if (hasClients) return '';
+
+  const isComplete = fleet !== undefined && fleet.missing === 0 && fleet.error === undefined;
+  if (isComplete || !fleetTop) return 'No client is throttled.';
+  if (fleet !== undefined && fleet.instances > 1) return 'None on the instances that responded.';
+  return 'None on this instance.';
 }
