@@ -1,31 +1,37 @@
-/** The command line of the lab: `npm run -s lab -- --instances 20` */
+/** The command line of the lab: `npm run lab` */
 import { writeFileSync } from 'node:fs';
 import { createProgram, print, runProgram, usageError } from '../src/cli/program.ts';
-import { systemClock } from '../src/core/clock.ts';
 import { reasonOf, SluiceError } from '../src/core/errors.ts';
 import { SHARING_NAMES } from '../src/core/sharings.ts';
 import { didYouMean } from '../src/core/suggest.ts';
 import { parseDuration } from '../src/core/units.ts';
-import { progressLines } from '../src/replay/progress.ts';
-import { SCENARIOS } from './scenarios.ts';
+import { formatConclusion } from './conclusion.ts';
+import { describeScenario, SCENARIOS } from './scenarios.ts';
 import type { Run } from './simulate.ts';
-import { formatTable, meansOf } from './table.ts';
+import { formatHead, formatRow, meanOf } from './table.ts';
+import type { Result } from './threads.ts';
 import { simulateAll } from './threads.ts';
 
 interface Flags {
   readonly list?: boolean;
   readonly scenario: string;
   readonly sharing: string;
-  readonly instances: string;
+  readonly instances?: string;
   readonly interval: string;
   readonly duration?: string;
   readonly seed: string;
   readonly runs: string;
   readonly json?: string;
-  readonly svg?: string;
+  /** true: the flag has no file name. */
+  readonly svg?: string | true;
 }
 
 const MAX_INSTANCES = 500;
+/** One size keeps the command without arguments at a few seconds of CPU time. */
+const DEFAULT_INSTANCES = '16';
+/** A line needs several sizes. */
+const DEFAULT_PLOT_INSTANCES = '4,8,16,32,64';
+const DEFAULT_PLOT_FILE = 'lab.svg';
 
 const lab = createProgram('npm run -s lab --')
   .usage('[options]')
@@ -33,13 +39,17 @@ const lab = createProgram('npm run -s lab --')
   .option('--list', 'list the scenarios')
   .option('--scenario <name>', 'load, network and failures', 'double')
   .option('--sharing <names>', 'sharing strategies, a,b,…', SHARING_NAMES.join(','))
-  .option('--instances <numbers>', `numbers of instances, 2 to ${MAX_INSTANCES}`, '4,16,64')
+  .option(
+    '--instances <numbers>',
+    `numbers of instances, 2 to ${MAX_INSTANCES} ` +
+      `(default: ${DEFAULT_INSTANCES}; with --svg: ${DEFAULT_PLOT_INSTANCES})`,
+  )
   .option('--interval <duration>', 'broadcast interval', '100ms')
   .option('--duration <duration>', 'duration of the requests (default: that of the scenario)')
   .option('--seed <number>', 'seed of the first run', '1')
   .option('--runs <number>', 'runs of each, with consecutive seeds; the table shows the means', '1')
   .option('--json <file>', 'write all results as JSON')
-  .option('--svg <file>', 'draw the messages by the number of instances')
+  .option('--svg [file]', `draw latency, messages and accuracy (default: ${DEFAULT_PLOT_FILE})`)
   .action(run);
 
 await runProgram(lab, (code) => process.exit(code));
@@ -53,33 +63,65 @@ async function run(flags: Flags): Promise<void> {
     );
     return;
   }
+
   const runs = runsOf(flags);
+  const jsonFile = flags.json;
+  const svgFile = flags.svg === true ? DEFAULT_PLOT_FILE : flags.svg;
+  if (svgFile !== undefined && runs.every(({ sharing }) => sharing === 'local')) {
+    throw usageError('--svg: local is not drawn (add another strategy to --sharing)');
+  }
   // An invalid name must not be noticed after minutes.
-  for (const file of [flags.json, flags.svg]) if (file !== undefined) write(file, '', 'a');
-  const progress = progressLines('lab', systemClock, process.stderr);
-  let done = 0;
-  const results = await simulateAll(runs, ({ sharing, instances }) =>
-    progress(++done / runs.length, `${sharing} with ${instances} instances`),
-  );
-  const means = meansOf(results);
-  await print(formatTable(means));
-  const runsAndMeasures = results.map((result) => ({ ...result.run, ...result.measures }));
-  if (flags.json !== undefined) write(flags.json, `${JSON.stringify(runsAndMeasures, undefined, 2)}\n`);
-  if (flags.svg !== undefined) write(flags.svg, `${(await import('./plot.ts')).formatPlot(means)}\n`);
+  for (const file of [jsonFile, svgFile]) if (file !== undefined) write(file, '', 'a');
+
+  const notes = describeScenario(flags.scenario.trim());
+  await print(`${notes.join('\n')}\n\n`);
+  const { results, rows } = await printTable(runs);
+  await print(formatConclusion(rows));
+
+  if (jsonFile !== undefined) {
+    const runsAndMeasures = results.map((result) => ({ ...result.run, ...result.measures }));
+    write(jsonFile, `${JSON.stringify(runsAndMeasures, undefined, 2)}\n`);
+  }
+  if (svgFile !== undefined) {
+    const { formatPlot } = await import('./plot.ts');
+    write(svgFile, formatPlot(rows, notes));
+    process.stderr.write(`\nWrote ${svgFile}\n`);
+  }
+}
+
+/** Simulates the runs, and prints each row as soon as the run with its last seed has ended. */
+async function printTable(runs: readonly Run[]): Promise<{ results: Result[]; rows: Result[] }> {
+  const runsPerRow = new Set(runs.map(({ seed }) => seed)).size;
+  const results: Result[] = [];
+  const rows: Result[] = [];
+
+  await print(formatHead());
+  for await (const result of simulateAll(runs)) {
+    results.push(result);
+    if (results.length % runsPerRow !== 0) continue;
+
+    const row = meanOf(results.slice(-runsPerRow));
+    rows.push(row);
+    await print(formatRow(row));
+  }
+  return { results, rows };
 }
 
 /** @throws SluiceError SLUICE_USAGE */
 function runsOf(flags: Flags): Run[] {
   const scenario = oneOf(Object.keys(SCENARIOS), flags.scenario, '--scenario');
   const sharings = flags.sharing.split(',').map((name) => oneOf(SHARING_NAMES, name, '--sharing'));
-  const instances = flags.instances.split(',').map((text) => numberFrom(text, '--instances', 2, MAX_INSTANCES));
+  const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
+  const sizes = (flags.instances ?? defaultSizes).split(',');
+  const instances = sizes.map((text) => numberFrom(text, '--instances', 2, MAX_INSTANCES));
   durationFrom(flags.interval, '--interval', 10);
   const { interval } = flags;
   const durationMs = flags.duration === undefined ? undefined : durationFrom(flags.duration, '--duration', 100);
   const first = numberFrom(flags.seed, '--seed', 0, 2 ** 31);
   const seeds = Array.from({ length: numberFrom(flags.runs, '--runs', 1, 1_000) }, (_, i) => first + i);
-  return instances.flatMap((count) =>
-    sharings.flatMap((sharing) =>
+
+  return [...new Set(instances)].flatMap((count) =>
+    [...new Set(sharings)].flatMap((sharing) =>
       seeds.map((seed) => ({ scenario, sharing, instances: count, interval, seed, durationMs })),
     ),
   );

@@ -1,4 +1,5 @@
 /** What the lab compares the sharing strategies by. Add your own here. */
+import assert from 'node:assert/strict';
 import type { Random } from '../src/core/random.ts';
 import type { Disturbance, History } from './simulation/history.ts';
 
@@ -76,3 +77,16 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     disturbances: () => [{ at: 3_000, do: 'etcd hangs', ms: 10_000 }],
   }),
 };
+
+/** Returns two lines that tell the reader of the results what was simulated. */
+export function describeScenario(name: string): string[] {
+  const found = SCENARIOS[name];
+  assert(found !== undefined, `no scenario ${name}`);
+
+  const { description, limit, delays } = found;
+  const roundTrip = `${2 * delays.minMs} to ${2 * delays.maxMs} ms`;
+  return [
+    `Scenario "${name}", limit ${limit.rate}: ${description}`,
+    `Times are simulated: round trips of ${roundTrip}, without CPU time.`,
+  ];
+}

@@ -1,50 +1,72 @@
-/** Results as a table for the terminal. */
+/** Results as a table for the terminal. Columns have fixed widths, so rows can appear one by one. */
+import assert from 'node:assert/strict';
+import { SHARING_NAMES } from '../src/core/sharings.ts';
 import { showCount, showPart, showSeconds } from '../src/replay/numbers.ts';
 import type { Measures } from './simulate.ts';
 import type { Result } from './threads.ts';
 
-const time = (ms: number | null): string => (ms === null ? '–' : showSeconds(ms / 1_000));
-
-const COLUMNS: readonly (readonly [head: string, cell: (measures: Measures) => string])[] = [
-  ['allowed/s', (it) => showCount(it.allowedPerSecond)],
-  ['excess', (it) => showPart(it.excess)],
-  ['false denials', (it) => showPart(it.falseDenials)],
-  ['msg/s', (it) => showCount(it.messagesPerSecond)],
-  ['kB/s', (it) => (it.bytesPerSecond === null ? '–' : showCount(it.bytesPerSecond / 1_000))],
-  ['busiest', (it) => showCount(it.busiestMessagesPerSecond)],
-  ['p50', (it) => time(it.p50Ms)],
-  ['p99', (it) => time(it.p99Ms)],
-  ['agreement', (it) => time(it.agreementMs)],
-];
-
-/** Ends with a line feed. */
-export function formatTable(rows: readonly Result[]): string {
-  const lines = [
-    ['sharing', 'instances', ...COLUMNS.map(([head]) => head)],
-    ...rows.map(({ run, measures }) => [
-      run.sharing,
-      String(run.instances),
-      ...COLUMNS.map(([, cell]) => cell(measures)),
-    ]),
-  ];
-  const widths = lines[0]?.map((_, i) => Math.max(...lines.map((line) => line[i]?.length ?? 0)));
-  const pad = (text: string, i: number): string =>
-    i === 0 ? text.padEnd(widths?.[i] ?? 0) : text.padStart(widths?.[i] ?? 0);
-  return lines.map((line) => `${line.map(pad).join('  ')}\n`).join('');
+interface Column {
+  readonly head: string;
+  /** In characters. */
+  readonly width: number;
+  readonly cell: (measures: Measures) => string;
 }
 
-/** Averages the runs of each sharing strategy with each number of instances. */
-export function meansOf(results: readonly Result[]): Result[] {
-  const groups = Map.groupBy(results, ({ run }) => `${run.sharing} ${run.instances}`);
-  return [...groups.values()].flatMap((group) => {
-    const [first] = group;
-    if (first === undefined) return [];
-    const mean = (name: keyof Measures): number | null => {
-      const values = group.map(({ measures }) => measures[name]).filter((value) => value !== null);
-      return values.length < group.length ? null : values.reduce((sum, value) => sum + value, 0) / group.length;
-    };
-    const names = Object.keys(first.measures) as (keyof Measures)[];
-    const measures = Object.fromEntries(names.map((name) => [name, mean(name)])) as unknown as Measures;
-    return { run: first.run, measures };
-  });
+const NOT_APPLICABLE = '–';
+const SHARING_WIDTH = Math.max(...SHARING_NAMES.map((name) => name.length));
+const INSTANCES_HEAD = 'instances';
+
+const COLUMNS: readonly Column[] = [
+  { head: 'allowed/s', width: 9, cell: (it) => showCount(it.allowedPerSecond) },
+  { head: 'excess', width: 7, cell: (it) => showPart(it.excess) },
+  { head: 'false denials', width: 13, cell: (it) => showPart(it.falseDenials) },
+  { head: 'msg/s', width: 5, cell: (it) => showCount(it.messagesPerSecond) },
+  { head: 'kB/s', width: 5, cell: (it) => showKilobytes(it.bytesPerSecond) },
+  { head: 'busiest', width: 7, cell: (it) => showCount(it.busiestMessagesPerSecond) },
+  { head: 'p50', width: 7, cell: (it) => showMs(it.p50Ms) },
+  { head: 'p99', width: 7, cell: (it) => showMs(it.p99Ms) },
+  { head: 'agreement', width: 9, cell: (it) => showMs(it.agreementMs) },
+];
+
+/** Formats milliseconds with a suitable unit. */
+export function showMs(ms: number | null): string {
+  return ms === null ? NOT_APPLICABLE : showSeconds(ms / 1_000);
+}
+
+function showKilobytes(bytes: number | null): string {
+  return bytes === null ? NOT_APPLICABLE : showCount(bytes / 1_000);
+}
+
+/** Returns the line with the names of the columns. */
+export function formatHead(): string {
+  return formatLine('sharing', INSTANCES_HEAD, ({ head }) => head);
+}
+
+/** Returns the line of one sharing strategy with one number of instances. */
+export function formatRow({ run, measures }: Result): string {
+  return formatLine(run.sharing, String(run.instances), ({ cell }) => cell(measures));
+}
+
+function formatLine(sharing: string, instances: string, textOf: (it: Column) => string): string {
+  const cells = [
+    sharing.padEnd(SHARING_WIDTH),
+    instances.padStart(INSTANCES_HEAD.length),
+    ...COLUMNS.map((column) => textOf(column).padStart(column.width)),
+  ];
+  return `${cells.join('  ')}\n`;
+}
+
+/** Averages runs that differ only in their seed. A measure that one run lacks has no mean. */
+export function meanOf(results: readonly Result[]): Result {
+  const [first] = results;
+  assert(first !== undefined, 'a row has at least one run');
+
+  const mean = (name: keyof Measures): number | null => {
+    const values = results.map(({ measures }) => measures[name]).filter((value) => value !== null);
+    if (values.length < results.length) return null;
+    return values.reduce((sum, value) => sum + value, 0) / values.length;
+  };
+  const names = Object.keys(first.measures) as (keyof Measures)[];
+  const means = Object.fromEntries(names.map((name) => [name, mean(name)]));
+  return { run: first.run, measures: { ...first.measures, ...means } };
 }

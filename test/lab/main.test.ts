@@ -1,19 +1,80 @@
 /** `npm run -s lab` from the command line. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
 import { after, describe, it } from 'node:test';
 import { SCENARIOS } from '../../lab/scenarios.ts';
 import type { Measures, Run } from '../../lab/simulate.ts';
-
+import { ROOT, readPage } from '../docs/markdown.ts';
 import { runLab } from '../support/gateway-process.ts';
 
 const SHARINGS = ['local', 'redis', 'mesh', 'gossip', 'leader', 'random-leaders'];
 const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-'));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
+/** Starts the lab in a directory of its own. */
+function startLab(args: readonly string[]) {
+  const cwd = mkdtempSync(join(folder, 'cwd-'));
+  const child = spawn(process.execPath, [join(ROOT, 'lab/main.ts'), ...args], {
+    cwd,
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  return { cwd, child, closed: once(child, 'close') };
+}
+
 describe('the lab', () => {
+  it('without arguments compares all strategies and concludes, as documented', async () => {
+    const { cwd, child, closed } = startLab([]);
+    const output = await text(child.stdout);
+
+    assert.deepEqual(await closed, [0, null]);
+    for (const sharing of SHARINGS) assert.match(output, new RegExp(`^${sharing} +16 `, 'm'));
+    assert.match(output, /\n\nWith 16 instances, choose /);
+    assert.deepEqual(readdirSync(cwd), []);
+
+    const [documented] = readPage('docs/background/lab.md').blocks;
+    assert.equal(documented?.text, `$ npm run -s lab\n${output}`, 'run `npm run lab:docs`');
+  });
+
+  it('prints a row before later rows are simulated', async () => {
+    const { child, closed } = startLab(['--sharing', 'random-leaders', '--instances', '2,500']);
+    const rows: string[] = [];
+    for await (const line of createInterface(child.stdout)) {
+      if (!line.startsWith('random-leaders')) continue;
+      rows.push(line);
+      child.kill();
+    }
+
+    assert.deepEqual(await closed, [null, 'SIGTERM']);
+    assert.equal(rows.length, 1);
+  });
+
+  it('draws several sizes into lab.svg by default', async () => {
+    const { cwd, closed } = startLab(['--sharing', 'redis', '--duration', '100ms', '--svg']);
+    assert.deepEqual(await closed, [0, null]);
+
+    const picture = readFileSync(join(cwd, 'lab.svg'), 'utf8');
+    const labels = ['Latency', 'milliseconds', 'Messages', 'messages per second', 'Accuracy'];
+    for (const label of [...labels, '% of the limit', 'number of instances', '8<', '64<']) {
+      assert.ok(picture.includes(`>${label}`), label);
+    }
+    assert.doesNotMatch(picture, /NaN|Infinity/);
+  });
+
+  it('prints the mean of several runs as one row', async () => {
+    const json = join(folder, 'runs.json');
+    const args = ['--sharing', 'local,mesh', '--instances', '2', '--duration', '200ms'];
+    const { stdout } = await runLab([...args, '--runs', '3', '--json', json]);
+
+    assert.deepEqual(stdout.match(/^\w+(?= +2 )/gm), ['local', 'mesh']);
+    assert.equal(JSON.parse(readFileSync(json, 'utf8')).length, 6);
+  });
+
   it('compares the sharing strategies, with the same results for the same seed', { timeout: 60_000 }, async () => {
     const [json, svg] = [join(folder, 'results.json'), join(folder, 'messages.svg')];
     const args = ['--instances', '4', '--seed', '7', '--duration', '1s', '--json', json];
@@ -60,6 +121,7 @@ describe('the lab', () => {
     [['--scenario', 'duoble'], /--scenario: unknown name "duoble" \(did you mean "double"\?\)/],
     [['--sharing', 'mesh,gosip'], /--sharing: unknown name "gosip" \(did you mean "gossip"\?\)/],
     [['--instances', '1'], /--instances: "1" is not a whole number from 2 to 500/],
+    [['--sharing', 'local', '--svg'], /--svg: local is not drawn/],
     [['--interval', '5'], /--interval: "5" is not a duration of at least 10ms/],
     [['--json', '/nowhere/a.json', '--instances', '2', '--sharing', 'local'], /cannot write \/nowhere\/a.json/],
   ] as const) {

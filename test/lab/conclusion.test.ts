@@ -1,0 +1,70 @@
+/** The conclusion of the lab follows from the results. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { formatConclusion } from '../../lab/conclusion.ts';
+import type { Measures } from '../../lab/simulate.ts';
+import type { Result } from '../../lab/threads.ts';
+import type { SharingName } from '../../src/core/types.ts';
+
+const FLAWLESS: Measures = {
+  allowedPerSecond: 1_000,
+  excess: 0,
+  falseDenials: 0,
+  messagesPerSecond: 2_000,
+  bytesPerSecond: null,
+  busiestMessagesPerSecond: 0,
+  p50Ms: 0,
+  p99Ms: 0,
+  agreementMs: null,
+};
+
+function row(sharing: SharingName, measures: Partial<Measures>, instances = 8): Result {
+  const run = { scenario: 'double', sharing, instances, interval: '100ms', seed: 1 };
+  return { run, measures: { ...FLAWLESS, ...measures } };
+}
+
+describe('the conclusion of the lab', () => {
+  it('names the best strategy, the alternatives, and the reasons against the others', () => {
+    const conclusion = formatConclusion([
+      row('local', { messagesPerSecond: 0 }),
+      row('redis', { p99Ms: 1 }),
+      row('mesh', { excess: 0.01 }),
+      row('leader', { p99Ms: 1, messagesPerSecond: 1_000 }),
+      row('random-leaders', { p99Ms: 1, messagesPerSecond: 3_000 }),
+    ]);
+
+    assert.deepEqual(conclusion.trim().split('\n'), [
+      'With 8 instances, choose redis: exact in this run, adds 1 ms (p99), 2k msg/s.',
+      '  Not mesh (less accurate), leader (needs etcd), random-leaders (more messages).',
+      'Without Redis or etcd, choose random-leaders: exact in this run, adds 1 ms (p99), 3k msg/s.',
+      '  Not mesh (less accurate).',
+      'If no request may wait, choose mesh: 1 % excess, 0 % false denials, no wait, 2k msg/s.',
+    ]);
+  });
+
+  it('gives up exactness if round trips are slow', () => {
+    const rows = [row('redis', { p99Ms: 22 }), row('mesh', { excess: 0.01 })];
+    assert.match(formatConclusion(rows), /choose mesh: .*\n {2}Not redis \(adds 22 ms\)/);
+  });
+
+  it('takes the most accurate strategy if all are slow', () => {
+    const rows = [row('redis', { p99Ms: 22, excess: 0.2 }), row('leader', { p99Ms: 30 })];
+    assert.match(formatConclusion(rows), /choose leader: .*\n {2}Not redis \(less accurate\)/);
+  });
+
+  it('depends on the number of instances', () => {
+    const conclusion = formatConclusion([
+      row('mesh', { excess: 0.01 }),
+      row('gossip', { falseDenials: 0.03 }),
+      row('mesh', { excess: 0.01, messagesPerSecond: 40_000 }, 64),
+      row('gossip', { falseDenials: 0.03 }, 64),
+    ]);
+
+    assert.match(conclusion, /With 8 instances, choose mesh/);
+    assert.match(conclusion, /With 64 instances, choose gossip: .*\n {2}Not mesh \(sends 40k msg/);
+  });
+
+  it('is empty without a choice', () => {
+    assert.equal(formatConclusion([row('local', {}), row('redis', {})]), '');
+  });
+});

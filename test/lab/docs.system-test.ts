@@ -1,0 +1,34 @@
+/** The tables and the image in docs/ are the output of the lab. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import { promisify } from 'node:util';
+import { allPages, ROOT } from '../docs/markdown.ts';
+
+const IMAGE = 'docs/images/sharing-strategies.svg';
+const COMMAND = '$ npm run -s lab';
+
+it('the documentation shows what the lab prints and draws', async (t) => {
+  const copy = mkdtempSync(join(tmpdir(), 'sluice-lab-docs-'));
+  t.after(() => rmSync(copy, { recursive: true, force: true }));
+  cpSync(join(ROOT, 'docs'), join(copy, 'docs'), { recursive: true });
+
+  // Without its results, the copy can equal the original only if they are generated again.
+  rmSync(join(copy, IMAGE));
+  const pages = allPages().filter((it) => it.path.startsWith('docs/') && it.text.includes(COMMAND));
+  assert.ok(pages.length > 0);
+  for (const { path, text } of pages) {
+    writeFileSync(join(copy, path), text.replace(/^(\$ npm run -s lab.*\n)[^`]*/gm, '$1'));
+  }
+
+  await promisify(execFile)(process.execPath, [join(ROOT, 'lab/update-docs.ts')], { cwd: copy });
+
+  for (const path of [...pages.map((page) => page.path), IMAGE]) {
+    const generated = readFileSync(join(copy, path), 'utf8');
+    const committed = readFileSync(join(ROOT, path), 'utf8');
+    assert.equal(committed, generated, `${path} is outdated: run \`npm run lab:docs\``);
+  }
+});
