@@ -4,6 +4,7 @@ import { startCaddy } from './contestants/caddy.ts';
 import { startEnvoy } from './contestants/envoy.ts';
 import { startForwardAuth } from './contestants/forward-auth.ts';
 import { startHaproxy } from './contestants/haproxy.ts';
+import { startHttpProxy } from './contestants/http-proxy.ts';
 import { startNginx } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
 
@@ -37,6 +38,7 @@ export const SCENARIOS: readonly Scenario[] = [
       'nginx + Lua': startNginx,
       Sluice: startSluice,
       'Envoy + ratelimit': startEnvoy,
+      'fastify + http-proxy': startHttpProxy,
     },
   },
   {
