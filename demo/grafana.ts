@@ -6,11 +6,12 @@ import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePort } from '../test/support/free-port.ts';
 import { respondsOk, startReadyServer } from '../test/support/ready-server.ts';
 import { findServer } from '../test/support/servers.ts';
+import type { Ports } from './ports.ts';
+import { GRAFANA_PORT, usualOrFreePort } from './ports.ts';
 
-export const DASHBOARDS = fileURLToPath(new URL('../helm/sluice/dashboards', import.meta.url));
+const DASHBOARDS = fileURLToPath(new URL('../helm/sluice/dashboards', import.meta.url));
 const READY_WITHIN_MS = 60_000;
 /** The path in the packages for Debian and Red Hat. GF_PATHS_HOME overrides it. */
 const HOME = '/usr/share/grafana';
@@ -20,13 +21,10 @@ export interface Grafana extends AsyncDisposable {
 }
 
 /** Undefined if Grafana is not installed. Rejects with the end of its log if it does not become ready. */
-export async function startGrafana(
-  prometheusUrl: string,
-  wantedPort: number | undefined,
-): Promise<Grafana | undefined> {
+export async function startGrafana(prometheusUrl: string, ports: Ports): Promise<Grafana | undefined> {
   const program = findServer('grafana-server');
   if (program === undefined) return undefined;
-  const port = wantedPort ?? (await freePort());
+  const port = ports.grafana ?? (await usualOrFreePort(GRAFANA_PORT, ports));
   const dir = mkdtempSync(join(tmpdir(), 'sluice-grafana-'));
   provision(dir, prometheusUrl);
   const home = process.env['GF_PATHS_HOME'] ?? HOME;

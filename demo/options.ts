@@ -1,62 +1,65 @@
 /** The flags of the demo. */
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { parseArgs } from 'node:util';
+import type { Ports } from './ports.ts';
+import { listPorts } from './ports.ts';
+import { GREEDY_CLIENT, INSTANCE_COUNT } from './shop.ts';
 
 export interface DemoOptions {
-  /** Check once whether every query returns data, and exit. */
+  /** Whether to check the Grafana dashboards and exit, instead of telling the story. */
   readonly check: boolean;
-  /** Requests per second to both instances together. */
+  /** Average requests per second of the greedy client, to all instances together. */
   readonly perSecond: number;
   readonly ports: Ports;
 }
 
-/** Default: a free port. */
-export interface Ports {
-  readonly gateways: readonly [number | undefined, number | undefined];
-  readonly admins: readonly [number | undefined, number | undefined];
-  readonly redis: number | undefined;
-  readonly prometheus: number | undefined;
-  readonly grafana: number | undefined;
-}
+const DEFAULT_RATE = 200;
+const MAX_RATE = 5_000;
+const MAX_PORT = 65_535;
 
-export const USAGE = `usage: npm run demo -- [--check] [--rate N] [--gateways PORT,PORT] [--admins PORT,PORT]
-                        [--redis PORT] [--prometheus PORT] [--grafana PORT]
+export const USAGE = `usage: npm run demo -- [OPTIONS]
 
-Starts two instances, Redis, Prometheus and load on 127.0.0.1, by default on free ports.
---check    check once whether every query of the dashboards returns data; exit code 0 or 1
---rate N   requests per second to both instances together (default 200)`;
+Starts three instances in front of a shop, on 127.0.0.1, and shows how they
+enforce one limit together, also while Redis is down.
 
-/** @throws Error one line that names the invalid flag */
+  --rate N           requests per second of ${GREEDY_CLIENT} (default ${DEFAULT_RATE})
+  --gateways PORTS   ports of the instances (default 8080,8081,8082 if free)
+  --admins PORTS     ports of their dashboards (default 9090,9091,9092 if free)
+  --redis PORT       port for the demo's own Redis (default: any free port)
+  --prometheus PORT  port for Prometheus (default 9099 if free)
+  --grafana PORT     port for Grafana (default 3000 if free)
+  --check            check that every Grafana panel has data, and exit`;
+
+/**
+ * Parses the command line.
+ *
+ * @throws Error with one line that names the invalid flag
+ */
 export function readOptions(args: readonly string[]): DemoOptions | 'help' {
-  const port = { type: 'string' } as const;
   const { values } = parseArgs({
     args: [...args],
     options: {
       check: { type: 'boolean', default: false },
       help: { type: 'boolean', short: 'h', default: false },
-      rate: { type: 'string', default: '200' },
-      gateways: port,
-      admins: port,
-      redis: port,
-      prometheus: port,
-      grafana: port,
+      rate: { type: 'string', default: String(DEFAULT_RATE) },
+      gateways: { type: 'string' },
+      admins: { type: 'string' },
+      redis: { type: 'string' },
+      prometheus: { type: 'string' },
+      grafana: { type: 'string' },
     },
   });
   if (values.help) return 'help';
-  const options: DemoOptions = {
-    check: values.check,
-    perSecond: parseWhole('--rate', values.rate, 5_000),
-    ports: {
-      gateways: parsePair('--gateways', values.gateways),
-      admins: parsePair('--admins', values.admins),
-      redis: parsePort('--redis', values.redis),
-      prometheus: parsePort('--prometheus', values.prometheus),
-      grafana: parsePort('--grafana', values.grafana),
-    },
+
+  const ports: Ports = {
+    gateways: parseInstancePorts('--gateways', values.gateways),
+    admins: parseInstancePorts('--admins', values.admins),
+    redis: parsePort('--redis', values.redis),
+    prometheus: parsePort('--prometheus', values.prometheus),
+    grafana: parsePort('--grafana', values.grafana),
   };
-  rejectDuplicates(options.ports);
-  return options;
+  rejectDuplicates(listPorts(ports));
+
+  return { check: values.check, perSecond: parseWhole('--rate', values.rate, MAX_RATE), ports };
 }
 
 function parseWhole(flag: string, text: string, max: number): number {
@@ -68,39 +71,21 @@ function parseWhole(flag: string, text: string, max: number): number {
 }
 
 function parsePort(flag: string, text: string | undefined): number | undefined {
-  return text === undefined ? undefined : parseWhole(flag, text, 65_535);
+  return text === undefined ? undefined : parseWhole(flag, text, MAX_PORT);
 }
 
-function parsePair(flag: string, text: string | undefined): readonly [number | undefined, number | undefined] {
-  if (text === undefined) return [undefined, undefined];
-  const [first, second, ...more] = text.split(',');
-  if (first === undefined || second === undefined || more.length > 0) {
-    throw new Error(`${flag} takes two ports with a comma between them, not ${JSON.stringify(text)}`);
+/** Instances beyond the end of the list get their default ports. */
+function parseInstancePorts(flag: string, text: string | undefined): readonly number[] {
+  if (text === undefined) return [];
+
+  const ports = text.split(',');
+  if (ports.length > INSTANCE_COUNT) {
+    throw new Error(`${flag} takes at most ${INSTANCE_COUNT} ports, not ${JSON.stringify(text)}`);
   }
-  return [parseWhole(flag, first, 65_535), parseWhole(flag, second, 65_535)];
+  return ports.map((port) => parseWhole(flag, port, MAX_PORT));
 }
 
-/** The first of the given ports that is already in use. */
-export async function firstPortInUse(ports: Ports): Promise<number | undefined> {
-  for (const port of givenPorts(ports)) {
-    const probe = createServer().listen(port, '127.0.0.1');
-    try {
-      await once(probe, 'listening');
-      probe.close();
-      await once(probe, 'close');
-    } catch {
-      return port;
-    }
-  }
-  return undefined;
-}
-
-function givenPorts({ gateways, admins, redis, prometheus, grafana }: Ports): number[] {
-  return [...gateways, ...admins, redis, prometheus, grafana].filter((port) => port !== undefined);
-}
-
-function rejectDuplicates(ports: Ports): void {
-  const all = givenPorts(ports);
-  const duplicate = all.find((port, i) => all.indexOf(port) !== i);
+function rejectDuplicates(ports: readonly number[]): void {
+  const duplicate = ports.find((port, index) => ports.indexOf(port) !== index);
   if (duplicate !== undefined) throw new Error(`port ${duplicate} is given twice`);
 }

@@ -1,130 +1,128 @@
-/**
- * Starts everything that the dashboards show, prints the addresses, and stops everything on exit. See options.ts for
- * the flags.
- */
+/** `npm run demo`: starts a shop behind three instances, tells its story, and stops everything. */
 import { argv, stderr, stdout } from 'node:process';
-import { BOARDS } from '../dashboards/files.ts';
+import { installServers } from '../test/support/install-servers.ts';
 import { installHint, missingServers } from '../test/support/servers.ts';
 import type { Grafana } from './grafana.ts';
-import { DASHBOARDS, startGrafana } from './grafana.ts';
+import { startGrafana } from './grafana.ts';
 import type { DemoOptions } from './options.ts';
-import { firstPortInUse, readOptions, USAGE } from './options.ts';
-import { queriesOf, queriesWithoutData, rulesReport } from './panels.ts';
+import { readOptions, USAGE } from './options.ts';
+import { checkPanels } from './panels.ts';
+import type { Ports } from './ports.ts';
+import { firstPortInUse } from './ports.ts';
+import { addressLines } from './report.ts';
+import { Screen } from './screen.ts';
 import type { Stack } from './stack.ts';
-import { startStack } from './stack.ts';
-import { writeSummary } from './summary.ts';
+import { SERVERS, startStack } from './stack.ts';
+import { Story } from './story.ts';
+import type { Wave } from './traffic.ts';
+import { Traffic, waveAgainst } from './traffic.ts';
 
-const SCRAPE_EVERY_MS = 1_000;
-const DATA_WITHIN_MS = 60_000;
+const EXIT = { success: 0, failure: 1, usage: 2 } as const;
+const WATCH_NPM_EVERY_MS = 500;
 
 async function main(): Promise<number> {
   let options: DemoOptions | 'help';
   try {
     options = readOptions(argv.slice(2));
   } catch (error) {
-    stderr.write(`demo: ${oneLine(error)} (try npm run demo -- --help)\n`);
-    return 2;
+    printError(`${messageOf(error)} (try npm run demo -- --help)`);
+    return EXIT.usage;
   }
   if (options === 'help') {
     stdout.write(`${USAGE}\n`);
-    return 0;
+    return EXIT.success;
   }
-  const missing = missingServers(['redis-server', 'prometheus']);
-  if (missing.length > 0) {
-    stderr.write(`${installHint(missing)}\n`);
-    return 1;
+
+  installServers(SERVERS);
+  const obstacle = await findObstacle(options);
+  if (obstacle !== undefined) {
+    printError(obstacle);
+    return EXIT.failure;
   }
-  const portInUse = await firstPortInUse(options.ports);
-  if (portInUse !== undefined) {
-    stderr.write(`demo: port ${portInUse} is in use; omit the flag to use a free port\n`);
-    return 1;
-  }
-  const stop = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => stop.abort());
+
+  const stop = stopSignal();
   try {
-    return await runDemo(options, stop.signal);
+    return await runDemo(options, stop);
   } catch (error) {
-    // Ctrl-C also reaches the servers on the same terminal. Their failures are then part of the shutdown, not errors.
-    if (stop.signal.aborted) return 0;
-    stderr.write(`demo: ${oneLine(error)}\n`);
-    return 1;
+    // Ctrl-C also reaches the servers, so their failures are part of the shutdown.
+    if (stop.aborted) return EXIT.success;
+    printError(messageOf(error));
+    return EXIT.failure;
   }
+}
+
+/** Returns why the demo cannot run with these options, if there is a reason. */
+async function findObstacle({ check, ports }: DemoOptions): Promise<string | undefined> {
+  const missing = missingServers(['redis-server', 'prometheus']);
+  if (check && missing.length > 0) return installHint(missing);
+
+  const port = await firstPortInUse(ports);
+  if (port !== undefined) return `port ${port} is in use; omit the flag to use a free port`;
+  return undefined;
+}
+
+/** Aborts on a signal, when the reader of the output exits, and when npm has been killed. */
+function stopSignal(): AbortSignal {
+  const controller = new AbortController();
+  const stop = (): void => controller.abort();
+
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, stop);
+  stdout.on('error', stop);
+
+  // npm cannot forward SIGKILL, but this process then gets another parent.
+  if (process.env['npm_lifecycle_event'] === 'demo') {
+    const npm = process.ppid;
+    setInterval(() => {
+      if (process.ppid !== npm) stop();
+    }, WATCH_NPM_EVERY_MS);
+  }
+  return controller.signal;
 }
 
 async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number> {
-  const { check, perSecond, ports } = options;
-  await using stack = await startStack({ perSecond, scrapeEveryMs: SCRAPE_EVERY_MS, ports });
-  await using grafana = await startGrafanaIfPossible(stack.prometheus.url, ports.grafana);
-  stdout.write(`${addressTable(stack, grafana)}\n\n`);
-  const errorCount = await Promise.race([checkQueries(stack), aborted(stop)]);
-  if (check) return errorCount === 0 ? 0 : 1;
-  if (!stop.aborted) {
-    stdout.write('\nPress Ctrl-C to stop.\n');
-    writeSummary(stack.load, stack.prometheus, stdout, stop);
-    await aborted(stop);
+  const screen = new Screen(stdout);
+  screen.print('Starting a shop behind three instances of Sluice. Ctrl-C stops everything.', '');
+
+  await using stack = await startStack(options.ports);
+  stop.throwIfAborted();
+  await using grafana = await startGrafanaIfPossible(stack, options.ports);
+  stop.throwIfAborted();
+  screen.print(...addressLines(stack, grafana));
+
+  await using traffic = new Traffic(stack, stop);
+  const wave = waveAgainst(stack.limits, options.perSecond);
+  if (options.check && stack.prometheus !== undefined) {
+    const checked = checkPanels(stack.prometheus, (line) => screen.print(line));
+    const hasPassed = await Promise.race([checked, attackForever(traffic, wave)]);
+    return hasPassed ? EXIT.success : EXIT.failure;
   }
-  stdout.write('stopping\n');
-  return 0;
+
+  return await new Story(stack, traffic, screen, wave).tell();
 }
 
-/** Reports for every dashboard, and for the rules, whether they work. Returns the number of failures. */
-async function checkQueries({ prometheus }: Stack): Promise<number> {
-  let errorCount = 0;
-  const report = (name: string, what: string, bad: readonly string[]): void => {
-    errorCount += bad.length;
-    stdout.write(`${bad.length === 0 ? 'ok    ' : 'ERROR '} ${name}: ${what}\n`);
-    for (const each of bad) stdout.write(`         ${each}\n`);
-  };
-  const deadline = performance.now() + DATA_WITHIN_MS;
-  for (const board of BOARDS) {
-    const bad = await queriesWithoutData(prometheus, board, deadline - performance.now());
-    report(`dashboard ${board.title}`, `${queriesOf(board).length} queries, ${bad.length} without data`, bad);
-  }
-  const { count, errors: bad } = await rulesReport(prometheus, deadline - performance.now());
-  report('recording rules and alerts', `${count} loaded, ${bad.length} with errors`, bad);
-  return errorCount;
+async function attackForever(traffic: Traffic, wave: Wave): Promise<never> {
+  for (;;) await traffic.playRound(wave);
 }
 
 /** Without Grafana, the rest of the demo is still useful. */
-async function startGrafanaIfPossible(prometheusUrl: string, port: number | undefined): Promise<Grafana | undefined> {
+async function startGrafanaIfPossible(stack: Stack, ports: Ports): Promise<Grafana | undefined> {
+  if (stack.prometheus === undefined) return undefined;
   try {
-    return await startGrafana(prometheusUrl, port);
+    return await startGrafana(stack.prometheus.url, ports);
   } catch (error) {
-    stderr.write(`demo: ${oneLine(error)}\n`);
+    printError(messageOf(error));
     return undefined;
   }
 }
 
-function addressTable({ gateways, redis, prometheus }: Stack, grafana: Grafana | undefined): string {
-  const rows = [
-    ...gateways.flatMap(({ url, adminUrl }, i) => [
-      [`instance ${i + 1}`, url],
-      ['  dashboard', adminUrl],
-    ]),
-    ['redis', redis.url],
-    ['prometheus', prometheus.url],
-    ['  alerts', `${prometheus.url}/alerts`],
-    [
-      'grafana',
-      grafana === undefined ? `not installed: import ${DASHBOARDS}/*.json into yours` : `${grafana.url}/dashboards`,
-    ],
-    ...(grafana === undefined ? [['', `(Dashboards, New, Import), with ${prometheus.url} as data source`]] : []),
-  ];
-  return rows.map(([name = '', where = '']) => `${name.padEnd(22)}${where}`).join('\n');
+/** Includes all lines, because the error of a server ends with its log. */
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    signal.addEventListener('abort', () => resolve());
-  });
+function printError(message: string): void {
+  stderr.write(`demo: ${message.trim().replaceAll(/\s*\n\s*/g, '; ')}\n`);
 }
 
-function oneLine(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
-  return text.trim().replaceAll(/\s*\n\s*/g, '; ');
-}
-
-const code = await main();
-// Requests to stopped servers may still be in progress. Do not wait for them.
-process.exit(code);
+// Timers and requests to stopped servers may still be pending.
+process.exit(await main());

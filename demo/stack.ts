@@ -1,107 +1,156 @@
-/**
- * Two real instances that share limits, a Redis, an upstream, a Prometheus with our rules, and load: everything that
- * the dashboards show.
- */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** Starts the servers of the demo on 127.0.0.1, and leaves out those that are not installed. */
 import { fileURLToPath } from 'node:url';
+import { startEtcd } from '../test/support/etcd.ts';
+import { eventually } from '../test/support/eventually.ts';
 import { freePort } from '../test/support/free-port.ts';
 import type { Gateway } from '../test/support/gateway-process.ts';
 import { startGateway } from '../test/support/gateway-process.ts';
-import type { Upstream } from '../test/support/http.ts';
 import { startUpstream } from '../test/support/http.ts';
+import { metric } from '../test/support/metrics.ts';
 import type { Prometheus } from '../test/support/prometheus.ts';
 import { startPrometheus } from '../test/support/prometheus.ts';
 import type { Redis } from '../test/support/redis.ts';
 import { startRedis } from '../test/support/redis.ts';
-import { Load } from './load.ts';
-import type { Ports } from './options.ts';
+import type { ServerName } from '../test/support/servers.ts';
+import { missingServers } from '../test/support/servers.ts';
+import { DecisionTimes } from './decision-times.ts';
+import type { Ports } from './ports.ts';
+import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
+import type { ShopLimit, Stores } from './shop.ts';
+import { CUSTOMERS, GREEDY_CLIENT, INSTANCE_COUNT, instanceConfig, shopLimits } from './shop.ts';
+
+/** The programs that the demo uses if they are installed. */
+export const SERVERS: readonly ServerName[] = ['redis-server', 'etcd', 'etcdctl', 'prometheus'];
 
 const RULES = fileURLToPath(new URL('../helm/sluice/rules/sluice.rules.yaml', import.meta.url));
-
-export interface StackOptions {
-  readonly perSecond: number;
-  readonly scrapeEveryMs: number;
-  readonly ports: Ports;
-}
+const SCRAPE_EVERY_MS = 1_000;
+const PATIENTLY = { within: 60_000, every: 200 };
+const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
+const MAX_START_ATTEMPTS = 3;
 
 export interface Stack extends AsyncDisposable {
-  readonly gateways: readonly Gateway[];
-  readonly redis: Redis;
-  readonly prometheus: Prometheus;
-  readonly load: Load;
+  readonly instances: readonly Gateway[];
+  readonly limits: readonly ShopLimit[];
+  readonly decisionTimes: DecisionTimes;
+  readonly applicationUrl: string;
+  readonly redis: Redis | undefined;
+  readonly etcdUrl: string | undefined;
+  readonly prometheus: Prometheus | undefined;
 }
 
-/** Resolves when everything runs. If something cannot start, everything else is stopped. */
-export async function startStack({ perSecond, scrapeEveryMs, ports }: StackOptions): Promise<Stack> {
-  await using parts = new AsyncDisposableStack();
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-demo-'));
-  parts.defer(() => rmSync(folder, { recursive: true, force: true }));
-  const redis = parts.use(await startRedis(ports.redis === undefined ? {} : { port: ports.redis }));
-  const service = parts.use(await startService());
-  const peerPorts = [await freePort(), await freePort()] as const;
-  const peers = join(folder, 'peers.txt');
-  writeFileSync(peers, peerPorts.map((port) => `127.0.0.1:${port}\n`).join(''));
-  const gateways: Gateway[] = [];
-  for (const i of [0, 1] as const) {
-    const listen = `127.0.0.1:${ports.gateways[i] ?? 0}`;
-    const admin = `127.0.0.1:${ports.admins[i] ?? 0}`;
-    const config = configOf(redis.url, service.url, { listen, admin, peers: `127.0.0.1:${peerPorts[i]}`, list: peers });
-    gateways.push(parts.use(await startGateway({ config })));
+/** Resolves when everything runs. If a server cannot start, stops the others and rejects. */
+export async function startStack(ports: Ports): Promise<Stack> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await startServers(ports);
+    } catch (error) {
+      // Another program can take a port after it was found free.
+      const hasLostPort = /in use|EADDRINUSE/.test(String(error));
+      if (!hasLostPort || attempt === MAX_START_ATTEMPTS) throw error;
+    }
   }
-  const prometheus = parts.use(
-    await startPrometheus({
-      targets: gateways.map(({ adminPort }) => `127.0.0.1:${adminPort}`),
-      rules: [RULES],
-      everyMs: scrapeEveryMs,
-      ...(ports.prometheus === undefined ? {} : { port: ports.prometheus }),
-    }),
-  );
-  const urls = gateways.map(({ url }) => url);
-  const load = parts.use(new Load(urls, perSecond));
-  const everything = parts.move();
-  return { gateways, redis, prometheus, load, [Symbol.asyncDispose]: () => everything.disposeAsync() };
 }
 
-/** One request in ten fails, so that the dashboards show errors. */
-async function startService(): Promise<Upstream> {
-  let served = 0;
-  return await startUpstream((_request, response) => {
-    served += 1;
-    response.writeHead(served % 10 === 0 ? 500 : 200).end('ok');
+async function startServers(ports: Ports): Promise<Stack> {
+  await using started = new AsyncDisposableStack();
+  const application = started.use(await startApplication());
+  const redis = started.use(await startOwnRedis(ports));
+  const etcd = isInstalled('etcd', 'etcdctl') ? started.use(await startEtcd()) : undefined;
+  const stores: Stores = { redisUrl: redis?.url, etcdUrl: etcd?.endpoint };
+
+  const decisionTimes = new DecisionTimes();
+  const onLogLine = (line: string): void => decisionTimes.addLogLine(line);
+  const configs = await instanceConfigs(ports, application.url, stores);
+  const starts = configs.map(async (config) => {
+    return started.use(await startGateway({ config, onLogLine }));
+  });
+  // If one instance fails, the others must be in `started` before it is disposed.
+  await Promise.allSettled(starts);
+  const instances = await Promise.all(starts);
+
+  const prometheus = started.use(await startScraping(instances, ports));
+  const haveMet = () => doAllReport(instances, ALIVE_PEERS, INSTANCE_COUNT - 1);
+  await eventually('the instances find each other', haveMet, PATIENTLY);
+  await labelClients(instances);
+
+  const servers = started.move();
+  return {
+    instances,
+    limits: shopLimits(stores),
+    decisionTimes,
+    applicationUrl: application.url,
+    redis,
+    etcdUrl: stores.etcdUrl,
+    prometheus,
+    [Symbol.asyncDispose]: () => servers.disposeAsync(),
+  };
+}
+
+/** Returns whether the circuit breakers of all running instances let checks pass to Redis. */
+export function isRedisUsed(instances: readonly Gateway[]): Promise<boolean> {
+  return doAllReport(instances, /^sluice_store_circuit_state\{state="closed"\}/, 1);
+}
+
+function isInstalled(...programs: readonly ServerName[]): boolean {
+  return missingServers(programs).length === 0;
+}
+
+function startApplication(): ReturnType<typeof startUpstream> {
+  return startUpstream((request, response) => {
+    response.writeHead(200, { 'content-type': 'text/plain' });
+    response.end(`Welcome to the shop. This is ${request.url}\n`);
   });
 }
 
-interface Addresses {
-  readonly listen: string;
-  readonly admin: string;
-  readonly peers: string;
-  /** The peer list of all instances. */
-  readonly list: string;
+/** Avoids port 6379, where other programs would store data in a Redis that the demo kills. */
+async function startOwnRedis(ports: Ports): Promise<Redis | undefined> {
+  if (!isInstalled('redis-server')) return undefined;
+  return startRedis(ports.redis === undefined ? {} : { port: ports.redis });
 }
 
-/** Limits with most sharing strategies. Only `exact` and `meshed` deny requests. */
-function configOf(redisUrl: string, service: string, { listen, admin, peers, list }: Addresses): object {
-  return {
-    listen,
-    admin: { listen: admin },
-    log: { level: 'warn', access: 'off' },
-    redis: { url: redisUrl, timeout: '2s' },
-    peers: { listen: peers, interval: '50ms', discovery: { file: list } },
-    upstreams: { app: { servers: [service] } },
-    routes: [{ name: 'all', upstream: 'app', limits: ['alone', 'watched', 'meshed', 'gossiped', 'exact'] }],
-    limits: {
-      alone: { key: 'global', rate: '10000/1s', sharing: 'local' },
-      watched: { key: 'global', rate: '1/1m', sharing: 'local', mode: 'shadow' },
-      meshed: {
-        key: 'header:x-api-key',
-        rate: '10000/1s',
-        sharing: 'mesh',
-        overrides: [{ key: 'eager', rate: '10/1s' }],
-      },
-      gossiped: { key: 'header:x-api-key', rate: '10000/1s', sharing: 'gossip' },
-      exact: { key: 'header:x-api-key', rate: '20/1s', sharing: 'redis', lease: 'auto' },
-    },
-  };
+async function instanceConfigs(ports: Ports, application: string, stores: Stores) {
+  const allPeers: string[] = [];
+  while (allPeers.length < INSTANCE_COUNT) allPeers.push(loopback(await freePort()));
+
+  const configs: object[] = [];
+  for (const [i, peer] of allPeers.entries()) {
+    const port = ports.gateways[i] ?? (await usualOrFreePort(FIRST_GATEWAY_PORT + i, ports));
+    const adminPort = ports.admins[i] ?? (await usualOrFreePort(FIRST_ADMIN_PORT + i, ports));
+    const listeners = { listen: loopback(port), admin: loopback(adminPort), peer };
+    configs.push(instanceConfig({ ...listeners, allPeers, application }, stores));
+  }
+  return configs;
+}
+
+async function startScraping(instances: readonly Gateway[], ports: Ports) {
+  if (!isInstalled('prometheus')) return undefined;
+  return startPrometheus({
+    targets: instances.map(({ adminPort }) => loopback(adminPort)),
+    rules: [RULES],
+    everyMs: SCRAPE_EVERY_MS,
+    port: ports.prometheus ?? (await usualOrFreePort(PROMETHEUS_PORT, ports)),
+  });
+}
+
+/** Returns whether a metric has this value on all instances that are still running. */
+async function doAllReport(instances: readonly Gateway[], series: RegExp, value: number) {
+  const running = instances.filter((instance) => instance.exit() === undefined);
+  const values = await Promise.all(running.map(({ adminUrl }) => metric(adminUrl, series)));
+  return values.every((reported) => reported === value);
+}
+
+/** Without a label, the dashboard shows the hash of an API key. Instances share the labels. */
+async function labelClients([instance]: readonly Gateway[]): Promise<void> {
+  for (const client of [...CUSTOMERS, GREEDY_CLIENT]) {
+    const response = await fetch(`${instance?.adminUrl}/v1/customers/${client}`, {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ label: client }),
+    });
+    if (!response.ok) throw new Error(`cannot label ${client}: ${await response.text()}`);
+  }
+}
+
+function loopback(port: number): string {
+  return `127.0.0.1:${port}`;
 }

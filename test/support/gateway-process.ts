@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { end, hasEnded, spawnOwned } from './child.ts';
 import type { MemoryLimit } from './memory-limit.ts';
@@ -35,6 +36,8 @@ export interface GatewayOptions {
   readonly memory?: MemoryLimit;
   /** Milliseconds to wait until it listens. Default 60,000. */
   readonly readyWithin?: number;
+  /** Receives every line of standard output. */
+  readonly onLogLine?: (line: string) => void;
 }
 
 export interface Gateway extends AsyncDisposable {
@@ -75,6 +78,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const args = ['run', ...(configFile === undefined ? [] : ['--config', configFile]), ...(options.args ?? [])];
   const child = spawnSluice(args, options);
   const output = collect(child);
+  if (options.onLogLine !== undefined && child.stdout !== null) {
+    createInterface({ input: child.stdout }).on('line', options.onLogLine);
+  }
   const dispose = async (): Promise<number | null> => {
     const code = await end(child, 'SIGTERM', 30_000);
     rmSync(dir, { recursive: true, force: true });

@@ -1,0 +1,77 @@
+/** Formats what the demo prints, apart from the story. Lines fit into 80 columns. */
+import type { Grafana } from './grafana.ts';
+import { GREEDY_CLIENT, QUOTA } from './shop.ts';
+import type { Stack } from './stack.ts';
+import type { LimitResult, Reply, Round } from './traffic.ts';
+
+const NAME_WIDTH = 12;
+const COLUMN_WIDTHS = [10, 16, 29];
+
+/** Returns one line for each server: its address, or why it is left out. */
+export function addressLines(stack: Stack, grafana: Grafana | undefined): string[] {
+  const { instances, applicationUrl, redis, etcdUrl, prometheus } = stack;
+  const line = (name: string, text: string): string => `${name.padEnd(NAME_WIDTH)}${text}`;
+  const withoutGrafana = 'left out: import helm/sluice/dashboards/*.json into yours';
+  const grafanaText = grafana === undefined ? withoutGrafana : `${grafana.url}/dashboards`;
+
+  return [
+    ...instances.map(({ url, adminUrl }, i) => {
+      return line(`instance ${i + 1}`, `${url}   dashboard ${adminUrl}`);
+    }),
+    line('shop', applicationUrl),
+    line('Redis', redis?.url ?? 'not installed (redis-server): search shares by random-leaders'),
+    line('etcd', etcdUrl ?? 'not installed (etcd, etcdctl): checkout shares by random-leaders'),
+    line('Prometheus', prometheus?.url ?? 'not installed (prometheus): left out, and Grafana too'),
+    ...(prometheus === undefined ? [] : [line('Grafana', grafanaText)]),
+  ];
+}
+
+/** Returns what the instances have allowed in a round, and how the clients have fared. */
+export function roundLines({ limits, greedyReplies, customerReplies }: Round): string[] {
+  const served = `Customers: ${share(customerReplies, 'allowed')} requests served.`;
+  const failures = failureLines([...customerReplies, ...greedyReplies]);
+  if (limits.length === 0) return [served, ...failures];
+
+  const isBlocked = greedyReplies.some(({ outcome }) => outcome === 'blocked');
+  const fate = isBlocked ? 'blocked' : 'throttled';
+  return [
+    tableRow(['limit', 'sharing', `allowed for ${GREEDY_CLIENT}`, 'decision: median (p99)']),
+    ...limits.map(limitRow),
+    `${served} ${GREEDY_CLIENT}: ${share(greedyReplies, fate)} ${fate}.`,
+    ...lateLines(limits),
+    ...failures,
+  ];
+}
+
+function limitRow({ limit, allowed, latency }: LimitResult): string {
+  const total = allowed.reduce((sum, count) => sum + count, 0);
+  return tableRow([
+    limit.name,
+    limit.sharing,
+    `${allowed.join(' + ')} = ${total} of ${QUOTA}`,
+    latency === undefined ? '-' : `${duration(latency.median)} (${duration(latency.p99)})`,
+  ]);
+}
+
+function lateLines(limits: readonly LimitResult[]): string[] {
+  const late = limits.reduce((sum, { lateCount }) => sum + lateCount, 0);
+  return late === 0 ? [] : [`The machine is busy: ${late} responses came too late for these sums.`];
+}
+
+function failureLines(replies: readonly Reply[]): string[] {
+  const failures = replies.filter(({ outcome }) => outcome === 'failed');
+  const [first] = failures;
+  return first === undefined ? [] : [`${failures.length} requests failed: ${first.cause}`];
+}
+
+function tableRow(cells: readonly string[]): string {
+  return cells.map((cell, column) => cell.padEnd(COLUMN_WIDTHS[column] ?? cell.length)).join('');
+}
+
+function share(replies: readonly Reply[], wanted: Reply['outcome']): string {
+  return `${replies.filter(({ outcome }) => outcome === wanted).length} of ${replies.length}`;
+}
+
+function duration(ms: number): string {
+  return `${ms.toFixed(ms < 1 ? 2 : 1)} ms`;
+}
