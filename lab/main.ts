@@ -1,10 +1,12 @@
 /** The command line of the lab: `npm run lab` */
+import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { createProgram, print, runProgram, usageError } from '../src/cli/program.ts';
 import { reasonOf, SluiceError } from '../src/core/errors.ts';
-import { SHARING_NAMES } from '../src/core/sharings.ts';
+import { isReplicated, SHARING_NAMES } from '../src/core/sharings.ts';
 import { didYouMean } from '../src/core/suggest.ts';
-import { parseDuration } from '../src/core/units.ts';
+import { formatDuration, parseDuration, parseRate } from '../src/core/units.ts';
 import { formatConclusion } from './conclusion.ts';
 import { describeScenario, SCENARIOS } from './scenarios.ts';
 import type { Run } from './simulate.ts';
@@ -27,9 +29,11 @@ interface Flags {
 }
 
 const MAX_INSTANCES = 500;
-/** One size keeps the command without arguments at a few seconds of CPU time. */
+/** The largest `peers.interval` that the configuration accepts. */
+const MAX_INTERVAL_SECONDS = 10;
+/** With one number of instances, the command without arguments takes only a few seconds. */
 const DEFAULT_INSTANCES = '16';
-/** A line needs several sizes. */
+/** A line in a chart needs several numbers of instances. */
 const DEFAULT_PLOT_INSTANCES = '4,8,16,32,64';
 const DEFAULT_PLOT_FILE = 'lab.svg';
 
@@ -70,7 +74,10 @@ async function run(flags: Flags): Promise<void> {
   if (svgFile !== undefined && runs.every(({ sharing }) => sharing === 'local')) {
     throw usageError('--svg: local is not drawn (add another strategy to --sharing)');
   }
-  // An invalid name must not be noticed after minutes.
+  if (jsonFile && svgFile && resolve(jsonFile) === resolve(svgFile)) {
+    throw usageError('--json and --svg name the same file (give each its own)');
+  }
+  // Appending nothing reveals a file that cannot be written, before minutes of simulation.
   for (const file of [jsonFile, svgFile]) if (file !== undefined) write(file, '', 'a');
 
   const notes = describeScenario(flags.scenario.trim());
@@ -114,8 +121,8 @@ function runsOf(flags: Flags): Run[] {
   const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
   const sizes = (flags.instances ?? defaultSizes).split(',');
   const instances = sizes.map((text) => numberFrom(text, '--instances', 2, MAX_INSTANCES));
-  durationFrom(flags.interval, '--interval', 10);
-  const { interval } = flags;
+  const interval = flags.interval.trim();
+  checkInterval(interval, scenario, sharings.find(isReplicated));
   const durationMs = flags.duration === undefined ? undefined : durationFrom(flags.duration, '--duration', 100);
   const first = numberFrom(flags.seed, '--seed', 0, 2 ** 31);
   const seeds = Array.from({ length: numberFrom(flags.runs, '--runs', 1, 1_000) }, (_, i) => first + i);
@@ -143,6 +150,29 @@ function durationFrom(text: string, flag: string, min: number): number {
   const ms = parseDuration(text.trim());
   if (ms !== undefined && ms >= min) return ms;
   throw usageError(`${flag}: ${JSON.stringify(text)} is not a duration of at least ${min}ms`);
+}
+
+/**
+ * Rejects an interval that the configuration of the simulated instances would not accept.
+ *
+ * @param replicated the name of a simulated strategy that broadcasts its counts, if there is any
+ * @throws SluiceError SLUICE_USAGE
+ */
+function checkInterval(text: string, scenario: string, replicated: string | undefined): void {
+  const ms = durationFrom(text, '--interval', 10);
+  if (ms > MAX_INTERVAL_SECONDS * 1_000) {
+    throw usageError(`--interval: ${JSON.stringify(text)} is longer than ${MAX_INTERVAL_SECONDS}s`);
+  }
+
+  const rateText = SCENARIOS[scenario]?.limit.rate;
+  const rate = rateText === undefined ? undefined : parseRate(rateText);
+  assert(rate !== undefined, `the scenario ${scenario} has no valid rate`);
+
+  const maxMs = Math.floor(rate.windowMs / 2);
+  if (replicated !== undefined && ms > maxMs) {
+    const bound = `${formatDuration(maxMs)}, half the window of ${rateText}`;
+    throw usageError(`--interval: ${replicated} needs at most ${bound}`);
+  }
 }
 
 function write(file: string, text: string, flag: 'w' | 'a' = 'w'): void {

@@ -123,6 +123,9 @@ describe('the lab', () => {
     [['--instances', '1'], /--instances: "1" is not a whole number from 2 to 500/],
     [['--sharing', 'local', '--svg'], /--svg: local is not drawn/],
     [['--interval', '5'], /--interval: "5" is not a duration of at least 10ms/],
+    [['--interval', '600ms'], /--interval: mesh needs at most 500ms, half the window of 1000\/1s/],
+    [['--interval', '11s'], /--interval: "11s" is longer than 10s/],
+    [['--json', '/nowhere/a', '--svg', '/nowhere/./a'], /--json and --svg name the same file/],
     [['--json', '/nowhere/a.json', '--instances', '2', '--sharing', 'local'], /cannot write \/nowhere\/a.json/],
   ] as const) {
     it(`reports an error in one line: ${args.join(' ')}`, async () => {
