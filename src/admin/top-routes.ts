@@ -2,6 +2,7 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../limiter/callers.ts';
 import type { Summary, TopSummary } from '../telemetry/top-keys.ts';
+import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { some, timeText } from './instance-routes.ts';
@@ -110,7 +111,7 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
       },
     },
     async ({ query: { limit, count, fleet } }) => {
-      const own = deps.top(limit);
+      const own = limit === ALL_LIMITS ? undefined : deps.top(limit);
       if (own === undefined) throw new ProblemError(unknownLimit(limit, deps));
       const report = fleet === 'true' ? await topOfAll(limit, deps) : undefined;
       const { requested, denied, used } = report ?? own;

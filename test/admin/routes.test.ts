@@ -407,6 +407,11 @@ describe('the busiest keys', () => {
     assert.equal(other.status, 400);
   });
 
+  it('are not served under the name that instances use for all limits', async () => {
+    await using running = await startAdmin({ top: () => top });
+    assert.equal((await running.call({ path: '/v1/top?limit=*' })).status, 404);
+  });
+
   it('are rejected in one line if a parameter is invalid', async () => {
     await using running = await startAdmin();
     for (const query of ['', '?limit=per-client&count=0', '?limit=per-client&count=101', '?limit=per-client&cuont=3']) {
