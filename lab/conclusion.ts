@@ -6,9 +6,9 @@ import type { Result } from './threads.ts';
 
 /** A longer decision is a noticeable part of a typical response time. */
 const MAX_P99_MS = 5;
-/** Of all instances together. A mesh with the default interval exceeds it above 32 instances. */
+/** All instances together may send this many. A mesh of over 32 instances sends more. */
 const MAX_MESSAGES_PER_SECOND = 10_000;
-/** Errors that differ by at most this fraction count as equal, because seeds differ as much. */
+/** Errors within 0.1 percentage points count as equal, because another seed changes as much. */
 const SAME_ERROR = 0.001;
 
 /** A restriction that rules out some strategies. */
@@ -86,6 +86,7 @@ function messagesOf({ measures }: Result): number {
   return measures.messagesPerSecond;
 }
 
+/** Returns the sum of excess and false denials, as a fraction. */
 function errorOf({ measures }: Result): number {
   return measures.excess + measures.falseDenials;
 }

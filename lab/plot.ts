@@ -25,9 +25,27 @@ interface Panel {
 
 /** `local` is missing: it shares nothing, and its excess would flatten all other lines. */
 const SERIES: readonly Series[] = [
-  { sharing: 'redis', way: 'distributed cache', color: '#e5484d', symbol: 'circle', dashes: 'none' },
-  { sharing: 'mesh', way: 'full mesh', color: '#3b82f6', symbol: 'square', dashes: 'none' },
-  { sharing: 'gossip', way: 'gossip protocol', color: '#c98500', symbol: 'triangle', dashes: '7 7' },
+  {
+    sharing: 'redis',
+    way: 'distributed cache',
+    color: '#e5484d',
+    symbol: 'circle',
+    dashes: 'none',
+  },
+  {
+    sharing: 'mesh',
+    way: 'full mesh',
+    color: '#3b82f6',
+    symbol: 'square',
+    dashes: 'none',
+  },
+  {
+    sharing: 'gossip',
+    way: 'gossip protocol',
+    color: '#c98500',
+    symbol: 'triangle',
+    dashes: '7 7',
+  },
   {
     sharing: 'leader',
     way: 'coordination service',

@@ -1,4 +1,4 @@
-/** Results as a table for the terminal. Columns have fixed widths, so rows can appear one by one. */
+/** Formats results as a table. Columns have fixed widths, so rows can appear one by one. */
 import assert from 'node:assert/strict';
 import { SHARING_NAMES } from '../src/core/sharings.ts';
 import { showCount, showPart, showSeconds } from '../src/replay/numbers.ts';

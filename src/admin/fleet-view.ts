@@ -37,7 +37,7 @@ export class FleetView {
   readonly #deps: AdminDeps;
   readonly #collector: Collector;
   #latest: Promise<FleetState> | undefined;
-  /** On the monotonic clock. Infinity while a round is running. */
+  /** The monotonic time until which `#latest` is reused; infinity while a round is running. */
   #expiresAt = 0;
 
   constructor(deps: AdminDeps, collector: Collector) {
@@ -73,19 +73,23 @@ export class FleetView {
     return { tops, denyingLimits, instances, missing: known - instances };
   }
 
-  /** Waits for the overview only if there are too many limits to collect all of them. */
+  /**
+   * Collects the busiest keys of each limit. If there are more than {@link MAX_TOPS} limits, it
+   * first waits for the overview, to choose the limits that deny the most requests.
+   */
   async #topsOf(overview: Promise<FleetTop>): Promise<Map<string, FleetTop>> {
-    let limits = this.#deps.limits();
-    if (limits.length > MAX_TOPS) {
+    let names = this.#deps.limits().map(({ name }) => name);
+    if (names.length > MAX_TOPS) {
       const { denied, requested } = await overview;
       const denials = countsIn(denied);
       const requests = countsIn(requested);
-      limits = limits
-        .toSorted((a, b) => denials(b.name) - denials(a.name) || requests(b.name) - requests(a.name))
-        .slice(0, MAX_TOPS);
+      const mostDeniedFirst = (a: string, b: string): number => {
+        return denials(b) - denials(a) || requests(b) - requests(a);
+      };
+      names = names.toSorted(mostDeniedFirst).slice(0, MAX_TOPS);
     }
 
-    const tops = limits.map(async ({ name }) => [name, await this.#collector.collect(name)] as const);
+    const tops = names.map(async (name) => [name, await this.#collector.collect(name)] as const);
     return new Map(await Promise.all(tops));
   }
 

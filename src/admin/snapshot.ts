@@ -23,7 +23,11 @@ const MAX_LINE_LENGTH = 400;
 
 type Peer = Snapshot['peers']['peers'][number];
 
-/** @param fleet undefined: the busiest keys are those of this instance */
+/**
+ * Returns everything that the dashboard shows.
+ *
+ * @param fleet if undefined, the snapshot has only the busiest keys of this instance
+ */
 export function snapshot(deps: AdminDeps, history: History, fleet: FleetState | undefined): Snapshot {
   const { totals, rates } = history.read();
   const { ready, reasons } = deps.readiness();
@@ -106,11 +110,18 @@ function snapshotLimits(
   const limits = deps.limits().map((limit) => {
     const { allowed = 0, denied = 0, shadowDenied = 0 } = totals.limits.get(limit.name) ?? {};
     const now = rates.limit(limit.name);
-    return { limit, now, denies: now.denied + now.shadowDenied > 0, decisions: allowed + denied + shadowDenied };
+    return {
+      limit,
+      now,
+      hasFleetTop: fleet?.tops.has(limit.name) === true,
+      denies: now.denied + now.shadowDenied > 0,
+      decisions: allowed + denied + shadowDenied,
+    };
   });
-  const isCollected = ({ limit }: (typeof limits)[number]) => Number(fleet?.tops.has(limit.name) === true);
+
   const first = limits.toSorted(
-    (a, b) => isCollected(b) - isCollected(a) || Number(b.denies) - Number(a.denies) || b.decisions - a.decisions,
+    (a, b) =>
+      Number(b.hasFleetTop) - Number(a.hasFleetTop) || Number(b.denies) - Number(a.denies) || b.decisions - a.decisions,
   );
   const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
   const shown = new Set(first.slice(0, MAX_LIMITS));

@@ -97,7 +97,10 @@ function fromFile(file: string, flags: RunFlags): Loaded | undefined {
   return { ...loaded, source: { file, ...listeners }, warnings };
 }
 
-/** @throws SluiceError SLUICE_USAGE if the flag is given, but is not an address */
+/**
+ * Returns the address of a flag, or undefined if the flag is not given.
+ * @throws SluiceError SLUICE_USAGE if the text is not an address
+ */
 function parseAddressFlag(flag: string, text: string | undefined, read: typeof readAddress): Address | undefined {
   if (text === undefined) return undefined;
   const reading = read(text);
@@ -129,7 +132,14 @@ async function serve(
     const onChange = (): void => void reload();
     const watcher =
       'file' in source
-        ? new FileWatcher({ file: source.file, subject: 'configuration file', text, clock, logger, onChange })
+        ? new FileWatcher({
+            file: source.file,
+            subject: 'configuration file',
+            text,
+            clock,
+            logger,
+            onChange,
+          })
         : undefined;
     if (watcher) await watcher.start();
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);

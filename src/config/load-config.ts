@@ -92,6 +92,7 @@ export function loadConfig(text: string, fileName: string, env: Env, flags: List
   // The flags apply before the checks, so that `--admin` cannot open a listener without a token.
   const admin = { ...value.admin, listen: flags.admin ?? value.admin.listen };
   const file = { ...value, listen: flags.listen ?? value.listen, admin };
+  // The checks need a position for each value. `locate` replaces it with the name of the flag.
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const warnings = new ConfigErrorList(fileName, plain);

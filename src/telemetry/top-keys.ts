@@ -70,7 +70,8 @@ export class TopKeys {
     const limitsBy = (kind: keyof Period['totals']): Summary => {
       const keys = Array.from(this.#limits.keys(), (limit) => {
         const { current, previous } = this.#countsOf(limit);
-        return { key: limit, count: current.totals[kind] + (previous?.totals[kind] ?? 0), error: 0 };
+        const count = current.totals[kind] + (previous?.totals[kind] ?? 0);
+        return { key: limit, count, error: 0 };
       });
       return { keys: keys.filter(({ count }) => count > 0).sort(mostFirst), floor: 0 };
     };
