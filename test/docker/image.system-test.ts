@@ -174,7 +174,8 @@ describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and ch
   });
 
   it('starts as /bin/ratelimit with any user, and reads the environment variables of envoyproxy/ratelimit', async () => {
-    const child = start(root, { ...image, User: '65534:65534' }, ['/bin/ratelimit']);
+    const Env = [...image.Env, 'REDIS_URL=redis:no-port'];
+    const child = start(root, { ...image, Env, User: '65534:65534' }, ['/bin/ratelimit']);
     const output = outputOf(child);
     await new Promise((resolve) => child.once('close', resolve));
     assert.match(output.stderr, /^sluice: "\$\{REDIS_URL\}" has an invalid value/);
