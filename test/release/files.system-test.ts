@@ -108,7 +108,7 @@ it('npm version replaces the start from a clone in all pages', () => {
     execFileSync(process.execPath, ['release/prepare.ts'], { cwd: dir });
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');
     assert.match(readme, /^npx sluice-gateway --upstream /m);
-    assert.doesNotMatch(readme, /npm ci|<!--/);
+    assert.doesNotMatch(readme, /npm start|<!--/);
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }
