@@ -1,0 +1,73 @@
+/** Imports between the folders and files at the top of src/ point one way. */
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import { describe, it } from 'node:test';
+import type { SourceImport } from '../support/source-imports.ts';
+import { sourceImports } from '../support/source-imports.ts';
+
+/** A layer imports only from itself and from the layers before it. */
+const LAYERS = [
+  'core',
+  'algorithms',
+  'config',
+  'telemetry',
+  'cluster',
+  'sharing',
+  'limiter',
+  'proxy',
+  'admin',
+  'services',
+  'create-limiter.ts',
+  'library',
+  'data-plane.ts',
+  'warm-up.ts',
+  'workers',
+  'replay',
+  'reloader.ts',
+  'app.ts',
+  'cli',
+  'main.ts',
+];
+
+/** The only files outside src/ that it imports: the version, and the published types. */
+const OUTSIDE = ['../package.json', '../types/index.d.ts'];
+
+/** The layers before the library that applications must not load. */
+const SERVERS = /^(admin|services|proxy\/(gateway\.ts|exchange\.ts|forwarding|upstreams))/;
+
+describe('the layers of src/', () => {
+  const imports = sourceImports();
+  const layerOf = (path: string): string => path.replace(/\/.*/, '');
+
+  function assertNoImport(isForbidden: (found: SourceImport) => boolean): void {
+    const forbidden = imports.filter(isForbidden);
+    const messages = forbidden.map(({ file, target }) => `${file} imports ${target}`);
+    assert.deepEqual(messages, []);
+  }
+
+  it('are all listed', () => {
+    const names = readdirSync(new URL('../../src', import.meta.url));
+    assert.deepEqual(names.filter((name) => !name.startsWith('.')).sort(), LAYERS.toSorted());
+  });
+
+  it('import only from earlier layers', () => {
+    assertNoImport(({ file, target, isFile }) => {
+      const allowed = LAYERS.slice(0, LAYERS.indexOf(layerOf(file)) + 1);
+      return isFile && !allowed.includes(layerOf(target)) && !OUTSIDE.includes(target);
+    });
+  });
+
+  it('keep the algorithms pure, without a clock or I/O', () => {
+    assertNoImport(({ file, target }) => layerOf(file) === 'algorithms' && isBuiltin(target));
+  });
+
+  it('keep the proxy and the admin server out of the library for applications', () => {
+    assertNoImport(({ file, target }) => layerOf(file) === 'library' && SERVERS.test(target));
+  });
+
+  it('keep the library for applications out of the program', () => {
+    const isLibrary = (path: string): boolean => layerOf(path) === 'library';
+    assertNoImport(({ file, target }) => !isLibrary(file) && isLibrary(target));
+  });
+});
