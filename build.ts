@@ -25,14 +25,15 @@ export const bundleOptions = {
   },
 } satisfies BuildOptions;
 
-async function buildPackage(): Promise<void> {
-  rmSync('dist', { recursive: true, force: true });
+/** Replaces the contents of the folder `dist` with the bundles, their types, licenses and SBOM. */
+export async function buildBundles(dist: string): Promise<void> {
+  rmSync(dist, { recursive: true, force: true });
 
   // Commands load only the chunks that they need. Chunks that workers and threads start from are in the same folder.
   const program = await build({
     ...bundleOptions,
     entryPoints: ['src/main.ts'],
-    outdir: 'dist',
+    outdir: dist,
     format: 'esm',
     splitting: true,
     // Some dependencies are CommonJS modules, which call it.
@@ -43,7 +44,7 @@ async function buildPackage(): Promise<void> {
   const library = await build({
     ...bundleOptions,
     entryPoints: ['src/library/index.ts'],
-    outfile: 'dist/index.cjs',
+    outfile: join(dist, 'index.cjs'),
     format: 'cjs',
     external: ['ioredis'],
     logOverride: { 'empty-import-meta': 'silent' },
@@ -56,12 +57,14 @@ async function buildPackage(): Promise<void> {
       ].join('\n'),
     },
   });
-  writeFileSync('dist/index.mjs', "export { createLimiter } from './index.cjs';\n");
-  for (const file of ['dist/index.d.mts', 'dist/index.d.cts']) copyFileSync('types/index.d.ts', file);
+  writeFileSync(join(dist, 'index.mjs'), "export { createLimiter } from './index.cjs';\n");
+  for (const file of ['index.d.mts', 'index.d.cts']) {
+    copyFileSync('types/index.d.ts', join(dist, file));
+  }
 
   const packages = bundledPackages(program.metafile, library.metafile);
-  writeFileSync('dist/THIRD-PARTY-LICENSES', licenses(packages));
-  writeFileSync('dist/sbom.cdx.json', sbom(packages));
+  writeFileSync(join(dist, 'THIRD-PARTY-LICENSES'), licenses(packages));
+  writeFileSync(join(dist, 'sbom.cdx.json'), sbom(packages));
 }
 
 interface BundledPackage {
@@ -122,4 +125,4 @@ export function sbom(packages: readonly BundledPackage[]): string {
   return `${JSON.stringify({ ...document, components }, undefined, 1)}\n`;
 }
 
-if (import.meta.main) await buildPackage();
+if (import.meta.main) await buildBundles('dist');

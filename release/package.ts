@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { argv, env } from 'node:process';
 import manifest from '../package.json' with { type: 'json' };
+import { buildNpmPackage } from './npm-package.ts';
 
 const { name, version } = manifest;
 const tag = `v${version}`;
@@ -28,12 +29,7 @@ const folder = mkdtempSync(join(tmpdir(), 'sluice-release-'));
 const run = (program: string, ...args: readonly string[]) =>
   execFileSync(program, args, { stdio: ['ignore', 'ignore', 'inherit'] });
 try {
-  // npm accepts a proof of origin only for a package that names its repository.
-  run('npm', 'pack', '--pack-destination', folder);
-  run('tar', '-xzf', join(folder, `${name}-${version}.tgz`), '-C', folder);
-  const source = { repository: { type: 'git', url: `git+${github}.git` } };
-  writeFileSync(join(folder, 'package/package.json'), JSON.stringify({ ...manifest, ...source }, undefined, 2));
-  run('npm', 'pack', join(folder, 'package'), '--ignore-scripts', '--pack-destination', output);
+  await buildNpmPackage(output, github);
 
   const chart = join(folder, 'sluice');
   cpSync('helm/sluice', chart, { recursive: true });

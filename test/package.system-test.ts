@@ -18,11 +18,7 @@ import type { Redis } from './support/redis.ts';
 import { startRedis } from './support/redis.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
-const { dependencies, engines, version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
-  dependencies: object;
-  engines: { node: string };
-  version: string;
-};
+const { engines, version }: { engines: { node: string }; version: string } = manifestIn(ROOT);
 const SUPPORTED = engines.node.match(/\d+\.\d+\.\d+/g) ?? [];
 const [OLDEST = ''] = SUPPORTED;
 const UNSUPPORTED = ['10.24.1', '20.20.2'];
@@ -63,6 +59,10 @@ test.each([undefined, process.env.REDIS_URL])('Redis: %s', async (redis) => {
 });
 `;
 
+function manifestIn(folder: string) {
+  return JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+}
+
 async function npm(cwd: string, ...args: readonly string[]): Promise<void> {
   await promisify(execFile)('npm', [...args, '--loglevel=error', '--no-audit', '--no-fund'], { cwd });
 }
@@ -78,15 +78,17 @@ describe('the npm package', { concurrency: 3 }, () => {
   const anyPort = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
   let redis: Redis;
 
+  async function installPackage(): Promise<void> {
+    await promisify(execFile)('npm', ['run', 'package', '--', dir], { cwd: ROOT });
+    await npm(app, 'install', '--prefix', app, archive);
+  }
+
   before(async () => {
     redis = await startRedis();
     for (const folder of [app, tools]) mkdirSync(folder, { recursive: true });
     const build = `node-${process.platform}-${process.arch}`;
     const releases = [...SUPPORTED, ...UNSUPPORTED].map((release) => `node-${release}@npm:${build}@${release}`);
-    await Promise.all([
-      npm(dir, 'install', '--prefix', join(dir, 'tools'), ...releases, 'jest@30'),
-      npm(ROOT, 'pack', '--pack-destination', dir).then(() => npm(app, 'install', '--prefix', app, archive)),
-    ]);
+    await Promise.all([npm(dir, 'install', '--prefix', join(dir, 'tools'), ...releases, 'jest@30'), installPackage()]);
     writeFileSync(join(app, 'app.cjs'), APPLICATION);
     writeFileSync(join(app, 'limiter.test.js'), JEST_TEST);
   });
@@ -153,8 +155,21 @@ describe('the npm package', { concurrency: 3 }, () => {
     assert.match(stderr, /^Error: sluice-gateway requires Node\.js 22\.13 or later, not v20\.20\.2$/m);
   });
 
-  it('installs only ioredis', () => {
-    assert.deepEqual(Object.keys(dependencies), ['ioredis']);
+  it('installs only ioredis, in the version that the tests use', () => {
+    const published = manifestIn(join(app, 'node_modules/sluice-gateway'));
+    const tested = manifestIn(join(ROOT, 'node_modules/ioredis'));
+    assert.deepEqual(published.dependencies, { ioredis: tested.version });
+  });
+
+  it('can be published, and has no settings for development', () => {
+    const published = manifestIn(join(app, 'node_modules/sluice-gateway'));
+    for (const field of ['private', 'scripts', 'devDependencies', 'allowScripts']) {
+      assert.equal(published[field], undefined, field);
+    }
+  });
+
+  it('is not built by npm pack, which names the right command', async () => {
+    await assert.rejects(npm(ROOT, 'pack', '--dry-run'), /Use: npm run package/);
   });
 
   it('runs with npx, without a cache', async (t) => {
