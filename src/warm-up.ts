@@ -18,7 +18,11 @@ import {
 
 /** With a single gateway, V8 would compile code for this one only, and again for the next. */
 const GATEWAYS = 4;
-const DURATION_MS = 225;
+const ROUND_MS = 225;
+/** V8 compiles code after a number of calls, so a busy machine needs more than one round. */
+const MIN_REQUESTS_PER_GATEWAY = 250;
+/** Limits the delay of the start to about nine seconds. */
+const MAX_ROUNDS_PER_GATEWAY = 10;
 const CONNECTIONS = 16;
 /** `exclusive`: other workers do not accept connections to it. */
 const LOOPBACK = { host: '127.0.0.1', port: 0, exclusive: true };
@@ -39,9 +43,10 @@ function callOn(stream: number): string {
 }
 
 /**
- * Sends requests through temporary gateways for a second, until V8 has compiled the code: the first 1,000 requests of a
- * process take several times as long as later ones. These requests reach no upstream, and are not charged, counted or
- * logged. Never rejects.
+ * Sends requests through temporary gateways until V8 has compiled the code: the first 1,000
+ * requests of a process take several times as long as later ones. This takes a second, or longer on
+ * a busy machine. The requests reach no upstream, and are not charged, counted or logged. Never
+ * rejects.
  */
 export async function warmUp(options: DataPlaneOptions): Promise<void> {
   if (process.env['SLUICE_WARM_UP'] === 'off') return;
@@ -69,6 +74,7 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
         supervisorStrategies: undefined,
       });
       const { port } = await dataPlane.listen();
+      const enoughRequests = requests + MIN_REQUESTS_PER_GATEWAY;
       const clients = Array.from({ length: CONNECTIONS }, () => {
         let calls = 0;
         const next = (): string => {
@@ -79,7 +85,11 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
         client.write(next(), 'latin1');
         return client;
       });
-      await new Promise<void>((resolve) => clock.after(DURATION_MS, resolve));
+
+      for (let round = 0; round < MAX_ROUNDS_PER_GATEWAY && requests < enoughRequests; round++) {
+        await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+      }
+
       for (const client of clients) client.destroy();
       await dataPlane.drain();
       await dataPlane.close();
