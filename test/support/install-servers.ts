@@ -106,8 +106,7 @@ function installRatelimit(target: string): boolean {
   stderr.write("compiling Envoy's rate limit service, which can take minutes\n");
   const version = 'v1.4.1-0.20260122083618-3fb702589d36';
   const args = ['install', `github.com/envoyproxy/ratelimit/src/service_cmd@${version}`];
-  // Tests run at the same time.
-  if (!run('nice', ['-n', '19', 'go', ...args], { GOBIN: target })) return false;
+  if (!run('go', args, { GOBIN: target })) return false;
   renameSync(join(target, 'service_cmd'), join(target, 'ratelimit'));
   return true;
 }

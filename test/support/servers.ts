@@ -87,7 +87,7 @@ const SERVERS = {
 export type ServerName = keyof typeof SERVERS;
 
 /** Servers for `npm test`. */
-export const TEST_SERVERS: readonly ServerName[] = [
+const TEST_SERVERS: readonly ServerName[] = [
   'redis-server',
   'redis-cli',
   'openssl',
@@ -104,7 +104,7 @@ export const TEST_SERVERS: readonly ServerName[] = [
 ];
 
 /** Additional servers for `npm run test:system`. */
-export const SYSTEM_SERVERS: readonly ServerName[] = [
+const SYSTEM_SERVERS: readonly ServerName[] = [
   'nft',
   'ip',
   'caddy',
@@ -130,7 +130,17 @@ export const SYSTEM_SERVERS: readonly ServerName[] = [
 ];
 
 /** Additional servers for `npm run test:system`. Without them, it skips tests even if `CI` is set. */
-export const OPTIONAL_SERVERS: readonly ServerName[] = ['llama-server', 'envoy', 'ratelimit', 'actionlint'];
+const OPTIONAL_SERVERS: readonly ServerName[] = ['llama-server', 'envoy', 'ratelimit', 'actionlint'];
+
+/** Returns the servers that `npm test` or `npm run test:system` needs. */
+export function serversFor(kind: 'test' | 'system'): readonly ServerName[] {
+  return kind === 'test' ? TEST_SERVERS : [...TEST_SERVERS, ...SYSTEM_SERVERS, ...OPTIONAL_SERVERS];
+}
+
+/** Whether the tests of a missing server are skipped. Otherwise, they fail. */
+export function mayBeMissing(name: ServerName): boolean {
+  return process.env['CI'] === undefined || OPTIONAL_SERVERS.includes(name);
+}
 
 /** Servers for `npm run bench`. */
 export const BENCH_SERVERS: readonly ServerName[] = [
@@ -169,9 +179,8 @@ export function findServer(name: ServerName): string | undefined {
   return candidates.find((path) => isUsable(path, server.file === undefined ? constants.X_OK : constants.R_OK));
 }
 
-/** A server is not installed. `test/run.ts` recognizes it by its code, and skips the test. */
+/** A server is not installed. `skip-without-servers.ts` skips the test that throws this error. */
 export class MissingServerError extends Error {
-  readonly code = 'SLUICE_MISSING_SERVER';
   readonly server: ServerName;
 
   constructor(server: ServerName) {

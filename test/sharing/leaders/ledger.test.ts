@@ -13,8 +13,9 @@ import type { Group, Reply } from '../../../src/sharing/redis/check-batch.ts';
 import { encodeBatch, PolicyTable } from '../../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
+import { randomRuns } from '../../support/random-runs.ts';
 
-const HISTORIES = Number(process.env['SLUICE_RUNS'] ?? 100);
+const HISTORIES = randomRuns(1_000);
 const CALLS = 60;
 
 const POLICIES: Readonly<Record<string, Policy>> = {

@@ -1,0 +1,87 @@
+/** Runs the command of `npm test` on small test files that misbehave. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempDisposableSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { describe, it } from 'node:test';
+
+const ROOT = join(import.meta.dirname, '../..');
+const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+
+const IMPORTS = `
+  import { spawn } from 'node:child_process';
+  import { createServer } from 'node:net';
+  import { after, before, describe, it } from 'node:test';
+  import { MissingServerError } from './support/servers.ts';
+`;
+
+/** Runs `source` as the only test file, with short deadlines, where PATH has no servers. */
+async function run(source: string, env: NodeJS.ProcessEnv = {}): Promise<{ status: number; output: string }> {
+  using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-test-scripts-'));
+  mkdirSync(join(project.path, 'test'));
+  symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
+  writeFileSync(join(project.path, 'package.json'), '{ "type": "module" }');
+  writeFileSync(join(project.path, 'test/example.test.ts'), IMPORTS + source);
+
+  const command = scripts.test.replace(/--test-timeout=\d+/, '--test-timeout=5000');
+  const runner = spawn('/bin/sh', ['-c', `${command} 2>&1`], {
+    cwd: project.path,
+    env: { PATH: dirname(process.execPath), SLUICE_TEST_CLEANUP_MS: '3000', ...env },
+  });
+  const [output, [status]] = await Promise.all([text(runner.stdout), once(runner, 'close')]);
+  return { status, output };
+}
+
+const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
+  'a test throws': [`it('a', () => { throw new Error('wrong'); });`, /Error: wrong/],
+  'a test never ends': [`it('a', () => new Promise(() => setInterval(() => {}, 100)));`, /timed out/],
+  'a test blocks the thread': [`it('a', () => { for (;;); });`, /hangs in or after the test "a"/],
+  'a file never declares its tests': [
+    'await new Promise(() => setInterval(() => {}, 100));',
+    /hangs before its first test/,
+  ],
+  'a test leaks a server': [`it('a', () => { createServer().listen(0, '127.0.0.1'); });`, /leaks.*TCPServer/],
+  'a test leaks a process that shares its output': [
+    `it('a', () => { spawn('/bin/sleep', ['600'], { stdio: 'inherit' }); });`,
+    /leaks.*Process/,
+  ],
+};
+
+const NEEDS_REDIS = `
+  const startRedis = () => { throw new MissingServerError('redis-server'); };
+  it('needs the server', () => startRedis());
+  describe('a suite', () => {
+    let redis;
+    before(() => { redis = startRedis(); });
+    after(() => redis.stop());
+    describe('within a suite', () => { it('needs the hook', () => redis.ping()); });
+  });
+  it('needs nothing', () => {});
+`;
+
+describe('npm test', { concurrency: 2 }, () => {
+  for (const [name, [source, expected]] of Object.entries(FAILURES)) {
+    it(`ends with a failure and a summary if ${name}`, async () => {
+      const { status, output } = await run(source);
+      assert.equal(status, 1, output);
+      assert.match(output, expected);
+      assert.match(output, /ℹ tests \d/);
+    });
+  }
+
+  it('skips only the tests that need a missing server, and says how to install it', async () => {
+    const { status, output } = await run(NEEDS_REDIS);
+    assert.equal(status, 0, output);
+    assert.match(output, /pass 1\n.*fail 0\n.*cancelled 0\n.*skipped 2\n/);
+    assert.match(output, /install with: .*redis-server/);
+  });
+
+  it('fails these tests if CI is set', async () => {
+    const { status, output } = await run(NEEDS_REDIS, { CI: 'true' });
+    assert.equal(status, 1, output);
+    assert.match(output, /skipped 0\n/);
+  });
+});
