@@ -73,6 +73,8 @@ interface BundledPackage {
   readonly version: string;
   readonly license?: string;
   readonly author?: string;
+  /** The source files that are part of a bundle. */
+  readonly sources: readonly string[];
 }
 
 /** Each package once, also if several folders have the same version. */
@@ -82,18 +84,31 @@ export function bundledPackages(...bundles: readonly Metafile[]): readonly Bundl
   const packages = new Map<string, BundledPackage>();
   for (const folder of folders) {
     const read = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as BundledPackage;
-    packages.set(`${read.name} ${read.version}`, { ...read, folder });
+    const sources = inputs.filter((file) => file.startsWith(`${folder}/`));
+    packages.set(`${read.name} ${read.version}`, { ...read, folder, sources });
   }
   return [...packages.values()];
 }
 
+/** Returns the license file of a package, or else what its manifest or its sources state. */
+function licenseOf({ folder, license, author, sources }: BundledPackage): string {
+  const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
+  if (file !== undefined) return readFileSync(join(folder, file), 'utf8').trim();
+  if (license && author) return `${license} License, ${author}`;
+
+  const notices = new Set(sources.flatMap(copyrightNoticeOf));
+  if (license && notices.size > 0) return [license, ...notices].join('\n\n');
+  throw new Error(`${folder} has no license, so it must not be bundled`);
+}
+
+/** Returns the comment at the start of a source file, if it is a copyright notice. */
+function copyrightNoticeOf(source: string): string[] {
+  const comment = /^\/\/ Copyright.*\n(?:\/\/.*\n)*/.exec(readFileSync(source, 'utf8'));
+  return comment === null ? [] : [comment[0].replace(/^\/\/ ?/gm, '').trim()];
+}
+
 export function licenses(packages: readonly BundledPackage[]): string {
-  const users = Map.groupBy(packages, ({ folder, license, author }) => {
-    const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
-    if (file !== undefined) return readFileSync(join(folder, file), 'utf8').trim();
-    if (!license || !author) throw new Error(`${folder} has no license, so it must not be bundled`);
-    return `${license} License, ${author}`;
-  });
+  const users = Map.groupBy(packages, licenseOf);
   return Array.from(
     users,
     ([text, names]) => `${names.map(({ name, version }) => `${name} ${version}`).join('\n')}\n\n${text}\n`,
@@ -102,7 +117,7 @@ export function licenses(packages: readonly BundledPackage[]): string {
 
 /** All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX. */
 export function sbom(packages: readonly BundledPackage[]): string {
-  const component = (type: string, { name, version, license }: Omit<BundledPackage, 'folder'>) => ({
+  const component = (type: string, { name, version, license }: Omit<BundledPackage, 'folder' | 'sources'>) => ({
     type,
     name,
     version,
