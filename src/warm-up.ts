@@ -3,7 +3,6 @@ import { connect, createServer } from 'node:net';
 import { quickConfig } from './config/quick-config.ts';
 import { reasonOf } from './core/errors.ts';
 import { ErrorLog } from './core/logger.ts';
-import { integerField, messageField, textField } from './core/protobuf.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
 import {
@@ -28,18 +27,23 @@ const CONNECTIONS = 16;
 const LOOPBACK = { host: '127.0.0.1', port: 0, exclusive: true };
 const REQUEST = 'GET /warm-up?a=b HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: sluice\r\n\r\n';
 const RESPONSE = 'HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nok\n';
-/** A message of Envoy that brings its own limit. */
-const LIMITED = messageField(1, textField(1, 'key')) + messageField(2, integerField(1, 1_000) + integerField(2, 1));
-const MESSAGE = textField(1, 'warm-up') + messageField(2, LIMITED);
-const CALL = `\0\0\0\0${String.fromCharCode(MESSAGE.length)}${MESSAGE}`;
+const DOMAIN = 'warm-up';
 const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
 /** In HPACK: POST, http, the authority x, and the path. */
 const HEADER = `\x83\x86\x01\x01x\x04${String.fromCharCode(METHOD.length)}${METHOD}`;
 
+/** Returns the body of a call of the rate limit service. Only this service loads protobuf. */
+async function loadCallBody(): Promise<string> {
+  const { writeSampleRequest } = await import('./services/rate-limit/messages.ts');
+  const message = writeSampleRequest(DOMAIN);
+  return `\0\0\0\0${String.fromCharCode(message.length)}${message}`;
+}
+
 /** A call of the rate limit service, on an HTTP/2 connection whose first stream is 1. */
-function callOn(stream: number): string {
+function callOn(stream: number, body: string): string {
   const start = stream === 1 ? PREFACE + settingsFrame([]) + windowUpdateFrame(0, 2 ** 30) : '';
-  return start + headersFrames(stream, HEADER, false) + frameHeader(CALL.length, DATA, END_STREAM, stream) + CALL;
+  const data = frameHeader(body.length, DATA, END_STREAM, stream) + body;
+  return start + headersFrames(stream, HEADER, false) + data;
 }
 
 /**
@@ -62,10 +66,11 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
     for (let i = 0; i < GATEWAYS; i++) {
       // Envoy waits only 20 ms, so one gateway gets its calls even if there are routes.
       const service = i === 0 || config.routes.length === 0 ? config.rateLimitService : undefined;
+      const callBody = service && (await loadCallBody());
       const checked = service && {
         routes: [],
         rateLimitService: { ...service, listen: LOOPBACK, http: [], tls: undefined },
-        domains: [{ source: '', domain: 'warm-up', descriptors: [] }],
+        domains: [{ source: '', domain: DOMAIN, descriptors: [] }],
       };
       const dataPlane = await DataPlane.create({
         ...options,
@@ -79,7 +84,7 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
         let calls = 0;
         const next = (): string => {
           requests++;
-          return service === undefined ? REQUEST : callOn(2 * calls++ + 1);
+          return callBody === undefined ? REQUEST : callOn(2 * calls++ + 1, callBody);
         };
         const client = respond(connect(port, LOOPBACK.host), next);
         client.write(next(), 'latin1');

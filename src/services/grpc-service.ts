@@ -48,7 +48,7 @@ interface Handlers extends Fallbacks {
 }
 
 /** Each message starts with one byte for its compression and four for its length. */
-const PREFIX_BYTES = 5;
+export const PREFIX_BYTES = 5;
 /** The default of gRPC servers. Envoy can copy long header fields into several descriptors. */
 const MAX_MESSAGE_BYTES = 4 * 1024 ** 2;
 /** The status of gRPC for a malformed message. */
@@ -168,11 +168,9 @@ class Call implements BodyConsumer, PendingRequest {
     this.#respond(200, GRPC, prefix + answer, ['grpc-status', '0']);
   }
 
-  /** A RangeError stands for a malformed message. */
   #sendError(error: unknown): void {
-    if (error instanceof GrpcError || error instanceof RangeError) {
-      const code = error instanceof GrpcError ? error.code : INTERNAL;
-      this.#respond(200, [...GRPC, ...statusFields(code, error.message)], '');
+    if (error instanceof GrpcError) {
+      this.#respond(200, [...GRPC, ...statusFields(error.code, error.message)], '');
       return;
     }
     this.#handlers.reportError?.(error);

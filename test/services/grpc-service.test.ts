@@ -81,7 +81,7 @@ describe('a gRPC service', { concurrency: true }, () => {
   test('reports errors with their status', async (t) => {
     const errors: Record<string, Error> = {
       unknown: new GrpcError(status.UNKNOWN, '100 % é'),
-      malformed: new RangeError('malformed protobuf message'),
+      malformed: new GrpcError(status.INTERNAL, 'malformed protobuf message'),
     };
     const method: UnaryMethod = (text) => {
       throw errors[text.toString()] ?? new Error();

@@ -48,8 +48,11 @@ export interface ControlPlane extends AsyncDisposable {
   readonly port: number;
   /** Those of all connections. */
   readonly requests: readonly XdsRequest[];
-  /** Sends these limits to all clients, now and later, and returns the reply of the first one. */
-  publish(version: string, domains: readonly XdsDomain[]): Promise<XdsRequest>;
+  /**
+   * Sends these limits to all clients, now and later, and returns the reply of the first one.
+   * A buffer is sent as a resource without any change.
+   */
+  publish(version: string, domains: readonly (XdsDomain | Buffer)[]): Promise<XdsRequest>;
 }
 
 /** Only accepts clients with a certificate of the authority. */
@@ -90,7 +93,7 @@ export async function startControlPlane({ ca, cert, key }: Certificates): Promis
               2,
               writeMessage([
                 [1, TYPE],
-                [2, encodeDomain(domain)],
+                [2, Buffer.isBuffer(domain) ? domain : encodeDomain(domain)],
               ]),
             ] as const,
         ),

@@ -1,30 +1,40 @@
 import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
 import type { RateLimitSettings } from '../../config/config.ts';
-import type { DomainConfig } from '../../config/limit-tree.ts';
+import type { DomainConfig, RateLimit } from '../../config/limit-tree.ts';
 import { LimitTree } from '../../config/limit-tree.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import { hashIfLong } from '../../core/long-text.ts';
-import { integerField, textOf } from '../../core/protobuf.ts';
 import type { Counted, HitCounter } from '../../sharing/redis/hit-counters.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from '../grpc-service.ts';
-import { GrpcError, INTERNAL } from '../grpc-service.ts';
-import type { RateLimitRequest } from './messages.ts';
-import { readRequest, requestFromJson, responseAsJson, TooLargeError, writeMessage } from './messages.ts';
+import { GrpcError } from '../grpc-service.ts';
+import { TooLargeError } from './bounded-decoding.ts';
+import { RateLimitResponse_Code } from './generated/rls_pb.ts';
+import type { Descriptor, Header, Request, Response, Status } from './messages.ts';
+import {
+  isUnit,
+  readHealthRequest,
+  readJsonRequest,
+  readRequest,
+  writeHealthResponse,
+  writeJsonResponse,
+  writeResponse,
+} from './messages.ts';
 
 const SHOULD_RATE_LIMIT = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
+const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
 const JSON_PATH = '/json';
+/** Status codes of gRPC. */
 const UNKNOWN = 2;
 const NOT_FOUND = 5;
-const OK = 1;
-const OVER_LIMIT = 2;
+const { OK, OVER_LIMIT } = RateLimitResponse_Code;
+/** The largest number in a `uint32` field. */
 const MAX_UNITS = 2 ** 32 - 1;
 /** Fraction of a limit from which on `near_limit` counts. */
 const NEAR_LIMIT = 0.8;
-const HEADERS = ['RateLimit-Limit', 'RateLimit-Remaining', 'RateLimit-Reset'];
 /** Longer names of quotas are hashed, because a call keeps them while it waits for Redis. */
 const MAX_QUOTA_BYTES = 1_024;
 /** Minimum time between two warnings with the same reason. */
@@ -34,14 +44,6 @@ interface RateLimitServiceDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly logger: Logger;
-}
-
-/** The response to a call. Its fields have the names that they have in JSON. */
-interface Response {
-  readonly overallCode: typeof OK | typeof OVER_LIMIT;
-  /** Is missing if the call was not counted. */
-  readonly statuses?: readonly object[];
-  readonly responseHeadersToAdd?: readonly object[];
 }
 
 /**
@@ -55,10 +57,10 @@ export class RateLimitService {
   isServing = true;
   readonly methods: ReadonlyMap<string, UnaryMethod> = new Map<string, UnaryMethod>([
     [SHOULD_RATE_LIMIT, (message, timeoutMs) => this.#shouldRateLimit(message, timeoutMs)],
-    ['/grpc.health.v1.Health/Check', (message) => this.#checkHealth(textOf(message, 1))],
+    [HEALTH_CHECK, (message) => this.#checkHealth(readHealthRequest(message))],
   ]);
   readonly endpoints: ReadonlyMap<string, HttpEndpoint> = new Map<string, HttpEndpoint>([
-    [JSON_PATH, (_, body) => this.#decide(body, readJson).then(jsonReply, badRequest)],
+    [JSON_PATH, (_, body) => this.#answerJson(body)],
     ['/healthcheck', () => (this.#isHealthy ? plain(200, 'OK') : plain(500, ''))],
     ['/rlconfig', () => plain(200, this.#tree?.text ?? '')],
   ]);
@@ -85,7 +87,11 @@ export class RateLimitService {
     this.#errors = new ErrorLog(clock, logger);
   }
 
-  /** Applies a configuration, at the start and at each reload. @param domains undefined: not known yet */
+  /**
+   * Applies a configuration, at the start and at each reload.
+   *
+   * @param domains is undefined until the xDS server has sent its limits
+   */
   use(domains: readonly DomainConfig[] | undefined, settings: RateLimitSettings): void {
     this.#tree = domains && new LimitTree(domains, settings.mergeDomains);
     this.#settings = settings;
@@ -98,7 +104,7 @@ export class RateLimitService {
 
   #checkHealth(service: string): string {
     if (service !== '' && service !== 'ratelimit') throw new GrpcError(NOT_FOUND, 'unknown service');
-    return integerField(1, this.#isHealthy ? 1 : 2);
+    return writeHealthResponse(this.#isHealthy);
   }
 
   #shouldRateLimit(message: Buffer, timeoutMs: number | undefined): Promise<string> {
@@ -106,16 +112,30 @@ export class RateLimitService {
     const ended = (isError: boolean): void => {
       this.#metrics.rateLimitCall(this.#clock.monotonic() - startedAt, isError);
     };
-    return this.#decide(message, readProtobuf, timeoutMs).then(
+    return this.#decide(message, readRequest, timeoutMs).then(
       (response) => {
         ended(response.statuses === undefined);
-        return writeMessage('response', response);
+        return this.#write(response, writeResponse);
       },
       (error: unknown) => {
         ended(true);
         throw error;
       },
     );
+  }
+
+  #answerJson(body: Buffer): Promise<HttpReply> {
+    return this.#decide(body, readJsonRequest).then((response) => this.#write(response, jsonReply), badRequest);
+  }
+
+  /** If a bug prevents the encoding of the details, the client still gets the decision. */
+  #write<Reply>(response: Response, write: (response: Response) => Reply): Reply {
+    try {
+      return write(response);
+    } catch (error) {
+      this.#errors.report('rateLimitService', error);
+      return write({ overallCode: response.overallCode });
+    }
   }
 
   /**
@@ -152,7 +172,7 @@ export class RateLimitService {
     if (path !== SHOULD_RATE_LIMIT) return undefined;
 
     this.#metrics.rateLimitCall(0, true);
-    return writeMessage('response', this.#refuse(reason));
+    return writeResponse(this.#refuse(reason));
   }
 
   /** Answers a call that exceeds a bound. Clients can cause this, so `onFailure` is ignored. */
@@ -168,28 +188,9 @@ export class RateLimitService {
   }
 }
 
-/** @throws GrpcError if the message is invalid */
-function readProtobuf(message: Buffer): RateLimitRequest {
-  try {
-    return readRequest(message);
-  } catch (error) {
-    throw error instanceof RangeError ? new GrpcError(INTERNAL, error.message) : error;
-  }
-}
-
-/** @throws GrpcError if the JSON is invalid */
-function readJson(json: Buffer): RateLimitRequest {
-  try {
-    return readRequest(requestFromJson(json));
-  } catch (error) {
-    const isInvalid = [SyntaxError, TypeError, RangeError].some((type) => error instanceof type);
-    throw isInvalid ? new GrpcError(INTERNAL, 'invalid JSON') : error;
-  }
-}
-
 function jsonReply(response: Response): HttpReply {
   const status = response.overallCode === OK ? 200 : 429;
-  return { status, contentType: 'application/json', body: responseAsJson(response) };
+  return { status, contentType: 'application/json', body: writeJsonResponse(response) };
 }
 
 function badRequest(): HttpReply {
@@ -203,7 +204,7 @@ type Check = PreparedCall['checks'][number];
  * Finds the limits of a request. The result contains no long values.
  * @throws GrpcError
  */
-function prepare(request: RateLimitRequest, tree: LimitTree | undefined, mode: string | undefined, metrics: Metrics) {
+function prepare(request: Request, tree: LimitTree | undefined, mode: string | undefined, metrics: Metrics) {
   const { domain, descriptors, hits } = request;
   if (domain === '') throw new GrpcError(UNKNOWN, 'rate limit domain must not be empty');
   if (descriptors.length === 0) throw new GrpcError(UNKNOWN, 'rate limit descriptor list must not be empty');
@@ -215,14 +216,13 @@ function prepare(request: RateLimitRequest, tree: LimitTree | undefined, mode: s
     const match = matches[index];
     if (match === undefined || match.limit.isUnlimited || replaced.has(match.limit.name)) return [];
 
-    const { name, units: limit, unit, multiplier } = match.limit;
     const quota = match.quota || mode === 'quota' ? quotaOf(descriptor.entries) : undefined;
     const source = descriptor.limit === undefined ? 'config' : 'request';
     return {
       index,
       match,
       quota,
-      limit,
+      limit: match.limit.units,
       counter: match.counter,
       windowMs: match.windowMs,
       units: Math.min(descriptor.hits ?? Math.max(1, hits), MAX_UNITS),
@@ -230,21 +230,47 @@ function prepare(request: RateLimitRequest, tree: LimitTree | undefined, mode: s
       isForced: descriptor.hits !== undefined,
       shadow: match.shadow || quota !== undefined || mode === 'shadow',
       series: metrics.limitHits(domain, ...match.paths, source),
-      currentLimit: { name, requestsPerUnit: limit, unit, unitMultiplier: multiplier === 1 ? undefined : multiplier },
+      currentLimit: currentLimitOf(match.limit),
     };
   });
   return {
     checks,
     quotas: new Set(checks.flatMap(({ quota }) => quota ?? [])).size,
-    /** Final for descriptors without a check. */
-    statuses: matches.map((match): object => ({ code: OK, limitRemaining: match?.limit.isUnlimited ? MAX_UNITS : 0 })),
+    /** These statuses are final for descriptors without a check. */
+    statuses: matches.map((match) => uncheckedStatusOf(match?.limit)),
   };
 }
 
-/** Descriptors of one model share a quota. Quotas deny a request only if no model is left that could serve it. */
-function quotaOf(entries: readonly { readonly key: string }[]): string {
+function currentLimitOf({ name, units, unit, multiplier }: RateLimit): Status['currentLimit'] {
+  assert(isUnit(unit), 'the unit of a limit was not validated');
+  return {
+    name,
+    requestsPerUnit: units,
+    unit,
+    unitMultiplier: multiplier === 1 ? undefined : multiplier,
+  };
+}
+
+function uncheckedStatusOf(limit: RateLimit | undefined): Status {
+  return { code: OK, limitRemaining: limit?.isUnlimited ? MAX_UNITS : 0 };
+}
+
+/**
+ * Returns the name of a quota. Descriptors of one model share a quota. Quotas deny a request only
+ * if no model is left that could serve it.
+ */
+function quotaOf(entries: Descriptor['entries']): string {
   const ofModel = entries.filter(({ key }) => key === 'backend_name' || key === 'model_name_override');
-  return hashIfLong(JSON.stringify(ofModel.length > 0 ? ofModel : entries), MAX_QUOTA_BYTES);
+  const naming = ofModel.length > 0 ? ofModel : entries;
+  const name = JSON.stringify(naming.map(({ key, value }) => [key, value]));
+  return hashIfLong(name, MAX_QUOTA_BYTES);
+}
+
+/** The numbers of one limit for the header fields `RateLimit-*`. */
+interface ShownLimit {
+  readonly limit: number;
+  readonly remaining: number;
+  readonly resetSeconds: number;
 }
 
 /** Compares the count of each check with its limit, and updates the metrics of the limit. */
@@ -253,42 +279,48 @@ function responseTo(
   counted: readonly Counted[],
   { mode, headers }: Partial<RateLimitSettings>,
 ): Response {
-  /** The quotas that are used up. undefined stands for limits that are not quotas. */
-  const exceeded = new Set<string | undefined>();
-  /** The values of {@link HEADERS}: from the limit that denies, or has the fewest units left. */
-  let shown: readonly number[] = [];
-  let shownRemaining = Number.POSITIVE_INFINITY;
+  const usedUpQuotas = new Set<string>();
+  let isDeniedByLimit = false;
+  /** The limit that denies the request, or has the fewest units left. */
+  let shown: ShownLimit | undefined;
   for (const [i, check] of checks.entries()) {
     const { match, limit, quota, isRefund, currentLimit } = check;
     const { count, resetMs } = counted[i] ?? assert.fail('a check has no count');
     const isOver = !isRefund && count > limit;
     const isDenied = isOver && !match.shadow;
-    const limitRemaining = Math.max(0, limit - count);
-    const durationUntilReset = Math.ceil(resetMs / 1_000);
+    const remaining = Math.max(0, limit - count);
+    const resetSeconds = Math.ceil(resetMs / 1_000);
     statuses[check.index] = {
       code: isDenied ? OVER_LIMIT : OK,
       currentLimit,
-      limitRemaining,
-      durationUntilReset,
+      limitRemaining: remaining,
+      durationUntilReset: { seconds: BigInt(resetSeconds) },
       shadowOverLimit: isOver && match.shadow,
     };
 
-    if (isDenied) exceeded.add(quota);
-    const denies = isDenied && quota === undefined;
-    if (denies || limitRemaining < shownRemaining) {
-      shown = [limit, limitRemaining, durationUntilReset];
-      shownRemaining = limitRemaining;
+    const deniesRequest = isDenied && quota === undefined;
+    if (deniesRequest) isDeniedByLimit = true;
+    if (isDenied && quota !== undefined) usedUpQuotas.add(quota);
+    if (deniesRequest || shown === undefined || remaining < shown.remaining) {
+      shown = { limit, remaining, resetSeconds };
     }
     if (!isRefund) countHits(check, count);
   }
 
-  const headerFields = shown.map((value, i) => ({ key: HEADERS[i], value: String(value) }));
-  const isDenied = exceeded.has(undefined) || (quotas > 0 && exceeded.size === quotas);
+  const isDenied = isDeniedByLimit || (quotas > 0 && usedUpQuotas.size === quotas);
   return {
     overallCode: isDenied && mode !== 'shadow' ? OVER_LIMIT : OK,
     statuses,
-    responseHeadersToAdd: headers ? headerFields : [],
+    responseHeadersToAdd: headers && shown !== undefined ? headersOf(shown) : [],
   };
+}
+
+function headersOf({ limit, remaining, resetSeconds }: ShownLimit): Header[] {
+  return [
+    { key: 'RateLimit-Limit', value: String(limit) },
+    { key: 'RateLimit-Remaining', value: String(remaining) },
+    { key: 'RateLimit-Reset', value: String(resetSeconds) },
+  ];
 }
 
 /** Divides the units on both sides of a threshold. */

@@ -1,95 +1,139 @@
+/**
+ * Gets limits from an xDS server, such as Envoy Gateway, with the "state of the world" variant of
+ * the protocol: each response has all limits, and the client accepts or rejects it as a whole
+ * (envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol).
+ */
 import { Buffer } from 'node:buffer';
+import type { ClientHttp2Stream } from 'node:http2';
 import { connect } from 'node:http2';
 import type { ReloadReport } from '../../admin/admin-deps.ts';
 import { formatAddress } from '../../config/addresses.ts';
 import type { XdsSettings } from '../../config/config.ts';
-import type { DescriptorConfig, DomainConfig, RateLimit } from '../../config/limit-tree.ts';
+import type { DomainConfig } from '../../config/limit-tree.ts';
 import type { Clock } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import { integerOf, messageField, messagesOf, textField, textOf } from '../../core/protobuf.ts';
+import { PREFIX_BYTES } from '../grpc-service.ts';
+import type { DiscoveryResponse } from './generated/xds_pb.ts';
+import { MalformedMessageError, readDiscoveryResponse, readDomains, writeDiscoveryRequest } from './xds-messages.ts';
 
-const PATH = '/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources';
-const TYPE = 'type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig';
-const HEADER = { ':method': 'POST', ':path': PATH, 'content-type': 'application/grpc', te: 'trailers' };
+const HEADER = {
+  ':method': 'POST',
+  ':path': '/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources',
+  'content-type': 'application/grpc',
+  te: 'trailers',
+};
 const RETRY_MS = 3_000;
+/** TCP keep-alive notices that the machine of the server has lost power. */
+const KEEP_ALIVE_MS = 30_000;
+/** The position of the length in the prefix of a gRPC message. */
+const LENGTH_OFFSET = 1;
+
+/** Applies the limits of a response. The server receives the errors of the report. */
+type ApplyLimits = (domains: readonly DomainConfig[]) => Promise<ReloadReport>;
+
+interface XdsClientDeps {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
 
 /**
- * Gets limits and their changes from an xDS server, such as Envoy Gateway, until `signal` aborts.
- * @param settings read for each connection, because certificates change @param apply the server gets the errors
+ * Applies the limits of the server and their changes until `signal` aborts. Connects again after
+ * any failure.
+ *
+ * @param settings is called for each connection, because certificates change
  */
 export async function runXdsClient(
   settings: () => XdsSettings,
-  apply: (domains: readonly DomainConfig[]) => Promise<ReloadReport>,
-  { clock, logger, signal }: { readonly clock: Clock; readonly logger: Logger; readonly signal: AbortSignal },
+  apply: ApplyLimits,
+  { clock, logger, signal }: XdsClientDeps,
 ): Promise<void> {
   const errorLog = new ErrorLog(clock, logger);
-  /** Of the limits that apply. */
-  let version = '';
+  const subscription = new Subscription(apply, logger);
   while (!signal.aborted) {
     const { server, tls, node } = settings();
-    const session = connect(`http${tls ? 's' : ''}://${formatAddress(server)}`, { ...tls });
-    // Notices that the machine of the server has lost power.
-    session.on('connect', (_, socket) => socket.setKeepAlive(true, 30_000));
+    const session = connect(`${tls ? 'https' : 'http'}://${formatAddress(server)}`, { ...tls });
+    session.on('connect', (_, socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
     const stream = session.request(HEADER, { signal });
-    // The loop below throws their errors.
+    // Reading from the stream throws these errors.
     for (const source of [session, stream]) source.on('error', () => {});
-    /** Accepts the response with this nonce, or rejects it because of its errors. */
-    const reply = (nonce: string, errors: readonly string[] = []): void => {
-      const error = errors.length > 0 ? messageField(6, textField(2, errors.join('\n'))) : '';
-      const names = textField(1, version) + messageField(2, textField(1, node)) + textField(4, TYPE);
-      const message = Buffer.from(`\0\0\0\0\0${names}${textField(5, nonce)}${error}`, 'latin1');
-      message.writeUInt32BE(message.length - 5, 1);
-      stream.write(message);
-    };
-    reply('');
-    let bytes = Buffer.alloc(0);
+
     let reason = 'the server has ended the stream';
     try {
-      for await (const chunk of stream) {
-        bytes = Buffer.concat([bytes, chunk]);
-        // Each message has a prefix of 5 bytes, which ends with its length.
-        while (bytes.length >= 5 && bytes.length >= 5 + bytes.readUInt32BE(1)) {
-          const end = 5 + bytes.readUInt32BE(1);
-          const response = bytes.subarray(5, end);
-          bytes = bytes.subarray(end);
-          const resources = messagesOf(response, 2).flatMap((resource) => messagesOf(resource, 2));
-          const { errors } = await apply(resources.map(readDomain));
-          if (errors === undefined) version = textOf(response, 1);
-          reply(textOf(response, 5), errors);
-        }
-      }
+      await subscription.follow(stream, node);
     } catch (error) {
-      // A malformed message causes a RangeError.
-      if (!(error instanceof RangeError)) errorLog.reportIfBug('xDS client', error);
+      if (!(error instanceof MalformedMessageError)) errorLog.reportIfBug('xDS client', error);
       reason = reasonOf(error);
     }
-    const fields = { server: formatAddress(server), reason };
-    if (!signal.aborted) logger.warn(fields, 'no connection to the xDS server');
     session.destroy();
+    if (signal.aborted) return;
+
+    logger.warn({ server: formatAddress(server), reason }, 'no connection to the xDS server');
     await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
   }
 }
 
-// The messages of ratelimit/config/ratelimit/v3/rls_conf.proto.
+/** Answers the responses of the server, and remembers the accepted version across connections. */
+class Subscription {
+  readonly #apply: ApplyLimits;
+  readonly #logger: Logger;
+  #version = '';
 
-function readDomain(config: Buffer): DomainConfig {
-  return { domain: textOf(config, 2), descriptors: messagesOf(config, 3).map(readDescriptor) };
+  constructor(apply: ApplyLimits, logger: Logger) {
+    this.#apply = apply;
+    this.#logger = logger;
+  }
+
+  /** Subscribes, and accepts or rejects each response until the stream ends. */
+  async follow(stream: ClientHttp2Stream, node: string): Promise<void> {
+    const send = (nonce: string, errors: readonly string[]): void => {
+      const request = writeDiscoveryRequest({ node, version: this.#version, nonce, errors });
+      stream.write(withPrefix(request));
+    };
+
+    send('', []);
+    for await (const message of messagesOf(stream)) {
+      const response = readDiscoveryResponse(message);
+      const errors = await this.#applyResponse(response);
+      if (errors.length === 0) this.#version = response.versionInfo;
+      send(response.nonce, errors);
+    }
+  }
+
+  /** Returns why the limits were rejected, or no errors if they apply now. */
+  async #applyResponse(response: DiscoveryResponse): Promise<readonly string[]> {
+    try {
+      const { errors = [] } = await this.#apply(readDomains(response));
+      return errors;
+    } catch (error) {
+      if (!(error instanceof MalformedMessageError)) throw error;
+
+      const fields = { version: response.versionInfo, reason: error.message };
+      this.#logger.warn(fields, 'limits of the xDS server rejected');
+      return [error.message];
+    }
+  }
 }
 
-function readDescriptor(descriptor: Buffer): DescriptorConfig {
-  return {
-    ...{ key: textOf(descriptor, 1), value: textOf(descriptor, 2), limit: messagesOf(descriptor, 3).map(readLimit)[0] },
-    descriptors: messagesOf(descriptor, 4).map(readDescriptor),
-    ...{ shadow: integerOf(descriptor, 5) > 0, quota: integerOf(descriptor, 7) > 0 },
-    ...{ detailedMetric: integerOf(descriptor, 6) > 0, valueToMetric: false, shareThreshold: false },
-  };
+function withPrefix(message: Uint8Array): Buffer {
+  const prefix = Buffer.alloc(PREFIX_BYTES);
+  prefix.writeUInt32BE(message.length, LENGTH_OFFSET);
+  return Buffer.concat([prefix, message]);
 }
 
-function readLimit(limit: Buffer): RateLimit {
-  return {
-    ...{ units: integerOf(limit, 2), unit: integerOf(limit, 1), multiplier: 1, isUnlimited: integerOf(limit, 3) > 0 },
-    ...{ name: textOf(limit, 4), replaces: messagesOf(limit, 5).map((replaced) => textOf(replaced, 1)) },
-  };
+/** Splits the body of a gRPC stream into its messages, without their prefixes. */
+async function* messagesOf(body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of body) {
+    bytes = Buffer.concat([bytes, chunk]);
+    while (bytes.length >= PREFIX_BYTES) {
+      const end = PREFIX_BYTES + bytes.readUInt32BE(LENGTH_OFFSET);
+      if (bytes.length < end) break;
+
+      yield bytes.subarray(PREFIX_BYTES, end);
+      bytes = bytes.subarray(end);
+    }
+  }
 }

@@ -271,6 +271,7 @@ describe('the rate limit service', () => {
       ...['', 'null', '5', '{', '[]', '{}', { domain: 'd' }, { domain: 'd', descriptors: [] }, { descriptors }],
       ...[-1, 1.5, 'x', '1e999'].map((hitsAddend) => ({ domain: 'd', descriptors, hitsAddend })),
       ...['DECADE', 0, 9, 1.5].map((unit) => withLimit({ requestsPerUnit: 1, unit })),
+      ...[7, true, {}, ['x']].map((value) => ({ domain: 'd', descriptors: [{ entries: [{ key: 'plain', value }] }] })),
       // Also unknown fields.
       ...[{ domain: 'd', descriptors, hits: 1 }, withLimit({ requestsPerUnit: 1, unit: 'DAY', name: 'x' })],
       { domain: 'd', descriptors: [{ ...descriptors[0], hits_added: 5 }] },
@@ -279,6 +280,29 @@ describe('the rate limit service', () => {
       const reply = await service.json(body);
       assert.deepEqual([reply.status, reply.text()], [400, 'Bad Request\n'], JSON.stringify(body));
     }
+  });
+
+  it('counts values that are not valid Unicode, because Envoy allows a request after an error', async () => {
+    const entry = writeMessage([
+      [1, 'plain'],
+      [2, Buffer.from('u\xff', 'latin1')],
+    ]);
+    const message = writeMessage([
+      [1, 'd'],
+      [2, writeMessage([[1, entry]])],
+    ]);
+    const method = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
+    const json = { domain: 'd', descriptors: [{ entries: [{ key: 'plain', value: 'u\ud800' }] }] };
+
+    assert.equal(codeOf(await service.call(method, message)), 'OK');
+    assert.equal((await service.json(json)).status, 200);
+    assert.equal(codeOf(await service.call(method, message)), 'OVER_LIMIT');
+    assert.equal((await service.json(json)).status, 429);
+  });
+
+  it('denies a cost that does not fit into 32 bits', async () => {
+    const denied = ['OVER_LIMIT', 'OVER_LIMIT 10/YEAR 0'];
+    assert.deepEqual(await service.ask(['many=costly'], { hits: 2 ** 32 }), denied);
   });
 
   it('counts the units on both sides of each threshold', async () => {

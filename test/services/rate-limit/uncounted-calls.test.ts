@@ -96,6 +96,14 @@ test('a bug before counting is over the limit', async (t) => {
   assert.equal(await codeOf(client, 1), 'OVER_LIMIT');
 });
 
+test('a bug in writing the details of a response keeps its decision', async (t) => {
+  const fractional: HitCounter = { add: async () => [{ count: 0.5, resetMs: 1_000 }] };
+  const { client, lines } = await start(t, fractional);
+  client.send(call(1, 'enforced'));
+  assert.equal(await codeOf(client, 1), 'OK');
+  assert.match(lines.join(), /rateLimitService/);
+});
+
 test('the largest unfinished call is over the limit if memory is full, and the others continue', async (t) => {
   const { client, lines } = await start(t, WORKING, { onFailure: 'allow' });
   const part = (stream: number, bytes: number): string => frame(FRAMES.data, 0, stream, 'x'.repeat(bytes));

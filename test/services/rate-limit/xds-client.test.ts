@@ -9,7 +9,7 @@ import { runXdsClient } from '../../../src/services/rate-limit/xds-client.ts';
 import type { Certificates } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
-import type { ControlPlane } from '../../support/xds-control-plane.ts';
+import type { ControlPlane, XdsDescriptor } from '../../support/xds-control-plane.ts';
 import { startControlPlane } from '../../support/xds-control-plane.ts';
 
 let certificates: Certificates;
@@ -81,6 +81,28 @@ test('limits are applied and accepted, or rejected with all errors', async () =>
   client.errors = undefined;
   assert.equal((await server.publish('3', [])).version, '3');
   assert.deepEqual(client.applied.at(-1), []);
+});
+
+test('a malformed resource is rejected with its position, and an empty one is ignored', async () => {
+  await using server = await startControlPlane(certificates);
+  using client = new Client(server);
+  const truncated = Buffer.of(0x12, 5, 0x61);
+
+  const rejected = await server.publish('1', [DOMAIN, truncated]);
+  assert.equal(rejected.version, '');
+  assert.match(String(rejected.error), /^resources\[1\]: malformed RateLimitConfig: /);
+
+  assert.equal((await server.publish('2', [Buffer.of(), DOMAIN])).version, '2');
+  assert.deepEqual(client.applied, [[DOMAIN]]);
+});
+
+test('descriptors can be nested deeply', async () => {
+  await using server = await startControlPlane(certificates);
+  using _client = new Client(server);
+  let descriptors: XdsDescriptor[] = [];
+  for (let depth = 0; depth < 300; depth++) descriptors = [{ key: 'a', descriptors }];
+
+  assert.equal((await server.publish('1', [{ domain: 'shop', descriptors }])).version, '1');
 });
 
 test('a client that has lost its connection connects again, with the version of its limits', async () => {
