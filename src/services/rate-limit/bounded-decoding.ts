@@ -12,6 +12,9 @@ import { GrpcError, INTERNAL } from '../grpc-service.ts';
 /** The maximum for a whole call. An entry has three fields: itself, its key and its value. */
 const MAX_FIELDS = 32_000;
 const TOO_MANY_FIELDS = `the call has more than ${MAX_FIELDS} fields`;
+/** The library converts these fields to a BigInt, which takes seconds for millions of digits. */
+const UINT64_FIELDS = new Set(['hitsAddend', 'hits_addend']);
+const MAX_UINT64_DIGITS = 20;
 
 /** The call may be valid, but reading and counting it would block the event loop. */
 export class TooLargeError extends Error {}
@@ -89,15 +92,21 @@ export function decodeJson<Schema extends DescMessage>(schema: Schema, json: Buf
   if (countJsonValues(json) > MAX_FIELDS) throw new TooLargeError(TOO_MANY_FIELDS);
 
   try {
-    return fromJson(schema, JSON.parse(json.toString(), replaceLoneSurrogates));
+    return fromJson(schema, JSON.parse(json.toString(), prepareValue));
   } catch (error) {
     throw new GrpcError(INTERNAL, `invalid JSON: ${reasonOf(error)}`);
   }
 }
 
-/** The library rejects `"\ud800"`. Like invalid UTF-8, it must not turn a call into an error. */
-function replaceLoneSurrogates(_name: string, value: unknown): unknown {
-  return typeof value === 'string' ? value.toWellFormed() : value;
+/** Is called for each value of the JSON, before the library reads it. */
+function prepareValue(name: string, value: unknown): unknown {
+  if (typeof value !== 'string') return value;
+
+  if (UINT64_FIELDS.has(name) && value.length > MAX_UINT64_DIGITS) {
+    throw new Error(`${name} has more than ${MAX_UINT64_DIGITS} digits`);
+  }
+  // The library rejects "\ud800". Like invalid UTF-8, it must not turn a call into an error.
+  return value.toWellFormed();
 }
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_OBJECT, OPEN_ARRAY] = Buffer.from('"\\,{[');

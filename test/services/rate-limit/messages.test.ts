@@ -75,6 +75,14 @@ describe('a binary request', () => {
 });
 
 describe('a request in JSON', () => {
+  it('is invalid with a long number, which is not converted', () => {
+    const digits = '9'.repeat(10_000);
+    for (const request of [{ hitsAddend: digits }, { descriptors: [{ hits_addend: digits }] }]) {
+      const json = Buffer.from(JSON.stringify(request));
+      assert.throws(() => readJsonRequest(json), /has more than 20 digits/);
+    }
+  });
+
   it('is invalid if it is nested deeply', () => {
     const json = `{"descriptors":${'['.repeat(30_000)}${']'.repeat(30_000)}}`;
     assert.throws(() => readJsonRequest(Buffer.from(json)), GrpcError);
