@@ -44,7 +44,7 @@ function assertAbsent(loaded: ReadonlySet<string>, names: readonly string[]): vo
 }
 
 describe('loaded packages', { concurrency: 2 }, () => {
-  it('an instance without Redis and tracing loads none of their libraries', async () => {
+  it('an instance without Redis, tracing and the service for Envoy loads none of their libraries', async () => {
     const args = [
       '--upstream',
       'http://127.0.0.1:1',
@@ -61,6 +61,7 @@ describe('loaded packages', { concurrency: 2 }, () => {
     });
     assertAbsent(loaded, [
       'ioredis',
+      '@bufbuild/protobuf',
       '@opentelemetry/exporter-trace-otlp-proto',
       // Part of the compiler of fast-json-stringify, which Fastify would load.
       'json-schema-ref-resolver',
