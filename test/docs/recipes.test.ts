@@ -29,7 +29,8 @@ const PAGE = readPage('docs/recipes.md');
 const TITLES = [...PAGE.text.matchAll(/^## (.*)$/gm)].map(([, title = '']) => title);
 const tested = new Set<string>();
 
-describe('docs/recipes.md', { concurrency: 8 }, () => {
+// One test at a time: an instance that starts blocks the others, whose timeouts then expire.
+describe('docs/recipes.md', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
   let files: Certificates;
   before(async () => {

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
@@ -12,6 +14,17 @@ import { HAS_IPV6, network } from './networks.ts';
 
 transportConformance('tcp', async () => network('tcp'));
 if (HAS_IPV6) transportConformance('tcp over IPv6', async () => network('tcp', {}, [], '::1'));
+
+setFlagsFromString('--expose-gc');
+const collectGarbage: () => void = runInNewContext('gc');
+
+/** The bytes in buffers that are still referenced, unlike those that the kernel has accepted. */
+function heldBytes(): number {
+  collectGarbage();
+  // The second collection waits until another thread has freed the buffers of the first.
+  collectGarbage();
+  return process.memoryUsage().arrayBuffers;
+}
 
 describe('messages over TCP', () => {
   let clock: VirtualClock;
@@ -60,16 +73,18 @@ describe('messages over TCP', () => {
     assert.equal(accepted.length, 1);
   });
 
-  it('to a peer that does not read use limited memory, do not delay others, and are counted if dropped', async () => {
+  it('to a peer that does not read use limited memory, do not delay others, and are counted if dropped', async (t) => {
     const other = await startInstance(network('tcp'));
-    const before = process.memoryUsage().arrayBuffers;
+    t.after(() => other.transport.stop());
+    const before = heldBytes();
     const block = Buffer.alloc(60_000);
     let most = 0;
     for (let i = 0; i < 2_000; i++) {
       instance.transport.send(address, block.subarray(i % 7));
       turn();
-      if (i % 100 === 0) await new Promise((resolve) => setImmediate(resolve));
-      most = Math.max(most, process.memoryUsage().arrayBuffers - before);
+      if (i % 100 !== 0) continue;
+      most = Math.max(most, heldBytes() - before);
+      await new Promise((resolve) => setImmediate(resolve));
     }
     assert.ok(most < 4 << 20, `${most} bytes held of 120 MB sent`);
     assert.ok(rejections.filter((reason) => reason === 'overloaded').length > 1_000);
@@ -78,7 +93,6 @@ describe('messages over TCP', () => {
       turn();
       return other.inbox.messages.includes('hello');
     });
-    await other.transport.stop();
   });
 
   it('to a peer that sends no acknowledgments use a new connection after 4 s', async () => {
