@@ -18,7 +18,7 @@ const IMPORTS = `
   import { MissingServerError } from './support/servers.ts';
 `;
 
-/** Runs `source` as the only test file, with short deadlines, where PATH has no servers. */
+/** Runs `source` as the only test file, with short deadlines. PATH has no servers. */
 async function run(source: string, env: NodeJS.ProcessEnv = {}): Promise<{ status: number; output: string }> {
   using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-test-scripts-'));
   mkdirSync(join(project.path, 'test'));
@@ -55,7 +55,7 @@ const NEEDS_REDIS = `
   it('needs the server', () => startRedis());
   describe('a suite', () => {
     let redis;
-    before(() => { redis = startRedis(); });
+    before(() => { createServer().listen(0, '127.0.0.1'); redis = startRedis(); });
     after(() => redis.stop());
     describe('within a suite', () => { it('needs the hook', () => redis.ping()); });
   });
@@ -79,7 +79,13 @@ describe('npm test', { concurrency: 2 }, () => {
     assert.match(output, /install with: .*redis-server/);
   });
 
-  it('fails these tests if CI is set', async () => {
+  it('reports a failure next to skipped tests', async () => {
+    const { status, output } = await run(`${NEEDS_REDIS} it('a', () => { throw new Error(); });`);
+    assert.equal(status, 1, output);
+    assert.match(output, /fail 1\n.*cancelled 0\n.*skipped 2\n/);
+  });
+
+  it('fails the tests that need a missing server if CI is set', async () => {
     const { status, output } = await run(NEEDS_REDIS, { CI: 'true' });
     assert.equal(status, 1, output);
     assert.match(output, /skipped 0\n/);

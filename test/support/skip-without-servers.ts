@@ -20,6 +20,12 @@ type Body = (t: TestContext) => unknown;
 
 const file: Suite = {};
 const declaringSuite = new AsyncLocalStorage<Suite>();
+let interruptions = 0;
+
+/** Whether a missing server has interrupted a test or hook, which may have left something open. */
+export function wasInterrupted(): boolean {
+  return interruptions > 0;
+}
 
 /** Must be called before the first `import` of `node:test`, which copies its exports. */
 export function skipTestsWithoutServers(): void {
@@ -93,7 +99,10 @@ async function catchMissing(body: Body, t: TestContext): Promise<MissingServerEr
     return undefined;
   } catch (error) {
     for (let cause = error; cause instanceof Error; cause = cause.cause) {
-      if (cause instanceof MissingServerError && mayBeMissing(cause.server)) return cause;
+      if (cause instanceof MissingServerError && mayBeMissing(cause.server)) {
+        interruptions++;
+        return cause;
+      }
     }
     throw error;
   }

@@ -5,6 +5,7 @@
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { killDescendants } from './descendants.ts';
+import { wasInterrupted } from './skip-without-servers.ts';
 
 /** The process is killed unless the next deadline arrives within `ms`. */
 export interface Deadline {
@@ -47,6 +48,8 @@ export function startWatchdog(): void {
   after(() => {
     expectProgress(`${file} hangs after its last test`);
     leakTimer = setTimeout(() => {
+      if (wasInterrupted()) process.exit();
+
       const resources = process.getActiveResourcesInfo().join(', ');
       process.stderr.write(`${file} leaks: its tests have ended, but it still has ${resources}\n`);
       process.exit(1);
