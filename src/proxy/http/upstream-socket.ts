@@ -53,11 +53,18 @@ export function openSocket(
 ): Socket {
   const all = { ...options, ...changes };
   const socket = isSecure ? connectTls(all) : connectTcp(all);
-  const timer = clock.after(timeoutMs, () => {
+  let isEstablished = false;
+
+  const giveUp = (): void => {
+    if (isEstablished || socket.destroyed) return;
     failed({ cause: `no connection within ${formatDuration(timeoutMs)}`, code: 'connect_timeout' });
     socket.destroy();
-  });
+  };
+  // If the event loop was blocked, the server may have accepted the connection in the meantime.
+  const timer = clock.after(timeoutMs, () => clock.endOfTurn(giveUp));
+
   socket.once(isSecure ? 'secureConnect' : 'connect', () => {
+    isEstablished = true;
     timer.cancel();
     established();
   });
