@@ -44,7 +44,9 @@ it('forward auth names it in each response, and in one warning', async () => {
   assertExplained(await request({ port, headers }));
   assertExplained(await request({ port: app.adminPort, path: '/v1/check', headers }));
 
-  assert.equal(logLines(app).filter(({ cause }) => cause === CAUSE).length, 1);
+  const warnings = () => logLines(app).filter(({ cause }) => cause === CAUSE);
+  await eventually('the warning is logged', () => warnings().length > 0);
+  assert.equal(warnings().length, 1);
 });
 
 it('the library names the limit whose key function has returned nothing', async (t) => {
