@@ -76,13 +76,13 @@ function asSetup(body: Body, suite: Suite): Body {
   };
 }
 
-function asCleanup(body: Body, suite: Suite): Body {
+function asCleanup(body: Body): Body {
   return async (t) => {
     try {
       await body(t);
     } catch (error) {
-      // A hook cannot stop the servers that an incomplete setup has not started.
-      if (missingIn(suite) === undefined) throw error;
+      // A hook cannot stop the servers that an interrupted test or hook has not started.
+      if (!wasInterrupted()) throw error;
     }
   };
 }
