@@ -2,7 +2,7 @@
  * Random histories with the replicated strategies. Instances may exceed the limit by what docs/sharing.md permits, and
  * agree in the end.
  *
- *     SLUICE_SEED=17 npx node --test test/lab/peers.test.ts     repeats one history
+ *     SLUICE_SEED=17 npx node --test test/lab/peers.test.ts     starts with this history
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -12,10 +12,9 @@ import { playHistory } from '../../lab/simulation/play-history.ts';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { REPLICATED_SHARINGS } from '../../src/core/sharings.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomSeeds } from '../support/random-runs.ts';
 import { staleness } from '../support/staleness.ts';
 
-const { SLUICE_SEED } = process.env;
 const START_MS = 4_000;
 const REQUESTS_MS = 6_000;
 /** Full syncs reach all instances in this time, even if messages were lost. */
@@ -106,10 +105,8 @@ function violationsOf({ history, sharing, intervalMs, limit, windowMs }: Drawn, 
 }
 
 it('replicated strategies stay within their bounds, and all instances agree in the end', async () => {
-  const first = Number(SLUICE_SEED ?? 1);
-  const count = SLUICE_SEED === undefined ? randomRuns(400) : 1;
   const problems: string[] = [];
-  for (let seed = first; seed < first + count; seed++) {
+  for (const seed of randomSeeds(400)) {
     const drawn = draw(seed);
     const violations = violationsOf(drawn, await playHistory(drawn.history));
     problems.push(...violations.map((violation) => `seed ${seed}, ${drawn.sharing}: ${violation}`));

@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { seededRandom } from '../../../src/core/random.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/random-runs.ts';
 import type { VirtualInstance } from './virtual-cluster.ts';
 import { VirtualFleet } from './virtual-cluster.ts';
 
-const RUNS = randomRuns(120);
-const [only] = [process.env['SLUICE_TEST_SEED']].filter((seed) => seed !== undefined);
+const SEEDS = randomSeeds(120);
 
 async function run(seed: number): Promise<void> {
   const random = seededRandom(seed);
@@ -59,7 +58,7 @@ async function run(seed: number): Promise<void> {
     for (const instance of instances) assert.equal(instance.malformed, 0);
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
-    assert.fail(`SLUICE_TEST_SEED=${seed}: ${reason}\n${log.join('\n')}`);
+    assert.fail(`SLUICE_SEED=${seed}: ${reason}\n${log.join('\n')}`);
   }
 }
 
@@ -70,7 +69,6 @@ function pick(instance: VirtualInstance, chance: number): string {
   return ['stop', 'crash', 'off', 'pause', 'pause'][chance] ?? 'pause';
 }
 
-it(`${RUNS} random runs with joins, stops, crashes, pauses, network partitions and packet loss`, async () => {
-  const seeds = only === undefined ? Array.from({ length: RUNS }, (_, i) => 1_000 + i) : [Number(only)];
-  for (const seed of seeds) await run(seed);
+it(`${SEEDS.length} random runs with joins, stops, crashes, pauses, network partitions and packet loss`, async () => {
+  for (const seed of SEEDS) await run(seed);
 });

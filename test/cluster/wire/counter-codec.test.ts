@@ -5,7 +5,7 @@ import { Reader, Writer } from '../../../src/cluster/wire/binary.ts';
 import { decodeCounters, encodeCounters } from '../../../src/cluster/wire/counter-codec.ts';
 import type { CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
 import { WireError } from '../../../src/core/errors.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 import { messages } from './arbitraries.ts';
 
 // Derived from the documented format, not by the encoder. Instances of different versions exchange messages, so these
@@ -178,7 +178,7 @@ describe('an invalid counter message', () => {
   });
 
   it('is decoded or causes a WireError, with limited memory, for random and mutated payloads', () => {
-    const seed = Number(process.env['FUZZ_SEED'] ?? 1);
+    const seed = chosenSeed ?? 1;
     const next = numbers(seed);
     const samples = fc.sample(messages, { numRuns: 300, seed }).flatMap((message) => encodeCounters(message, MAX));
     let read = 0;

@@ -7,7 +7,7 @@ import { Envelope, envelopeBytes, PeerKey } from '../../../src/cluster/wire/enve
 import { WireError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 
 const A = { address: '10.0.0.1:7946', incarnation: 1_700_000_000_000 };
 const B = { address: 'gateway-2.example:7946', incarnation: 1_700_000_000_500 };
@@ -104,7 +104,7 @@ describe('an envelope is rejected', () => {
 
   it('without exceptions or side effects for random inputs', () => {
     const { a, b } = pair();
-    const random = seededRandom(4);
+    const random = seededRandom(chosenSeed ?? 4);
     const counts = new Map<string, number>();
     const template = a.seal('message', 1, PAYLOAD).bytes;
     for (let i = 0; i < randomRuns(100_000); i++) {

@@ -1,22 +1,24 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { availableParallelism } from 'node:os';
-import { it } from 'node:test';
+import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
+import { chosenSeed } from '../../support/random-runs.ts';
 
-const HISTORIES = 20_000;
+/** The number of histories for each strategy. A history takes 0.1 to 0.2 s of CPU time. */
+const HISTORIES = 2_000;
+const FIRST_SEED = chosenSeed ?? randomInt(1_000_000_000);
 
-it(`${HISTORIES} random histories of failures violate no guarantee`, async () => {
-  const processes = availableParallelism();
-  const count = Math.ceil(HISTORIES / processes);
-  const first = randomInt(1_000_000_000);
-  const outputs = Array.from({ length: processes }, async (_, i) => {
-    const sharing = i % 2 === 0 ? 'redis' : 'random-leaders';
-    const seeds = ['--seed', `${first + i * count}`, '--count', `${count}`];
-    const args = ['lab/simulation/main.ts', '--sharing', sharing, ...seeds];
-    // `npm run -s simulate -- --seed SEED --shrink` shows the shortest history of a seed in the output.
-    await promisify(execFile)(process.execPath, args).catch(({ stdout, stderr }) => assert.fail(stdout + stderr));
-  });
-  await Promise.all(outputs);
+describe('random histories of failures violate no guarantee', { concurrency: true }, () => {
+  for (const sharing of ['redis', 'leader', 'random-leaders']) {
+    it(`${sharing}: ${HISTORIES} histories from seed ${FIRST_SEED} on`, async ({ signal }) => {
+      const seeds = ['--seed', `${FIRST_SEED}`, '--count', `${HISTORIES}`];
+      const args = ['lab/simulation/main.ts', '--sharing', sharing, ...seeds];
+      const hint = `Repeat one with: npm run -s simulate -- --sharing ${sharing} --shrink --seed SEED`;
+
+      await promisify(execFile)(process.execPath, args, { signal }).catch(({ stdout, stderr }) =>
+        assert.fail(`${stdout}${stderr}${hint}`),
+      );
+    });
+  }
 });

@@ -13,9 +13,9 @@ import type { Group, Reply } from '../../../src/sharing/redis/check-batch.ts';
 import { encodeBatch, PolicyTable } from '../../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/random-runs.ts';
 
-const HISTORIES = randomRuns(1_000);
+const SEEDS = randomSeeds(1_000);
 const CALLS = 60;
 
 const POLICIES: Readonly<Record<string, Policy>> = {
@@ -188,8 +188,8 @@ function least(policy: Policy): number {
 }
 
 describe('Ledger', () => {
-  it(`replies like the Lua scripts to random calls (${HISTORIES} histories)`, () => {
-    for (let seed = 0; seed < HISTORIES; seed++) {
+  it(`replies like the Lua scripts to random calls (${SEEDS.length} histories)`, () => {
+    for (const seed of SEEDS) {
       const calls = new Calls(seed);
       try {
         for (let i = 0; i < CALLS; i++) calls.next();

@@ -10,7 +10,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisUsage } from '../../../src/sharing/redis/redis-usage.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
 
@@ -52,7 +52,7 @@ function redis() {
 }
 
 test('each unit counts once, whatever happens to calls, processes and data', async () => {
-  for (let seed = 1; seed <= randomRuns(100); seed++) {
+  for (const seed of randomSeeds(100)) {
     const [random, network] = [seededRandom(seed), seededRandom(seed)];
     const pick = (count: number): number => random.below(count);
     const { data, fail, start, pass } = redis();

@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
 import { Replica } from '../../../src/sharing/replicated/replica.ts';
 import { levelsFor, positionOf, sharedLevels, subtreeAt } from '../../../src/sharing/replicated/subtrees.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/random-runs.ts';
 
 const BUCKET_MS = 1_000;
 const NOW = 1_700_000_000_000;
@@ -147,7 +147,7 @@ describe('a total of a subtree', () => {
 
 /** Instances see different numbers of peers, restart, and exchange messages in any order, several times. */
 it('no instance counts a unit twice, and all have the same total in the end', () => {
-  for (let seed = 1; seed <= randomRuns(200); seed++) {
+  for (const seed of randomSeeds(200)) {
     const random = seededRandom(seed);
     const replicas = Array.from({ length: 24 }, (_, i) => instance(`h${i}:${seed}`, random.below(3)));
     const pick = (): Replica => replicas[random.below(replicas.length)] ?? assert.fail();
