@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { JsonFields } from '../../../src/limiter/costs/json-fields.ts';
+import { randomRuns } from '../../support/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
   const fields = new JsonFields(paths);
@@ -114,6 +115,7 @@ test('agrees with JSON.parse on every valid text, in pieces of any size', () => 
         }
       },
     ),
+    { numRuns: randomRuns(1_000) },
   );
 });
 
@@ -130,6 +132,7 @@ test('accepts every JSON object', () => {
         if (isObject) assert.equal(read(text, ['a']).state, 'complete', text);
       },
     ),
+    { numRuns: randomRuns(1_000) },
   );
 });
 

@@ -1,7 +1,8 @@
 import { test } from 'node:test';
+import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 import { fuzzHttp1, fuzzHttp2 } from './response-fuzz.ts';
 
-const short = { seed: 4, numRuns: 100 };
+const runs = { seed: chosenSeed ?? 4, numRuns: randomRuns(1_000) };
 
-test('clients get their own response or an error, whatever an HTTP/1.1 upstream sends', (t) => fuzzHttp1(t, short));
-test('clients get their own response or an error, whatever an HTTP/2 upstream sends', (t) => fuzzHttp2(t, short));
+test('clients get their own response or an error, whatever an HTTP/1.1 upstream sends', (t) => fuzzHttp1(t, runs));
+test('clients get their own response or an error, whatever an HTTP/2 upstream sends', (t) => fuzzHttp2(t, runs));

@@ -238,5 +238,5 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
       }
     },
   );
-  await fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: randomRuns(600) });
 });

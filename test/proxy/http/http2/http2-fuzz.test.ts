@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import type { RequestListener } from 'node:http';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { randomRuns } from '../../../support/random-runs.ts';
 import { echo, startGateway, startUpstream, until } from '../../helpers.ts';
 import { FRAMES, frame, GET, headerBlock, POST, RawHttp2Client, uint32 } from './raw-client.ts';
 
@@ -82,5 +83,5 @@ test('any sequence of frames ends all its requests, and leaves other clients alo
       await until(() => gateway.inFlight === 0 && gateway.connections === 0, 'the end of all requests');
     },
   );
-  await fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: randomRuns(600) });
 });

@@ -1,0 +1,76 @@
+name: Nightly
+
+on:
+  schedule:
+    # GitHub delays or drops scheduled runs most often at the start of an hour.
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: The seed of a run to repeat. Leave it empty for a new seed.
+        required: false
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The tests install Debian packages as root, and need privileges for network namespaces and
+    # firewall rules.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: npm ci --no-audit --no-fund
+      - name: Run the long tests
+        env:
+          SEED: ${{ inputs.seed }}
+        run: |
+          export SLUICE_SEED="${SEED:-$(shuf -i 1-1000000000 -n 1)}"
+          echo "Repeat this run with: SLUICE_SEED=$SLUICE_SEED npm run test:long" |
+            tee -a "$GITHUB_STEP_SUMMARY"
+          npm run test:long
+
+  fuzz:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: node:24-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: npm ci --no-audit --no-fund
+      - name: Fuzz each target for ten minutes
+        env:
+          SEED: ${{ inputs.seed }}
+        run: npm run fuzz -- --seconds 600 ${SEED:+--seed "$SEED"}
+
+  coverage:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: npm ci --no-audit --no-fund
+      # Naming the shell sets pipefail, so that tee does not hide a failure.
+      - run: npm run test:coverage | tee coverage.log
+        shell: bash
+      - name: Show the coverage on the page of the run
+        if: ${{ !cancelled() }}
+        run: |
+          {
+            echo '```text'
+            sed -n '/start of coverage report/,/end of coverage report/p' coverage.log
+            echo '```'
+          } >> "$GITHUB_STEP_SUMMARY"
