@@ -30,7 +30,7 @@ def application(environ, start_response):
     return [f'{environ["HTTP_HOST"]} for {environ.get("HTTP_X_FORWARDED_FOR")}'.encode()]
 `;
 
-describe('Unix sockets', { concurrency: 3 }, () => {
+describe('Unix sockets', () => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-unix-'));
   const app = join(dir, 'app.sock');
   let gunicorn: AsyncDisposable;
@@ -43,6 +43,8 @@ describe('Unix sockets', { concurrency: 3 }, () => {
       dir,
       ready: async () => (await request({ socketPath: app })).status === 200,
       withinMs: 30_000,
+      // SIGKILL would leave its worker running.
+      stopSignal: 'SIGQUIT',
     });
   });
   after(() => gunicorn[Symbol.asyncDispose]());

@@ -34,6 +34,9 @@ export async function startReadyServer(options: ReadyServerOptions): Promise<Asy
   }
   const dispose = async (): Promise<void> => {
     await end(child, stopSignal ?? 'SIGKILL', 5_000);
+    // The workers of a killed server keep its pipes open, and with them this process.
+    child.stdout?.destroy();
+    child.stderr?.destroy();
     rmSync(dir, { recursive: true, force: true });
   };
   const deadline = performance.now() + withinMs;
