@@ -9,6 +9,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
+import { requireServer } from '../support/servers.ts';
 import { at, CHART, ciFiles, config, configOf, helm, render } from './chart.ts';
 
 const KINDS: Readonly<Record<string, readonly (readonly [kind: string, name: string])[]>> = {
@@ -72,6 +73,8 @@ function answer(path: string): object | undefined {
 describe('an upgrade', () => {
   let server: Server;
   before(async () => {
+    // Otherwise, `assert.rejects` would hide the error that skips a test.
+    requireServer('helm');
     server = createServer((request, response) => {
       const found = answer(new URL(request.url ?? '', 'http://x').pathname);
       response.writeHead(found === undefined ? 404 : 200, { 'content-type': 'application/json' });
