@@ -30,7 +30,7 @@ async function statusOf({ url }: RunningApp): Promise<number> {
   return response.status;
 }
 
-describe('a customer', { concurrency: 3 }, () => {
+describe('a customer', () => {
   let upstream: Upstream;
   let folder: string;
   before(async () => {

@@ -67,7 +67,7 @@ const FAILURES: readonly Failure[] = [
   },
 ];
 
-describe('Redis responds but cannot count', { concurrency: 4 }, () => {
+describe('Redis responds but cannot count', () => {
   for (const { name, args = [], setUp, reason } of FAILURES) {
     it(`${name}: logs one warning with the reason, and applies onFailure`, async () => {
       await using redis = await startRedis({ args });
@@ -101,7 +101,7 @@ describe('Redis responds but cannot count', { concurrency: 4 }, () => {
   });
 });
 
-describe('Redis fails and recovers', { concurrency: 2 }, () => {
+describe('Redis fails and recovers', () => {
   it('logs the failure and the recovery once each', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();

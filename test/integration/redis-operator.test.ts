@@ -37,7 +37,7 @@ async function reset(gateway: Pick<RunningApp, 'port' | 'adminPort'>, key: strin
   return (reply.json() as { existed: boolean }).existed;
 }
 
-describe('instances on one Redis', { concurrency: 2 }, () => {
+describe('instances on one Redis', () => {
   let redis: Redis;
   let upstream: Upstream;
   before(async () => {
@@ -119,7 +119,7 @@ async function firstLeaseEnd(redis: Redis): Promise<number> {
   return Number((await redis.cli('ZRANGE', 'fleet:{fleet}:instances', '0', '0', 'WITHSCORES')).split('\n')[1]);
 }
 
-describe('a failure', { concurrency: 4 }, () => {
+describe('a failure', () => {
   it('Redis goes down for good: with onFailure local, each of three instances allows its third of the limit', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();

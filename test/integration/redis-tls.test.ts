@@ -16,7 +16,7 @@ import { metric } from '../support/metrics.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 
-describe('Redis over TLS', { concurrency: 6 }, () => {
+describe('Redis over TLS', () => {
   let certificates: Certificates;
   let upstream: Upstream;
   before(async () => {

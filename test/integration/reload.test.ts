@@ -44,7 +44,7 @@ async function change(gateway: Gateway & { readonly configFile: string | undefin
   assert.equal(status, 200, errors.join('\n'));
 }
 
-describe('a changed configuration', { concurrency: 5 }, () => {
+describe('a changed configuration', () => {
   let upstream: Upstream;
   before(async () => {
     upstream = await startUpstream();

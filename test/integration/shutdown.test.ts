@@ -26,7 +26,7 @@ async function refusesConnections(port: number): Promise<boolean> {
 const isReady = async ({ adminPort }: Pick<Gateway, 'adminPort'>): Promise<boolean> =>
   (await request({ port: adminPort, path: '/readyz' })).status === 200;
 
-describe('an instance that stops', { concurrency: 4 }, () => {
+describe('an instance that stops', () => {
   let redis: Redis;
   /** Responds immediately, except to `/slow`, which waits for `finishSlow`. */
   let upstream: Upstream;

@@ -38,7 +38,7 @@ async function serve(port: number, count: number): Promise<void> {
   for (let i = 0; i < count; i++) assert.equal((await request({ port })).status, 200);
 }
 
-describe('tracing failures', { concurrency: 7 }, () => {
+describe('tracing failures', () => {
   it('while the collector is down, requests are served and their spans are lost; later spans are exported', async () => {
     await using upstream = await startUpstream();
     const port = await freePort();

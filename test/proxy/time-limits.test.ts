@@ -46,7 +46,7 @@ async function upload(raw: RawClient, pass: (ms: number) => void, minutes: numbe
   return minutes;
 }
 
-describe('with the default time limits', { concurrency: true }, () => {
+describe('with the default time limits', () => {
   test('an upload of an hour, a response after 9 minutes and a pause of 4 minutes in it work', async (t) => {
     let received = 0;
     let respond: ((text: string) => void) | undefined;

@@ -19,7 +19,7 @@ import {
   values,
 } from '../helpers.ts';
 
-describe('edge cases of HTTP', { concurrency: true }, () => {
+describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });

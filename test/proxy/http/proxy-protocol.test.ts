@@ -91,7 +91,7 @@ async function forwardedFor(raw: RawClient, ...parts: readonly string[]): Promis
   return values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-for');
 }
 
-describe('the PROXY protocol', { concurrency: true }, () => {
+describe('the PROXY protocol', () => {
   test('announces the client address in text and binary headers', async (t) => {
     const { port, event } = await setup(t);
     for (const [i, [header, client]] of VALID.entries()) {

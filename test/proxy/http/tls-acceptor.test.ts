@@ -57,7 +57,7 @@ async function handshake(t: TestContext, port: number, options: ConnectionOption
   return socket;
 }
 
-describe('a TLS listener', { concurrency: true }, () => {
+describe('a TLS listener', () => {
   it('serves HTTP/1.1, and tells the upstream that the client uses HTTPS', async (t) => {
     const { port, event } = await start(t);
     const { status, body } = await get(port, { path: '/a' });

@@ -23,7 +23,7 @@ const KEPT = 'HTTP/1.1 200 OK\r\nKeep-Alive: timeout=60\r\n';
 /** The discard port is privileged and unused, so connections are refused. */
 const DEAD = 'http://127.0.0.1:9';
 
-describe('upstream failures', { concurrency: true }, () => {
+describe('upstream failures', () => {
   test('an upstream that is down causes a 502, as problem+json without internals', async (t) => {
     const { port, event } = await startGateway(t, { servers: [DEAD] });
     const response = await exchange(t, port, GET);

@@ -19,7 +19,7 @@ async function errorOf(t: TestContext, options: GatewayOptions, status = 502): P
   return upstreamError;
 }
 
-describe('a failed request is logged with cause, server and hint', { concurrency: true }, () => {
+describe('a failed request is logged with cause, server and hint', () => {
   test('connection refused', async (t) => {
     assert.deepEqual(await errorOf(t, { servers: ['http://127.0.0.1:9'] }), {
       server: 'http://127.0.0.1:9',

@@ -77,7 +77,7 @@ function streams(count: number): number[] {
   return Array.from({ length: count }, (_, i) => 2 * i + 1);
 }
 
-describe('a client that floods its HTTP/2 connection is disconnected', { concurrency: 8 }, () => {
+describe('a client that floods its HTTP/2 connection is disconnected', () => {
   const SETTING = '\0\x04\0\0\xff\xff';
   const post = headers(1, POST, 0);
   const floods: Record<string, (i: number) => string> = {
@@ -208,7 +208,7 @@ describe('a client that sends much work at once does not delay others', () => {
   }
 });
 
-describe('an HTTP/2 client cannot occupy much memory', { concurrency: true }, () => {
+describe('an HTTP/2 client cannot occupy much memory', () => {
   test('by opening more than 100 streams', async (t) => {
     const upstream = await silentUpstream(t);
     const { client, gateway } = await start(t, { servers: [upstream.origin] });
@@ -330,7 +330,7 @@ test('a body in single bytes occupies little memory', async (t) => {
   }
 });
 
-describe('an HTTP/2 client is not disconnected', { concurrency: true }, () => {
+describe('an HTTP/2 client is not disconnected', () => {
   test('if it aborts a hundred requests at once, several times', async (t) => {
     const upstream = await silentUpstream(t);
     const { client, gateway, events, closed } = await start(t, { servers: [upstream.origin] });

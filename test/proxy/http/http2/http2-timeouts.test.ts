@@ -19,7 +19,7 @@ async function start(
   return { ...gateway, client: await RawHttp2Client.connect(t, gateway.port), skip };
 }
 
-describe('the time limits of HTTP/2 are those of HTTP/1.1', { concurrency: true }, () => {
+describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   const incomplete = {
     'a header block': headers(3, POST).replace('\x05\0\0\0\x03', '\x01\0\0\0\x03'),
     'an empty header block': frame(FRAMES.headers, 0, 3),
@@ -183,7 +183,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', { concurrency: true 
   });
 });
 
-describe('a graceful shutdown', { concurrency: true }, () => {
+describe('a graceful shutdown', () => {
   test('announces the end, serves requests that were on their way, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
