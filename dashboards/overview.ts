@@ -162,7 +162,7 @@ export const overview: Board = {
           description: '99th percentile of the delay of timers. It increases if a process is overloaded.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'nodejs_eventloop_lag_seconds', 'instance'), legend: '{{instance}}' }],
+          queries: [{ expr: quantile(0.99, 'sluice_event_loop_lag_seconds', 'instance'), legend: '{{instance}}' }],
         },
         {
           kind: 'graph',

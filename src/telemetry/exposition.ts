@@ -1,49 +1,34 @@
-import { readdirSync, readFileSync, statSync } from 'node:fs';
-import type { Clock, Timer } from '../core/clock.ts';
-import { LAG_SAMPLE_MS } from './metric-families.ts';
-import type { Family, Histogram } from './series.ts';
-import { escapeText, labelText, line } from './series.ts';
+import type { MetricObjectWithValues } from '@prometheus-io/client';
+import { Gauge, Registry } from '@prometheus-io/client';
+import type { Clock } from '../core/clock.ts';
+import type { Family, Sample } from './series.ts';
 
-/** A metric whose value other parts keep. */
-export interface Reading {
-  readonly name: string;
-  readonly help: string;
-  /** undefined: there is no value now. */
-  read(): number | undefined | readonly { readonly labels: Readonly<Record<string, string>>; readonly value: number }[];
-}
-
-/** Reads the value at each scrape. */
-export function readFamily(type: 'counter' | 'gauge', { name, help, read }: Reading): Family {
-  return {
-    type,
-    name,
-    help,
-    *lines() {
-      const value = read();
-      if (value === undefined) return;
-      const samples = typeof value === 'number' ? [{ labels: {}, value }] : value;
-      for (const { labels, value } of samples) {
-        yield line(name, labelText(Object.keys(labels), Object.values(labels)), value);
-      }
-    },
-  };
-}
-
-const PIECE_CHARACTERS = 16_384;
-const PIECES_PER_MS = 4;
+/** The library formats all samples that it gets without a pause, so it gets few at a time. */
+const PIECE_SAMPLES = 200;
+/** The number of samples that a slow core formats and sends in a millisecond. */
+const SAMPLES_PER_MS = 600;
+const MIN_STEP_MS = 0.5;
 const MAX_STEP_MS = 8;
+/** The lines HELP and TYPE, with which the library starts each piece. */
+const HEADER = /^# HELP .*\n# TYPE .*\n/;
 
 /**
- * Renders metrics in the Prometheus text format, in steps. All scrapes together have one step in each
- * turn of the event loop. It takes as long as the rest of the turn, up to {@link MAX_STEP_MS}: requests do not wait for
- * long, and a scrape under load finishes before Prometheus gives up.
+ * Renders metric families in steps, with Prometheus's client library.
+ *
+ * All scrapes together have one step in each turn of the event loop. A step takes as long as the
+ * rest of the turn, up to {@link MAX_STEP_MS}: requests do not wait for long, and a scrape under
+ * load finishes before Prometheus gives up.
  */
 export class Exposition {
   readonly #clock: Clock;
   readonly #families: readonly Family[];
-  /** Resolves at the end of the last turn of the event loop that will have a step, with its length in milliseconds. */
+  readonly #formatter = new Registry();
+  /** Resolves at the end of the last turn that will have a step, with its length in milliseconds. */
   #turn: Promise<number> = Promise.resolve(0);
-  /** End of the last step. The length of a turn excludes steps, or those of two scrapes would prolong each other. */
+  /**
+   * The monotonic time at which the last step ended. The length of a turn excludes steps, because
+   * the steps of two scrapes would otherwise prolong each other.
+   */
   #stepEnd = 0;
 
   constructor(clock: Clock, families: readonly Family[]) {
@@ -51,122 +36,67 @@ export class Exposition {
     this.#families = families;
   }
 
-  /** Encodes each piece at once: garbage collection would take longer if much of the text were in strings. */
+  /**
+   * Yields the text format piece by piece. Each piece is encoded at once, because garbage
+   * collection would take longer if much of the text were in strings.
+   */
   async *render(): AsyncGenerator<Buffer> {
-    let left = 0;
-    for (const piece of this.#pieces()) {
-      if (left <= 0) {
-        this.#turn = this.#turn.then(() => this.#endOfTurn());
-        left = PIECES_PER_MS * Math.min(MAX_STEP_MS, Math.max(0.5, await this.#turn));
+    let samplesLeft = 0;
+    for (const family of this.#families) {
+      let isFirstPiece = true;
+      for (const samples of piecesOf(family)) {
+        if (samplesLeft <= 0) samplesLeft = await this.#nextStep();
+        samplesLeft -= samples.length;
+
+        const text = `${await this.#formatter.getMetricsAsString(new Piece(family, samples))}\n`;
+        yield Buffer.from(isFirstPiece ? text : text.replace(HEADER, ''));
+        isFirstPiece = false;
+        this.#stepEnd = this.#clock.monotonic();
       }
-      left -= 1;
-      yield Buffer.from(piece);
-      this.#stepEnd = this.#clock.monotonic();
     }
+  }
+
+  /** Waits for a turn of the event loop without a step, and returns the step's number of samples. */
+  async #nextStep(): Promise<number> {
+    this.#turn = this.#turn.then(() => this.#endOfTurn());
+    const turnMs = await this.#turn;
+    return SAMPLES_PER_MS * Math.min(MAX_STEP_MS, Math.max(MIN_STEP_MS, turnMs));
   }
 
   #endOfTurn(): Promise<number> {
     this.#stepEnd = this.#clock.monotonic();
-    return new Promise((resolve) => this.#clock.endOfTurn(() => resolve(this.#clock.monotonic() - this.#stepEnd)));
-  }
-
-  *#pieces(): Generator<string> {
-    let text = '';
-    for (const family of this.#families) {
-      text += `# HELP ${family.name} ${escapeText(family.help)}\n# TYPE ${family.name} ${family.type}\n`;
-      for (const lines of family.lines()) {
-        text += lines;
-        if (text.length < PIECE_CHARACTERS) continue;
-        yield text;
-        text = '';
-      }
-    }
-    yield text;
+    return new Promise((resolve) => {
+      this.#clock.endOfTurn(() => resolve(this.#clock.monotonic() - this.#stepEnd));
+    });
   }
 }
 
-/** What a process uses of its machine. */
-export type ProcessUsage = Readonly<ReturnType<typeof processUsage>>;
-
-export function processUsage() {
-  const { user, system } = process.cpuUsage();
-  const { rss, heapUsed, external } = process.memoryUsage();
-  return {
-    cpuSeconds: (user + system) / 1e6,
-    residentBytes: rss,
-    heapBytes: heapUsed,
-    externalBytes: external,
-    /** undefined: unknown, because this is not Linux. */
-    openFds: openFileDescriptors(),
-  };
+/** Divides the samples of a family. A family without samples has one empty piece, for its header. */
+function* piecesOf(family: Family): Generator<Sample[]> {
+  let piece: Sample[] = [];
+  for (const sample of family.samples()) {
+    if (piece.length === PIECE_SAMPLES) {
+      yield piece;
+      piece = [];
+    }
+    piece.push(sample);
+  }
+  yield piece;
 }
 
 /**
- * Metrics of the process, under their usual names.
- *
- * @param others the usage of each worker process, and the CPU time of those that have exited, which are added
+ * Some samples of a family, as a metric of the library. The library exports no base class of its
+ * metrics, so `Gauge` serves as one; the text has the type that {@link get} returns.
  */
-export function processMetrics(
-  clock: Clock,
-  others: { readonly workers: () => readonly ProcessUsage[]; readonly exitedCpuSeconds: () => number },
-): readonly Family[] {
-  const startTime = clock.now() / 1_000 - process.uptime();
-  const sum = (field: keyof ProcessUsage): number | undefined => {
-    const own = processUsage()[field];
-    return own === undefined ? undefined : others.workers().reduce((total, usage) => total + (usage[field] ?? 0), own);
-  };
-  const cpuSeconds = readFamily('counter', {
-    name: 'process_cpu_seconds_total',
-    help: 'Total user and system CPU time spent in seconds.',
-    read: () => (sum('cpuSeconds') ?? 0) + others.exitedCpuSeconds(),
-  });
-  const gauges: readonly [name: string, help: string, read: () => number | undefined][] = [
-    ['process_start_time_seconds', 'Start time of the process since the Unix epoch, in seconds.', () => startTime],
-    ['process_resident_memory_bytes', 'Resident memory size in bytes.', () => sum('residentBytes')],
-    ['process_open_fds', 'Number of open file descriptors.', () => sum('openFds')],
-    [
-      'process_max_fds',
-      'Maximum number of open file descriptors.',
-      () => maxFileDescriptors(1 + others.workers().length),
-    ],
-    ['nodejs_heap_size_used_bytes', 'Used JavaScript heap in bytes.', () => sum('heapBytes')],
-    [
-      'nodejs_external_memory_bytes',
-      'Memory outside of the JavaScript heap that its objects hold, in bytes.',
-      () => sum('externalBytes'),
-    ],
-  ];
-  return [cpuSeconds, ...gauges.map(([name, help, read]) => readFamily('gauge', { name, help, read }))];
-}
+class Piece extends Gauge<string> {
+  readonly #metric: MetricObjectWithValues<Sample>;
 
-/** Observes the delay of timers in the event loop until the returned timer is canceled. */
-export function sampleLag(lag: Histogram, clock: Clock): Timer {
-  let last = clock.monotonic();
-  return clock.every(LAG_SAMPLE_MS, () => {
-    const now = clock.monotonic();
-    lag.observe(Math.max(0, now - last - LAG_SAMPLE_MS) / 1_000);
-    last = now;
-  });
-}
-
-const FD_FOLDER = '/proc/self/fd';
-
-/** Linux only; elsewhere the series is absent. Reading /proc does not block on a disk. */
-function openFileDescriptors(): number | undefined {
-  try {
-    // Since Linux 6.2, the size is the number of files. Listing thousands of them takes milliseconds.
-    return statSync(FD_FOLDER).size || readdirSync(FD_FOLDER).length - 1; // without the one that lists them
-  } catch {
-    return undefined;
+  constructor({ name, help, type }: Family, samples: Sample[]) {
+    super({ name, help, registers: [] });
+    this.#metric = { name, help, type, values: samples, aggregator: 'sum', collect: () => {} };
   }
-}
 
-/** The limit applies to each process. */
-function maxFileDescriptors(processes: number): number | undefined {
-  try {
-    const soft = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
-    return soft === undefined ? undefined : Number(soft) * processes;
-  } catch {
-    return undefined;
+  override get(): Promise<MetricObjectWithValues<Sample>> {
+    return Promise.resolve(this.#metric);
   }
 }

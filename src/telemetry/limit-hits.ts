@@ -50,8 +50,9 @@ export class LimitHitSeries {
   }
 
   #create(id: string): LimitHits {
-    const labels = id.replace(REPLACED_PARTS, (part) => part.replace(/[.:|]/g, '_')).split('.', 3);
-    const hits = eachOf(HITS, (name) => this.#families[name].series(...labels));
+    const path = id.replace(REPLACED_PARTS, (part) => part.replace(/[.:|]/g, '_'));
+    const [domain = '', key1 = '', key2 = ''] = path.split('.', 3);
+    const hits = eachOf(HITS, (name) => this.#families[name].series(domain, key1, key2));
     this.#hits.set(id, hits);
     return hits;
   }

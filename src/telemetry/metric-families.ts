@@ -167,7 +167,7 @@ export function createFamilies() {
       ['result'],
     ),
     eventLoopLag: new HistogramFamily(
-      'nodejs_eventloop_lag_seconds',
+      'sluice_event_loop_lag_seconds',
       `Delay of timers in the event loop, sampled every ${LAG_SAMPLE_MS} ms.`,
       [],
       LAG_SECONDS,

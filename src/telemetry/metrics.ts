@@ -14,14 +14,15 @@ import type {
 } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
 import type { AccessLog } from './access-log.ts';
-import type { ProcessUsage, Reading } from './exposition.ts';
-import { Exposition, processMetrics, processUsage, readFamily, sampleLag } from './exposition.ts';
+import { Exposition } from './exposition.ts';
 import type { LimitHits, LimitSource } from './limit-hits.ts';
 import { LimitHitSeries } from './limit-hits.ts';
 import type { Families } from './metric-families.ts';
-import { createFamilies } from './metric-families.ts';
-import type { Counter, Histogram, SeriesChange } from './series.ts';
-import { eachOf, UNDECLARED } from './series.ts';
+import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';
+import type { ProcessSnapshot, WorkerProcesses } from './process-metrics.ts';
+import { ProcessMetrics } from './process-metrics.ts';
+import type { Counter, Histogram, Reading, SeriesChange } from './series.ts';
+import { eachOf, readFamily, UNDECLARED } from './series.ts';
 
 export interface MetricsOptions {
   readonly version: string;
@@ -54,6 +55,7 @@ export class Metrics implements Telemetry {
   readonly #clock: Clock;
   readonly #accessLog: AccessLog | undefined;
   readonly #exposition: Exposition;
+  readonly #process = new ProcessMetrics();
   readonly #families = createFamilies();
   readonly #results: Readonly<Record<Result, Counter>>;
   readonly #routes = new SeriesByName(() => new RouteSeries(this.#families, UNDECLARED));
@@ -70,23 +72,25 @@ export class Metrics implements Telemetry {
     const families = this.#families;
     this.#clock = clock;
     this.#accessLog = accessLog;
-    const exited = { cpuSeconds: 0, logLinesDropped: 0 };
-    const state: State = { version, circuit: 'closed', reloadedAt: clock.now(), exited };
+    const state: State = {
+      version,
+      circuit: 'closed',
+      reloadedAt: clock.now(),
+      logLinesDroppedByExited: 0,
+    };
     this.#state = state;
+
     this.#decisionDurations = eachOf(SHARING_NAMES, (sharing) => families.decisionDuration.series(sharing));
     this.#roundtrip = families.storeRoundtrip.series();
     this.#batch = families.storeBatch.series();
     this.#routes.get(UNDECLARED);
     this.#limits.get(UNDECLARED);
     declareFixedLabels(families);
+
     const logLinesDropped = readFamily('counter', {
       name: 'sluice_log_lines_dropped_total',
       help: 'Total number of log lines dropped because the reader of the log was too slow.',
-      read: () => exited.logLinesDropped + (state.logLinesDropped?.() ?? 0),
-    });
-    const ofProcess = processMetrics(clock, {
-      workers: () => state.workers?.() ?? [],
-      exitedCpuSeconds: () => exited.cpuSeconds,
+      read: () => state.logLinesDroppedByExited + (state.logLinesDropped?.() ?? 0),
     });
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
@@ -94,8 +98,8 @@ export class Metrics implements Telemetry {
       ...Object.values(exposed).filter(({ name }) => hasRateLimitService || !name.startsWith('ratelimit_')),
       logLinesDropped,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
-      ...ofProcess,
     ]);
+
     this.#lagSampling = sampleLag(families.eventLoopLag.series(), clock);
   }
 
@@ -134,9 +138,15 @@ export class Metrics implements Telemetry {
     Object.assign(this.#state, readings);
   }
 
-  /** In the Prometheus text format. */
-  render(): AsyncIterable<Buffer> {
-    return this.#exposition.render();
+  /** Yields all metrics of the instance in the Prometheus text format. */
+  async *render(): AsyncGenerator<Buffer> {
+    yield* this.#exposition.render();
+    yield Buffer.from(await this.#process.render(this.#state.workerProcesses));
+  }
+
+  /** Reads the metrics of this process, for a scrape of its supervisor. */
+  takeProcessSnapshot(): Promise<ProcessSnapshot> {
+    return this.#process.takeSnapshot();
   }
 
   /** Sums since the process started, for the dashboard. Rates are differences of two. */
@@ -161,7 +171,6 @@ export class Metrics implements Telemetry {
     const changed = Object.entries(this.#families).map(([name, family]) => [name, family.takeChanges()] as const);
     return {
       changes: Object.fromEntries(changed.filter(([, changes]) => changes.length > 0)),
-      usage: processUsage(),
       circuit: this.#state.circuit,
       requestsInFlight: this.#state.requestsInFlight?.() ?? 0,
       logLinesDropped: this.#state.logLinesDropped?.() ?? 0,
@@ -181,15 +190,15 @@ export class Metrics implements Telemetry {
   }
 
   /**
-   * Counts a worker that has exited unexpectedly.
-   * @param last its last report, whose sums remain in the totals, because these must not decrease
+   * Counts a worker that has exited unexpectedly. Its counts remain in the totals, which must not
+   * decrease.
+   *
+   * @param last the last values that the worker has sent
    */
-  workerExited(last: Pick<MetricsReport, 'usage' | 'logLinesDropped'> | undefined): void {
+  workerExited(last: { readonly process: ProcessSnapshot; readonly logLinesDropped: number }): void {
     this.#families.workerExits.series().add(1);
-    if (last === undefined) return;
-    const { exited } = this.#state;
-    exited.cpuSeconds += last.usage.cpuSeconds;
-    exited.logLinesDropped += last.logLinesDropped;
+    this.#process.workerExited(last.process);
+    this.#state.logLinesDroppedByExited += last.logLinesDropped;
   }
 
   /** Stops sampling the event loop. */
@@ -298,6 +307,16 @@ export class Metrics implements Telemetry {
   traceSpans(result: TraceSpansResult, spans: number): void {
     this.#families.traceSpans.series(result).add(spans);
   }
+}
+
+/** Observes the delay of timers in the event loop until the returned timer is canceled. */
+function sampleLag(lag: Histogram, clock: Clock): Timer {
+  let last = clock.monotonic();
+  return clock.every(LAG_SAMPLE_MS, () => {
+    const now = clock.monotonic();
+    lag.observe(Math.max(0, now - last - LAG_SAMPLE_MS) / 1_000);
+    last = now;
+  });
 }
 
 /** The series of each declared name, created when it is first used. Any other name is counted as {@link UNDECLARED}. */
@@ -486,7 +505,6 @@ export type CircuitState = 'closed' | 'open' | 'half_open';
 export interface MetricsReport {
   /** By the name of the family. */
   readonly changes: Readonly<Record<string, readonly SeriesChange[]>>;
-  readonly usage: ProcessUsage;
   readonly circuit: CircuitState;
   readonly requestsInFlight: number;
   readonly logLinesDropped: number;
@@ -504,8 +522,9 @@ export interface Readings {
   /** Addresses that may be load balancers missing in `trustedProxies`. */
   untrustedProxies?(): number;
   upstreams?(): readonly UpstreamState[];
-  /** What the worker processes use of the machine. */
-  workers?(): readonly ProcessUsage[];
+  /** The number of workers that serve clients. */
+  workers?(): number;
+  workerProcesses?: WorkerProcesses;
   /** Number of peers by state. */
   peers?(): PeerStates | undefined;
 }
@@ -525,8 +544,8 @@ interface State extends Readings {
   circuit: CircuitState;
   /** Milliseconds since the Unix epoch. */
   reloadedAt: number;
-  /** Sums over the workers that have exited. */
-  readonly exited: { cpuSeconds: number; logLinesDropped: number };
+  /** The sum over the workers that have exited. */
+  logLinesDroppedByExited: number;
 }
 
 function gaugesOf(state: State): Reading[] {
@@ -539,7 +558,7 @@ function gaugesOf(state: State): Reading[] {
     {
       name: 'sluice_workers',
       help: 'Number of running processes that serve clients. Each can use one core.',
-      read: () => state.workers?.().length ?? 1,
+      read: () => state.workers?.() ?? 1,
     },
     {
       name: 'sluice_live_instances',

@@ -1,7 +1,10 @@
 /**
- * Counters and histograms as plain numbers, which are read only when metrics are scraped. Those of Prometheus's client
- * library cost 80 to 240 ns per event, throw on numbers that are not finite, and are rendered without a pause.
+ * Counters and histograms as plain numbers, which are handed to Prometheus's client library only
+ * when metrics are scraped. The library's own counters and histograms cost 80 to 240 ns per event,
+ * throw on numbers that are not finite, and are read without a pause.
  */
+
+import assert from 'node:assert/strict';
 
 /** The changes of one series: its label values, and the numbers to add. */
 export type SeriesChange = readonly [labels: readonly string[], numbers: readonly number[]];
@@ -31,11 +34,12 @@ abstract class SeriesFamily<Series extends Movable> {
 
   protected abstract create(labels: readonly string[]): Series;
 
-  /** The series with these label values, in the order of the label names. Created at zero the first time. */
+  /** Returns the series with these label values, which a first call creates at zero. */
   series(...values: readonly string[]): Series {
     const id = values.join('\u0000');
     let series = this.#series.get(id);
     if (series === undefined) {
+      assert.equal(values.length, this.labelNames.length, 'each label needs one value');
       series = this.create(values);
       this.#series.set(id, series);
     }
@@ -51,7 +55,12 @@ abstract class SeriesFamily<Series extends Movable> {
     return this.#series.values();
   }
 
-  /** What has changed since the last call. */
+  /** Returns the labels of a series by name. */
+  protected labelsOf({ labels }: Series): Labels {
+    return Object.fromEntries(this.labelNames.map((name, i) => [name, labels[i]]));
+  }
+
+  /** Returns what has changed since the last call. */
   takeChanges(): readonly SeriesChange[] {
     const changes: SeriesChange[] = [];
     for (const series of this.#series.values()) {
@@ -79,21 +88,40 @@ export interface Family {
   readonly name: string;
   readonly help: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
-  /** The lines of one series after another, in the text format. The caller may pause in between. */
-  lines(): Iterable<string>;
+  /** Yields the samples of one series after another. The caller may pause in between. */
+  samples(): Iterable<Sample>;
 }
 
-/** @param labels as {@link labelText} returns them */
-export function line(name: string, labels: string, value: number): string {
-  return labels === '' ? `${name} ${value}\n` : `${name}{${labels}} ${value}\n`;
+type Labels = Readonly<Partial<Record<string, string | number>>>;
+
+/** One line of a scrape, in the form that the client library formats. */
+export interface Sample {
+  /** The name with a suffix such as `_bucket`. The default is the name of the family. */
+  readonly metricName?: string;
+  readonly labels: Labels;
+  /** Further labels, which all samples of a histogram have. The library formats them only once. */
+  readonly sharedLabels?: Labels;
+  readonly value: number;
 }
 
-export function labelText(names: readonly string[], values: readonly string[]): string {
-  return names.map((name, i) => `${name}="${escapeText(values[i] ?? '').replaceAll('"', '\\"')}"`).join(',');
+/** A metric whose value another part keeps. */
+export interface Reading {
+  readonly name: string;
+  readonly help: string;
+  read(): number | readonly Sample[];
 }
 
-export function escapeText(text: string): string {
-  return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
+/** Returns a family that reads its value at each scrape. */
+export function readFamily(type: 'counter' | 'gauge', { name, help, read }: Reading): Family {
+  return {
+    type,
+    name,
+    help,
+    samples() {
+      const value = read();
+      return typeof value === 'number' ? [{ labels: {}, value }] : value;
+    },
+  };
 }
 
 export class Counter implements Movable {
@@ -127,8 +155,8 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
     return new Counter(labels);
   }
 
-  *lines(): Generator<string> {
-    for (const { labels, value } of this.all()) yield line(this.name, labelText(this.labelNames, labels), value);
+  *samples(): Generator<Sample> {
+    for (const counter of this.all()) yield { labels: this.labelsOf(counter), value: counter.value };
   }
 
   /** Sums by the values of one label. */
@@ -136,7 +164,8 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
     const sums = new Map<string, number>();
     const index = this.labelNames.indexOf(label);
     for (const { labels, value } of this.all()) {
-      const name = labels[index] ?? '';
+      const name = labels[index];
+      assert(name !== undefined, 'a series lacks the label to sum by');
       sums.set(name, (sums.get(name) ?? 0) + value);
     }
     return sums;
@@ -151,7 +180,7 @@ export class Histogram implements Movable {
   #sum = 0;
   /** Counts and sum at the last call of {@link takeChange}. */
   #taken: readonly number[] = [];
-  /** Whether there were observations since then. Comparing the counts of 10,000 routes would take 50 ms. */
+  /** Whether there were observations since then. Comparing counts takes 50 ms for 10,000 routes. */
   #isChanged = false;
 
   constructor(labels: readonly string[], bounds: readonly number[]) {
@@ -160,7 +189,10 @@ export class Histogram implements Movable {
     this.#counts = new Array<number>(bounds.length + 1).fill(0);
   }
 
-  /** Negative values count as zero, because a clock may have been set back. Values that are not finite are ignored. */
+  /**
+   * Counts a value. Negative values count as zero, because a clock may have been set back. Values
+   * that are not finite are ignored.
+   */
   observe(value: number): void {
     if (!Number.isFinite(value)) return;
     const bounds = this.#bounds;
@@ -196,16 +228,20 @@ export class Histogram implements Movable {
     this.#sum += numbers[counts.length] ?? 0;
   }
 
-  /** @param labels as {@link labelText} returns them */
-  lines(name: string, labels: string): string {
-    const others = labels && `,${labels}`;
+  /** Returns all samples at once, so that they agree even if a scrape pauses between them. */
+  samples(name: string, sharedLabels: Labels): Sample[] {
+    const samples: Sample[] = [];
+    const bucketName = `${name}_bucket`;
     let cumulative = 0;
-    let text = '';
     for (const [i, count] of this.#counts.entries()) {
       cumulative += count;
-      text += line(`${name}_bucket`, `le="${this.#bounds[i] ?? '+Inf'}"${others}`, cumulative);
+      const bound = { le: this.#bounds[i] ?? '+Inf' };
+      samples.push({ metricName: bucketName, labels: bound, sharedLabels, value: cumulative });
     }
-    return text + line(`${name}_sum`, labels, this.#sum) + line(`${name}_count`, labels, cumulative);
+
+    samples.push({ metricName: `${name}_sum`, labels: {}, sharedLabels, value: this.#sum });
+    samples.push({ metricName: `${name}_count`, labels: {}, sharedLabels, value: cumulative });
+    return samples;
   }
 }
 
@@ -230,10 +266,8 @@ export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
     return new Histogram(labels, this.#bounds);
   }
 
-  *lines(): Generator<string> {
-    for (const histogram of this.all()) {
-      yield histogram.lines(this.name, labelText(this.labelNames, histogram.labels));
-    }
+  *samples(): Generator<Sample> {
+    for (const histogram of this.all()) yield* histogram.samples(this.name, this.labelsOf(histogram));
   }
 
   /** The sum of all series. */

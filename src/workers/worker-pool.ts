@@ -15,6 +15,7 @@ import type { DataPlane } from '../data-plane.ts';
 import type { Strategy } from '../sharing/strategy.ts';
 import type { LogSink } from '../telemetry/log.ts';
 import type { CircuitState, MetricsReport } from '../telemetry/metrics.ts';
+import type { ProcessSnapshot } from '../telemetry/process-metrics.ts';
 import type { TopSummary } from '../telemetry/top-keys.ts';
 import { readTop } from '../telemetry/top-keys.ts';
 import type { Handlers } from './link.ts';
@@ -39,6 +40,10 @@ interface WorkerState {
   /** Whether it accepts requests. */
   isStarted: boolean;
   report: WorkerReport | undefined;
+  /** The metrics of the process at the last scrape to which it has responded. */
+  snapshot: ProcessSnapshot;
+  /** The wait for the next snapshot. Scrapes share it, so a frozen worker delays only the first. */
+  snapshotWait: Promise<void> | undefined;
   /** The busiest keys of each limit, with the monotonic time of the report. */
   readonly tops: Map<string, { readonly at: number; readonly top: TopSummary }>;
 }
@@ -58,6 +63,8 @@ const PAUSE_MS = 1_000;
 const START_MS = 60_000;
 /** A worker that takes this much longer than `shutdownDelay` and `shutdownTimeout` to stop is killed. */
 const STOP_MS = 5_000;
+/** A scrape waits this long for the process metrics of a worker, and then uses the last ones. */
+const SNAPSHOT_MS = 250;
 /** Busiest keys cover one to two minutes. */
 const TOP_AGE_MS = 120_000;
 /** The default of Node.js on machines with much memory. */
@@ -97,7 +104,11 @@ export class WorkerPool {
       logLinesDropped: () => options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
       untrustedProxies: () => this.untrustedProxies.length,
       upstreams: () => this.upstreams(),
-      workers: () => this.#reports.map(({ metrics: { usage } }) => usage),
+      workers: () => this.#reports.length,
+      workerProcesses: {
+        refresh: () => this.#refreshSnapshots(),
+        snapshots: () => Array.from(this.#workers.values(), ({ snapshot }) => snapshot),
+      },
     });
   }
 
@@ -201,6 +212,31 @@ export class WorkerPool {
     return this.#reports.reduce((sum, { metrics }) => sum + field(metrics), 0);
   }
 
+  /** Asks the started workers for the metrics of their processes. Never rejects. */
+  async #refreshSnapshots(): Promise<void> {
+    const started = Array.from(this.#workers.values()).filter(({ isStarted }) => isStarted);
+    for (const state of started) state.snapshotWait ??= this.#requestSnapshot(state);
+    await Promise.all(started.map(({ snapshotWait }) => snapshotWait));
+  }
+
+  /** Resolves when the worker has sent its snapshot or exited, or after {@link SNAPSHOT_MS}. */
+  async #requestSnapshot(state: WorkerState): Promise<void> {
+    const receive = async (): Promise<void> => {
+      try {
+        state.snapshot = await state.link.call<ProcessSnapshot>('processSnapshot');
+      } finally {
+        state.snapshotWait = undefined;
+      }
+    };
+
+    const late = (): Error => workerError('no response');
+    try {
+      await withDeadline(this.#options.clock, SNAPSHOT_MS, receive(), late);
+    } catch (error) {
+      this.#errors.reportIfBug('metrics of a worker', error);
+    }
+  }
+
   /** The busiest keys of a limit, one list for each worker. */
   #topsOf(limit: string): readonly TopSummary[] {
     const oldest = this.#options.clock.monotonic() - TOP_AGE_MS;
@@ -262,7 +298,14 @@ export class WorkerPool {
       handlers,
       (error) => this.#errors.report('supervisor', error),
     );
-    const state: WorkerState = { link, isStarted: false, report: undefined, tops: new Map() };
+    const state: WorkerState = {
+      link,
+      isStarted: false,
+      report: undefined,
+      snapshot: [],
+      snapshotWait: undefined,
+      tops: new Map(),
+    };
     worker.on('message', (message) => link.receive(message));
     const exit = await new Promise<Exit>((resolve, reject) => {
       worker.on('exit', (code, signal) => resolve({ pid: worker.process.pid, code, signal, reason }));
@@ -274,7 +317,10 @@ export class WorkerPool {
     this.#workers.delete(worker);
     link.close(workerError('the worker has exited'));
     strategies.close();
-    if (this.#isRunning) dataPlane.metrics.workerExited(state.report?.metrics);
+    if (this.#isRunning) {
+      const logLinesDropped = state.report?.metrics.logLinesDropped ?? 0;
+      dataPlane.metrics.workerExited({ process: state.snapshot, logLinesDropped });
+    }
     return exit;
   }
 

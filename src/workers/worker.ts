@@ -94,6 +94,7 @@ function run(): void {
     },
     records: async (changed: readonly Entry[]) => (await running.promise).dataPlane.limiter.records.merge(changed),
     apply: async (config: SentConfig) => (await running.promise).dataPlane.apply(receivedConfig(config)),
+    processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),
     stop: async (): Promise<boolean> => {
       const { dataPlane, logs } = await running.promise;
       const finished = await dataPlane.drain();

@@ -73,6 +73,6 @@ describe('loaded packages', { concurrency: 2 }, () => {
     const file = join(dir, 'sluice.yaml');
     writeFileSync(file, 'upstreams: { app: { servers: ["http://127.0.0.1:1"] } }\nroutes: [{ upstream: app }]\n');
     const loaded = await loadedBy('check', (env) => runSluice(['check', file], { env }));
-    assertAbsent(loaded, ['fastify', 'pino', 'ioredis', 'fetch']);
+    assertAbsent(loaded, ['fastify', 'pino', 'ioredis', '@prometheus-io/client', 'fetch']);
   });
 });

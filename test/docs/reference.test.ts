@@ -88,7 +88,7 @@ describe('the reference of a running instance', () => {
       const labels = [...sample.matchAll(/([a-z_]+)="/g)].map(([, label = '']) => label).filter((l) => l !== 'le');
       real[name] = [type, labels.join(', ')];
     }
-    const rows = table('docs/operating.md', /^(sluice|process|nodejs)_[a-z_]+$/);
+    const rows = table('docs/operating.md', /^(sluice|process|nodejs)_[a-z\d_]+$/);
     const documented = Object.fromEntries(
       [...rows].map(([name, [type = '', labels = '']]) => [name, [type, labels.replaceAll('`', '')]]),
     );

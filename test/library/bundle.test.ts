@@ -4,10 +4,10 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
 const GATEWAY =
-  /^src\/(admin|cli|replay|workers)\/|^src\/(app|main|data-plane)\.ts|\/gateway\.ts|\/(fastify|pino|@opentelemetry)\//;
+  /^src\/(admin|cli|replay|workers)\/|^src\/(app|main|data-plane)\.ts|\/gateway\.ts|\/(fastify|pino|@opentelemetry|@prometheus-io)\//;
 
 describe('the library', () => {
-  it('contains neither proxy nor admin server', async () => {
+  it('contains neither proxy, admin server nor Prometheus client', async () => {
     const { metafile } = await build({
       absWorkingDir: fileURLToPath(new URL('../..', import.meta.url)),
       entryPoints: ['src/library/index.ts'],

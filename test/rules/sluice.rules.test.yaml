@@ -139,9 +139,9 @@ tests:
     interval: 1m
     input_series:
       - { series: 'sluice_config_reloads_total{job="sluice",instance="a",result="failure"}', values: '0x5 1x40' }
-      - { series: 'nodejs_eventloop_lag_seconds_bucket{job="sluice",instance="a",le="0.1"}', values: '0+60x45' }
-      - { series: 'nodejs_eventloop_lag_seconds_bucket{job="sluice",instance="a",le="0.5"}', values: '0+120x45' }
-      - { series: 'nodejs_eventloop_lag_seconds_bucket{job="sluice",instance="a",le="+Inf"}', values: '0+120x45' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.1"}', values: '0+60x45' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.5"}', values: '0+120x45' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="+Inf"}', values: '0+120x45' }
     alert_rule_test:
       - { eval_time: 14m, alertname: SluiceReloadFailed, exp_alerts: [] }
       - eval_time: 18m

@@ -322,10 +322,10 @@ describe('metrics', () => {
     const clock = new VirtualClock();
     const metrics = started(clock);
     clock.advance(1000);
-    assert.equal(await readValue(metrics, 'nodejs_eventloop_lag_seconds_count'), 50);
+    assert.equal(await readValue(metrics, 'sluice_event_loop_lag_seconds_count'), 50);
     metrics.close();
     clock.advance(1000);
-    assert.equal(await readValue(metrics, 'nodejs_eventloop_lag_seconds_count'), 50);
+    assert.equal(await readValue(metrics, 'sluice_event_loop_lag_seconds_count'), 50);
   });
 
   it('have the numbers of the process in base units', async () => {
@@ -336,19 +336,63 @@ describe('metrics', () => {
     assert.ok(((await readValue(metrics, 'process_max_fds')) ?? 0) > 2);
   });
 
+  it('include the default metrics of the library, except those that visit every socket', async (t) => {
+    const listResources = t.mock.method(process, 'getActiveResourcesInfo');
+    const body = await scrapeText(started());
+    assert.match(body, /^nodejs_version_info\{version="v\d+/m);
+    assert.match(body, /^# TYPE nodejs_eventloop_lag_seconds gauge$/m);
+    assert.match(body, /^# TYPE nodejs_gc_duration_seconds histogram$/m);
+    assert.doesNotMatch(body, /nodejs_active_/);
+    assert.equal(listResources.mock.callCount(), 0);
+  });
+
+  it('count the CPU time since the start of the process', async () => {
+    const { user, system } = process.cpuUsage();
+    const seconds = await readValue(started(), 'process_cpu_seconds_total');
+    // The library misses the moment between our reading of the CPU time and its own.
+    assert.ok(Number(seconds) > (user + system) / 1e6 - 0.02);
+  });
+
+  it('report no delay of the event loop if none was measured since the last snapshot', async () => {
+    const metrics = started();
+    await metrics.takeProcessSnapshot();
+    const snapshot = await metrics.takeProcessSnapshot();
+    for (const statistic of ['min', 'mean', 'stddev']) {
+      const metric = snapshot.find(({ name }) => name === `nodejs_eventloop_lag_${statistic}_seconds`);
+      assert.equal(metric?.values[0]?.value, 0, statistic);
+    }
+  });
+
   it('add the processes of all workers, and keep the totals of those that have exited', async () => {
     const metrics = started();
     assert.equal(await readValue(metrics, 'sluice_workers'), 1);
-    const usage = { cpuSeconds: 1_000, residentBytes: 1e12, heapBytes: 0, externalBytes: 0, openFds: 0 };
-    const workers = [usage, usage];
-    metrics.watch({ workers: () => workers });
-    assert.equal(await readValue(metrics, 'sluice_workers'), 2);
-    assert.ok(((await readValue(metrics, 'process_resident_memory_bytes')) ?? 0) > 2e12);
-    metrics.workerExited({ usage: workers.pop() ?? usage, logLinesDropped: 3 });
-    assert.equal(await readValue(metrics, 'sluice_worker_exits_total'), 1);
-    assert.ok(((await readValue(metrics, 'process_resident_memory_bytes')) ?? 0) < 2e12);
-    assert.ok(((await readValue(metrics, 'process_cpu_seconds_total')) ?? 0) > 2_000);
-    assert.equal(await readValue(metrics, 'sluice_log_lines_dropped_total'), 3);
+    const startTime = await readValue(metrics, 'process_start_time_seconds');
+    assert.ok(Number(startTime) > 0);
+
+    const valuesOfWorker = new Map([
+      ['process_cpu_seconds_total', 1_000],
+      ['process_resident_memory_bytes', 1e12],
+      ['process_start_time_seconds', 2e9],
+    ]);
+    const worker = (await metrics.takeProcessSnapshot()).map((metric) => {
+      const value = valuesOfWorker.get(metric.name);
+      return value === undefined ? metric : { ...metric, values: [{ labels: {}, value }] };
+    });
+    const workers = [worker, worker, worker];
+    metrics.watch({
+      workers: () => workers.length,
+      workerProcesses: { refresh: async () => {}, snapshots: () => workers },
+    });
+    assert.equal(await readValue(metrics, 'sluice_workers'), 3);
+    assert.equal(await readValue(metrics, 'process_start_time_seconds'), startTime);
+    assert.ok(Number(await readValue(metrics, 'process_resident_memory_bytes')) > 3e12);
+
+    for (const exited of workers.splice(1)) metrics.workerExited({ process: exited, logLinesDropped: 3 });
+    assert.equal(await readValue(metrics, 'sluice_worker_exits_total'), 2);
+    assert.ok(Number(await readValue(metrics, 'process_resident_memory_bytes')) < 2e12);
+    assert.equal(Math.round(Number(await readValue(metrics, 'process_cpu_seconds_total')) / 1_000), 3);
+    assert.equal(await readValue(metrics, 'sluice_log_lines_dropped_total'), 6);
+    assert.deepEqual(await checkWithPromtool(await scrapeText(metrics)), { status: 0, output: '' });
   });
 });
 
@@ -360,7 +404,7 @@ describe('a scrape', () => {
    * Two scrapes at the same time, with 1,000 routes in use.
    *
    * @param turnMs the length of a turn of the event loop, without the scrapes
-   * @param pieceMs the time that it takes to render and send about 16 KB
+   * @param pieceMs the time that it takes to render and send one piece
    * @returns the number of lines in each turn
    */
   async function scrapeTwice(turnMs: number, pieceMs = 0): Promise<readonly number[]> {
@@ -390,6 +434,19 @@ describe('a scrape', () => {
     const steps = await scrapeTwice(0);
     assert.ok(Math.max(...steps) < 1_000, `${Math.max(...steps)} lines`);
     assert.ok(steps.reduce((sum, lines) => sum + lines) > 2 * SERIES);
+  });
+
+  it('has one header for a family of many pieces, and each sample once', async () => {
+    const metrics = started();
+    const routes = Array.from({ length: 100 }, (_, i) => ({ name: `route-${i}` }));
+    metrics.declare({ routes, limits: [], upstreams: [] });
+    for (const { name } of routes) metrics.requestFinished(requestEvent({ route: name }));
+
+    const body = await scrapeText(metrics);
+    const lines = body.split('\n').filter((line) => line !== '');
+    assert.equal(new Set(lines).size, lines.length);
+    assert.equal(lines.filter((line) => line.includes('route="route-')).length, SERIES / 10);
+    assert.deepEqual(await checkWithPromtool(body), { status: 0, output: '' });
   });
 
   it('does not take longer turns because of another scrape', async () => {

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.ts';
@@ -9,6 +10,7 @@ import type { Upstream } from '../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
 import { startRedis } from '../support/redis.ts';
+import { requireServer } from '../support/servers.ts';
 
 /** Process IDs of the workers. */
 function workersOf({ pid }: Gateway): number[] {
@@ -72,6 +74,28 @@ describe('two workers', { concurrency: 3 }, () => {
       assert.deepEqual(top.denied[0]?.routes, ['route-1']);
     });
   }
+
+  it('add their processes to valid metrics, also while one of them is frozen', async () => {
+    await using gateway = await startGateway({ config: config() });
+    const limits = readFileSync(`/proc/${gateway.pid}/limits`, 'utf8');
+    const maxFdsOfThree = 3 * Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1]);
+    const maxFds = (): Promise<number> => metric(gateway.adminUrl, /^process_max_fds /);
+    await eventually('all processes are counted', async () => (await maxFds()) === maxFdsOfThree);
+
+    const input = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
+    const check = spawnSync(requireServer('promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
+    assert.deepEqual([check.status, check.stdout + check.stderr], [0, '']);
+    assert.match(input, /^process_start_time_seconds \d{10}$/m);
+
+    const [frozen] = workersOf(gateway);
+    assert.ok(frozen);
+    process.kill(frozen, 'SIGSTOP');
+    try {
+      assert.equal(await maxFds(), maxFdsOfThree);
+    } finally {
+      process.kill(frozen, 'SIGCONT');
+    }
+  });
 
   it('divide the share of their instance until Redis is reachable', async () => {
     const redis = { url: `redis://127.0.0.1:${await freePort()}`, instances: 2 };

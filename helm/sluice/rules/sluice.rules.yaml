@@ -165,7 +165,7 @@ groups:
           summary: 'Workers of {{ $labels.instance }} crash repeatedly'
           description: '{{ $value | humanize }} workers exited in 15 minutes. Each time, the requests in flight on the worker fail.'
       - alert: SluiceEventLoopLag
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(nodejs_eventloop_lag_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_event_loop_lag_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
