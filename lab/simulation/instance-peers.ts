@@ -1,5 +1,6 @@
 import type { Member, Membership, Peer } from '../../src/cluster/cluster.ts';
 import { Swim } from '../../src/cluster/membership/swim.ts';
+import { untilReached } from '../../src/cluster/membership/until-reached.ts';
 import { decodeCounters, encodeCounters } from '../../src/cluster/wire/counter-codec.ts';
 import type { CounterMessage } from '../../src/cluster/wire/counter-message.ts';
 import type { Config } from '../../src/config/config.ts';
@@ -75,6 +76,7 @@ export class InstancePeers {
   #registered: RegisteredCandidates | undefined;
   readonly #swim: Swim | undefined;
   readonly #network: PeerNetwork;
+  readonly #clock: InstanceClock;
 
   constructor({ on, config, network, registry, canFail, clock, random }: InstancePeersOptions) {
     const { intervalMs = 0, fanout = 0 } = config.peers ?? {};
@@ -85,6 +87,7 @@ export class InstancePeers {
     };
     network.add(process);
     this.#network = network;
+    this.#clock = clock;
     const common = { clock, random, telemetry: silentTelemetry, logger: silentLogger };
     this.#swim = canFail ? new Swim({ ...common, self, channel: network.channel(process, 'membership') }) : undefined;
     const membership = this.#swim ?? new FixedMembership(self, network.addresses);
@@ -117,6 +120,7 @@ export class InstancePeers {
     this.#swim?.start();
     this.#swim?.discovered(this.#network.addresses);
     await this.#swim?.joined(JOIN_MS);
+    if (this.#swim !== undefined) await untilReached(this.#swim, this.#clock);
     await this.#registered?.start();
     await Promise.all(this.#leaders.map(({ holdings }) => holdings.start()));
     await Promise.all([...this.strategies.values()].map((strategy) => strategy.start()));

@@ -144,6 +144,15 @@ class Player {
     this.#instances[on] = instance;
     this.#watch(instance.start());
   }
+
+  /**
+   * Starts the successor of a process that has ended, unless an overlapping crash or stop has done
+   * so. A second successor would take the address of a running process, which no machine allows.
+   */
+  #restart(on: number, ended: Instance | undefined): void {
+    if (this.#instances[on] === ended) this.#start(on);
+  }
+
   #watch(work: Promise<unknown>): void {
     work.catch((error: unknown) => this.#world.problems.add(`rejected: ${reasonOf(error)}`));
   }
@@ -226,12 +235,12 @@ class Player {
           if (request.instance === instance && request.settledAt === NEVER)
             request.lostAt = Math.min(request.lostAt, this.#now);
         }
-        return () => this.#start(event.on);
+        return () => this.#restart(event.on, instance);
       case 'stop':
         if (instance !== undefined && this.#peers !== undefined) {
           // A peer needs its address until it has ended.
           instance.isReady = false;
-          return () => this.#watch(instance.close().then(() => this.#start(event.on)));
+          return () => this.#watch(instance.close().then(() => this.#restart(event.on, instance)));
         }
         // The next instance starts at once, and requests in progress end first.
         this.#start(event.on);

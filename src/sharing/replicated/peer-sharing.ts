@@ -7,6 +7,7 @@ import type { RegistryStore } from '../../cluster/discovery/registry-discovery.t
 import { EtcdRegistryStore, RegistryDiscovery } from '../../cluster/discovery/registry-discovery.ts';
 import type { EtcdClient } from '../../cluster/etcd/etcd-client.ts';
 import { Swim } from '../../cluster/membership/swim.ts';
+import { untilReached } from '../../cluster/membership/until-reached.ts';
 import { TcpTransport } from '../../cluster/transport/tcp-transport.ts';
 import type { Transport } from '../../cluster/transport/transport.ts';
 import { UdpTransport } from '../../cluster/transport/udp-transport.ts';
@@ -82,8 +83,6 @@ export interface LeaderReport {
 
 /** Maximum wait for a peer at startup. Running peers respond within milliseconds. */
 const JOIN_MS = 2_000;
-/** Maximum time until a peer connects to a new instance. Running peers do it within milliseconds. */
-const REACH_MS = 5_000;
 
 /**
  * All components that share limits without Redis: transport, membership, discovery, and four sharing strategies. A
@@ -196,13 +195,9 @@ export class PeerSharing {
   async #checkAddress(): Promise<void> {
     const { clock, logger } = this.#deps;
     const membership = this.#membership;
-    const until = clock.monotonic() + REACH_MS;
-    // Others are listed, but have not responded.
-    const hasPeers = membership.all.some(({ incarnation }) => incarnation > 0);
-    while (hasPeers && !membership.isReached && clock.monotonic() < until) {
-      await new Promise<void>((resolve) => void clock.after(10, resolve));
-    }
-    if (!membership.isTaken && (!hasPeers || membership.isReached)) return;
+    const isReached = await untilReached(membership, clock);
+    if (isReached && !membership.isTaken) return;
+
     const { address } = membership.self;
     const problem = membership.isTaken ? 'another instance uses' : 'no peer can connect to';
     const message = `peers: ${problem} ${address}, the address of this instance`;

@@ -1,0 +1,22 @@
+import type { Clock } from '../../core/clock.ts';
+import type { Membership } from '../cluster.ts';
+
+const REACH_MS = 5_000;
+const POLL_MS = 10;
+
+/**
+ * Waits until a peer has connected to this instance, which has just joined. Until then, the
+ * instance cannot register as a leader. Returns false if it has peers, but none of them has
+ * connected within five seconds.
+ */
+export async function untilReached(membership: Membership, clock: Clock): Promise<boolean> {
+  // Members with the incarnation 0 are listed by discovery, but have never responded.
+  const hasPeers = membership.all.some(({ incarnation }) => incarnation > 0);
+  if (!hasPeers) return true;
+
+  const until = clock.monotonic() + REACH_MS;
+  while (!membership.isReached && clock.monotonic() < until) {
+    await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve));
+  }
+  return membership.isReached;
+}
