@@ -105,17 +105,19 @@ export function checkHistory(history: History, played: PlayedHistory): readonly 
   const isLossy = failures.some(({ isLoss }) => isLoss);
   const clients = new Set(played.requests.map(({ client }) => client));
   const clock = history.peers === undefined ? 'set redis clock' : 'set clock';
-  const isClockSet = history.events.some((event) => event.do === clock);
+  const clockSteps = history.events.flatMap((event) => (event.do === clock ? event : []));
+  const isClockSet = clockSteps.length > 0;
   for (const name of Object.keys(history.limits)) {
     for (const client of clients) {
       const counter = new Counter(name, client, played, calmFrom, crashes);
       // The windows have moved.
       if (isClockSet && counter.limit.algorithm === 'fixed-window') continue;
       const isExact = !isLossy && counter.limit.onFailure === 'deny';
+      const expiredAt = Math.max(calmFrom, counter.caughtUpAt(clockSteps)) + counter.longestMs;
       for (const violation of [
         counter.excess(isExact ? 0 : calmFrom),
         failures.length === 1 ? counter.excessOfFailure(history) : undefined,
-        counter.falseDenial(calmFrom + (isLossy ? counter.longestMs : 0), history),
+        counter.falseDenial(isLossy ? expiredAt : calmFrom, history),
         counter.wrongRead(calmFrom, isLossy),
       ]) {
         if (violation !== undefined)
@@ -182,22 +184,41 @@ class Counter {
     const isLost = (from: number, to: number): boolean =>
       this.#crashes.some((at) => from <= at + leaseMs && to > at - UNCOPIED_MS);
     const least = isLost(sentAt, decidedAt) ? 0 : lowest;
-    if (settledAt === NEVER) return [{ ...charge, least }, additional];
+    // Units that are charged after the window of the decision are not refunded, so increases add up.
+    const isLong = this.limit.rates.some((rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm));
+    const most = isLong ? Math.max(more, sumOfIncreases(cost, corrections)) : more;
+    if (settledAt === NEVER)
+      return [
+        { ...charge, least },
+        { ...additional, most },
+      ];
     // A token bucket refunds less, because it has been refilled in the meantime.
     const until = settledAt >= calmFrom && this.limit.algorithm !== 'token-bucket' ? late : NEVER;
-    // Units that are charged after the window of the decision are not refunded.
-    const isLong = this.limit.rates.some((rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm));
     const isForgotten =
       isLost(settledAt, settledAt) || this.#resets.some((reset) => reset.from <= late && reset.to >= sentAt);
     return [
       { ...charge, least, until },
-      { ...additional, least: isForgotten ? 0 : units - lowest, until: isLong ? NEVER : until },
+      { ...additional, most, least: isForgotten ? 0 : units - lowest, until: isLong ? NEVER : until },
     ];
   }
 
   /** The longest window. */
   get longestMs(): number {
     return Math.max(0, ...this.limit.rates.map(({ windowMs }) => windowMs));
+  }
+
+  /**
+   * The time at which clocks that were set back have caught up. No units of a sliding window expire
+   * until then. A step that is longer than all buckets resets the counter instead of pausing it.
+   */
+  caughtUpAt(clockSteps: readonly { readonly at: number; readonly by: number }[]): number {
+    const { algorithm, rates } = this.limit;
+    if (algorithm !== 'sliding-window') return 0;
+
+    const pausing = clockSteps.filter(({ at, by }) =>
+      rates.some((rate) => by < 0 && at + by >= this.#countedSince(at, rate)),
+    );
+    return Math.max(0, ...pausing.map(({ at, by }) => at - by));
   }
 
   /** Requests above the limit that were sent after `from`. */
@@ -368,6 +389,17 @@ class Counter {
     }
     return undefined;
   }
+}
+
+/** The units that the corrections of a request charge, if none of their refunds has an effect. */
+function sumOfIncreases(cost: number, corrections: readonly number[]): number {
+  let sum = 0;
+  let previous = cost;
+  for (const units of corrections) {
+    sum += Math.max(0, units - previous);
+    previous = units;
+  }
+  return sum;
 }
 
 /** Units that were possibly charged after `since`, without those refunded until `at`. */

@@ -1,0 +1,121 @@
+/** Histories that random seeds have found, as plain data that does not depend on the drawing. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { checkHistory } from '../../../lab/simulation/check-history.ts';
+import type { History, HistoryEvent } from '../../../lab/simulation/history.ts';
+import { configOf } from '../../../lab/simulation/history.ts';
+import { playHistory } from '../../../lab/simulation/play-history.ts';
+
+const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
+const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };
+const WITH_PEERS = { ...WITH_REDIS, nodes: 0, peers: { settings: {}, loss: 0 } };
+
+/** One request for each millisecond from `from` on, by `clients` clients in turn. */
+function requests(on: number, from: number, count: number, clients = 1): HistoryEvent[] {
+  return Array.from({ length: count }, (_, i) => ({
+    at: from + i,
+    do: 'request',
+    on,
+    client: i % clients,
+  }));
+}
+
+describe('a request whose estimate falls and rises again', () => {
+  const historyFrom = (at: number): History => ({
+    ...WITH_REDIS,
+    limits: { a: { algorithm: 'fixed-window', rate: '30/5s', cost: 'header:x-cost' } },
+    events: [
+      { at, do: 'request', on: 0, client: 0, ms: 4_000, units: 1, estimates: [0, 1, 0] },
+      { at: 19_900, do: 'read', on: 0, limit: 'a', client: 0 },
+    ],
+  });
+
+  it('may be charged for each increase after its window has ended', async () => {
+    const history = historyFrom(13_500);
+    const played = await playHistory(history);
+
+    assert.equal(played.reads[0]?.counters?.[0]?.remaining, 28);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+
+  it('must be charged only once within its window', async () => {
+    const history = historyFrom(15_500);
+    const played = await playHistory(history);
+    assert.deepEqual(checkHistory(history, played), []);
+
+    const { reads } = await playHistory(historyFrom(13_500));
+    assert.match(checkHistory(history, { ...played, reads }).join(), /2 units .* at most 1/);
+  });
+});
+
+describe('a leader whose clock is set back by one window', () => {
+  const limitsWith = (rate: string) => ({ a: { sharing: 'random-leaders', rate } });
+  const history: History = {
+    ...WITH_PEERS,
+    instances: 1,
+    limits: limitsWith('10/20s'),
+    events: [
+      ...requests(0, 8_000, 10),
+      { at: 9_000, do: 'set clock', on: 0, by: -20_000 },
+      ...requests(0, 42_000, 1),
+      ...requests(0, 50_000, 11),
+    ],
+  };
+
+  it('may keep units for that much longer, but no longer', async () => {
+    const played = await playHistory(history);
+    const denied = played.requests.filter(({ decision }) => decision?.response !== undefined);
+    assert.deepEqual(
+      denied.map(({ sentAt }) => sentAt),
+      [42_000, 50_010],
+    );
+    assert.deepEqual(checkHistory(history, played), []);
+
+    const configs = [{ from: 0, config: configOf(history, limitsWith('15/20s')) }];
+    assert.match(checkHistory(history, { ...played, configs }).join(), /false denial at 50010/);
+  });
+});
+
+describe('restarts of simulated peers', () => {
+  for (const disturbance of ['stop', 'crash'] as const) {
+    it(`start one successor if a ${disturbance} overlaps with another`, async () => {
+      const history: History = {
+        ...WITH_PEERS,
+        limits: { a: { sharing: 'random-leaders', rate: '100/10s' } },
+        events: [
+          { at: 2_000, do: disturbance, on: 2, ms: 1_000 },
+          { at: 2_600, do: disturbance, on: 2, ms: 1_000 },
+          ...requests(2, 3_500, 200, 40),
+        ],
+        restMs: 200,
+      };
+      const played = await playHistory(history);
+
+      const successors = new Set(played.requests.map(({ instance }) => instance));
+      assert.equal(successors.size, 1);
+      assert.equal(played.requests.length, 200);
+      assert.deepEqual(checkHistory(history, played), []);
+    });
+  }
+
+  it('register a new instance before it serves, so that it finds the next leaders', async () => {
+    // The delays of the seed decide whether a peer connects before the instance has joined.
+    for (let seed = 1; seed <= 6; seed++) {
+      const history: History = {
+        ...WITH_PEERS,
+        seed,
+        limits: { a: { sharing: 'leader', rate: '100/10s' } },
+        events: [
+          { at: 1_000, do: 'stop', on: 2, ms: 1_000 },
+          { at: 1_600, do: 'stop', on: 0, ms: 1_000 },
+          ...requests(2, 2_650, 40, 40),
+        ],
+        restMs: 200,
+      };
+      const played = await playHistory(history);
+
+      assert.equal(played.requests.length, 40, `seed ${seed}`);
+      assert.deepEqual(checkHistory(history, played), [], `seed ${seed}`);
+    }
+  });
+});
