@@ -1,7 +1,6 @@
 /** Imports between the folders and files at the top of src/ point one way. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
-import { isBuiltin } from 'node:module';
 import { describe, it } from 'node:test';
 import type { SourceImport } from '../support/source-imports.ts';
 import { sourceImports } from '../support/source-imports.ts';
@@ -59,7 +58,7 @@ describe('the layers of src/', () => {
   });
 
   it('keep the algorithms pure, without a clock or I/O', () => {
-    assertNoImport(({ file, target }) => layerOf(file) === 'algorithms' && isBuiltin(target));
+    assertNoImport(({ file, isFile }) => layerOf(file) === 'algorithms' && !isFile);
   });
 
   it('keep the proxy and the admin server out of the library for applications', () => {
