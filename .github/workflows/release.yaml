@@ -19,6 +19,8 @@ jobs:
     uses: ./.github/workflows/ci.yaml
 
   build:
+    # The tests run code of others. While they run, it could replace an artifact of this job.
+    needs: test
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
@@ -32,6 +34,7 @@ jobs:
         with:
           node-version: 24
           check-latest: true
+          package-manager-cache: false
       - run: npm ci --ignore-scripts
       - name: Build the npm package, the Helm chart and the notes
         if: matrix.runner == 'ubuntu-24.04'
@@ -49,6 +52,7 @@ jobs:
           docker run --rm "sluice:$RUNNER_ARCH" --version
           mkdir images
           docker save "sluice:$RUNNER_ARCH" | gzip > "images/$RUNNER_ARCH.tar.gz"
+      # Fails if the tests have left an artifact with this name.
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: ${{ matrix.runner }}
@@ -68,12 +72,20 @@ jobs:
       id-token: write
       packages: write
     steps:
+      # By name, so that no artifact of the tests is published.
       - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
         with:
-          merge-multiple: true
+          name: ubuntu-24.04
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          name: ubuntu-24.04-arm
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          name: macos-15
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+          package-manager-cache: false
       - name: Sign in to the container registry
         env:
           TOKEN: ${{ github.token }}
@@ -118,7 +130,7 @@ jobs:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
           if [ -n "$NPM_TOKEN" ]; then npm config set //registry.npmjs.org/:_authToken "$NPM_TOKEN"; fi
-          npx --yes npm@11 stage publish ./files/sluice-gateway-*.tgz --access public --provenance
+          npx --yes npm@11.19.1 stage publish ./files/sluice-gateway-*.tgz --access public --provenance
 
   release:
     needs: publish
@@ -127,9 +139,16 @@ jobs:
     permissions:
       contents: write
     steps:
+      # By name, so that no artifact of the tests is published.
       - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
         with:
-          merge-multiple: true
+          name: ubuntu-24.04
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          name: ubuntu-24.04-arm
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          name: macos-15
       - name: Publish the release on GitHub
         env:
           GH_REPO: ${{ github.repository }}
