@@ -7,11 +7,17 @@
 ARG NODE_IMAGE=docker.io/library/node:24-trixie-slim
 ARG BASE_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
+# Builds skip these stages. They repeat the defaults for Dependabot, which does not read arguments.
+FROM docker.io/library/node:24-trixie-slim AS watched-node
+FROM gcr.io/distroless/cc-debian13:nonroot AS watched-base
+
 FROM ${NODE_IMAGE} AS build
 ARG NODE=/usr/local/bin/node
 WORKDIR /build
 COPY package.json package-lock.json ./
-RUN npm ci --no-audit --no-fund
+# No install script runs, except that of the package node if NODE names the program that it downloads.
+RUN npm ci --ignore-scripts --no-audit --no-fund \
+ && if [ ! -x "$NODE" ]; then npm rebuild node; fi
 COPY build.ts ./
 COPY lua ./lua
 COPY src ./src

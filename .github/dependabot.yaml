@@ -1,7 +1,41 @@
-# The workflows name the commits of actions, which do not change by themselves.
+# The cooldown leaves time for a malicious release to be found. It does not delay security updates.
 version: 2
 updates:
+  # The workflows name the commits of actions, which do not change by themselves.
   - package-ecosystem: github-actions
     directory: /
     schedule:
       interval: monthly
+    cooldown:
+      default-days: 7
+
+  - package-ecosystem: npm
+    directory: /
+    schedule:
+      interval: weekly
+    cooldown:
+      default-days: 7
+    # Exact versions stay exact.
+    versioning-strategy: increase
+    groups:
+      production:
+        dependency-type: production
+        update-types: [minor, patch]
+        # Sluice replaces some internals of ioredis, so each version gets its own review.
+        exclude-patterns: [ioredis]
+      development:
+        dependency-type: development
+        update-types: [minor, patch]
+    # Another major version of Node.js also changes the Dockerfile and the workflows.
+    ignore:
+      - dependency-name: node
+        update-types: ['version-update:semver-major']
+      - dependency-name: '@types/node'
+        update-types: ['version-update:semver-major']
+
+  - package-ecosystem: docker
+    directory: /
+    schedule:
+      interval: weekly
+    cooldown:
+      default-days: 7
