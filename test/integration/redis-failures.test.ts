@@ -145,6 +145,8 @@ describe('Redis fails and recovers', () => {
     await using upstream = await startUpstream();
     await redis.kill9();
     await using gateway = await startApp(config(redis.url, upstream.url));
+    // A fast restart could end before the circuit breaker has opened.
+    await statusesUntil(gateway, () => redisLogs(gateway).some(({ msg }) => msg.includes('breaker open')));
     const restarted = redis.restart();
     const statuses = await statusesUntil(gateway, () =>
       redisLogs(gateway).some(({ msg }) => msg === 'redis: circuit breaker closed'),
