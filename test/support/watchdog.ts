@@ -50,7 +50,7 @@ export function startWatchdog(): void {
     leakTimer = setTimeout(() => {
       if (wasInterrupted()) process.exit();
 
-      const resources = process.getActiveResourcesInfo().join(', ');
+      const resources = [...new Set(process.getActiveResourcesInfo())].join(', ');
       process.stderr.write(`${file} leaks: its tests have ended, but it still has ${resources}\n`);
       process.exit(1);
     }, CLEANUP_MS).unref();
