@@ -75,11 +75,12 @@ describe('an instance that stops', () => {
 
   it('accepts connections during shutdownDelay, ignores repeated signals for a second, and exits on the next', async () => {
     await using gateway = await startGateway({ config: config({ shutdownDelay: '1h' }) });
-    const signaledAt = performance.now();
     // A terminal signals the whole process group, and npm passes on what it gets.
     gateway.signal('SIGINT');
     gateway.signal('SIGINT');
     await eventually('it is not ready', async () => !(await isReady(gateway)));
+    // The second starts when the instance handles the signal, which a busy machine delays.
+    const signaledAt = performance.now();
     const reply = await request({ port: gateway.port });
     assert.deepEqual([reply.status, reply.header('connection')], [200, 'close']);
     await eventually('a second has passed', () => performance.now() - signaledAt > 1_100, { every: 20 });
