@@ -2,14 +2,22 @@
  * Installs the servers for the tests if possible, and says how to install those that are still
  * missing. npm runs it before the test scripts.
  *
- * Usage: node test/support/prepare.ts [--system]
+ * Usage: node test/support/prepare.ts [--system | --long]
  */
 import { parseArgs } from 'node:util';
 import { installServers } from './install-servers.ts';
+import type { TestKind } from './servers.ts';
 import { installHint, mayBeMissing, serversFor } from './servers.ts';
 
-const { values } = parseArgs({ options: { system: { type: 'boolean' } } });
-const missing = installServers(serversFor(values.system ? 'system' : 'test'));
+function kindOfTests(): TestKind {
+  const { values } = parseArgs({
+    options: { system: { type: 'boolean' }, long: { type: 'boolean' } },
+  });
+  if (values.system) return 'system';
+  return values.long ? 'long' : 'test';
+}
+
+const missing = installServers(serversFor(kindOfTests()));
 const required = missing.filter((name) => !mayBeMissing(name));
 
 if (required.length > 0) {

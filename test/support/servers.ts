@@ -103,10 +103,11 @@ const TEST_SERVERS: readonly ServerName[] = [
   'helm',
 ];
 
+/** The programs with which `network.ts` creates network namespaces and partitions. */
+const NETWORK_TOOLS: readonly ServerName[] = ['nft', 'ip'];
+
 /** Additional servers for `npm run test:system`. */
 const SYSTEM_SERVERS: readonly ServerName[] = [
-  'nft',
-  'ip',
   'caddy',
   'php',
   'symfony',
@@ -129,12 +130,17 @@ const SYSTEM_SERVERS: readonly ServerName[] = [
   'pip3',
 ];
 
-/** Additional servers for `npm run test:system`. Without them, it skips tests even if `CI` is set. */
+/** Further servers for system tests. The tests of a missing one are skipped even if `CI` is set. */
 const OPTIONAL_SERVERS: readonly ServerName[] = ['llama-server', 'envoy', 'ratelimit', 'actionlint'];
 
-/** Returns the servers that `npm test` or `npm run test:system` needs. */
-export function serversFor(kind: 'test' | 'system'): readonly ServerName[] {
-  return kind === 'test' ? TEST_SERVERS : [...TEST_SERVERS, ...SYSTEM_SERVERS, ...OPTIONAL_SERVERS];
+/** Stands for `npm test`, `npm run test:system` or `npm run test:long`. */
+export type TestKind = 'test' | 'system' | 'long';
+
+/** Returns the servers that a kind of tests needs. */
+export function serversFor(kind: TestKind): readonly ServerName[] {
+  if (kind === 'test') return TEST_SERVERS;
+  if (kind === 'long') return [...TEST_SERVERS, ...NETWORK_TOOLS];
+  return [...TEST_SERVERS, ...NETWORK_TOOLS, ...SYSTEM_SERVERS, ...OPTIONAL_SERVERS];
 }
 
 /** Whether the tests of a missing server are skipped. Otherwise, they fail. */
