@@ -7,7 +7,7 @@
 ARG NODE_IMAGE=docker.io/library/node:24-trixie-slim
 ARG BASE_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
-# Builds skip these stages. They repeat the defaults for Dependabot, which does not read arguments.
+# Builds skip these two stages. They repeat the default images for Dependabot, which ignores ARG.
 FROM docker.io/library/node:24-trixie-slim AS watched-node
 FROM gcr.io/distroless/cc-debian13:nonroot AS watched-base
 
@@ -15,7 +15,8 @@ FROM ${NODE_IMAGE} AS build
 ARG NODE=/usr/local/bin/node
 WORKDIR /build
 COPY package.json package-lock.json ./
-# No install script runs, except that of the package node if NODE names the program that it downloads.
+# Install scripts do not run. The exception is the script of the npm package "node", which downloads
+# Node.js: it runs if NODE is not in the image.
 RUN npm ci --ignore-scripts --no-audit --no-fund \
  && if [ ! -x "$NODE" ]; then npm rebuild node; fi
 COPY build.ts ./

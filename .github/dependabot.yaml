@@ -26,7 +26,7 @@ updates:
       development:
         dependency-type: development
         update-types: [minor, patch]
-    # Another major version of Node.js also changes the Dockerfile and the workflows.
+    # Raise the major version of Node.js by hand, together with the Dockerfile and the workflows.
     ignore:
       - dependency-name: node
         update-types: ['version-update:semver-major']

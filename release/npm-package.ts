@@ -18,7 +18,8 @@ const COPIED = ['bin', 'config/examples', 'README.md', 'CHANGELOG.md', 'LICENSE'
 /**
  * Writes the archive into the folder `output`, and returns its path.
  *
- * @param repositoryUrl npm accepts a proof of origin only for a package that names its repository.
+ * @param repositoryUrl is written into the manifest, because npm accepts a proof of origin only
+ *   for a package that names its repository
  */
 export async function buildNpmPackage(output: string, repositoryUrl?: string): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-npm-'));

@@ -32,7 +32,10 @@ const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
 /** In HPACK: POST, http, the authority x, and the path. */
 const HEADER = `\x83\x86\x01\x01x\x04${String.fromCharCode(METHOD.length)}${METHOD}`;
 
-/** Returns the body of a call of the rate limit service. Only this service loads protobuf. */
+/**
+ * Returns the body of a call of the rate limit service. The messages are imported on demand, so
+ * that a gateway without this service does not load the protobuf library.
+ */
 async function loadCallBody(): Promise<string> {
   const { writeSampleRequest } = await import('./services/rate-limit/messages.ts');
   const message = writeSampleRequest(DOMAIN);

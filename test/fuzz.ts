@@ -37,8 +37,9 @@ const ROOT = join(import.meta.dirname, '..');
 const DEFAULT_SECONDS = 180;
 /** fast-check uses 32 bits of a seed. This leaves room for the seeds of later rounds. */
 const MAX_FIRST_SEED = 1_000_000_000;
-/** The deadlines are those of `npm test`, so a test that hangs or leaks fails its round. */
-const TEST_OPTIONS = ['--test', '--import=./test/support/preload.ts', '--test-concurrency=1', '--test-timeout=240000'];
+/** Enforces the deadlines of `npm test`, so a test that hangs or leaks fails its round. */
+const PRELOAD = '--import=./test/support/preload.ts';
+const TEST_OPTIONS = ['--test', PRELOAD, '--test-concurrency=1', '--test-timeout=240000'];
 
 function wholeNumber(text: string): number {
   if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Use a whole number, such as 60.');

@@ -19,7 +19,7 @@ jobs:
     uses: ./.github/workflows/ci.yaml
 
   build:
-    # The tests run code of others. While they run, it could replace an artifact of this job.
+    # The tests run third-party code, which could replace an artifact of this job while they run.
     needs: test
     strategy:
       matrix:

@@ -184,14 +184,15 @@ class Counter {
     const isLost = (from: number, to: number): boolean =>
       this.#crashes.some((at) => from <= at + leaseMs && to > at - UNCOPIED_MS);
     const least = isLost(sentAt, decidedAt) ? 0 : lowest;
-    // Units that are charged after the window of the decision are not refunded, so increases add up.
+    // Units charged after the window of the decision are not refunded, so increases add up.
     const isLong = this.limit.rates.some((rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm));
     const most = isLong ? Math.max(more, sumOfIncreases(cost, corrections)) : more;
-    if (settledAt === NEVER)
+    if (settledAt === NEVER) {
       return [
         { ...charge, least },
         { ...additional, most },
       ];
+    }
     // A token bucket refunds less, because it has been refilled in the meantime.
     const until = settledAt >= calmFrom && this.limit.algorithm !== 'token-bucket' ? late : NEVER;
     const isForgotten =

@@ -23,7 +23,7 @@ export class Exposition {
   readonly #clock: Clock;
   readonly #families: readonly Family[];
   readonly #formatter = new Registry();
-  /** Resolves at the end of the last turn that will have a step, with its length in milliseconds. */
+  /** Resolves at the end of the last turn that a scrape waits for, with the turn's length in ms. */
   #turn: Promise<number> = Promise.resolve(0);
   /**
    * The monotonic time at which the last step ended. The length of a turn excludes steps, because
@@ -56,7 +56,7 @@ export class Exposition {
     }
   }
 
-  /** Waits for a turn of the event loop without a step, and returns the step's number of samples. */
+  /** Waits for a turn that no other scrape uses, and returns how many samples fit into its step. */
   async #nextStep(): Promise<number> {
     this.#turn = this.#turn.then(() => this.#endOfTurn());
     const turnMs = await this.#turn;
@@ -71,7 +71,7 @@ export class Exposition {
   }
 }
 
-/** Divides the samples of a family. A family without samples has one empty piece, for its header. */
+/** Divides the samples of a family. An empty family has one empty piece, for its header. */
 function* piecesOf(family: Family): Generator<Sample[]> {
   let piece: Sample[] = [];
   for (const sample of family.samples()) {

@@ -544,7 +544,7 @@ interface State extends Readings {
   circuit: CircuitState;
   /** Milliseconds since the Unix epoch. */
   reloadedAt: number;
-  /** The sum over the workers that have exited. */
+  /** The number of log lines that were dropped by workers that have exited since. */
   logLinesDroppedByExited: number;
 }
 

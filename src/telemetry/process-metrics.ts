@@ -65,7 +65,7 @@ export class ProcessMetrics {
   async render(workers: WorkerProcesses | undefined): Promise<string> {
     await workers?.refresh();
 
-    // Read both lists in one step, so that a worker that exits now is in exactly one of them.
+    // Read the running and the exited workers in one step, so that each worker counts once.
     const running = workers?.snapshots() ?? [];
     const exited = this.#exited;
 

@@ -156,7 +156,9 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
   }
 
   *samples(): Generator<Sample> {
-    for (const counter of this.all()) yield { labels: this.labelsOf(counter), value: counter.value };
+    for (const counter of this.all()) {
+      yield { labels: this.labelsOf(counter), value: counter.value };
+    }
   }
 
   /** Sums by the values of one label. */
@@ -180,7 +182,10 @@ export class Histogram implements Movable {
   #sum = 0;
   /** Counts and sum at the last call of {@link takeChange}. */
   #taken: readonly number[] = [];
-  /** Whether there were observations since then. Comparing counts takes 50 ms for 10,000 routes. */
+  /**
+   * Whether there were observations since the last call of {@link takeChange}. Comparing the counts
+   * instead would take 50 ms for 10,000 routes.
+   */
   #isChanged = false;
 
   constructor(labels: readonly string[], bounds: readonly number[]) {
@@ -267,7 +272,9 @@ export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
   }
 
   *samples(): Generator<Sample> {
-    for (const histogram of this.all()) yield* histogram.samples(this.name, this.labelsOf(histogram));
+    for (const histogram of this.all()) {
+      yield* histogram.samples(this.name, this.labelsOf(histogram));
+    }
   }
 
   /** The sum of all series. */

@@ -40,9 +40,9 @@ interface WorkerState {
   /** Whether it accepts requests. */
   isStarted: boolean;
   report: WorkerReport | undefined;
-  /** The metrics of the process at the last scrape to which it has responded. */
+  /** The process metrics that the worker has sent last, for a scrape. */
   snapshot: ProcessSnapshot;
-  /** The wait for the next snapshot. Scrapes share it, so a frozen worker delays only the first. */
+  /** The wait for the next snapshot. It is shared, so a frozen worker delays only one scrape. */
   snapshotWait: Promise<void> | undefined;
   /** The busiest keys of each limit, with the monotonic time of the report. */
   readonly tops: Map<string, { readonly at: number; readonly top: TopSummary }>;
@@ -63,7 +63,7 @@ const PAUSE_MS = 1_000;
 const START_MS = 60_000;
 /** A worker that takes this much longer than `shutdownDelay` and `shutdownTimeout` to stop is killed. */
 const STOP_MS = 5_000;
-/** A scrape waits this long for the process metrics of a worker, and then uses the last ones. */
+/** A scrape waits this long for the snapshot of a worker, and then uses its previous snapshot. */
 const SNAPSHOT_MS = 250;
 /** Busiest keys cover one to two minutes. */
 const TOP_AGE_MS = 120_000;

@@ -79,7 +79,7 @@ describe('an instance that stops', () => {
     gateway.signal('SIGINT');
     gateway.signal('SIGINT');
     await eventually('it is not ready', async () => !(await isReady(gateway)));
-    // The second starts when the instance handles the signal, which a busy machine delays.
+    // Signals are ignored for a second from when the first is handled, which load can delay.
     const signaledAt = performance.now();
     const reply = await request({ port: gateway.port });
     assert.deepEqual([reply.status, reply.header('connection')], [200, 'close']);

@@ -1,7 +1,8 @@
 /**
- * Gives each test process its own block of ports, so that a server finds its port free again after a
- * restart. A process holds its block by listening on the first port, which also keeps separate runs
- * apart. (NODE_TEST_WORKER_ID cannot do this: files that run at the same time can share an ID.)
+ * Gives each test process its own block of ports, so that a server finds its port free again after
+ * a restart. A process holds its block by listening on the first port, which also keeps separate
+ * runs apart. NODE_TEST_WORKER_ID cannot select the block, because files that run at the same time
+ * can share an ID.
  */
 import { once } from 'node:events';
 import type { Server } from 'node:net';
@@ -34,7 +35,7 @@ export async function freePort(): Promise<number> {
 /** Returns the first port of a block, which this process holds until it ends. */
 async function claimBlock(): Promise<number> {
   for (let attempt = 0; attempt < BLOCKS; attempt++) {
-    // The process ID spreads the claims, because the ports of a file that has just ended may be busy.
+    // The process ID spreads the claims: the ports of a file that has just ended may be busy.
     const port = FIRST_PORT + ((process.pid + attempt) % BLOCKS) * BLOCK_SIZE;
     const holder = await listenIfFree(port);
     if (holder === undefined) continue;

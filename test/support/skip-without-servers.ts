@@ -12,7 +12,7 @@ import { MissingServerError, mayBeMissing, missingServers, serversFor } from './
 /** A file, or a `describe` block in it. */
 interface Suite {
   readonly parent?: Suite;
-  /** What a hook of this suite has thrown. */
+  /** The error of a setup hook of this suite, for which all of its tests are skipped. */
   missing?: MissingServerError;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Fails a test file that does not end. The runner of Node.js has no deadline for files: the timer of
- * `--test-timeout` watches one test, and cannot interrupt a loop.
+ * Fails a test file that does not end. The runner of Node.js has no deadline for files: the timer
+ * of `--test-timeout` watches one test, and cannot interrupt a loop.
  */
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
@@ -28,7 +28,7 @@ export function startWatchdog(): void {
   const thread = new Worker(new URL('./watchdog-thread.ts', import.meta.url), { execArgv: [] });
   thread.unref();
   const expectProgress = (reason: string): void => {
-    // The timeout of the test comes first, because it lets the other tests of the file run.
+    // `--test-timeout` must fire first, because it lets the other tests of the file run.
     const deadline: Deadline = { ms: timeoutMs + CLEANUP_MS, reason };
     thread.postMessage(deadline);
   };
@@ -48,6 +48,7 @@ export function startWatchdog(): void {
   after(() => {
     expectProgress(`${file} hangs after its last test`);
     leakTimer = setTimeout(() => {
+      // A setup that a missing server has interrupted cannot close what it has opened.
       if (wasInterrupted()) process.exit();
 
       const resources = [...new Set(process.getActiveResourcesInfo())].join(', ');

@@ -1,6 +1,7 @@
 import type { Clock } from '../../core/clock.ts';
 import type { Membership } from '../cluster.ts';
 
+/** The maximum wait for a peer to connect. Running peers connect within milliseconds. */
 const REACH_MS = 5_000;
 const POLL_MS = 10;
 

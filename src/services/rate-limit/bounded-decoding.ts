@@ -38,8 +38,8 @@ export function decodeBinary<Schema extends DescMessage>(schema: Schema, bytes: 
 }
 
 /**
- * Counts the fields of a message, including nested and unknown fields. It rejects all bytes in
- * which the library would find other fields than it has counted.
+ * Counts the fields of a message, including nested and unknown fields. It rejects a message that
+ * the library would divide into fields differently, because the count would then be no bound.
  */
 class FieldCounter {
   readonly #reader: BinaryReader;
@@ -71,8 +71,9 @@ class FieldCounter {
 }
 
 /**
- * The library reads a known field by its declared type, whatever its wire type is. An unknown
- * field must not be a group, because skipping a group reads any number of fields.
+ * Returns whether a field may have this wire type. The library reads a known field by its declared
+ * type, whatever its wire type is. An unknown field must not be a group, because skipping a group
+ * reads any number of fields.
  */
 function isExpected(wireType: WireType, field: DescField | undefined): boolean {
   if (field === undefined) return wireType !== WireType.StartGroup;
@@ -98,7 +99,7 @@ export function decodeJson<Schema extends DescMessage>(schema: Schema, json: Buf
   }
 }
 
-/** Is called for each value of the JSON, before the library reads it. */
+/** Rejects overlong numbers and repairs invalid Unicode, as the reviver of `JSON.parse`. */
 function prepareValue(name: string, value: unknown): unknown {
   if (typeof value !== 'string') return value;
 

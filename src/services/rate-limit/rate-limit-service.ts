@@ -125,10 +125,11 @@ export class RateLimitService {
   }
 
   #answerJson(body: Buffer): Promise<HttpReply> {
-    return this.#decide(body, readJsonRequest).then((response) => this.#write(response, jsonReply), badRequest);
+    const decided = this.#decide(body, readJsonRequest);
+    return decided.then((response) => this.#write(response, jsonReply), badRequest);
   }
 
-  /** If a bug prevents the encoding of the details, the client still gets the decision. */
+  /** Encodes a response. If a bug prevents that, the client gets only the overall code. */
   #write<Reply>(response: Response, write: (response: Response) => Reply): Reply {
     try {
       return write(response);

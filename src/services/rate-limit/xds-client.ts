@@ -57,7 +57,7 @@ export async function runXdsClient(
     const session = connect(`${tls ? 'https' : 'http'}://${formatAddress(server)}`, { ...tls });
     session.on('connect', (_, socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
     const stream = session.request(HEADER, { signal });
-    // Reading from the stream throws these errors.
+    // Errors are handled below, because reading from the stream throws them, too.
     for (const source of [session, stream]) source.on('error', () => {});
 
     let reason = 'the server has ended the stream';

@@ -57,7 +57,9 @@ export function readDiscoveryResponse(message: Uint8Array): DiscoveryResponse {
  * @throws MalformedMessageError
  */
 export function readDomains({ resources }: DiscoveryResponse): DomainConfig[] {
-  return resources.flatMap(({ value }, index) => (value.length > 0 ? readDomain(value, index) : []));
+  return resources.flatMap(({ value }, index) => {
+    return value.length > 0 ? readDomain(value, index) : [];
+  });
 }
 
 function readDomain(resource: Uint8Array, index: number): DomainConfig {

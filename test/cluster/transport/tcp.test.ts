@@ -18,7 +18,7 @@ if (HAS_IPV6) transportConformance('tcp over IPv6', async () => network('tcp', {
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
 
-/** The bytes in buffers that are still referenced, unlike those that the kernel has accepted. */
+/** Returns the bytes in referenced buffers, which excludes data that the kernel has accepted. */
 function heldBytes(): number {
   collectGarbage();
   // The second collection waits until another thread has freed the buffers of the first.
