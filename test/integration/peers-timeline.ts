@@ -33,11 +33,16 @@ class Timeline {
     this.#most = most;
   }
 
-  /** Waits until this time after window `index` begins, and until the responses of that time have arrived. */
+  /**
+   * Waits until this time after window `index` begins, and until a request that was sent since then
+   * has its response. Only then does {@link counts} include the previous window.
+   */
   async reach(index: number, afterMs = 0): Promise<void> {
     const at = (this.#first + index) * WINDOW_MS + afterMs;
     while (Date.now() < at) await sleep(at - Date.now());
-    await eventually('responses of this window', () => (this.#load.seen.at(-1)?.at ?? 0) >= at, { within: 10_000 });
+
+    const isAnswered = (): boolean => (this.#load.seen.at(-1)?.sentAt ?? 0) >= at;
+    await eventually('responses of this window', isAnswered, { within: 10_000 });
   }
 
   get counts(): readonly AllowedInWindow[] {
@@ -92,6 +97,27 @@ const bound = (sharing: PeerSharingName, intervalMs = INTERVAL_MS): number =>
     delayMs: DELAY_MS,
   });
 
+/** What an instance allows by `onFailure: local` while it gets no reply from the leader. */
+const SHARE = LIMIT / INSTANCES;
+
+/** The most that a window may allow while the network fails, according to docs/guarantees.md. */
+interface FailureBounds {
+  readonly packetLoss: number;
+  /** The network is split into two halves, and the instances have noticed it. */
+  readonly networkPartition: number;
+}
+
+function failureBounds(sharing: PeerSharingName): FailureBounds {
+  if (sharing === 'mesh' || sharing === 'gossip') {
+    return { packetLoss: bound(sharing, 2 * INTERVAL_MS), networkPartition: bound(sharing) };
+  }
+
+  // TCP repeats a lost packet after 200 ms, which exceeds `peers.timeout`.
+  const packetLoss = LIMIT + (INSTANCES - 1) * SHARE;
+  if (sharing === 'random-leaders') return { packetLoss, networkPartition: 2 * LIMIT };
+  return { packetLoss, networkPartition: LIMIT + (INSTANCES / 2) * SHARE };
+}
+
 const LIMIT_CONFIG = { rate: `${LIMIT}/${WINDOW_MS}ms`, algorithm: 'fixed-window', onFailure: 'local' };
 
 /** A test of one strategy. */
@@ -113,6 +139,8 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
     await fleet.together();
     const load = startLoad(fleet.instances, PER_INSTANCE);
     const time = new Timeline(load, bound(sharing));
+    const bounds = failureBounds(sharing);
+    const isReplicated = sharing === 'mesh' || sharing === 'gossip';
     try {
       await time.reach(3);
       for (const index of [0, 1, 2]) time.assertAtMost(index, bound(sharing), 'undisturbed');
@@ -131,8 +159,8 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
 
       network.lose(0.05);
       await time.reach(9);
-      for (const index of [7, 8]) time.assertAtMost(index, bound(sharing, 2 * INTERVAL_MS), 'loss of 5 %');
-      time.assertSettled(8, 'loss of 5 %');
+      for (const index of [7, 8]) time.assertAtMost(index, bounds.packetLoss, 'loss of 5 %');
+      if (isReplicated) time.assertSettled(8, 'loss of 5 %');
       network.heal();
 
       const sleeper = await mostImportant(fleet);
@@ -148,10 +176,11 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
       network.partition([0, 1], [2, 3]);
       await time.reach(14);
       time.assertAtMost(12, 2 * LIMIT, 'partition begins');
-      time.assertSettled(13, 'each side takes its share');
+      time.assertAtMost(13, bounds.networkPartition, 'partition');
+      if (isReplicated) time.assertSettled(13, 'each side takes its share');
       network.heal();
       await time.reach(16);
-      time.assertAtMost(14, bound(sharing), 'partition ends');
+      time.assertAtMost(14, bounds.networkPartition, 'partition ends');
       time.assertSettled(15, 'together again');
       time.assertMean();
       assert.equal((await peersOf(victim)).visibleShare, 1);
