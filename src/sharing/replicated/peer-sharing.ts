@@ -130,10 +130,14 @@ export class PeerSharing {
       ['mesh', new MeshStrategy(optionsFor('mesh'))],
       ['gossip', new GossipStrategy({ ...optionsFor('gossip'), fanout })],
     ]);
-    const leaderOptions = { ...deps, membership, timeoutMs, liveInstances: () => this.instances };
+    const leaderOptions = { ...deps, membership, timeoutMs };
     const lead = (sharing: LeaderSharingName, candidates?: RegisteredCandidates): void => {
       const channel = messenger.channel(sharing);
-      this.#leaders.set(sharing, new LeaderSharing({ ...leaderOptions, sharing, channel, candidates }));
+      // Registered instances behind a network partition still use their shares of a limit.
+      const liveInstances = (): number =>
+        candidates === undefined ? this.instances : Math.max(this.instances, candidates.addresses.length);
+      const options = { ...leaderOptions, sharing, channel, candidates, liveInstances };
+      this.#leaders.set(sharing, new LeaderSharing(options));
     };
     lead('random-leaders');
     if (etcd !== undefined) {
