@@ -99,6 +99,8 @@ const bound = (sharing: PeerSharingName, intervalMs = INTERVAL_MS): number =>
 
 /** What an instance allows by `onFailure: local` while it gets no reply from the leader. */
 const SHARE = LIMIT / INSTANCES;
+/** The leader allows the limit, and each of the other instances its share. */
+const LIMIT_AND_SHARES = LIMIT + (INSTANCES - 1) * SHARE;
 
 /** The most that a window may allow while the network fails, according to docs/guarantees.md. */
 interface FailureBounds {
@@ -113,7 +115,7 @@ function failureBounds(sharing: PeerSharingName): FailureBounds {
   }
 
   // TCP repeats a lost packet after 200 ms, which exceeds `peers.timeout`.
-  const packetLoss = LIMIT + (INSTANCES - 1) * SHARE;
+  const packetLoss = LIMIT_AND_SHARES;
   if (sharing === 'random-leaders') return { packetLoss, networkPartition: 2 * LIMIT };
   return { packetLoss, networkPartition: LIMIT + (INSTANCES / 2) * SHARE };
 }
@@ -214,7 +216,7 @@ export function holdsWithoutEtcd(): void {
       time.assertAtMost(2, bound('leader'), 'etcd freezes');
       for (const index of [3, 4]) time.assertSettled(index, 'without a leader, each instance allows its share');
       await time.reach(8);
-      time.assertAtMost(5, bound('leader'), 'etcd is back');
+      time.assertAtMost(5, LIMIT_AND_SHARES, 'etcd is back, but not for all instances at once');
       time.assertSettled(7, 'a leader again');
       time.assertMean();
     } finally {
