@@ -2,15 +2,18 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
+import type { RunningApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Upstream } from '../support/http.ts';
 import { startUpstream } from '../support/http.ts';
+import { metric } from '../support/metrics.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 import type { Fleet } from './fleet.ts';
 import { count, startFleet } from './fleet.ts';
 
 const HOUR = 3_600_000;
+const DENIED_REQUESTS = /^sluice_requests_total\{.*outcome="denied"/;
 
 describe('three instances on one Redis', () => {
   let redis: Redis;
@@ -81,6 +84,14 @@ describe('three instances on one Redis', () => {
     const offered = fleet.offer(60, 'slow');
     await eventually('50 requests are in flight', () => inFlight === 50);
     assert.equal(count(await fleet.offer(20, 'slow'), 429), 60);
+
+    // A request that is still on its way would get one of the released permits.
+    const denialsOf = ({ adminUrl }: RunningApp): Promise<number> => metric(adminUrl, DENIED_REQUESTS);
+    await eventually('all other requests are denied', async () => {
+      const denials = await Promise.all(fleet.gateways.map(denialsOf));
+      return denials.reduce((sum, count) => sum + count) === 130 + 60;
+    });
+
     response.resolve();
     const answers = await offered;
     assert.deepEqual([count(answers, 200), count(answers, 429), most], [50, 130, 50]);
