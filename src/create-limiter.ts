@@ -168,7 +168,7 @@ export class InstanceLimiter {
 
   /**
    * Collects the busiest keys of all instances through Redis, or from the peers if there is no
-   * Redis or it fails. undefined: this instance has neither.
+   * Redis or it fails. It is undefined if this instance has neither Redis nor peers.
    */
   get fleetTop(): { collect(limit: string): Promise<FleetTop> } | undefined {
     const { redis, peers } = this;

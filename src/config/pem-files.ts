@@ -50,7 +50,11 @@ export class PemFiles {
     return error === undefined ? reading : { error };
   }
 
-  /** Sets `domains`. @throws SluiceError, or an error of the file system */
+  /**
+   * Reads the limits for Envoy's service from a folder into `domains`.
+   *
+   * @throws SluiceError, or an error of the file system
+   */
   readDomains(path: string, merge: boolean): void {
     const folder = this.resolve(path);
     // First, so that a change while they are read is noticed.

@@ -9,7 +9,7 @@ const PERIOD_MS = 60_000;
 const MAX_ROUTES = 3;
 
 /**
- * In place of the name of a limit, asks for a summary whose keys are the names of limits. It tells
+ * In place of the name of a limit, asks for a summary whose keys are the names of limits. It shows
  * other instances which limits are worth asking for. No limit can have this name.
  */
 export const ALL_LIMITS = '*';

@@ -44,7 +44,7 @@ export class Throttled {
 }
 
 /**
- * Says that nobody is throttled only if that is known of every instance and limit.
+ * Shows that no client is throttled only if that is known of every instance and limit.
  * @param {Snapshot} snapshot
  * @param {boolean} hasClients whether any throttled client is listed
  */
