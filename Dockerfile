@@ -19,12 +19,11 @@ COPY package.json package-lock.json ./
 # Node.js: it runs if NODE is not in the image.
 RUN npm ci --ignore-scripts --no-audit --no-fund \
  && if [ ! -x "$NODE" ]; then npm rebuild node; fi
-COPY build.ts ./
+COPY tools/build.ts ./tools/
 COPY lua ./lua
 COPY src ./src
-COPY types ./types
 # The library for applications is not part of the image. The first line of main.js names env, which the base does not have.
-RUN "$NODE" build.ts \
+RUN "$NODE" tools/build.ts \
  && find "${NODE%/bin/node}" -maxdepth 1 -name LICENSE -exec cat {} + >> dist/THIRD-PARTY-LICENSES \
  && cp -p "$NODE" node \
  && rm dist/index.* \

@@ -38,10 +38,10 @@ jobs:
       - run: npm ci --ignore-scripts
       - name: Build the npm package, the Helm chart and the notes
         if: matrix.runner == 'ubuntu-24.04'
-        run: node release/package.ts files
+        run: node tools/release/package.ts files
       - name: Build the executable
         run: |
-          node release/executable.ts files
+          node tools/release/executable.ts files
           tar -xzf files/sluice-*.tar.gz sluice
           ./sluice --version
       - name: Build the image

@@ -1,6 +1,6 @@
 /** An error or a warning. */
 export interface ConfigError {
-  /** The kind of error, which `config/invalid/<code>.yaml` shows; for warnings, `config/warnings/<code>.yaml`. */
+  /** The kind of error, which `test/config/invalid/<code>.yaml` shows; for warnings, `test/config/warnings/<code>.yaml`. */
   readonly code: string;
   /** The file, or the flag that overrides the setting. */
   readonly file: string;

@@ -1,7 +1,6 @@
 /** Middleware for Express, Fastify and Hono, and a wrapper for handlers of the Fetch API. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { finished } from 'node:stream/promises';
-import type { Adapters, ExpressRequest } from '../../types/index.d.ts';
 import { systemClock } from '../core/clock.ts';
 import { TrustedProxies } from '../proxy/routing/trusted-proxies.ts';
 import { UntrustedProxies } from '../proxy/routing/untrusted-proxies.ts';
@@ -10,6 +9,7 @@ import type { LibraryConfig } from './options.ts';
 import { NO_ADDRESS, peerAddressOf } from './peer-address.ts';
 import type { AdaptedExchange, CheckContext, Denial } from './request-check.ts';
 import { RequestCheck } from './request-check.ts';
+import type { Adapters, ExpressRequest } from './types/index.d.ts';
 
 /** What `@hono/node-server` puts into `context.env`. */
 interface HonoBindings {

@@ -1,7 +1,6 @@
 /** Decides for applications, without HTTP. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Decision, Key, Limiter } from '../../types/index.d.ts';
 import { systemClock, withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { keepAlive } from '../core/keep-alive.ts';
@@ -17,6 +16,7 @@ import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import type { KeyTexts } from './key-texts.ts';
 import { KeyTextReader } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
+import type { Decision, Key, Limiter } from './types/index.d.ts';
 
 /** Memory for counters. The rest belongs to the application. */
 const MAX_COUNTER_BYTES = 32 * 1024 ** 2;

@@ -1,8 +1,9 @@
-/** The entry of the package for applications. `types/index.d.ts` documents it. */
-import type * as api from '../../types/index.d.ts';
+/** The entry of the package for applications. `src/library/types/index.d.ts` documents it. */
+
 import { adaptersOf } from './adapters.ts';
 import { KeyLimiter } from './engine.ts';
 import { readOptions } from './options.ts';
+import type * as api from './types/index.d.ts';
 
 export const createLimiter: typeof api.createLimiter = (options) => {
   const settings = readOptions(options, process.env);

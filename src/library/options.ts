@@ -3,13 +3,13 @@
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
-import type { LimiterOptions } from '../../types/index.d.ts';
 import type { Config } from '../config/config.ts';
 import { loadConfig } from '../config/load-config.ts';
 import type { Env } from '../config/yaml-source.ts';
 import { EnvMask } from '../config/yaml-source.ts';
 import type { Logger } from '../core/logger.ts';
 import { accessOfClient } from './redis-client.ts';
+import type { LimiterOptions } from './types/index.d.ts';
 
 export interface LibraryConfig {
   readonly config: Config;

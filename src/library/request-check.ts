@@ -1,5 +1,5 @@
 /** Decides on the requests of an adapter, whatever their framework is. */
-import type { AdapterOptions } from '../../types/index.d.ts';
+
 import { badRequest } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
@@ -13,6 +13,7 @@ import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
 import { NO_ADDRESS } from './peer-address.ts';
+import type { AdapterOptions } from './types/index.d.ts';
 
 /** What all adapters of one limiter share. */
 export interface CheckContext {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { clientAccuracy } from '../../bench/client-accuracy.ts';
+import { clientAccuracy } from '../../tools/bench/client-accuracy.ts';
 
 /** `+` is an allowed request, `-` a denied one. One is sent every 100 ms, and each takes 5 ms. */
 function judged(history: string, tolerance = 0): ReturnType<typeof clientAccuracy> {

@@ -15,7 +15,7 @@ test('a valid file gets one line and exit code 0', () => {
 });
 
 test('a file with warnings is valid, and its warnings are shown', () => {
-  const file = 'config/warnings/blocked-all.yaml';
+  const file = 'test/config/warnings/blocked-all.yaml';
   const { lines, exitCode } = checkFile(file, FIXTURE_ENV);
   assert.equal(exitCode, 0);
   assert.match(lines[0] ?? '', /^config\/warnings\/blocked-all\.yaml:3:9: warning: 0\.0\.0\.0\/0 blocks all clients/);
@@ -23,7 +23,7 @@ test('a file with warnings is valid, and its warnings are shown', () => {
 });
 
 test('an invalid file gets a line for each error, their number, and exit code 1', () => {
-  const file = 'config/invalid/bad-cidr.yaml';
+  const file = 'test/config/invalid/bad-cidr.yaml';
   const { lines, exitCode } = checkFile(file, FIXTURE_ENV);
   assert.equal(exitCode, 1);
   assert.equal(lines.length, 4);
@@ -61,14 +61,14 @@ describe('sluice check', { concurrency: 3 }, () => {
   });
 
   it('fails on warnings with --strict', async () => {
-    const file = 'config/warnings/blocked-all.yaml';
+    const file = 'test/config/warnings/blocked-all.yaml';
     const { code, stdout, stderr } = await runSluice(['check', '--strict', '--config', file]);
     assert.deepEqual([code, stdout], [1, '']);
     assert.match(stderr, /:3:9: warning: .*: 2 warnings, which --strict does not allow\n$/s);
   });
 
   it('prints errors to stderr and exits with 1', async () => {
-    const { code, stdout, stderr } = await runSluice(['check', 'config/invalid/bad-rate.yaml']);
+    const { code, stdout, stderr } = await runSluice(['check', 'test/config/invalid/bad-rate.yaml']);
     assert.deepEqual([code, stdout], [1, '']);
     assert.match(stderr, /^config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\nconfig\/invalid\/bad-rate\.yaml: 1 error\n$/);
   });

@@ -104,7 +104,7 @@ describe('sluice explain', { concurrency: 3 }, () => {
   }
 
   it('reports errors in the file', async () => {
-    const { code, stderr } = await runSluice(['explain', '-c', 'config/invalid/bad-rate.yaml', 'http://x/']);
+    const { code, stderr } = await runSluice(['explain', '-c', 'test/config/invalid/bad-rate.yaml', 'http://x/']);
     assert.equal(code, 1);
     assert.match(stderr, /bad-rate\.yaml:11:19: /);
   });

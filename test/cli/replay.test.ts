@@ -282,7 +282,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
   });
 });
 
-const BAD = 'config/invalid/bad-rate.yaml';
+const BAD = 'test/config/invalid/bad-rate.yaml';
 
 describe('sluice replay with an invalid flag, log or configuration', { concurrency: 3 }, () => {
   const config = configOf({ each: { key: 'ip', rate: '5/1m', sharing: 'local' } });

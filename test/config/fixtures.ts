@@ -30,10 +30,10 @@ function yamlFiles(directory: string): Fixture[] {
     }));
 }
 
-/** `config/invalid/*.yaml`, with the expected errors of their first lines. */
-export const invalidFixtures = (): Fixture[] => yamlFiles('config/invalid');
-/** `config/warnings/*.yaml`, with the expected warnings. */
-export const warningFixtures = (): Fixture[] => yamlFiles('config/warnings');
+/** `test/config/invalid/*.yaml`, with the expected errors of their first lines. */
+export const invalidFixtures = (): Fixture[] => yamlFiles('test/config/invalid');
+/** `test/config/warnings/*.yaml`, with the expected warnings. */
+export const warningFixtures = (): Fixture[] => yamlFiles('test/config/warnings');
 /** `config/sluice.yaml` and `config/examples/*.yaml`. */
 export const validExamples = (): Fixture[] => [...yamlFiles('config'), ...yamlFiles('config/examples')];
 

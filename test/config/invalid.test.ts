@@ -14,7 +14,7 @@ const EXPECT = /^# expect: (.*)$/gm;
 const CODE = /\bcode: '([\w-]+)'|\b(?:invalid|reporter|report|add)\((?:[^()']|'[\w/]*'|\(\w*\))*'([a-z]+-[a-z-]+)'/g;
 
 for (const { name, file, text } of fixtures) {
-  test(`config/invalid/${name}.yaml is reported as expected in its first lines`, () => {
+  test(`test/config/invalid/${name}.yaml is reported as expected in its first lines`, () => {
     const expected = [...text.matchAll(EXPECT)].map((match) => `${file}:${match[1]}`);
     assert.ok(expected.length > 0, 'a fixture starts with # expect: line:column: message (hint)');
     const result = loadConfigFile(file, FIXTURE_ENV);
@@ -25,7 +25,7 @@ for (const { name, file, text } of fixtures) {
 }
 
 for (const { name, file, text } of warnings) {
-  test(`config/warnings/${name}.yaml loads with the warnings of its first lines`, () => {
+  test(`test/config/warnings/${name}.yaml loads with the warnings of its first lines`, () => {
     const expected = [...text.matchAll(EXPECT)].map((match) => `${file}:${match[1]}`);
     const result = loadConfigFile(file, FIXTURE_ENV);
     assert.ok('config' in result, 'has an error');
@@ -44,7 +44,7 @@ test('every kind of error has a fixture', () => {
 });
 
 test('the folder has only fixtures', () => {
-  assert.equal(readdirSync('config/invalid').length, fixtures.length);
+  assert.equal(readdirSync('test/config/invalid').length, fixtures.length);
 });
 
 test('no error shows values of the environment', () => {

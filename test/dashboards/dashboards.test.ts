@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { BOARDS, dashboardFiles } from '../../dashboards/files.ts';
+import { BOARDS, dashboardFiles } from '../../tools/dashboards/files.ts';
 
 interface Target {
   readonly expr: string;

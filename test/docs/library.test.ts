@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createLimiter } from '../../src/library/index.ts';
 import { readOptions } from '../../src/library/options.ts';
-import type { Limiter, LimiterOptions } from '../../types/index.d.ts';
+import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
 import { startRedis } from '../support/redis.ts';
 import { readPage } from './markdown.ts';
 

@@ -36,7 +36,7 @@ const PLACES = [
   'SECURITY.md',
   'STYLE.md',
   'CHANGELOG.md',
-  'bench/README.md',
+  'tools/bench/README.md',
   'helm/sluice/README.md',
 ];
 

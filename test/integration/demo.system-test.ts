@@ -10,13 +10,13 @@ import { delimiter, dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
-import { readOptions } from '../../demo/options.ts';
-import { usualOrFreePort } from '../../demo/ports.ts';
+import { readOptions } from '../../tools/demo/options.ts';
+import { usualOrFreePort } from '../../tools/demo/ports.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { startUpstream } from '../support/http.ts';
 
-const DEMO = fileURLToPath(new URL('../../demo/run.ts', import.meta.url));
+const DEMO = fileURLToPath(new URL('../../tools/demo/run.ts', import.meta.url));
 const STAND_IN = fileURLToPath(new URL('./grafana-stand-in.ts', import.meta.url));
 const WAIT = { within: 180_000, every: 50 } as const;
 const PATH = process.env['PATH'] ?? '';

@@ -1,10 +1,10 @@
 /** The conclusion of the lab follows from the results. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { formatConclusion } from '../../lab/conclusion.ts';
-import type { Measures } from '../../lab/simulate.ts';
-import type { Result } from '../../lab/threads.ts';
 import type { SharingName } from '../../src/core/types.ts';
+import { formatConclusion } from '../../tools/lab/conclusion.ts';
+import type { Measures } from '../../tools/lab/simulate.ts';
+import type { Result } from '../../tools/lab/threads.ts';
 
 const FLAWLESS: Measures = {
   allowedPerSecond: 1_000,

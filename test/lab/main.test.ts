@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { after, describe, it } from 'node:test';
-import { SCENARIOS } from '../../lab/scenarios.ts';
-import type { Measures, Run } from '../../lab/simulate.ts';
+import { SCENARIOS } from '../../tools/lab/scenarios.ts';
+import type { Measures, Run } from '../../tools/lab/simulate.ts';
 import { ROOT, readPage } from '../docs/markdown.ts';
 import { runLab } from '../support/gateway-process.ts';
 
@@ -20,7 +20,7 @@ after(() => rmSync(folder, { recursive: true, force: true }));
 /** Starts the lab in a directory of its own. */
 function startLab(args: readonly string[]) {
   const cwd = mkdtempSync(join(folder, 'cwd-'));
-  const child = spawn(process.execPath, [join(ROOT, 'lab/main.ts'), ...args], {
+  const child = spawn(process.execPath, [join(ROOT, 'tools/lab/main.ts'), ...args], {
     cwd,
     stdio: ['ignore', 'pipe', 'ignore'],
   });

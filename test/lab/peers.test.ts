@@ -6,12 +6,12 @@
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Disturbance, History, HistoryEvent } from '../../lab/simulation/history.ts';
-import type { PlayedHistory, PlayedRequest } from '../../lab/simulation/play-history.ts';
-import { playHistory } from '../../lab/simulation/play-history.ts';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { REPLICATED_SHARINGS } from '../../src/core/sharings.ts';
+import type { Disturbance, History, HistoryEvent } from '../../tools/lab/simulation/history.ts';
+import type { PlayedHistory, PlayedRequest } from '../../tools/lab/simulation/play-history.ts';
+import { playHistory } from '../../tools/lab/simulation/play-history.ts';
 import { randomSeeds } from '../support/random-runs.ts';
 import { staleness } from '../support/staleness.ts';
 

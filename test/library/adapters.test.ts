@@ -11,7 +11,7 @@ import { getRequestListener } from '@hono/node-server';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { createLimiter } from '../../src/library/index.ts';
-import type { Key, LimiterOptions, Logger } from '../../types/index.d.ts';
+import type { Key, LimiterOptions, Logger } from '../../src/library/types/index.d.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';
 import { Connection, request } from '../support/http.ts';

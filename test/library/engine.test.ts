@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
-import type { Decision, LimiterOptions } from '../../types/index.d.ts';
+import type { Decision, LimiterOptions } from '../../src/library/types/index.d.ts';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { request } from '../support/http.ts';

@@ -7,7 +7,7 @@ import { Redis } from 'ioredis';
 import { fileSettings } from '../../src/config/schema.ts';
 import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
-import type { LimiterOptions, Logger } from '../../types/index.d.ts';
+import type { LimiterOptions, Logger } from '../../src/library/types/index.d.ts';
 import { readPage } from '../docs/markdown.ts';
 
 const REDIS = 'redis://127.0.0.1:6379';
@@ -171,7 +171,7 @@ limits:
 });
 
 describe('the published types', () => {
-  const text = readPage('types/index.d.ts').text;
+  const text = readPage('src/library/types/index.d.ts').text;
   /** The names of the properties of an interface. */
   const propertiesOf = (name: string): string[] => {
     const [, body = ''] = new RegExp(`^export interface ${name} .*?\\{\\n(.*?)^\\}`, 'ms').exec(text) ?? [];

@@ -41,7 +41,7 @@ test('the published types compile in the strictest mode, as an ES module and as 
   symlinkSync(join(ROOT, 'node_modules/@types'), join(folder, 'node_modules/@types'));
   writeFileSync(join(published, 'package.json'), JSON.stringify(MANIFEST));
   for (const file of ['index.d.mts', 'index.d.cts'])
-    copyFileSync(join(ROOT, 'types/index.d.ts'), join(published, file));
+    copyFileSync(join(ROOT, 'src/library/types/index.d.ts'), join(published, file));
   writeFileSync(join(folder, 'app.mts'), ES_MODULE);
   writeFileSync(join(folder, 'app.cts'), COMMON_JS);
   const flags = '--noEmit --strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --module nodenext';

@@ -31,14 +31,14 @@ describe('the files of a release', () => {
   before(() => {
     if (!isRoot) return;
     // Meanwhile, the other files are built.
-    executable = run('release/executable.ts');
+    executable = run('tools/release/executable.ts');
     executable.catch(() => undefined);
   });
 
   describe('for all platforms', () => {
     const build = (env: Readonly<Record<string, string>>): Promise<void> => {
       const PATH = `${dirname(requireServer('helm'))}${delimiter}${process.env['PATH']}`;
-      return run('release/package.ts', { PATH, ...env });
+      return run('tools/release/package.ts', { PATH, ...env });
     };
     const inArchive = (archive: string, file: string): string =>
       execFileSync('tar', ['-xzOf', join(dir, archive), file], { encoding: 'utf8' });
@@ -102,10 +102,10 @@ describe('the files of a release', () => {
 it('npm version replaces the start from a clone in all pages', () => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-version-test-'));
   try {
-    for (const path of ['package.json', 'README.md', 'Dockerfile', 'docs', 'helm/sluice/Chart.yaml', 'release'])
+    for (const path of ['package.json', 'README.md', 'Dockerfile', 'docs', 'helm/sluice/Chart.yaml', 'tools/release'])
       cpSync(join(ROOT, path), join(dir, path), { recursive: true });
     writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
-    execFileSync(process.execPath, ['release/prepare.ts'], { cwd: dir });
+    execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');
     assert.match(readme, /^npx sluice-gateway --upstream /m);
     assert.doesNotMatch(readme, /npm start|<!--/);

@@ -29,8 +29,8 @@ const LAYERS = [
   'main.ts',
 ];
 
-/** The only files outside src/ that it imports: the version, and the published types. */
-const OUTSIDE = ['../package.json', '../types/index.d.ts'];
+/** The only file outside src/ that it imports has the version. */
+const OUTSIDE = ['../package.json'];
 
 /** The layers before the library that applications must not load. */
 const SERVERS = /^(admin|services|proxy\/(gateway\.ts|exchange\.ts|forwarding|upstreams))/;

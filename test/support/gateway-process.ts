@@ -132,7 +132,7 @@ export async function runSluice(
 
 /** Runs `npm run -s lab -- …` until it exits. */
 export function runLab(args: readonly string[], options: Pick<GatewayOptions, 'env'> = {}): Promise<CommandResult> {
-  return runSluice(args, { ...options, program: [process.execPath, join(ROOT, 'lab/main.ts')] });
+  return runSluice(args, { ...options, program: [process.execPath, join(ROOT, 'tools/lab/main.ts')] });
 }
 
 function spawnSluice(

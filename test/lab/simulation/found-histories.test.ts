@@ -1,10 +1,10 @@
 /** Histories that random seeds have found, as plain data that does not depend on the drawing. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { checkHistory } from '../../../lab/simulation/check-history.ts';
-import type { History, HistoryEvent } from '../../../lab/simulation/history.ts';
-import { configOf } from '../../../lab/simulation/history.ts';
-import { playHistory } from '../../../lab/simulation/play-history.ts';
+import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
+import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
+import { configOf } from '../../../tools/lab/simulation/history.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 
 const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };

@@ -13,7 +13,7 @@ describe('random histories of failures violate no guarantee', { concurrency: tru
   for (const sharing of ['redis', 'leader', 'random-leaders']) {
     it(`${sharing}: ${HISTORIES} histories from seed ${FIRST_SEED} on`, async ({ signal }) => {
       const seeds = ['--seed', `${FIRST_SEED}`, '--count', `${HISTORIES}`];
-      const args = ['lab/simulation/main.ts', '--sharing', sharing, ...seeds];
+      const args = ['tools/lab/simulation/main.ts', '--sharing', sharing, ...seeds];
       const hint = `Repeat one with: npm run -s simulate -- --sharing ${sharing} --shrink --seed SEED`;
 
       await promisify(execFile)(process.execPath, args, { signal }).catch(({ stdout, stderr }) =>

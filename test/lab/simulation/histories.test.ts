@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { checkHistory } from '../../../lab/simulation/check-history.ts';
-import { drawHistory } from '../../../lab/simulation/draw-history.ts';
-import type { History, HistoryEvent } from '../../../lab/simulation/history.ts';
-import { configOf } from '../../../lab/simulation/history.ts';
-import { playHistory } from '../../../lab/simulation/play-history.ts';
-import { shrinkHistory } from '../../../lab/simulation/shrink-history.ts';
+import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
+import { drawHistory } from '../../../tools/lab/simulation/draw-history.ts';
+import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
+import { configOf } from '../../../tools/lab/simulation/history.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import { shrinkHistory } from '../../../tools/lab/simulation/shrink-history.ts';
 
 describe('random histories of failures', () => {
   // `npm run test:long` plays 20,000, with the command `simulate`.

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it, mock } from 'node:test';
 import { Redis } from 'ioredis';
-import { drawHistory } from '../../../lab/simulation/draw-history.ts';
-import { playHistory } from '../../../lab/simulation/play-history.ts';
-import { RedisData } from '../../../lab/simulation/redis-data.ts';
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../../src/sharing/redis/lua-script.ts';
+import { drawHistory } from '../../../tools/lab/simulation/draw-history.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { startRedis } from '../../support/redis.ts';
 
 interface Call {

@@ -1,12 +1,12 @@
 import { Buffer } from 'node:buffer';
-import { configOf } from '../../../lab/simulation/history.ts';
-import { Instance } from '../../../lab/simulation/instance.ts';
-import { World } from '../../../lab/simulation/world.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { loadSharing } from '../../../src/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
+import { configOf } from '../../../tools/lab/simulation/history.ts';
+import { Instance } from '../../../tools/lab/simulation/instance.ts';
+import { World } from '../../../tools/lab/simulation/world.ts';
 import { post } from '../setup.ts';
 
 const CLIENTS = 50;

@@ -1,9 +1,9 @@
 /** Fleets whose instances all start at the same time, in the simulator. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { History, HistoryEvent } from '../../../lab/simulation/history.ts';
-import { playHistory } from '../../../lab/simulation/play-history.ts';
 import { PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
+import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 
 const LIMIT = 100;
 const CLIENTS = 8;

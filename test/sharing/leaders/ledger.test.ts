@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RedisData } from '../../../lab/simulation/redis-data.ts';
 import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
@@ -13,6 +12,7 @@ import type { Group, Reply } from '../../../src/sharing/redis/check-batch.ts';
 import { encodeBatch, PolicyTable } from '../../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const SEEDS = randomSeeds(1_000);

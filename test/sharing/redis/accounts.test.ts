@@ -1,7 +1,6 @@
 /** What an instance decides without a call to Redis. The shipped scripts run in virtual time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RedisData } from '../../../lab/simulation/redis-data.ts';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
@@ -12,6 +11,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../conformance/strategy.ts';
 
 const MINUTE = 60_000;

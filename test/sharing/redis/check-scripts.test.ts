@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { RedisData } from '../../../lab/simulation/redis-data.ts';
 import { encodeBatch } from '../../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { orderlyHistory } from '../../algorithms/support/arbitraries.ts';
 import type { Step } from '../../algorithms/support/history.ts';
 import { replay } from '../../algorithms/support/history.ts';

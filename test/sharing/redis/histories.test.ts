@@ -1,9 +1,9 @@
 /** Short histories that are easy to get wrong, with whole instances in virtual time. They have failed in earlier versions. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { History, HistoryEvent } from '../../../lab/simulation/history.ts';
-import type { PlayedHistory, PlayedRequest } from '../../../lab/simulation/play-history.ts';
-import { playHistory } from '../../../lab/simulation/play-history.ts';
+import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
+import type { PlayedHistory, PlayedRequest } from '../../../tools/lab/simulation/play-history.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 
 const NEAR = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const FAR = { minMs: 5, maxMs: 9, slowShare: 0, slowMs: 0 };

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RedisData } from '../../../lab/simulation/redis-data.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -10,6 +9,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisUsage } from '../../../src/sharing/redis/redis-usage.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';

@@ -1,0 +1,46 @@
+/** The interface of a proxy under test. */
+import type { KeyPair } from '../../test/support/certificates.ts';
+
+/** What the proxy must do, and with which servers. */
+export interface Setting {
+  /** An empty folder for its configuration and temporary files. */
+  readonly dir: string;
+  readonly upstream: Upstream;
+  readonly redisPort: number;
+  readonly certificate: KeyPair;
+  /** Where it counts requests; the key is the header x-api-key. Undefined: it enforces no limit. */
+  readonly counters: 'local' | 'redis' | undefined;
+  /** Requests per key and hour. */
+  readonly limit: number;
+  /** Clients use HTTP/2. A proxy that supports it for upstreams uses it there, too. */
+  readonly http2: boolean;
+  /** Clients use TLS. */
+  readonly tls: boolean;
+  /** It writes a line for each request. */
+  readonly accessLog?: boolean;
+  /** Port at which Sluice answers forward auth. */
+  readonly forwardAuth?: number;
+  /** Another checkout of Sluice to run instead of this one. */
+  readonly checkout?: string;
+}
+
+export interface Running {
+  /** Where it accepts the load, such as `http://127.0.0.1:8080`. */
+  readonly origin: string;
+  /** Accepts HTTP/1.1 without TLS. */
+  readonly port: number;
+  /** The started processes. Their children may do the work. */
+  readonly pids: readonly number[];
+  stop(): Promise<void>;
+}
+
+export interface Upstream extends Running {
+  /** Accepts HTTP/2 without TLS. */
+  readonly http2Port: number;
+}
+
+/** Resolves when the proxy responds to requests. */
+export type StartProxy = (setting: Setting) => Promise<Running>;
+
+/** The window of all limits. It is longer than a run, so that no run includes the end of a window. */
+export const WINDOW_SECONDS = 3_600;

@@ -1,0 +1,30 @@
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { freePort } from '../../../test/support/free-port.ts';
+import type { Running, Setting } from '../contestant.ts';
+import { WINDOW_SECONDS } from '../contestant.ts';
+import { startServer } from '../process.ts';
+
+/** It has a package.json of its own, so that `npm ci` of Sluice does not install its packages. */
+const FOLDER = join(import.meta.dirname, 'http-proxy');
+
+/**
+ * Installs and starts the gateway from fastify, http-proxy, ioredis, prom-client and pino. It
+ * supports only a limit in Redis, over HTTP/1.1 without TLS.
+ */
+export async function startHttpProxy({ upstream, redisPort, limit }: Setting): Promise<Running> {
+  const install = ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit'];
+  await promisify(execFile)('npm', install, { cwd: FOLDER });
+
+  const port = await freePort();
+  const settings = {
+    port,
+    upstreamPort: upstream.port,
+    redisPort,
+    limit,
+    windowSeconds: WINDOW_SECONDS,
+  };
+  const args = [join(FOLDER, 'gateway.js'), JSON.stringify(settings)];
+  return await startServer(process.execPath, args, port, { NODE_ENV: 'production' });
+}

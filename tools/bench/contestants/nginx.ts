@@ -1,0 +1,134 @@
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { freePort } from '../../../test/support/free-port.ts';
+import { requireServer } from '../../../test/support/servers.ts';
+import type { Running, Setting, Upstream } from '../contestant.ts';
+import { startServer } from '../process.ts';
+
+/** Counts in memory with `limit_req`, and in Redis with Lua. */
+export async function startNginx(setting: Setting): Promise<Running> {
+  const { dir, upstream, certificate, counters, limit, http2, tls, accessLog = false, forwardAuth } = setting;
+  // This version accepts HTTP/2 without TLS only on a port of its own.
+  const [port, loadPort] = [await freePort(), await freePort()];
+  const running = await runNginx(
+    dir,
+    port,
+    `
+    ${tls ? `ssl_certificate ${certificate.cert}; ssl_certificate_key ${certificate.key};` : ''}
+    ${counters === 'local' ? limitReq(limit) : ''}
+    ${counters === 'redis' ? lua(setting) : ''}
+    upstream backend { server 127.0.0.1:${upstream.port}; keepalive 1024; keepalive_requests 1000000000; }
+    ${forwardAuth === undefined ? '' : `upstream sluice { server 127.0.0.1:${forwardAuth}; keepalive 1024; keepalive_requests 1000000000; }`}
+    server {
+      ${forwardAuth === undefined ? '' : AUTH_REQUEST}
+      ${accessLog ? `access_log ${dir}/access.log;` : ''}
+      listen 127.0.0.1:${port};
+      listen 127.0.0.1:${loadPort} backlog=4096 ${tls ? 'ssl' : ''} ${http2 ? 'http2' : ''};
+      location / {
+        ${counters === 'redis' ? 'access_by_lua_block { limiter:check(ngx.var.http_x_api_key) }' : ''}
+        proxy_pass http://backend;
+        proxy_http_version 1.1;
+        proxy_set_header Connection "";
+        proxy_set_header Host $host;
+        proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+        # Responses of 64 KiB take half the CPU time that they take with the default, 8 buffers of 4 KiB.
+        proxy_buffers 4 64k;
+        proxy_busy_buffers_size 128k;
+        # With the default, 16 KiB, larger requests are written to files.
+        client_body_buffer_size 64k;
+      }
+    }`,
+    counters === 'redis'
+      ? `load_module ${requireServer('nginx-lua').replace('ngx_http_lua', 'ndk_http')};
+         load_module ${requireServer('nginx-lua')};`
+      : '',
+  );
+  return { ...running, origin: `${tls ? 'https' : 'http'}://127.0.0.1:${loadPort}` };
+}
+
+const AUTH_REQUEST = `
+  auth_request /_sluice;
+  location = /_sluice {
+    internal;
+    auth_request off;
+    proxy_pass http://sluice/v1/check?deniedStatus=403;
+    proxy_http_version 1.1;
+    proxy_set_header Connection "";
+    proxy_set_header Host localhost;
+    proxy_pass_request_body off;
+    proxy_set_header Content-Length "";
+    proxy_set_header X-Forwarded-Method $request_method;
+    proxy_set_header X-Forwarded-Host $host;
+    proxy_set_header X-Forwarded-Uri $request_uri;
+    proxy_set_header X-Forwarded-For $remote_addr;
+  }`;
+
+/** A leaky bucket: `limit` is the burst. Supports rates from 1 per minute and bursts up to 10 million. */
+function limitReq(limit: number): string {
+  const perMinute = Math.min(1_000_000, Math.max(1, Math.round(limit / 60)));
+  return `
+    limit_req_zone $http_x_api_key zone=keys:64m rate=${perMinute}r/m;
+    limit_req_status 429;
+    limit_req_log_level info;
+    limit_req zone=keys burst=${Math.min(limit, 10_000_000)} nodelay;`;
+}
+
+function lua({ redisPort, limit }: Setting): string {
+  const folder = import.meta.dirname;
+  return `
+    lua_package_path "${folder}/?.lua;/usr/share/lua/5.1/?.lua;;";
+    lua_shared_dict denials 10m;
+    init_by_lua_block {
+      limiter = require("limiter").new({
+        script = "${folder}/sliding-window.redis.lua", port = ${redisPort}, limit = ${limit}, pool = 1024,
+      })
+    }`;
+}
+
+/** The upstream of all proxies. Responds at once with 200 and a small body, or with 64 KiB for `/64k`. */
+export async function startUpstream(dir: string): Promise<Upstream> {
+  const [port, http2Port] = [await freePort(), await freePort()];
+  writeFileSync(join(dir, '64k'), 'x'.repeat(65_536));
+  const running = await runNginx(
+    dir,
+    port,
+    `
+    sendfile on;
+    server {
+      listen 127.0.0.1:${port} backlog=4096;
+      listen 127.0.0.1:${http2Port} http2;
+      default_type text/plain;
+      location / { return 200 "hello from upstream\\n"; }
+      location = /64k { root ${dir}; }
+    }`,
+  );
+  return { ...running, http2Port };
+}
+
+async function runNginx(dir: string, port: number, http: string, modules = ''): Promise<Running> {
+  mkdirSync(join(dir, 'logs'), { recursive: true });
+  const config = join(dir, 'nginx.conf');
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (name) => `${name}_temp_path ${dir}/${name};`,
+  );
+  writeFileSync(
+    config,
+    `
+    ${modules}
+    ${process.getuid?.() === 0 ? 'user root;' : ''}
+    daemon off;
+    worker_processes 1;
+    pid ${dir}/nginx.pid;
+    error_log stderr warn;
+    events { worker_connections 8192; }
+    http {
+      access_log off;
+      tcp_nodelay on;
+      keepalive_timeout 300s;
+      keepalive_requests 1000000000;
+      ${temporary.join(' ')}
+      ${http}
+    }\n`,
+  );
+  return await startServer(requireServer('nginx'), ['-p', dir, '-c', config], port);
+}

@@ -1,0 +1,43 @@
+import { join } from 'node:path';
+import { startGateway } from '../../../test/support/gateway-process.ts';
+import type { Running, Setting } from '../contestant.ts';
+import { WINDOW_SECONDS } from '../contestant.ts';
+
+const ROOT = join(import.meta.dirname, '../../..');
+
+export async function startSluice(setting: Setting): Promise<Running> {
+  const { upstream, certificate, counters, limit, http2, tls, accessLog = false, checkout = ROOT } = setting;
+  const { forwardAuth } = setting;
+  const gateway = await startGateway({
+    env: { NODE_ENV: 'production' },
+    program: [process.execPath, join(checkout, 'src/main.ts')],
+    config: {
+      listen: '127.0.0.1:0',
+      admin: { listen: '127.0.0.1:0' },
+      ...(forwardAuth === undefined ? {} : { forwardAuth: { listen: `127.0.0.1:${forwardAuth}` } }),
+      ...(tls ? { tls: { certificates: [{ cert: certificate.cert, key: certificate.key }] } } : {}),
+      log: { level: 'warn', access: accessLog ? 1 : 'off' },
+      ...(counters === 'redis' ? { redis: { url: `redis://127.0.0.1:${setting.redisPort}`, timeout: '1s' } } : {}),
+      upstreams: {
+        backend: {
+          servers: [`http://127.0.0.1:${http2 ? upstream.http2Port : upstream.port}`],
+          http2,
+        },
+      },
+      routes: [{ upstream: 'backend', limits: counters === undefined ? [] : ['per-key'] }],
+      ...(counters === undefined
+        ? {}
+        : {
+            limits: { 'per-key': { key: 'header:x-api-key', rate: `${limit}/${WINDOW_SECONDS}s`, onFailure: 'deny' } },
+          }),
+    },
+  });
+  return {
+    origin: gateway.url,
+    port: gateway.port,
+    pids: [gateway.pid],
+    stop: async () => {
+      await gateway.stop();
+    },
+  };
+}

@@ -1,0 +1,99 @@
+/** Several instances on a real Redis, and load on them. */
+import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
+import { systemClock } from '../../src/core/clock.ts';
+import { silentLogger } from '../../src/core/logger.ts';
+import { systemRandom } from '../../src/core/random.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
+import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
+import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
+import type { Check, Reservation } from '../../src/sharing/strategy.ts';
+import type { Redis } from '../../test/support/redis.ts';
+
+const TIMEOUT_MS = 2_000;
+
+export interface Member {
+  readonly strategy: RedisStrategy;
+  /** Checks that reached Redis. */
+  checks: number;
+  close(): Promise<void>;
+}
+
+export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<Member> {
+  const connection = new RedisConnection({
+    address: { host: '127.0.0.1', port: redis.port, database: 0 },
+    access: { username: undefined, password: undefined, tls: undefined },
+    timeoutMs: TIMEOUT_MS,
+    clientName: 'test',
+    clock: systemClock,
+    logger: silentLogger,
+  });
+  const strategy = new RedisStrategy({
+    clock: systemClock,
+    random: systemRandom,
+    runner: connection,
+    keys: redisKeys('test'),
+    timeoutMs: TIMEOUT_MS,
+    instance: 'test',
+    liveInstances: () => live,
+    telemetry: {
+      ...silentTelemetry,
+      storeRoundtrip: (_seconds, checks) => {
+        made.checks += checks;
+      },
+    },
+    logger: silentLogger,
+  });
+  const made: Member = {
+    strategy,
+    checks: 0,
+    close: async () => {
+      await strategy.close();
+      connection.close();
+    },
+  };
+  await connection.start();
+  await strategy.start();
+  return made;
+}
+
+export interface Pressed {
+  readonly offered: number;
+  readonly admitted: number;
+  /** Units by the aligned window in which they were charged. */
+  readonly byWindow: ReadonlyMap<number, number>;
+}
+
+/** Sends checks for one key to all members in turn, evenly, `perSecond` per second in total, for `ms`. */
+export async function pressure(
+  members: readonly Member[],
+  check: Check & { readonly policy: WindowedPolicy },
+  perSecond: number,
+  ms: number,
+): Promise<Pressed> {
+  const byWindow = new Map<number, number>();
+  const open: Promise<unknown>[] = [];
+  let [offered, admitted] = [0, 0];
+  const note = ({ allowed, decisions }: Reservation): void => {
+    if (!allowed) return;
+    admitted += check.cost;
+    const window = Math.floor((decisions[0]?.at ?? 0) / check.policy.windowMs);
+    byWindow.set(window, (byWindow.get(window) ?? 0) + check.cost);
+  };
+  const startedAt = performance.now();
+  for (;;) {
+    const passed = performance.now() - startedAt;
+    if (passed >= ms) break;
+    // Skips requests that are late after a stall, because they would form an artificial burst.
+    const due = Math.floor((passed * perSecond) / 1_000);
+    if (due - offered > 200) offered = due - 200;
+    for (; offered < due; offered++) {
+      const answer = members[offered % members.length]?.strategy.reserve([check]);
+      if (answer instanceof Promise) open.push(answer.then(note));
+      else if (answer !== undefined) note(answer);
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1));
+  }
+  await Promise.all(open);
+  return { offered, admitted, byWindow };
+}

@@ -1,0 +1,99 @@
+/** Measures proxies under load. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { KeyPair } from '../../test/support/certificates.ts';
+import type { Redis } from '../../test/support/redis.ts';
+import type { StartProxy, Upstream } from './contestant.ts';
+import { cpuMicroseconds } from './process.ts';
+import { runLoad } from './run-load.ts';
+import type { Scenario } from './scenarios.ts';
+
+export interface Bench {
+  readonly dir: string;
+  readonly certificate: KeyPair;
+  readonly redis: Redis;
+  readonly upstream: Upstream;
+  readonly seconds: number;
+}
+
+export interface Sample {
+  /** CPU microseconds per request, user and system. */
+  readonly proxyMicros: number;
+  readonly redisMicros: number;
+  readonly requestsPerSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+}
+
+/** Compilers optimize after a number of requests, so a warm-up takes longer on a busy machine. */
+const WARM_UP_REQUESTS = 50_000;
+const WARM_UP_SECONDS = 2;
+/** A fixed rate shows latencies, which need more time, and the connections have to be opened first. */
+const STEADY_SECONDS = 5;
+/** For slow proxies, which have no such compiler. */
+const MAX_WARM_UPS = 8;
+
+const UNREACHED = 1_000_000_000;
+const REACHED_IN_WARM_UP = 300;
+
+/** A thousand clients in turn. If some are throttled, ten others send 90% of the requests. */
+function paths({ large, throttled }: Scenario): string[] {
+  const path = large === true ? '/64k' : '/';
+  return Array.from({ length: 1_000 }, (_, client) => [
+    ...(throttled === true ? Array.from({ length: 9 }, (_, i) => `${path}?busy-${(client * 9 + i) % 10}`) : []),
+    `${path}?client-${client}`,
+  ]).flat();
+}
+
+let started = 0;
+
+/** A proxy that is warmed up. */
+export interface Prepared {
+  /** Measures it under load. */
+  sample(): Promise<Sample>;
+  stop(): Promise<void>;
+}
+
+export async function prepare(bench: Bench, scenario: Scenario, start: StartProxy): Promise<Prepared> {
+  const { redis, upstream, certificate, seconds } = bench;
+  const { counters, http2 = false, tls = false, connections = 64, rate, throttled = false, upload = false } = scenario;
+  const dir = join(bench.dir, String(++started));
+  mkdirSync(dir);
+  const limit = throttled ? REACHED_IN_WARM_UP : UNREACHED;
+  const setting = { dir, upstream, redisPort: redis.port, certificate, counters, limit, http2, tls };
+  const proxy = await start(setting);
+  const load = {
+    dir,
+    urls: paths(scenario).map((path) => proxy.origin + path),
+    http2,
+    connections,
+    bodyBytes: upload ? 60_000 : 0,
+  };
+  let warmUps = 0;
+  for (let i = 0; i < MAX_WARM_UPS && warmUps < WARM_UP_REQUESTS; i++) {
+    warmUps += (await runLoad({ ...load, rate: undefined }, WARM_UP_SECONDS)).requests;
+  }
+  const cpuTimes = (): [number, number] => [
+    proxy.pids.reduce((sum, pid) => sum + cpuMicroseconds(pid), 0),
+    cpuMicroseconds(redis.pid),
+  ];
+  return {
+    async sample() {
+      const [proxyBefore, redisBefore] = cpuTimes();
+      const result = await runLoad({ ...load, rate }, rate === undefined ? seconds : seconds + STEADY_SECONDS);
+      const [proxyAfter, redisAfter] = cpuTimes();
+      const { requests, failed, denied } = result;
+      // Proxies deny requests if Redis fails, so none looks fast because it decided without Redis.
+      if (failed / requests > 0.001 || Math.abs(denied / requests - (throttled ? 0.9 : 0)) > 0.01)
+        throw new Error(`of ${requests} requests, ${denied} were denied and ${failed} failed`);
+      return {
+        proxyMicros: (proxyAfter - proxyBefore) / requests,
+        redisMicros: (redisAfter - redisBefore) / requests,
+        requestsPerSecond: requests / result.seconds,
+        p50Ms: result.p50Ms,
+        p99Ms: result.p99Ms,
+      };
+    },
+    stop: () => proxy.stop(),
+  };
+}

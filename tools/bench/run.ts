@@ -1,0 +1,155 @@
+/**
+ * Compares the CPU time per request and the latency of Sluice and other proxies on this machine.
+ *
+ * usage: npm run bench -- [--rounds N] [--duration SECONDS] [--only WORD,WORD] [--before FOLDER] [--json FILE]
+ *          [--plot FILE]
+ *
+ * `--only` takes IDs of scenarios and parts of names of proxies. `--before` compares only Sluice, with another checkout.
+ * Prints a Markdown table to stdout and progress to stderr, and writes every sample to the JSON file after each scenario.
+ * `--plot` draws the table as an SVG image.
+ */
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpus, tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { createCertificates } from '../../test/support/certificates.ts';
+import { startRedis } from '../../test/support/redis.ts';
+import type { Setting } from './contestant.ts';
+import { startUpstream } from './contestants/nginx.ts';
+import { startSluice } from './contestants/sluice.ts';
+import type { Bench, Prepared } from './measure.ts';
+import { prepare } from './measure.ts';
+import { formatPlot } from './plot.ts';
+import type { Results, ScenarioResult } from './results.ts';
+import { formatTable, writeResults } from './results.ts';
+import type { Scenario } from './scenarios.ts';
+import { SCENARIOS } from './scenarios.ts';
+
+const HERE = import.meta.dirname;
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    duration: { type: 'string', default: '2' },
+    only: { type: 'string', default: '' },
+    before: { type: 'string' },
+    json: { type: 'string', default: join(HERE, 'results/latest.json') },
+    plot: { type: 'string' },
+  },
+});
+
+function whole(name: 'rounds' | 'duration'): number {
+  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} takes a whole number from 1`);
+  return Number(values[name]);
+}
+
+function chosen(): readonly Scenario[] {
+  const { before } = values;
+  const only = values.only.split(',').filter(Boolean);
+  const ids = only.filter((word) => SCENARIOS.some(({ id }) => id === word));
+  const names = only.filter((word) => !ids.includes(word)).map((word) => word.toLowerCase());
+  const scenarios = SCENARIOS.filter(({ id }) => ids.length === 0 || ids.includes(id)).map((scenario) => ({
+    ...scenario,
+    proxies:
+      before === undefined
+        ? Object.fromEntries(
+            Object.entries(scenario.proxies).filter(
+              ([name]) => names.length === 0 || names.some((word) => name.toLowerCase().includes(word)),
+            ),
+          )
+        : { before: (setting: Setting) => startSluice({ ...setting, checkout: before }), after: startSluice },
+  }));
+  return scenarios.filter(({ proxies }) => Object.keys(proxies).length > 0);
+}
+
+function install(): void {
+  const { status } = spawnSync(process.execPath, [join(HERE, '../../test/support/install-servers.ts'), '--bench'], {
+    stdio: 'inherit',
+  });
+  if (status !== 0) throw new Error('the other proxies are not installed');
+}
+
+function say(line: string): void {
+  process.stderr.write(`${line}\n`);
+}
+
+/** Measures the proxies of a scenario in turn, so that a change of the machine's load affects them alike. */
+async function runScenario(bench: Bench, scenario: Scenario, rounds: number, result: ScenarioResult): Promise<void> {
+  await bench.redis.cli('FLUSHALL');
+  const prepared = new Map<string, Prepared>();
+  const attempt = async (name: string, action: () => Promise<void>): Promise<void> => {
+    await action().catch((error: unknown) => {
+      say(`${scenario.id}, ${name}: FAILED: ${error instanceof Error ? error.message : String(error)}`);
+      process.exitCode = 1;
+    });
+  };
+  try {
+    for (const [name, start] of Object.entries(scenario.proxies)) {
+      await attempt(name, async () => void prepared.set(name, await prepare(bench, scenario, start)));
+    }
+    for (let round = 0; round < rounds; round++) {
+      for (const [name, proxy] of prepared) {
+        await attempt(name, async () => {
+          const sample = await proxy.sample();
+          const samples = result.proxies[name];
+          if (samples !== undefined) samples[round] = sample;
+          const { proxyMicros, redisMicros, requestsPerSecond, p99Ms } = sample;
+          say(
+            `${scenario.id}, ${name}: ${proxyMicros.toFixed(1)} + ${redisMicros.toFixed(1)} µs, ` +
+              `${Math.round(requestsPerSecond)}/s, p99 ${p99Ms.toFixed(1)} ms`,
+          );
+        });
+      }
+    }
+  } finally {
+    for (const proxy of prepared.values()) await proxy.stop();
+  }
+}
+
+async function main(): Promise<void> {
+  const [rounds, seconds] = [whole('rounds'), whole('duration')];
+  const scenarios = chosen();
+  if (scenarios.length === 0)
+    throw new Error(`--only matches nothing; scenarios: ${SCENARIOS.map(({ id }) => id).join(', ')}`);
+  install();
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
+  const upstreamDir = join(dir, 'upstream');
+  mkdirSync(upstreamDir);
+  const certificate = await createCertificates();
+  try {
+    await using redis = await startRedis();
+    const upstream = await startUpstream(upstreamDir);
+    try {
+      const bench: Bench = { dir, certificate, redis, upstream, seconds };
+      const results: Results = {
+        machine: `${cpus().length} × ${cpus()[0]?.model ?? 'unknown CPU'}, Node.js ${process.version}`,
+        seconds,
+        scenarios: scenarios.map(({ id, title, proxies }) => ({
+          id,
+          title,
+          proxies: Object.fromEntries(Object.keys(proxies).map((name) => [name, new Array(rounds).fill(null)])),
+        })),
+      };
+      mkdirSync(dirname(values.json), { recursive: true });
+      for (const [i, scenario] of scenarios.entries()) {
+        const result = results.scenarios[i];
+        if (result !== undefined) await runScenario(bench, scenario, rounds, result);
+        writeResults(values.json, results);
+      }
+      process.stdout.write(`${formatTable(results)}\n`);
+      if (values.plot !== undefined) writeFileSync(values.plot, formatPlot(results));
+    } finally {
+      await upstream.stop();
+    }
+  } finally {
+    rmSync(dir, { recursive: true, force: true });
+    certificate.remove();
+  }
+}
+
+for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
+await main().catch((error: unknown) => {
+  say(error instanceof Error ? error.message : String(error));
+  process.exitCode = 1;
+});

@@ -1,0 +1,143 @@
+/**
+ * Bundles Sluice into dist/ for the npm package and the container image: the program, and the library for applications.
+ * ioredis is part of the program, but a dependency of the library, so that the tracing of an application sees its commands.
+ */
+import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import type { BuildOptions, Metafile } from 'esbuild';
+import { build } from 'esbuild';
+import manifest from '../package.json' with { type: 'json' };
+import { loadScript } from '../src/sharing/redis/lua-script.ts';
+
+process.chdir(join(import.meta.dirname, '..'));
+
+const scripts = globSync('lua/*.lua').map((file) => [basename(file), loadScript(basename(file, '.lua')).source]);
+const page = globSync('src/admin/page/assets/*').map((file) => [basename(file), readFileSync(file, 'utf8')]);
+
+export const bundleOptions = {
+  bundle: true,
+  platform: 'node',
+  target: 'node22.13',
+  metafile: true,
+  define: {
+    LUA_SCRIPTS: JSON.stringify(JSON.stringify(Object.fromEntries(scripts))),
+    PAGE_FILES: JSON.stringify(JSON.stringify(Object.fromEntries(page))),
+  },
+} satisfies BuildOptions;
+
+/** Replaces the contents of the folder `dist` with the bundles, their types, licenses and SBOM. */
+export async function buildBundles(dist: string): Promise<void> {
+  rmSync(dist, { recursive: true, force: true });
+
+  // Commands load only the chunks that they need. Chunks that workers and threads start from are in the same folder.
+  const program = await build({
+    ...bundleOptions,
+    entryPoints: ['src/main.ts'],
+    outdir: dist,
+    format: 'esm',
+    splitting: true,
+    // Some dependencies are CommonJS modules, which call it.
+    banner: { js: "import { createRequire } from 'node:module';\nconst require = createRequire(import.meta.url);" },
+  });
+
+  // One CommonJS file for `import` and `require`: two builds would count apart, and Jest cannot require ES modules.
+  const library = await build({
+    ...bundleOptions,
+    entryPoints: ['src/library/index.ts'],
+    outfile: join(dist, 'index.cjs'),
+    format: 'cjs',
+    external: ['ioredis'],
+    logOverride: { 'empty-import-meta': 'silent' },
+    banner: {
+      js: [
+        // npm only warns about an old Node.js, on which some calls would fail.
+        "if (!Promise.withResolvers) throw new Error('sluice-gateway requires Node.js 22.13 or later, not ' + process.version);",
+        // Tests of applications replace the global functions, but need the connection to Redis.
+        "const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = require('node:timers');",
+      ].join('\n'),
+    },
+  });
+  writeFileSync(join(dist, 'index.mjs'), "export { createLimiter } from './index.cjs';\n");
+  for (const file of ['index.d.mts', 'index.d.cts']) {
+    copyFileSync('src/library/types/index.d.ts', join(dist, file));
+  }
+
+  const packages = bundledPackages(program.metafile, library.metafile);
+  writeFileSync(join(dist, 'THIRD-PARTY-LICENSES'), licenses(packages));
+  writeFileSync(join(dist, 'sbom.cdx.json'), sbom(packages));
+}
+
+interface BundledPackage {
+  readonly folder: string;
+  readonly name: string;
+  readonly version: string;
+  readonly license?: string;
+  readonly author?: string;
+  /** The source files that are part of a bundle. */
+  readonly sources: readonly string[];
+}
+
+/** Each package once, also if several folders have the same version. */
+export function bundledPackages(...bundles: readonly Metafile[]): readonly BundledPackage[] {
+  const inputs = bundles.flatMap((bundle) => Object.keys(bundle.inputs));
+  const folders = new Set(inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
+  const packages = new Map<string, BundledPackage>();
+  for (const folder of folders) {
+    const read = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as BundledPackage;
+    const sources = inputs.filter((file) => file.startsWith(`${folder}/`));
+    packages.set(`${read.name} ${read.version}`, { ...read, folder, sources });
+  }
+  return [...packages.values()];
+}
+
+/** Returns the license file of a package, or else what its manifest or its sources state. */
+function licenseOf({ folder, license, author, sources }: BundledPackage): string {
+  const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
+  if (file !== undefined) return readFileSync(join(folder, file), 'utf8').trim();
+  if (license && author) return `${license} License, ${author}`;
+
+  const notices = new Set(sources.flatMap(copyrightNoticeOf));
+  if (license && notices.size > 0) return [license, ...notices].join('\n\n');
+  throw new Error(`${folder} has no license, so it must not be bundled`);
+}
+
+/** Returns the comment at the start of a source file, if it is a copyright notice. */
+function copyrightNoticeOf(source: string): string[] {
+  const comment = /^\/\/ Copyright.*\n(?:\/\/.*\n)*/.exec(readFileSync(source, 'utf8'));
+  return comment === null ? [] : [comment[0].replace(/^\/\/ ?/gm, '').trim()];
+}
+
+export function licenses(packages: readonly BundledPackage[]): string {
+  const users = Map.groupBy(packages, licenseOf);
+  return Array.from(
+    users,
+    ([text, names]) => `${names.map(({ name, version }) => `${name} ${version}`).join('\n')}\n\n${text}\n`,
+  ).join(`\n${'-'.repeat(80)}\n\n`);
+}
+
+/** All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX. */
+export function sbom(packages: readonly BundledPackage[]): string {
+  const component = (type: string, { name, version, license }: Omit<BundledPackage, 'folder' | 'sources'>) => ({
+    type,
+    name,
+    version,
+    purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
+    ...(license === undefined ? {} : { licenses: [{ expression: license }] }),
+  });
+  const node = process.versions.node;
+  const runtime = {
+    type: 'platform',
+    name: 'node',
+    version: node,
+    cpe: `cpe:2.3:a:nodejs:node.js:${node}:*:*:*:*:*:*:*`,
+  };
+  const components = [runtime, ...packages.map((each) => component('library', each))];
+  const document = {
+    bomFormat: 'CycloneDX',
+    specVersion: '1.6',
+    metadata: { component: component('application', manifest) },
+  };
+  return `${JSON.stringify({ ...document, components }, undefined, 1)}\n`;
+}
+
+if (import.meta.main) await buildBundles('dist');

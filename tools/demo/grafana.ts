@@ -1,0 +1,89 @@
+/**
+ * Starts the Grafana of this machine, if installed, with our data source and dashboards. Its own configuration is not
+ * changed.
+ */
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { respondsOk, startReadyServer } from '../../test/support/ready-server.ts';
+import { findServer } from '../../test/support/servers.ts';
+import type { Ports } from './ports.ts';
+import { GRAFANA_PORT, usualOrFreePort } from './ports.ts';
+
+const DASHBOARDS = fileURLToPath(new URL('../../helm/sluice/dashboards', import.meta.url));
+const READY_WITHIN_MS = 60_000;
+/** The path in the packages for Debian and Red Hat. GF_PATHS_HOME overrides it. */
+const HOME = '/usr/share/grafana';
+
+export interface Grafana extends AsyncDisposable {
+  readonly url: string;
+}
+
+/** Undefined if Grafana is not installed. Rejects with the end of its log if it does not become ready. */
+export async function startGrafana(prometheusUrl: string, ports: Ports): Promise<Grafana | undefined> {
+  const program = findServer('grafana-server');
+  if (program === undefined) return undefined;
+  const port = ports.grafana ?? (await usualOrFreePort(GRAFANA_PORT, ports));
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-grafana-'));
+  provision(dir, prometheusUrl);
+  const home = process.env['GF_PATHS_HOME'] ?? HOME;
+  const url = `http://127.0.0.1:${port}`;
+  const server = await startReadyServer({
+    name: 'grafana',
+    program,
+    args: ['--homepath', home],
+    dir,
+    env: settings(dir, port),
+    ready: () => respondsOk(`${url}/api/health`),
+    withinMs: READY_WITHIN_MS,
+    stopSignal: 'SIGTERM',
+  });
+  return { url, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
+}
+
+/**
+ * Grafana reads any setting from GF_SECTION_KEY. Everything is visible without a login, so it listens on loopback only.
+ */
+function settings(dir: string, port: number): Record<string, string> {
+  return {
+    GF_PATHS_DATA: join(dir, 'data'),
+    GF_PATHS_LOGS: join(dir, 'logs'),
+    GF_PATHS_PLUGINS: join(dir, 'plugins'),
+    GF_PATHS_PROVISIONING: join(dir, 'provisioning'),
+    GF_SERVER_HTTP_ADDR: '127.0.0.1',
+    GF_SERVER_HTTP_PORT: String(port),
+    GF_AUTH_ANONYMOUS_ENABLED: 'true',
+    GF_AUTH_ANONYMOUS_ORG_ROLE: 'Admin',
+    GF_ANALYTICS_REPORTING_ENABLED: 'false',
+    GF_ANALYTICS_CHECK_FOR_UPDATES: 'false',
+  };
+}
+
+function provision(dir: string, prometheusUrl: string): void {
+  const files = {
+    datasources: {
+      apiVersion: 1,
+      datasources: [
+        {
+          name: 'Sluice demo',
+          type: 'prometheus',
+          access: 'proxy',
+          url: prometheusUrl,
+          isDefault: true,
+          jsonData: { timeInterval: '1s' },
+        },
+      ],
+    },
+    dashboards: {
+      apiVersion: 1,
+      providers: [{ name: 'sluice', type: 'file', options: { path: DASHBOARDS } }],
+    },
+  };
+  for (const [kind, content] of Object.entries(files)) {
+    const folder = join(dir, 'provisioning', kind);
+    mkdirSync(folder, { recursive: true });
+    // JSON is YAML.
+    writeFileSync(join(folder, 'sluice.yaml'), JSON.stringify(content));
+  }
+}

@@ -1,0 +1,79 @@
+/** The shop of the demo: its clients, its limits, and the configuration of its instances. */
+import type { SharingName } from '../../src/core/types.ts';
+
+export const INSTANCE_COUNT = 3;
+
+/** Every limit allows each client `QUOTA` requests in any `WINDOW_SECONDS`. */
+export const QUOTA = 100;
+export const WINDOW_SECONDS = 3;
+
+/** The name of a client is also its API key. */
+export const CUSTOMERS = ['alice', 'bob', 'carol'] as const;
+export const GREEDY_CLIENT = 'price-bot';
+export const CLIENT_HEADER = 'x-api-key';
+
+/** A limit and its route have the same name, which is also the path of the route. */
+export interface ShopLimit {
+  readonly name: string;
+  readonly sharing: SharingName;
+}
+
+/** The addresses of the stores. A store that is not installed has none. */
+export interface Stores {
+  readonly redisUrl: string | undefined;
+  readonly etcdUrl: string | undefined;
+}
+
+export interface InstanceAddresses {
+  readonly listen: string;
+  readonly admin: string;
+  readonly peer: string;
+  readonly allPeers: readonly string[];
+  readonly application: string;
+}
+
+/** Ten times the default, so that a busy laptop does not look like an outage. */
+const DECISION_TIMEOUT = '500ms';
+
+/** Returns one limit for each way to share counts. `random-leaders` replaces a missing store. */
+export function shopLimits({ redisUrl, etcdUrl }: Stores): readonly ShopLimit[] {
+  return [
+    { name: 'search', sharing: redisUrl === undefined ? 'random-leaders' : 'redis' },
+    { name: 'cart', sharing: 'random-leaders' },
+    { name: 'checkout', sharing: etcdUrl === undefined ? 'random-leaders' : 'leader' },
+    { name: 'products', sharing: 'mesh' },
+    { name: 'reviews', sharing: 'gossip' },
+  ];
+}
+
+/** Returns the configuration file of one instance. */
+export function instanceConfig(addresses: InstanceAddresses, stores: Stores): object {
+  const { redisUrl, etcdUrl } = stores;
+  const limits = shopLimits(stores);
+  const perClient = { key: `header:${CLIENT_HEADER}|ip`, rate: `${QUOTA}/${WINDOW_SECONDS}s` };
+
+  return {
+    listen: addresses.listen,
+    admin: { listen: addresses.admin },
+    redis: redisUrl && { url: redisUrl, timeout: DECISION_TIMEOUT, instances: INSTANCE_COUNT },
+    etcd: etcdUrl && { endpoints: [etcdUrl] },
+    peers: {
+      listen: addresses.peer,
+      timeout: DECISION_TIMEOUT,
+      discovery: { hosts: addresses.allPeers },
+    },
+    customers: `header:${CLIENT_HEADER}`,
+    upstreams: { shop: { servers: [addresses.application] } },
+    routes: [
+      ...limits.map(({ name }) => {
+        return { name, match: { path: `/${name}` }, upstream: 'shop', limits: [name] };
+      }),
+      { name: 'home', upstream: 'shop', limits: ['home-page'] },
+    ],
+    limits: {
+      ...Object.fromEntries(limits.map(({ name, sharing }) => [name, { ...perClient, sharing }])),
+      // All visitors share this key, which gives the Grafana panels about leases their data.
+      'home-page': { key: 'global', rate: '10000/1m', lease: 'auto' },
+    },
+  };
+}

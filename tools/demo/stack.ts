@@ -1,0 +1,156 @@
+/** Starts the servers of the demo on 127.0.0.1, and leaves out those that are not installed. */
+import { fileURLToPath } from 'node:url';
+import { startEtcd } from '../../test/support/etcd.ts';
+import { eventually } from '../../test/support/eventually.ts';
+import { freePort } from '../../test/support/free-port.ts';
+import type { Gateway } from '../../test/support/gateway-process.ts';
+import { startGateway } from '../../test/support/gateway-process.ts';
+import { startUpstream } from '../../test/support/http.ts';
+import { metric } from '../../test/support/metrics.ts';
+import type { Prometheus } from '../../test/support/prometheus.ts';
+import { startPrometheus } from '../../test/support/prometheus.ts';
+import type { Redis } from '../../test/support/redis.ts';
+import { startRedis } from '../../test/support/redis.ts';
+import type { ServerName } from '../../test/support/servers.ts';
+import { missingServers } from '../../test/support/servers.ts';
+import { DecisionTimes } from './decision-times.ts';
+import type { Ports } from './ports.ts';
+import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
+import type { ShopLimit, Stores } from './shop.ts';
+import { CUSTOMERS, GREEDY_CLIENT, INSTANCE_COUNT, instanceConfig, shopLimits } from './shop.ts';
+
+/** The programs that the demo uses if they are installed. */
+export const SERVERS: readonly ServerName[] = ['redis-server', 'etcd', 'etcdctl', 'prometheus'];
+
+const RULES = fileURLToPath(new URL('../../helm/sluice/rules/sluice.rules.yaml', import.meta.url));
+const SCRAPE_EVERY_MS = 1_000;
+const PATIENTLY = { within: 60_000, every: 200 };
+const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
+const MAX_START_ATTEMPTS = 3;
+
+export interface Stack extends AsyncDisposable {
+  readonly instances: readonly Gateway[];
+  readonly limits: readonly ShopLimit[];
+  readonly decisionTimes: DecisionTimes;
+  readonly applicationUrl: string;
+  readonly redis: Redis | undefined;
+  readonly etcdUrl: string | undefined;
+  readonly prometheus: Prometheus | undefined;
+}
+
+/** Resolves when everything runs. If a server cannot start, stops the others and rejects. */
+export async function startStack(ports: Ports): Promise<Stack> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await startServers(ports);
+    } catch (error) {
+      // Another program can take a port after it was found free.
+      const hasLostPort = /in use|EADDRINUSE/.test(String(error));
+      if (!hasLostPort || attempt === MAX_START_ATTEMPTS) throw error;
+    }
+  }
+}
+
+async function startServers(ports: Ports): Promise<Stack> {
+  await using started = new AsyncDisposableStack();
+  const application = started.use(await startApplication());
+  const redis = started.use(await startOwnRedis(ports));
+  const etcd = isInstalled('etcd', 'etcdctl') ? started.use(await startEtcd()) : undefined;
+  const stores: Stores = { redisUrl: redis?.url, etcdUrl: etcd?.endpoint };
+
+  const decisionTimes = new DecisionTimes();
+  const onLogLine = (line: string): void => decisionTimes.addLogLine(line);
+  const configs = await instanceConfigs(ports, application.url, stores);
+  const starts = configs.map(async (config) => {
+    return started.use(await startGateway({ config, onLogLine }));
+  });
+  // If one instance fails, the others must be in `started` before it is disposed.
+  await Promise.allSettled(starts);
+  const instances = await Promise.all(starts);
+
+  const prometheus = started.use(await startScraping(instances, ports));
+  const haveMet = () => doAllReport(instances, ALIVE_PEERS, INSTANCE_COUNT - 1);
+  await eventually('the instances find each other', haveMet, PATIENTLY);
+  await labelClients(instances);
+
+  const servers = started.move();
+  return {
+    instances,
+    limits: shopLimits(stores),
+    decisionTimes,
+    applicationUrl: application.url,
+    redis,
+    etcdUrl: stores.etcdUrl,
+    prometheus,
+    [Symbol.asyncDispose]: () => servers.disposeAsync(),
+  };
+}
+
+/** Returns whether the circuit breakers of all running instances let checks pass to Redis. */
+export function isRedisUsed(instances: readonly Gateway[]): Promise<boolean> {
+  return doAllReport(instances, /^sluice_store_circuit_state\{state="closed"\}/, 1);
+}
+
+function isInstalled(...programs: readonly ServerName[]): boolean {
+  return missingServers(programs).length === 0;
+}
+
+function startApplication(): ReturnType<typeof startUpstream> {
+  return startUpstream((request, response) => {
+    response.writeHead(200, { 'content-type': 'text/plain' });
+    response.end(`Welcome to the shop. This is ${request.url}\n`);
+  });
+}
+
+/** Avoids port 6379, where other programs would store data in a Redis that the demo kills. */
+async function startOwnRedis(ports: Ports): Promise<Redis | undefined> {
+  if (!isInstalled('redis-server')) return undefined;
+  return startRedis(ports.redis === undefined ? {} : { port: ports.redis });
+}
+
+async function instanceConfigs(ports: Ports, application: string, stores: Stores) {
+  const allPeers: string[] = [];
+  while (allPeers.length < INSTANCE_COUNT) allPeers.push(loopback(await freePort()));
+
+  const configs: object[] = [];
+  for (const [i, peer] of allPeers.entries()) {
+    const port = ports.gateways[i] ?? (await usualOrFreePort(FIRST_GATEWAY_PORT + i, ports));
+    const adminPort = ports.admins[i] ?? (await usualOrFreePort(FIRST_ADMIN_PORT + i, ports));
+    const listeners = { listen: loopback(port), admin: loopback(adminPort), peer };
+    configs.push(instanceConfig({ ...listeners, allPeers, application }, stores));
+  }
+  return configs;
+}
+
+async function startScraping(instances: readonly Gateway[], ports: Ports) {
+  if (!isInstalled('prometheus')) return undefined;
+  return startPrometheus({
+    targets: instances.map(({ adminPort }) => loopback(adminPort)),
+    rules: [RULES],
+    everyMs: SCRAPE_EVERY_MS,
+    port: ports.prometheus ?? (await usualOrFreePort(PROMETHEUS_PORT, ports)),
+  });
+}
+
+/** Returns whether a metric has this value on all instances that are still running. */
+async function doAllReport(instances: readonly Gateway[], series: RegExp, value: number) {
+  const running = instances.filter((instance) => instance.exit() === undefined);
+  const values = await Promise.all(running.map(({ adminUrl }) => metric(adminUrl, series)));
+  return values.every((reported) => reported === value);
+}
+
+/** Without a label, the dashboard shows the hash of an API key. Instances share the labels. */
+async function labelClients([instance]: readonly Gateway[]): Promise<void> {
+  for (const client of [...CUSTOMERS, GREEDY_CLIENT]) {
+    const response = await fetch(`${instance?.adminUrl}/v1/customers/${client}`, {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ label: client }),
+    });
+    if (!response.ok) throw new Error(`cannot label ${client}: ${await response.text()}`);
+  }
+}
+
+function loopback(port: number): string {
+  return `127.0.0.1:${port}`;
+}

@@ -1,0 +1,135 @@
+/** Derives from the results which sharing strategy to choose, and why. */
+import { SHARINGS } from '../../src/core/sharings.ts';
+import { showCount, showPart } from '../../src/replay/numbers.ts';
+import { showMs } from './table.ts';
+import type { Result } from './threads.ts';
+
+/** A longer decision is a noticeable part of a typical response time. */
+const MAX_P99_MS = 5;
+/** All instances together may send this many. A mesh of over 32 instances sends more. */
+const MAX_MESSAGES_PER_SECOND = 10_000;
+/** Errors within 0.1 percentage points count as equal, because another seed changes as much. */
+const SAME_ERROR = 0.001;
+
+/** A restriction that rules out some strategies. */
+interface Situation {
+  readonly condition: string;
+  readonly permits: (row: Result) => boolean;
+}
+
+const SITUATIONS: readonly Situation[] = [
+  {
+    condition: 'Without Redis or etcd',
+    permits: (row) => !needsOf(row).some(isStore),
+  },
+  {
+    condition: 'If no request may wait',
+    permits: ({ run }) => !SHARINGS[run.sharing].isRemote,
+  },
+];
+
+/**
+ * Returns a paragraph for each number of instances, each after a blank line. There is no paragraph
+ * if fewer than two strategies that share counts were compared.
+ */
+export function formatConclusion(rows: readonly Result[]): string {
+  let text = '';
+  for (const [instances, ofSize] of Map.groupBy(rows, ({ run }) => run.instances)) {
+    const lines = conclude(instances, ofSize);
+    if (lines.length > 0) text += `\n${lines.join('\n')}\n`;
+  }
+  return text;
+}
+
+function conclude(instances: number, rows: readonly Result[]): string[] {
+  const shared = rows.filter(({ run }) => run.sharing !== 'local');
+  const best = choose(shared);
+  if (best === undefined || shared.length < 2) return [];
+
+  const lines = recommend(`With ${instances} instances`, best, shared);
+  const recommended = new Set([best]);
+  for (const { condition, permits } of SITUATIONS) {
+    const permitted = shared.filter(permits);
+    const alternative = choose(permitted);
+    if (alternative === undefined || recommended.has(alternative)) continue;
+    recommended.add(alternative);
+    lines.push(...recommend(condition, alternative, permitted));
+  }
+  return lines;
+}
+
+/**
+ * Returns the most accurate strategy among the affordable ones, or among all if none is affordable.
+ * Between equally accurate strategies, fewer dependencies decide, and then fewer messages.
+ */
+function choose(rows: readonly Result[]): Result | undefined {
+  const affordable = rows.filter((row) => drawbackOf(row) === undefined);
+  const candidates = affordable.length > 0 ? affordable : rows;
+
+  const smallestError = Math.min(...candidates.map(errorOf));
+  const mostAccurate = candidates.filter((row) => errorOf(row) <= smallestError + SAME_ERROR);
+  mostAccurate.sort((a, b) => {
+    return needsOf(a).length - needsOf(b).length || messagesOf(a) - messagesOf(b);
+  });
+  return mostAccurate[0];
+}
+
+function needsOf({ run }: Result): readonly string[] {
+  return SHARINGS[run.sharing].needs;
+}
+
+function isStore(need: string): boolean {
+  return need !== 'peers';
+}
+
+function messagesOf({ measures }: Result): number {
+  return measures.messagesPerSecond;
+}
+
+/** Returns the sum of excess and false denials, as a fraction. */
+function errorOf({ measures }: Result): number {
+  return measures.excess + measures.falseDenials;
+}
+
+/** Names the cost that makes a strategy unaffordable, if it has one. */
+function drawbackOf({ measures: { p99Ms, messagesPerSecond } }: Result): string | undefined {
+  if (p99Ms > MAX_P99_MS) return `adds ${showMs(p99Ms)}`;
+  if (messagesPerSecond > MAX_MESSAGES_PER_SECOND) {
+    return `sends ${showCount(messagesPerSecond)} msg/s`;
+  }
+  return undefined;
+}
+
+/** Returns the recommendation, and a second line with the reasons against the other strategies. */
+function recommend(condition: string, choice: Result, rows: readonly Result[]): string[] {
+  const recommendation = `${condition}, choose ${choice.run.sharing}: ${describe(choice)}.`;
+  const rivals = rows.filter((row) => row !== choice);
+  if (rivals.length === 0) return [recommendation];
+
+  const byObjection = Map.groupBy(rivals, (rival) => objectionTo(rival, choice));
+  const reasons = [...byObjection].map(([objection, group]) => {
+    return `${group.map(({ run }) => run.sharing).join(' or ')} (${objection})`;
+  });
+  return [recommendation, `  Not ${reasons.join(', ')}.`];
+}
+
+/** Names the rule of {@link choose} by which the rival has lost. */
+function objectionTo(rival: Result, choice: Result): string {
+  const drawback = drawbackOf(rival);
+  if (drawback !== undefined && drawbackOf(choice) === undefined) return drawback;
+
+  const isAsAccurate = errorOf(rival) <= errorOf(choice) + SAME_ERROR;
+  if (isAsAccurate && needsOf(rival).length > needsOf(choice).length) {
+    return `needs ${needsOf(rival).filter(isStore).join(' and ')}`;
+  }
+  if (isAsAccurate && messagesOf(rival) > messagesOf(choice)) return 'more messages';
+  return errorOf(rival) > errorOf(choice) ? 'less accurate' : 'no better';
+}
+
+function describe(row: Result): string {
+  const { excess, falseDenials, p99Ms, messagesPerSecond } = row.measures;
+  const errors = `${showPart(excess)} excess, ${showPart(falseDenials)} false denials`;
+  const accuracy = errorOf(row) === 0 ? 'exact in this run' : errors;
+  const latency = p99Ms === 0 ? 'no wait' : `adds ${showMs(p99Ms)} (p99)`;
+  return `${accuracy}, ${latency}, ${showCount(messagesPerSecond)} msg/s`;
+}

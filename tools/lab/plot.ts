@@ -1,0 +1,224 @@
+/** Draws latency, messages and accuracy by the number of instances, as one SVG image. */
+import * as Plot from '@observablehq/plot';
+import { parseHTML } from 'linkedom';
+import type { SharingName } from '../../src/core/types.ts';
+import { showWhole } from '../../src/replay/numbers.ts';
+import type { Measures } from './simulate.ts';
+import type { Result } from './threads.ts';
+
+/** One line in each panel. Symbols and dashes differ, because lines often coincide. */
+interface Series {
+  readonly sharing: SharingName;
+  /** The general name of this way to share counts. */
+  readonly way: string;
+  readonly color: string;
+  readonly symbol: Plot.SymbolName;
+  readonly dashes: string;
+}
+
+interface Panel {
+  readonly title: string;
+  readonly unit: string;
+  readonly isLogarithmic: boolean;
+  readonly value: (measures: Measures) => number;
+}
+
+/** `local` is missing: it shares nothing, and its excess would flatten all other lines. */
+const SERIES: readonly Series[] = [
+  {
+    sharing: 'redis',
+    way: 'distributed cache',
+    color: '#e5484d',
+    symbol: 'circle',
+    dashes: 'none',
+  },
+  {
+    sharing: 'mesh',
+    way: 'full mesh',
+    color: '#3b82f6',
+    symbol: 'square',
+    dashes: 'none',
+  },
+  {
+    sharing: 'gossip',
+    way: 'gossip protocol',
+    color: '#c98500',
+    symbol: 'triangle',
+    dashes: '7 7',
+  },
+  {
+    sharing: 'leader',
+    way: 'coordination service',
+    color: '#12a594',
+    symbol: 'diamond',
+    dashes: '9 9',
+  },
+  {
+    sharing: 'random-leaders',
+    way: 'leaders without a store',
+    color: '#a66bf0',
+    symbol: 'cross',
+    dashes: '3 6',
+  },
+];
+
+const PANELS: readonly Panel[] = [
+  {
+    title: 'Latency added to a request',
+    unit: 'milliseconds, 99th percentile',
+    isLogarithmic: false,
+    value: ({ p99Ms }) => p99Ms,
+  },
+  {
+    title: 'Messages of all instances',
+    unit: 'messages per second, logarithmic',
+    isLogarithmic: true,
+    value: ({ messagesPerSecond }) => messagesPerSecond,
+  },
+  {
+    title: 'Accuracy: largest excess',
+    unit: '% of the limit',
+    isLogarithmic: false,
+    value: ({ excess }) => 100 * excess,
+  },
+  {
+    title: 'Accuracy: false denials',
+    unit: '% of the requests',
+    isLogarithmic: false,
+    value: ({ falseDenials }) => 100 * falseDenials,
+  },
+];
+
+const TITLE = 'Latency, messages and accuracy by the number of instances';
+
+// All sizes are in pixels.
+const PADDING = 20;
+const LINE_HEIGHT = 18;
+const LEGEND = { top: 96, entryWidth: 168, sampleWidth: 16 };
+const PANEL = { top: 130, width: 430, height: 300, titleHeight: 24 };
+const COLUMNS = 2;
+const WIDTH = 2 * PADDING + COLUMNS * PANEL.width;
+const HEIGHT = PANEL.top + Math.ceil(PANELS.length / COLUMNS) * PANEL.height;
+/** The symbols of the strategies are this far apart, so that equal values stay visible. */
+const SYMBOL_SPACING = 7;
+
+/** The image has its own background, so it is readable on light and dark pages. */
+const STYLE = `
+  svg { color: #1f2328; font: 13px system-ui, sans-serif }
+  .background { fill: #fff }
+  .title { font-size: 19px; font-weight: 600 }
+  .heading { font-size: 15px; font-weight: 600 }
+  .note { opacity: 0.75 }
+  @media (prefers-color-scheme: dark) { svg { color: #e6edf3 } .background { fill: #0d1117 } }
+`;
+
+const { document } = parseHTML('<!doctype html><html><body></body></html>');
+
+/**
+ * Returns the text of the SVG file.
+ *
+ * @param rows one for each sharing strategy and number of instances
+ * @param notes two lines below the title that describe the simulation
+ */
+export function formatPlot(rows: readonly Result[], notes: readonly string[]): string {
+  const series = SERIES.filter(({ sharing }) => rows.some(({ run }) => run.sharing === sharing));
+  const drawn = rows.filter(({ run }) => series.some(({ sharing }) => sharing === run.sharing));
+  const sorted = drawn.toSorted((a, b) => a.run.instances - b.run.instances);
+
+  const panels = PANELS.map((panel, i) => {
+    const x = PADDING + (i % COLUMNS) * PANEL.width;
+    const y = PANEL.top + Math.floor(i / COLUMNS) * PANEL.height;
+    const title = drawText(panel.title, 'heading', 0, LINE_HEIGHT);
+    return move(x, y, title + move(0, PANEL.titleHeight, drawPanel(panel, series, sorted)));
+  });
+  const legend = series.map((each, i) => {
+    return move(PADDING + i * LEGEND.entryWidth, LEGEND.top, drawLegendEntry(each));
+  });
+
+  const size = `width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}"`;
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" ${size} role="img" fill="currentColor">`,
+    `<title>${TITLE}</title>`,
+    `<style>${STYLE}</style>`,
+    '<rect class="background" width="100%" height="100%"/>',
+    drawText(TITLE, 'title', PADDING, 30),
+    ...notes.map((note, i) => drawText(note, 'note', PADDING, 52 + i * LINE_HEIGHT)),
+    ...legend,
+    ...panels,
+    '</svg>\n',
+  ].join('\n');
+}
+
+function drawPanel(panel: Panel, series: readonly Series[], rows: readonly Result[]): string {
+  const x = ({ run }: Result): number => run.instances;
+  const y = ({ measures }: Result): number => panel.value(measures);
+
+  const marks = series.flatMap(({ sharing, color, symbol, dashes }, i) => {
+    const points = rows.filter(({ run }) => run.sharing === sharing);
+    const dx = (i - (series.length - 1) / 2) * SYMBOL_SPACING;
+    return [
+      Plot.line(points, { x, y, dx, stroke: color, strokeWidth: 2, strokeDasharray: dashes }),
+      Plot.dot(points, { x, y, dx, fill: color, symbol, r: 4 }),
+    ];
+  });
+  return render({
+    width: PANEL.width,
+    height: PANEL.height - PANEL.titleHeight,
+    marginTop: 32,
+    marginRight: 30,
+    marginBottom: 52,
+    marginLeft: 80,
+    x: {
+      type: 'log',
+      label: 'number of instances',
+      labelAnchor: 'center',
+      labelArrow: 'none',
+      labelOffset: 38,
+      ticks: [...new Set(rows.map(x))],
+      tickFormat: 'd',
+      inset: 22,
+    },
+    y: { ...scaleOf(panel, rows.map(y)), label: panel.unit, labelArrow: 'none', grid: true },
+    marks,
+  });
+}
+
+/** A logarithmic axis spans whole powers of ten, and a linear axis starts at 0. */
+function scaleOf({ isLogarithmic }: Panel, values: readonly number[]): Plot.ScaleOptions {
+  const largest = Math.max(...values);
+  if (!isLogarithmic || largest <= 1) {
+    return { domain: [0, largest > 0 ? largest : 1], nice: 5, ticks: 5 };
+  }
+
+  const first = Math.floor(Math.log10(Math.max(1, Math.min(...values))));
+  const last = Math.floor(Math.log10(largest)) + 1;
+  const ticks = Array.from({ length: last - first + 1 }, (_, i) => 10 ** (first + i));
+  return { type: 'log', domain: [10 ** first, 10 ** last], ticks, tickFormat: showWhole };
+}
+
+function drawLegendEntry({ sharing, way, color, symbol }: Series): string {
+  const size = LEGEND.sampleWidth;
+  const dot = Plot.dot([sharing], { frameAnchor: 'middle', x: null, fill: color, symbol, r: 5 });
+  const sample = render({ width: size, height: size, margin: 0, marks: [dot] });
+  return [
+    move(0, 3 - size, sample),
+    drawText(sharing, 'heading', size + 6, 0),
+    drawText(way, 'note', size + 6, LINE_HEIGHT),
+  ].join('');
+}
+
+/** Renders a plot as a group, without the styles of the library, which are meant for HTML pages. */
+function render(options: Plot.PlotOptions): string {
+  const svg = Plot.plot({ ...options, document });
+  svg.querySelector('style')?.remove();
+  return `<g text-anchor="middle">${svg.innerHTML}</g>`;
+}
+
+function drawText(text: string, style: string, x: number, y: number): string {
+  const escaped = text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+  return `<text class="${style}" x="${x}" y="${y}">${escaped}</text>`;
+}
+
+function move(x: number, y: number, content: string): string {
+  return `<g transform="translate(${x},${y})">${content}</g>`;
+}

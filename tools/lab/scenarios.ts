@@ -1,0 +1,92 @@
+/** What the lab compares the sharing strategies by. Add your own here. */
+import assert from 'node:assert/strict';
+import type { Random } from '../../src/core/random.ts';
+import type { Disturbance, History } from './simulation/history.ts';
+
+/** Times are in milliseconds since the first request. */
+export interface Scenario {
+  readonly description: string;
+  /** As in the configuration file. */
+  readonly limit: { readonly rate: string; readonly onFailure?: 'allow' | 'deny' };
+  readonly clients: number;
+  /** Requests of all clients together. */
+  readonly perSecond: (at: number) => number;
+  /** The instance that receives a request. */
+  readonly instanceOf: (at: number, instances: number, random: Random) => number;
+  /** Default: 5 seconds, or 2 with more than 100 instances. */
+  readonly durationMs?: number;
+  readonly delays: History['delays'];
+  /** The part of the packets between instances that are lost. */
+  readonly loss: number;
+  readonly disturbances: (instances: number) => readonly Disturbance[];
+}
+
+const DEFAULTS: Omit<Scenario, 'description'> = {
+  limit: { rate: '1000/1s' },
+  clients: 1,
+  perSecond: () => 2_000,
+  instanceOf: (_, instances, random) => random.below(instances),
+  delays: { minMs: 0.2, maxMs: 0.4, slowShare: 0.01, slowMs: 1 },
+  loss: 0,
+  disturbances: () => [],
+};
+
+function scenario(description: string, changes: Partial<Scenario> = {}): Scenario {
+  return { ...DEFAULTS, description, ...changes };
+}
+
+export const SCENARIOS: Readonly<Record<string, Scenario>> = {
+  double: scenario('A client who wants twice the limit.'),
+  near: scenario('A client at 95 % of the limit, who should never be denied.', { perSecond: () => 950 }),
+  step: scenario('Half the limit, then ten times the limit at once.', {
+    perSecond: (at) => (at < 2_500 ? 500 : 10_000),
+  }),
+  few: scenario('Five per minute for each of 200 clients, who want twice as much.', {
+    limit: { rate: '5/1m' },
+    clients: 200,
+    perSecond: () => 33,
+    durationMs: 120_000,
+  }),
+  sticky: scenario('All requests of a client at 95 % of the limit reach the same instance.', {
+    perSecond: () => 950,
+    instanceOf: () => 0,
+  }),
+  roaming: scenario('A client at 90 % of the limit, who moves to another instance every 100 ms.', {
+    perSecond: () => 900,
+    instanceOf: (at, instances) => Math.floor(at / 100) % instances,
+  }),
+  regions: scenario('A round trip of 20 ms.', { delays: { minMs: 10, maxMs: 11, slowShare: 0.01, slowMs: 10 } }),
+  loss: scenario('5 % of the packets between instances are lost.', { loss: 0.05 }),
+  crash: scenario('An instance crashes, for `leader` the leader, and restarts after 3 seconds.', {
+    durationMs: 15_000,
+    disturbances: () => [{ at: 3_000, do: 'crash', on: 0, ms: 3_000 }],
+  }),
+  partition: scenario('A quarter of the instances is cut off for 8 seconds.', {
+    durationMs: 15_000,
+    disturbances: (instances) => {
+      const all = Array.from({ length: Math.ceil(instances / 4) }, (_, on) => on);
+      return [{ at: 3_000, do: 'isolate', all, ms: 8_000 }];
+    },
+  }),
+  redis: scenario('Redis is down for 5 seconds.', {
+    durationMs: 12_000,
+    disturbances: () => [{ at: 3_000, do: 'redis crashes', node: 0, ms: 5_000, losesData: false }],
+  }),
+  etcd: scenario('etcd hangs for 10 seconds.', {
+    durationMs: 15_000,
+    disturbances: () => [{ at: 3_000, do: 'etcd hangs', ms: 10_000 }],
+  }),
+};
+
+/** Returns two lines that tell the reader of the results what was simulated. */
+export function describeScenario(name: string): string[] {
+  const found = SCENARIOS[name];
+  assert(found !== undefined, `no scenario ${name}`);
+
+  const { description, limit, delays } = found;
+  const roundTrip = `${2 * delays.minMs} to ${2 * delays.maxMs} ms`;
+  return [
+    `Scenario "${name}", limit ${limit.rate}: ${description}`,
+    `Times are simulated: round trips of ${roundTrip}, without CPU time.`,
+  ];
+}

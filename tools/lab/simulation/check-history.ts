@@ -1,0 +1,428 @@
+/**
+ * Checks a played history against the guarantees of docs/guarantees.md.
+ *
+ * The time of a charge is only known to be between request and decision. All checks therefore count what was certainly
+ * charged within a time span, or what was possibly charged, whichever favors Sluice.
+ */
+import type { LimitConfig } from '../../../src/config/config.ts';
+import type { Disturbance, History } from './history.ts';
+import { TIMEOUT_MS } from './history.ts';
+import type { PlayedAction, PlayedHistory, PlayedRequest } from './play-history.ts';
+
+/** Units that were charged once between `from` and `to`: `least` certainly, `most` possibly. */
+interface Charge {
+  readonly request: PlayedRequest;
+  readonly from: number;
+  readonly to: number;
+  readonly least: number;
+  readonly most: number;
+  /** From then on, only `least` units count, because the others were refunded. */
+  readonly until: number;
+  /** Charged after the response, even above the limit. */
+  readonly isForced: boolean;
+}
+type Rate = LimitConfig['rates'][number];
+
+const NEVER = Number.POSITIVE_INFINITY;
+const EPOCH = 1_700_000_000_000;
+/** Time until all instances treat clients as before a failure. */
+const RECOVERY_MS = 3_000;
+/** Time in which a refund or an additional charge reaches Redis. */
+const SETTLING_MS = 100;
+/** The first denial is repeated from memory for this long, although units were refunded. Later ones at most for the second. */
+const DENIAL_MS = 600;
+const MAX_DENIAL_MS = 2_100;
+/** Time until all instances know that an operator has reset a counter. */
+const RESET_MS = 1_200;
+
+/** The second instance of a key does not have what was charged this long before the leader crashed. */
+const UNCOPIED_MS = 120;
+/** If two leaders crash within this time, the second may not have got all copies of the first. */
+const CRASHES_MS = 3_000;
+
+/** What a disturbance may do: Redis is unavailable for an instance, or has lost charges. */
+const EFFECTS: Readonly<Record<Disturbance['do'], 'none' | 'unavailable' | 'loss'>> = {
+  crash: 'none',
+  stop: 'none',
+  'set clock': 'none',
+  read: 'none',
+  reset: 'none',
+  reload: 'none',
+  'etcd hangs': 'none',
+  pause: 'unavailable',
+  partition: 'unavailable',
+  isolate: 'unavailable',
+  'slow network': 'unavailable',
+  'redis crashes': 'unavailable',
+  'redis hangs': 'unavailable',
+  failover: 'loss',
+  evict: 'loss',
+  flush: 'loss',
+  'set redis clock': 'loss',
+};
+
+/** Between peers, the leader of a key is what Redis is otherwise. */
+const EFFECTS_ON_PEERS: typeof EFFECTS = {
+  ...EFFECTS,
+  crash: 'unavailable',
+  'etcd hangs': 'unavailable',
+  'set clock': 'loss',
+};
+
+function effectOf(event: Disturbance, { peers, events }: History): 'none' | 'unavailable' | 'loss' {
+  if (peers === undefined) return EFFECTS[event.do];
+  // Counters that move between instances with different clocks may count as expired.
+  const isMoved =
+    event.do === 'stop' && events.some(({ do: name, at }) => name === 'set clock' && at < event.at + event.ms);
+  return isMoved ? 'loss' : EFFECTS_ON_PEERS[event.do];
+}
+
+/** Returns the violated guarantees, one sentence for each. */
+export function checkHistory(history: History, played: PlayedHistory): readonly string[] {
+  const violations = new Set(played.problems);
+  const crashes = history.events.flatMap(({ do: name, at }) =>
+    history.peers !== undefined && name === 'crash' ? at : [],
+  );
+  const failures = history.events.flatMap((event) => {
+    const effect = event.do === 'request' ? 'none' : effectOf(event, history);
+    if (event.do === 'request' || effect === 'none') return [];
+    const isLoss =
+      effect === 'loss' ||
+      crashes.some((at) => at !== event.at && Math.abs(at - event.at) < CRASHES_MS) ||
+      ('losesData' in event && event.losesData);
+    return [{ event, isLoss, endsAt: event.at + ('ms' in event ? event.ms : 0) + RECOVERY_MS }];
+  });
+  const isPaused = failures.some(({ event }) => event.do === 'pause');
+  for (const { sentAt, decidedAt, fallbacks } of played.requests) {
+    const waited = decidedAt - sentAt;
+    if (waited > TIMEOUT_MS + 5 && waited < NEVER && !isPaused) {
+      violations.add(`a request waited ${waited.toFixed(0)} ms for its decision at ${sentAt.toFixed(0)}`);
+    }
+    if (failures.length === 0 && fallbacks.size > 0) violations.add(`onFailure has decided at ${sentAt.toFixed(0)}`);
+  }
+  const calmFrom = Math.max(0, ...failures.map(({ endsAt }) => endsAt));
+  // Redis only reports sums, so restored units count as if they had just been charged.
+  const isLossy = failures.some(({ isLoss }) => isLoss);
+  const clients = new Set(played.requests.map(({ client }) => client));
+  const clock = history.peers === undefined ? 'set redis clock' : 'set clock';
+  const clockSteps = history.events.flatMap((event) => (event.do === clock ? event : []));
+  const isClockSet = clockSteps.length > 0;
+  for (const name of Object.keys(history.limits)) {
+    for (const client of clients) {
+      const counter = new Counter(name, client, played, calmFrom, crashes);
+      // The windows have moved.
+      if (isClockSet && counter.limit.algorithm === 'fixed-window') continue;
+      const isExact = !isLossy && counter.limit.onFailure === 'deny';
+      const expiredAt = Math.max(calmFrom, counter.caughtUpAt(clockSteps)) + counter.longestMs;
+      for (const violation of [
+        counter.excess(isExact ? 0 : calmFrom),
+        failures.length === 1 ? counter.excessOfFailure(history) : undefined,
+        counter.falseDenial(isLossy ? expiredAt : calmFrom, history),
+        counter.wrongRead(calmFrom, isLossy),
+      ]) {
+        if (violation !== undefined)
+          violations.add(`${name} (${counter.limit.algorithm}), client ${client}: ${violation}`);
+      }
+    }
+  }
+  return [...violations];
+}
+
+/** The charges of one client under one limit. */
+class Counter {
+  readonly limit: LimitConfig;
+  readonly #name: string;
+  readonly #requests: readonly PlayedRequest[];
+  readonly #charges: readonly Charge[];
+  readonly #resets: readonly PlayedAction[];
+  readonly #played: PlayedHistory;
+  readonly #crashes: readonly number[];
+  readonly #client: number;
+
+  /** @param crashes of leaders */
+  constructor(name: string, client: number, played: PlayedHistory, calmFrom: number, crashes: readonly number[]) {
+    const ofCounter = (action: PlayedAction): boolean => action.limit === name && action.client === client;
+    const versions = played.configs.flatMap(({ config }) => config.limits.get(name) ?? []);
+    const [first] = versions;
+    if (first === undefined) throw new RangeError(`no limit ${name}`);
+    // Reloads only change the rates. The highest ones are the bound.
+    const highest = (i: number): number => Math.max(...versions.map(({ rates }) => rates[i]?.count ?? 0));
+    this.limit = { ...first, rates: first.rates.map((rate, i) => ({ ...rate, count: highest(i) })) };
+    this.#name = name;
+    this.#client = client;
+    this.#played = played;
+    this.#crashes = crashes;
+    this.#requests = played.requests.filter((request) => request.client === client);
+    this.#resets = played.resets.filter(ofCounter).map((reset) => ({ ...reset, to: reset.from + RESET_MS }));
+    this.#charges = this.#requests
+      .flatMap((request) => this.#chargesOf(request, calmFrom))
+      .sort((a, b) => a.from - b.from);
+  }
+
+  #chargesOf(request: PlayedRequest, calmFrom: number): readonly Charge[] {
+    const { cost, units, estimates, sentAt, decidedAt, settledAt, lostAt, decision, fallbacks } = request;
+    const isFallback = fallbacks.has(this.#name);
+    // Redis may receive a check without a reply at the end of the failure.
+    const isLate = decision === undefined || isFallback;
+    const to = isLate ? Math.max(sentAt + 2 * TIMEOUT_MS, calmFrom) : decidedAt;
+    const charge: Charge = { request, from: sentAt, to, least: 0, most: cost, until: NEVER, isForced: false };
+    if (decision === undefined) return [charge];
+    // Another limit may deny a request that this one has already charged. In a failure, the refund can get lost.
+    const isCalm = decidedAt >= calmFrom;
+    if (!this.#isCharged(request)) return [isCalm ? { ...charge, until: decidedAt + SETTLING_MS } : charge];
+    const corrections = settledAt === NEVER ? estimates : [...estimates, units];
+    const lowest = Math.min(cost, ...corrections);
+    const more = Math.max(lowest, ...corrections) - lowest;
+    if (isFallback && this.limit.onFailure === 'allow') return [{ ...charge, most: cost + more }];
+    // In a failure, additional units are charged later. They count from the decision, unless its window has passed.
+    const late = Math.max(Math.min(settledAt, lostAt) + SETTLING_MS, calmFrom);
+    const additional: Charge = { ...charge, to: late, most: more, isForced: true };
+    if (this.#resets.some((reset) => reset.from <= to && reset.to >= sentAt)) return [charge, additional];
+    // Leased units were charged up to half a second earlier.
+    const leaseMs = this.limit.lease === 'auto' ? 500 : 0;
+    // The leader may have crashed while its reply was on the way.
+    const isLost = (from: number, to: number): boolean =>
+      this.#crashes.some((at) => from <= at + leaseMs && to > at - UNCOPIED_MS);
+    const least = isLost(sentAt, decidedAt) ? 0 : lowest;
+    // Units charged after the window of the decision are not refunded, so increases add up.
+    const isLong = this.limit.rates.some((rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm));
+    const most = isLong ? Math.max(more, sumOfIncreases(cost, corrections)) : more;
+    if (settledAt === NEVER) {
+      return [
+        { ...charge, least },
+        { ...additional, most },
+      ];
+    }
+    // A token bucket refunds less, because it has been refilled in the meantime.
+    const until = settledAt >= calmFrom && this.limit.algorithm !== 'token-bucket' ? late : NEVER;
+    const isForgotten =
+      isLost(settledAt, settledAt) || this.#resets.some((reset) => reset.from <= late && reset.to >= sentAt);
+    return [
+      { ...charge, least, until },
+      { ...additional, most, least: isForgotten ? 0 : units - lowest, until: isLong ? NEVER : until },
+    ];
+  }
+
+  /** The longest window. */
+  get longestMs(): number {
+    return Math.max(0, ...this.limit.rates.map(({ windowMs }) => windowMs));
+  }
+
+  /**
+   * The time at which clocks that were set back have caught up. No units of a sliding window expire
+   * until then. A step that is longer than all buckets resets the counter instead of pausing it.
+   */
+  caughtUpAt(clockSteps: readonly { readonly at: number; readonly by: number }[]): number {
+    const { algorithm, rates } = this.limit;
+    if (algorithm !== 'sliding-window') return 0;
+
+    const pausing = clockSteps.filter(({ at, by }) =>
+      rates.some((rate) => by < 0 && at + by >= this.#countedSince(at, rate)),
+    );
+    return Math.max(0, ...pausing.map(({ at, by }) => at - by));
+  }
+
+  /** Requests above the limit that were sent after `from`. */
+  excess(from: number): string | undefined {
+    const units = this.#worst(from);
+    return units > 0 ? `${units} above the limit${from > 0 ? ' after the recovery' : ''}` : undefined;
+  }
+
+  /** More than the published excess of a single failure: a share from each instance that does not know the client. */
+  excessOfFailure(history: History): string | undefined {
+    const { instances, events } = history;
+    const { onFailure, rates, burst } = this.limit;
+    const failure = events.find((event) => event.do !== 'request' && effectOf(event, history) !== 'none');
+    if (onFailure !== 'local' || failure === undefined) return undefined;
+    const share = Math.ceil(capacityOf(this.limit) / instances);
+    const durationMs = ('ms' in failure ? (failure.ms ?? 0) : 0) + RECOVERY_MS;
+    // During the failure, each share of a token bucket is refilled.
+    const refilled = burst === undefined ? 0 : Math.ceil((refillOf(rates[0]) * durationMs) / instances);
+    // What is left of a share may be less than the cost of a request.
+    const rounding = Math.max(...this.#requests.map(({ cost }) => cost)) - 1;
+    const bound = (failure.do === 'partition' ? 1 : instances - 1) * (share + rounding) + 1 + refilled;
+    const units = this.#worst(0);
+    return units > bound
+      ? `${units} above the limit because of one failure (${failure.do}), published: ${bound}`
+      : undefined;
+  }
+
+  /** Whether this limit has allowed the request. */
+  #isCharged({ decision }: PlayedRequest): boolean {
+    return decision !== undefined && decision.response === undefined && !decision.shadowDenied.includes(this.#name);
+  }
+
+  #worst(since: number): number {
+    const { algorithm, max, rates } = this.limit;
+    if (algorithm === 'concurrency') {
+      const allowed = this.#requests.filter((request) => request.sentAt >= since && this.#isCharged(request));
+      const held = (at: number): number => {
+        // A reset also deletes the permits of requests in progress.
+        const from = this.#resets.findLast((reset) => reset.from <= at)?.to ?? 0;
+        return allowed.filter((r) => r.sentAt >= from && r.decidedAt <= at && r.settledAt > at && r.lostAt > at).length;
+      };
+      return Math.max(0, ...allowed.map(({ decidedAt }) => held(decidedAt) - max));
+    }
+    const charges = this.#charges.filter((charge) => charge.least > 0 && charge.from >= since);
+    return Math.max(0, ...rates.map((rate) => this.#worstOfRate(rate, charges)));
+  }
+
+  #worstOfRate(rate: Rate, charges: readonly Charge[]): number {
+    const { algorithm, burst, lease } = this.limit;
+    const isBucket = algorithm === 'token-bucket';
+    const normal = charges.filter(({ isForced }) => !isForced);
+    // An instance may use the units of its lease, which were charged earlier.
+    const forced = lease === 'auto' ? [] : charges.filter(({ isForced }) => isForced);
+    let worst = 0;
+    let first = 0;
+    for (const { from } of charges) {
+      while ((normal[first]?.from ?? NEVER) < from) first++;
+      const reset = this.#resets.find((reset) => reset.to >= from)?.from ?? NEVER;
+      const end = Math.min(reset, isBucket ? NEVER : endOfWindow(from, rate, algorithm));
+      let units = 0;
+      let last = from;
+      for (let i = first; i < normal.length; i++) {
+        const charge = normal[i];
+        if (charge === undefined || charge.from > end) break;
+        if (charge.to > end) continue;
+        units += charge.least;
+        last = Math.max(last, charge.to);
+        let total = units;
+        // This request should have been denied because of these.
+        for (const each of forced) if (each.from >= from && each.to <= charge.from) total += each.least;
+        const allowed = isBucket ? (burst ?? rate.count) + refillOf(rate) * (last - from + 1) : rate.count;
+        worst = Math.max(worst, Math.floor(total - allowed));
+      }
+    }
+    return worst;
+  }
+
+  /** A denial although there was room, even if everything was charged that possibly was. */
+  falseDenial(calmFrom: number, { nodes, limits }: History): string | undefined {
+    const { algorithm, rates, lease, leaseMs, max, burst } = this.limit;
+    let deniedSince = NEVER;
+    for (const request of this.#requests) {
+      const { sentAt, decidedAt, cost, decision, retryOf } = request;
+      const isDenied = decision?.denied.includes(this.#name) === true;
+      deniedSince = isDenied ? Math.min(deniedSince, sentAt) : NEVER;
+      if (sentAt < calmFrom || !isDenied) continue;
+      if (this.#resets.some((reset) => sentAt >= reset.from && sentAt < reset.to)) continue;
+      if (this.#played.configs.some(({ from }) => from > 0 && from > sentAt - 100_000)) continue;
+      const at = `at ${sentAt.toFixed(0)}, cost ${cost}`;
+      const others = this.#charges.filter((charge) => charge.from <= decidedAt && charge.request !== request);
+      if (
+        retryOf !== undefined &&
+        algorithm !== 'concurrency' &&
+        !others.some(({ to, most }) => most > 0 && to >= retryOf.sentAt)
+      ) {
+        return `denied after waiting for Retry-After, ${at}`;
+      }
+      // Charges that are refunded in one node can deny requests in the meantime.
+      if (lease === 'auto' || (nodes > 1 && Object.keys(limits).length + rates.length > 2)) continue;
+      // Each repeated denial by Redis is kept for twice as long as the one before, up to the maximum.
+      const knownAt = Math.max(deniedSince - DENIAL_MS, sentAt - MAX_DENIAL_MS);
+      let hasRoom: boolean;
+      if (algorithm === 'concurrency') {
+        const held = this.#requests.filter((r) => {
+          // The permit of a crashed instance expires.
+          const until = Math.min(r.settledAt + sentAt - knownAt, r.lostAt + leaseMs);
+          return r !== request && r.sentAt <= decidedAt && until >= sentAt;
+        });
+        hasRoom = held.length < max;
+      } else if (algorithm === 'token-bucket') {
+        const [rate] = rates;
+        let used = 0;
+        let last = 0;
+        for (const charge of others.toSorted((a, b) => a.to - b.to)) {
+          const now = Math.min(charge.to, sentAt);
+          used =
+            Math.max(0, used - refillOf(rate) * (now - last)) + (charge.until < knownAt ? charge.least : charge.most);
+          last = now;
+        }
+        hasRoom = Math.max(0, used - refillOf(rate) * (sentAt - last)) + cost + 1 <= (burst ?? rate?.count ?? 0);
+      } else {
+        hasRoom = rates.every(
+          (rate) => unitsOf(others, this.#countedSince(sentAt, rate), knownAt) + cost <= rate.count,
+        );
+      }
+      if (hasRoom) return `false denial ${at}`;
+    }
+    return undefined;
+  }
+
+  /** Since when charges possibly count. */
+  #countedSince(at: number, rate: Rate): number {
+    const { algorithm, buckets } = this.limit;
+    if (algorithm === 'fixed-window') return windowAt(at - 1, rate);
+    return at - buckets * Math.ceil(rate.windowMs / (buckets - 1)) - 1;
+  }
+
+  /** A counter in Redis that has too few or too many units. */
+  wrongRead(calmFrom: number, isLossy: boolean): string | undefined {
+    const { algorithm, rates, lease } = this.limit;
+    if (algorithm === 'token-bucket' || algorithm === 'concurrency') return undefined;
+    for (const read of this.#played.reads) {
+      if (read.limit !== this.#name || read.client !== this.#client || read.from < calmFrom) continue;
+      const reset = this.#resets.findLast(({ from }) => from <= read.from);
+      if (this.#resets.some(({ from, to }) => from <= read.to && to >= read.from)) continue;
+      for (const [i, counter] of read.counters?.entries() ?? []) {
+        const rate = rates[i];
+        if (rate === undefined) continue;
+        const used = counter.limit - counter.remaining;
+        const since = algorithm === 'fixed-window' ? windowAt(read.to, rate) : read.to - rate.windowMs + 1;
+        const certain = this.#charges.filter(
+          ({ from, to, request }) =>
+            from >= Math.max(since, reset?.to ?? 0) &&
+            to < read.from &&
+            // After a timeout, it is unknown whether Redis has charged the request.
+            !(request.fallbacks.has(this.#name) && request.decidedAt > request.sentAt),
+        );
+        const least = Math.min(
+          counter.limit,
+          certain.reduce((sum, charge) => sum + charge.least, 0),
+        );
+        const possible = this.#charges.filter((charge) => charge.from <= read.to);
+        const most = unitsOf(possible, Math.max(this.#countedSince(read.from, rate), reset?.from ?? 0), read.from);
+        const what = `the counter has ${used} units at ${read.from.toFixed(0)}`;
+        if (used < least && !isLossy) return `${what} instead of ${least}`;
+        if (used > most && !isLossy && lease === 'none') return `${what} instead of at most ${most}`;
+      }
+    }
+    return undefined;
+  }
+}
+
+/** The units that the corrections of a request charge, if none of their refunds has an effect. */
+function sumOfIncreases(cost: number, corrections: readonly number[]): number {
+  let sum = 0;
+  let previous = cost;
+  for (const units of corrections) {
+    sum += Math.max(0, units - previous);
+    previous = units;
+  }
+  return sum;
+}
+
+/** Units that were possibly charged after `since`, without those refunded until `at`. */
+function unitsOf(charges: readonly Charge[], since: number, at: number): number {
+  return charges.reduce((sum, { to, until, least, most }) => (to < since ? sum : sum + (until < at ? least : most)), 0);
+}
+
+/** The last time at which a charge certainly counts together with one at `at`. */
+function endOfWindow(at: number, rate: Rate, algorithm: string): number {
+  return algorithm === 'fixed-window' ? windowAt(at, rate) + rate.windowMs - 0.01 : at + rate.windowMs - 1;
+}
+
+/** Start of the fixed window at a time. */
+function windowAt(at: number, { windowMs }: Rate): number {
+  return Math.floor((EPOCH + at) / windowMs) * windowMs - EPOCH;
+}
+
+function capacityOf({ algorithm, max, rates, burst }: LimitConfig): number {
+  return algorithm === 'concurrency' ? max : (burst ?? rates[0]?.count ?? 0);
+}
+
+/** Units per millisecond. */
+function refillOf(rate: Rate | undefined): number {
+  return rate === undefined ? 0 : rate.count / rate.windowMs;
+}

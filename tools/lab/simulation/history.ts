@@ -1,0 +1,91 @@
+/** A history is plain data, so that it can be printed, shortened and kept as a test. Times are in milliseconds. */
+import type { Config } from '../../../src/config/config.ts';
+import { loadConfig } from '../../../src/config/load-config.ts';
+import type { Delays } from './world.ts';
+
+export interface History {
+  /** Of the delays in the network, and of the randomness in the limiter. */
+  readonly seed: number;
+  readonly instances: number;
+  /** Nodes of Redis. 0: the instances do not use it. */
+  readonly nodes: number;
+  readonly delays: Delays;
+  /** Needed if a limit uses a replicated strategy. */
+  readonly peers?: {
+    /** As in the configuration file. */
+    readonly settings: object;
+    /** The part of the datagrams that are lost. */
+    readonly loss: number;
+    /** The time in which messages are counted. */
+    readonly counted?: readonly [from: number, until: number];
+  };
+  /** By name, as in the configuration file. All apply to each request. */
+  readonly limits: Limits;
+  /** In order of their time. All instances have started by 1000. */
+  readonly events: readonly HistoryEvent[];
+  /** Time after the last event. Default: 10,000, in which all requests end. */
+  readonly restMs?: number;
+}
+export type Limits = Readonly<Record<string, object>>;
+
+export type HistoryEvent = RequestEvent | Disturbance;
+export interface RequestEvent {
+  readonly at: number;
+  readonly do: 'request';
+  /** Number of the instance. */
+  readonly on: number;
+  readonly client: number;
+  /** Default: 1. */
+  readonly cost?: number;
+  /** Duration of an allowed request. Default: 0. */
+  readonly ms?: number;
+  /** The units that it has really used, known at its end. Default: `cost`. */
+  readonly units?: number;
+  /** The units that it seems to use while its response streams, at equal intervals of `ms`. Default: none. */
+  readonly estimates?: readonly number[];
+  /** Whether the client sends a denied request again after `Retry-After`. */
+  readonly retries?: boolean;
+}
+/** Everything that is not a request. `ms` is how long it lasts. */
+export type Disturbance = { readonly at: number } & (
+  | { readonly do: 'crash' | 'stop' | 'pause'; readonly on: number; readonly ms: number }
+  | { readonly do: 'set clock'; readonly on: number; readonly by: number }
+  | { readonly do: 'partition'; readonly on: number; readonly node: number; readonly ms: number }
+  /** These instances reach only each other. */
+  | { readonly do: 'isolate'; readonly all: readonly number[]; readonly ms: number }
+  | { readonly do: 'etcd hangs'; readonly ms: number }
+  | { readonly do: 'slow network'; readonly by: number; readonly ms: number }
+  | { readonly do: 'redis crashes'; readonly node: number; readonly ms: number; readonly losesData: boolean }
+  | { readonly do: 'redis hangs'; readonly node: number; readonly ms: number }
+  /** A replica takes over that has not received the last `lag` milliseconds. */
+  | { readonly do: 'failover'; readonly node: number; readonly ms: number; readonly lag: number }
+  | { readonly do: 'evict'; readonly node: number; readonly client: number }
+  | { readonly do: 'flush'; readonly node: number }
+  | { readonly do: 'set redis clock'; readonly node: number; readonly by: number }
+  | { readonly do: 'reset'; readonly on: number; readonly limit: string; readonly client: number }
+  | { readonly do: 'reload'; readonly limits: Limits }
+  /** An operator reads the counters. */
+  | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }
+);
+
+export const TIMEOUT_MS = 50;
+
+/** @throws Error if the configuration is invalid */
+export function configOf(
+  { instances, nodes, peers }: Pick<History, 'instances' | 'nodes' | 'peers'>,
+  limits: Limits,
+): Config {
+  const text = JSON.stringify({
+    ...(nodes > 0 && { redis: { url: 'redis://127.0.0.1', timeout: `${TIMEOUT_MS}ms`, instances } }),
+    ...(peers && {
+      peers: { listen: '127.0.0.1:7946', discovery: { dns: 'sluice.internal' }, ...peers.settings },
+      etcd: { endpoints: ['http://127.0.0.1:2379'] },
+    }),
+    upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
+    routes: [{ upstream: 'api', limits: Object.keys(limits) }],
+    limits: Object.fromEntries(Object.entries(limits).map(([name, limit]) => [name, { key: 'ip', ...limit }])),
+  });
+  const loaded = loadConfig(text, 'history', {});
+  if ('config' in loaded) return loaded.config;
+  throw new Error(loaded.errors.map(({ path, message }) => `${path}: ${message}`).join('; '));
+}

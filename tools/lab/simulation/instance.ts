@@ -1,0 +1,156 @@
+import type { Config } from '../../../src/config/config.ts';
+import { hash } from '../../../src/core/hash.ts';
+import type { Logger } from '../../../src/core/logger.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import type { loadSharing } from '../../../src/create-limiter.ts';
+import { InstanceLimiter } from '../../../src/create-limiter.ts';
+import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
+import { hashSlot } from '../../../src/sharing/redis/redis-cluster-connection.ts';
+import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
+import { InstanceClock } from './instance-clock.ts';
+import type { SimulatedPeers } from './instance-peers.ts';
+import { InstancePeers } from './instance-peers.ts';
+import { RedisLink } from './redis-link.ts';
+import type { World } from './world.ts';
+
+export interface InstanceOptions {
+  readonly world: World;
+  readonly name: string;
+  /** Its number. */
+  readonly on: number;
+  readonly peers: SimulatedPeers | undefined;
+  readonly config: Config;
+  /** The modules of the sharing strategies. Importing them takes real time. */
+  readonly sharing: Awaited<ReturnType<typeof loadSharing>>;
+  readonly driftPpm: number;
+}
+
+/** Maximum wait for Redis at startup. */
+const START_WAIT_MS = 3_000;
+
+/** One instance of Sluice with the shipped limiter, without its proxy. */
+export class Instance {
+  readonly name: string;
+  readonly clock: InstanceClock;
+  readonly limiter: InstanceLimiter;
+  /** One connection for each node of Redis. */
+  readonly links: readonly RedisLink[];
+  /** Whether it receives requests. */
+  isReady = false;
+  readonly #peers: InstancePeers | undefined;
+  #limits: LimitSet;
+  #reconnected: (node: string) => void = () => {};
+  /** Nodes to which it has tried to connect. */
+  readonly #attempted = new Set<number>();
+  #isStarted = false;
+
+  constructor({ world, name, on, peers, config, sharing, driftPpm }: InstanceOptions) {
+    const clock = new InstanceClock({ base: world.clock, driftPpm });
+    const timeoutMs = config.redis?.timeoutMs ?? 0;
+    this.name = name;
+    this.clock = clock;
+    this.links = world.nodes.map((node, i) => {
+      const onAttempt = (isConnected: boolean): void => {
+        if (isConnected && this.#isStarted) this.#reconnected(node.name);
+        this.#attempted.add(i);
+      };
+      return new RedisLink({ world, clock, node, instance: name, timeoutMs, onAttempt });
+    });
+    const random = seededRandom(hash(name, world.seed));
+    this.#peers = peers && new InstancePeers({ ...peers, on, config, clock, random });
+    const error: Logger['error'] = (fields, message) => {
+      world.problems.add(`logged error: ${message} ${JSON.stringify(fields)}`);
+    };
+    this.limiter = new InstanceLimiter(
+      config,
+      {
+        clock,
+        random,
+        telemetry: silentTelemetry,
+        logger: { debug() {}, info() {}, warn() {}, error },
+        instance: name,
+        counterBytes: 1e9,
+        connect: () => this.#connect(world),
+        supervisorStrategies: this.#peers?.strategies,
+      },
+      sharing,
+    );
+    this.#limits = this.limiter.limits.set([...config.limits.values()]);
+  }
+
+  #connect(world: World): Connection {
+    const { nodes } = world;
+    const slotOf = (key: string): number => (nodes.length === 1 ? 0 : hashSlot(key));
+    const indexOf = (slot: number): number => slot % nodes.length;
+    return {
+      slotOf,
+      nodeOf: (slot) => nodes[indexOf(slot)]?.name,
+      run: (script, keys, args) => {
+        const link = this.links[indexOf(slotOf(keys[0] ?? ''))];
+        return link?.run(script, keys, args) ?? Promise.reject(new RangeError('no node'));
+      },
+      onReconnect: (listener) => {
+        this.#reconnected = listener;
+      },
+      together: (send) => send(),
+      start: async () => {
+        for (const link of this.links) link.connect();
+        const until = this.clock.monotonic() + START_WAIT_MS;
+        while (this.#attempted.size < nodes.length && this.clock.monotonic() < until) {
+          await new Promise<void>((resolve) => void this.clock.after(1, resolve));
+        }
+        this.#isStarted = true;
+      },
+      close: () => {
+        for (const link of this.links) link.close();
+      },
+    };
+  }
+
+  async start(): Promise<void> {
+    await this.#peers?.start();
+    await this.limiter.start();
+    await this.limiter.redis?.heartbeat.start();
+    this.isReady = true;
+  }
+
+  /** @param onFallback called for each limit whose failure policy decides */
+  decide(
+    clientIp: string,
+    cost: number,
+    onFallback: (limit: string) => void,
+  ): RequestDecision | Promise<RequestDecision> {
+    const request = {
+      method: 'GET',
+      path: '/',
+      host: 'api.example',
+      route: 'api',
+      clientIp,
+      isPeerTrusted: true,
+      header: (name: string) => (name === 'x-cost' ? String(cost) : undefined),
+      cookie: () => undefined,
+      query: () => undefined,
+      queryField: () => undefined,
+      queryValues: () => [],
+    };
+    return this.#limits.decide(request, { decided() {}, roundTrip() {}, fallback: onFallback });
+  }
+
+  reload(config: Config): void {
+    this.limiter.apply(config, this.limiter.compile(config));
+    this.#limits = this.limiter.limits.set([...config.limits.values()]);
+  }
+
+  /** Ends like after SIGTERM: the process stops when its counters are on other instances. */
+  async close(): Promise<void> {
+    await this.limiter.close();
+    await this.#peers?.close();
+    this.kill();
+  }
+
+  kill(): void {
+    this.clock.kill();
+    for (const link of this.links) link.close();
+  }
+}

@@ -1,0 +1,322 @@
+import type { Config } from '../../../src/config/config.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { reasonOf } from '../../../src/core/errors.ts';
+import { loadSharing } from '../../../src/create-limiter.ts';
+import { Evaluation } from '../../../src/limiter/evaluation.ts';
+import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
+import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { Disturbance, History, RequestEvent } from './history.ts';
+import { configOf } from './history.ts';
+import { Instance } from './instance.ts';
+import type { SimulatedPeers } from './instance-peers.ts';
+import { PeerNetwork } from './peer-network.ts';
+import { PeerRegistry } from './peer-registry.ts';
+import { World } from './world.ts';
+
+/** What happened to a request. Times are in milliseconds, infinite if it did not happen. */
+export interface PlayedRequest {
+  readonly instance: Instance;
+  readonly client: number;
+  readonly cost: number;
+  readonly sentAt: number;
+  decidedAt: number;
+  decision: RequestDecision | undefined;
+  /** When the end of the request was reported to the limiter, and the units that it has used. */
+  settledAt: number;
+  /** When the instance has crashed. */
+  lostAt: number;
+  readonly units: number;
+  /** What was charged in the meantime. */
+  readonly estimates: readonly number[];
+  /** Limits whose failure policy has decided. Redis may have charged the request, too. */
+  readonly fallbacks: Set<string>;
+  /** The denied request that this one repeats. */
+  readonly retryOf: PlayedRequest | undefined;
+}
+/** A time span in which something happened to the counters of a client. */
+export interface PlayedAction {
+  readonly limit: string;
+  readonly client: number;
+  readonly from: number;
+  to: number;
+  /** For reads. */
+  counters?: readonly KeyCounterView[] | undefined;
+}
+export interface PlayedHistory {
+  readonly requests: readonly PlayedRequest[];
+  readonly reads: readonly PlayedAction[];
+  readonly resets: readonly PlayedAction[];
+  /** Each configuration with the time of its activation. */
+  readonly configs: readonly { readonly from: number; readonly config: Config }[];
+  readonly problems: ReadonlySet<string>;
+  readonly network: PeerNetwork | undefined;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+/** After the last event, everything ends within this time. */
+const END_MS = 10_000;
+
+/** The modules of the sharing strategies. Importing them takes real time. */
+type Modules = Awaited<ReturnType<typeof loadSharing>>;
+const loading = loadSharing(configOf({ instances: 1, nodes: 1 }, {}), false, systemClock);
+
+/** The address of a client. */
+export function addressOf(client: number): string {
+  return `10.0.0.${client + 1}`;
+}
+
+/**
+ * Plays a history with real limiters.
+ * @param trace receives one line for each thing that happens
+ */
+export async function playHistory(history: History, trace?: (line: string) => void): Promise<PlayedHistory> {
+  const modules = await loading;
+  return new Promise((resolve, reject) => {
+    // Promises settle in virtual time only outside of promise callbacks.
+    systemClock.endOfTurn(() => {
+      try {
+        resolve(new Player(history, modules, trace).play());
+      } catch (error) {
+        reject(error);
+      }
+    });
+  });
+}
+
+class Player {
+  readonly #history: History;
+  readonly #modules: Modules;
+  readonly #world: World;
+  readonly #peers: SimulatedPeers | undefined;
+  readonly #instances: Instance[] = [];
+  readonly #requests: PlayedRequest[] = [];
+  readonly #reads: PlayedAction[] = [];
+  readonly #resets: PlayedAction[] = [];
+  readonly #configs: { from: number; config: Config }[];
+  #started = 0;
+
+  constructor(history: History, modules: Modules, trace?: (line: string) => void) {
+    this.#history = history;
+    this.#modules = modules;
+    this.#world = new World({ ...history, trace });
+    this.#peers = history.peers && {
+      network: new PeerNetwork(this.#world, history.instances, history.peers),
+      registry: new PeerRegistry(this.#world),
+      canFail: history.events.some((event) => event.do !== 'request' && event.do !== 'read'),
+    };
+    this.#configs = [{ from: 0, config: configOf(history, history.limits) }];
+  }
+
+  get #now(): number {
+    return this.#world.clock.monotonic();
+  }
+
+  play(): PlayedHistory {
+    const { instances, events, restMs = END_MS } = this.#history;
+    const { clock, problems } = this.#world;
+    for (let on = 0; on < instances; on++) this.#start(on);
+    for (const event of events) {
+      clock.after(event.at, () => {
+        if (event.do === 'request') this.#receive(event);
+        else this.#disturb(event);
+      });
+    }
+    this.#world.run((events.at(-1)?.at ?? 0) + restMs);
+    for (const instance of this.#instances) instance.kill();
+    const [requests, reads, resets, configs] = [this.#requests, this.#reads, this.#resets, this.#configs];
+    return { requests, reads, resets, configs, problems, network: this.#peers?.network };
+  }
+
+  #start(on: number): void {
+    const config = this.#configs.at(-1)?.config;
+    if (config === undefined) return;
+    const { redis } = this.#modules;
+    const instance = new Instance({
+      world: this.#world,
+      name: `${String.fromCharCode(97 + on)}${this.#started++}`,
+      on,
+      peers: this.#peers,
+      config,
+      sharing: { ...this.#modules, redis: redis && config.redis && { ...redis, config: config.redis } },
+      // Between peers, differences of clocks are disturbances.
+      driftPpm: this.#peers === undefined ? ((on * 71 + this.#history.seed) % 401) - 200 : 0,
+    });
+    this.#instances[on] = instance;
+    this.#watch(instance.start());
+  }
+
+  /**
+   * Starts the successor of a process that has ended, unless an overlapping crash or stop has done
+   * so. A second successor would take the address of a running process, which no machine allows.
+   */
+  #restart(on: number, ended: Instance | undefined): void {
+    if (this.#instances[on] === ended) this.#start(on);
+  }
+
+  #watch(work: Promise<unknown>): void {
+    work.catch((error: unknown) => this.#world.problems.add(`rejected: ${reasonOf(error)}`));
+  }
+
+  #receive(event: RequestEvent, retryOf?: PlayedRequest): void {
+    const instance = this.#instances[event.on];
+    if (instance === undefined || !instance.isReady || instance.clock.isDead) return;
+    const { client, cost = 1, units = cost, estimates = [] } = event;
+    const request: PlayedRequest = {
+      instance,
+      client,
+      cost,
+      units,
+      estimates,
+      sentAt: this.#now,
+      decidedAt: NEVER,
+      decision: undefined,
+      settledAt: NEVER,
+      lostAt: NEVER,
+      fallbacks: new Set(),
+      retryOf,
+    };
+    this.#requests.push(request);
+    instance.clock.receive(() => {
+      const decision = instance.decide(addressOf(client), cost, (limit) => request.fallbacks.add(limit));
+      const decided = (decision: RequestDecision): void => this.#decided(request, decision, event, instance);
+      if (decision instanceof Promise) this.#watch(decision.then(decided));
+      else decided(decision);
+    });
+  }
+
+  #decided(request: PlayedRequest, decision: RequestDecision, event: RequestEvent, instance: Instance): void {
+    const { response, headers } = decision;
+    request.decision = decision;
+    request.decidedAt = this.#now;
+    const what = `${instance.name}: client ${request.client}, cost ${request.cost}, sent at ${request.sentAt.toFixed(1)}`;
+    this.#world.trace(`${what}: ${response?.status ?? 'allowed'}${request.fallbacks.size > 0 ? ' by onFailure' : ''}`);
+    if (response === undefined) {
+      const { charges } = decision;
+      const { ms = 0 } = event;
+      const { estimates, units } = request;
+      const correct = (to: number): void => {
+        if (charges instanceof Evaluation) for (const applied of charges.limits) charges.correct(applied, to);
+      };
+      for (const [i, estimate] of estimates.entries()) {
+        const at = (ms * (i + 1)) / (estimates.length + 1);
+        this.#world.clock.after(at, () => instance.clock.receive(() => correct(estimate)));
+      }
+      this.#world.clock.after(ms, () =>
+        instance.clock.receive(() => {
+          request.settledAt = this.#now;
+          correct(units);
+          charges?.settle();
+        }),
+      );
+      return;
+    }
+    const retryAfter = Number(headers[headers.indexOf('Retry-After') + 1]);
+    if (event.retries === true && response.status === 429) {
+      const again = { ...event, retries: false };
+      this.#world.clock.after(retryAfter * 1_000 + 1, () => this.#receive(again, request));
+    }
+  }
+
+  #disturb(event: Disturbance): void {
+    this.#world.trace(`*** ${JSON.stringify(event)}`);
+    const end = this.#begin(event);
+    if (end !== undefined && 'ms' in event) this.#world.clock.after(event.ms, end);
+  }
+
+  /** Begins a disturbance, and returns what ends it. */
+  #begin(event: Disturbance): (() => void) | undefined {
+    const world = this.#world;
+    const instance = 'on' in event ? this.#instances[event.on] : undefined;
+    const node = 'node' in event ? world.nodes[event.node] : undefined;
+    switch (event.do) {
+      case 'crash':
+        instance?.kill();
+        for (const request of this.#requests) {
+          if (request.instance === instance && request.settledAt === NEVER)
+            request.lostAt = Math.min(request.lostAt, this.#now);
+        }
+        return () => this.#restart(event.on, instance);
+      case 'stop':
+        if (instance !== undefined && this.#peers !== undefined) {
+          // A peer needs its address until it has ended.
+          instance.isReady = false;
+          return () => this.#watch(instance.close().then(() => this.#restart(event.on, instance)));
+        }
+        // The next instance starts at once, and requests in progress end first.
+        this.#start(event.on);
+        return () => instance && this.#watch(instance.close());
+      case 'pause':
+        instance?.clock.pause();
+        return () => instance?.clock.resume();
+      case 'partition':
+        instance?.links[event.node]?.cut();
+        return () => instance?.links[event.node]?.heal();
+      case 'isolate': {
+        const links = event.all.flatMap((on) => this.#instances[on]?.links ?? []);
+        for (const link of links) link.cut();
+        this.#peers?.network.setApart(event.all);
+        return () => {
+          for (const link of links) link.heal();
+          this.#peers?.network.setApart([]);
+        };
+      }
+      case 'etcd hangs':
+        this.#peers?.registry.hang();
+        return () => this.#peers?.registry.resume();
+      case 'slow network':
+        world.extraDelayMs = event.by;
+        return () => {
+          world.extraDelayMs = 0;
+        };
+      case 'redis crashes':
+        node?.crash();
+        if (event.losesData) node?.data.delete();
+        return () => node?.start();
+      case 'failover':
+        node?.crash();
+        node?.data.undoSince(node.now - event.lag);
+        return () => node?.start();
+      case 'redis hangs':
+        node?.hang();
+        return () => node?.resume();
+      case 'set clock':
+        instance?.clock.stepWall(event.by);
+        break;
+      case 'evict':
+        node?.data.delete(addressOf(event.client));
+        break;
+      case 'flush':
+        node?.data.delete();
+        break;
+      case 'set redis clock':
+        if (node !== undefined) node.skewMs += event.by;
+        break;
+      case 'reload': {
+        const config = configOf(this.#history, event.limits);
+        this.#configs.push({ from: this.#now, config });
+        for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
+        break;
+      }
+      case 'read':
+      case 'reset':
+        if (instance?.isReady === true) instance.clock.receive(() => this.#useAdmin(event, instance));
+    }
+    return undefined;
+  }
+
+  #useAdmin(event: Extract<Disturbance, { readonly do: 'read' | 'reset' }>, instance: Instance): void {
+    const { limit, client } = event;
+    const action: PlayedAction = { limit, client, from: this.#now, to: NEVER };
+    (event.do === 'read' ? this.#reads : this.#resets).push(action);
+    const { keys } = instance.limiter.limits;
+    const address = addressOf(client);
+    const done = (counters?: readonly KeyCounterView[]): void => {
+      action.to = this.#now;
+      action.counters = counters;
+    };
+    const work =
+      event.do === 'read' ? keys.peek(limit, address).then(done) : keys.reset(limit, address).then(() => done());
+    // Fails if Redis is unavailable.
+    work.catch(() => {});
+  }
+}

@@ -1,0 +1,195 @@
+/**
+ * The data of one Redis node, in memory, with the commands that Sluice's scripts use. Runs the shipped scripts, compiled
+ * to JavaScript. Time passes only with the clock of the caller.
+ */
+import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
+import type { CompiledScript } from './compile-lua.ts';
+import { compileLua } from './compile-lua.ts';
+import type { LuaTable, LuaValue } from './lua-library.ts';
+import { LuaError } from './lua-library.ts';
+
+/** Members of a sorted set by score. */
+type Scores = ReadonlyMap<string, number>;
+/** Values are never modified in place, so that a write can be undone. */
+interface Entry {
+  readonly value: string | Scores;
+  /** Unix milliseconds. */
+  readonly expiresAt: number;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+const NO_SCORES: Scores = new Map();
+const OK: LuaValue = { $ok: 'OK' };
+const WRONG_TYPE: LuaValue = { $err: 'WRONGTYPE Operation against a key holding the wrong kind of value' };
+/** Writes can be undone for this long. */
+const UNDO_MS = 10_000;
+const compiled = new Map<string, CompiledScript>();
+
+export class RedisData {
+  /** The clock of the node, in Unix milliseconds. */
+  readonly now: () => number;
+  readonly #entries = new Map<string, Entry>();
+  #writes: { readonly at: number; readonly key: string; readonly before: Entry | undefined }[] = [];
+
+  constructor(now: () => number) {
+    this.now = now;
+  }
+
+  /** @throws LuaError with the error that Redis would reply */
+  run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): unknown {
+    const run = compiled.get(script.sha) ?? compileLua(script.source, script.name);
+    compiled.set(script.sha, run);
+    const reply = run([undefined, ...keys], [undefined, ...args.map(String)], this.#command);
+    return replyOf(reply);
+  }
+
+  /** Deletes the keys that contain `part`, like an eviction or FLUSHALL. */
+  delete(part = ''): void {
+    for (const key of this.#entries.keys()) if (key.includes(part)) this.#entries.delete(key);
+  }
+
+  /** Undoes the writes since `at`, which a replica has not received. */
+  undoSince(at: number): void {
+    for (let last = this.#writes.at(-1); last !== undefined && last.at >= at; last = this.#writes.at(-1)) {
+      this.#writes.pop();
+      if (last.before === undefined) this.#entries.delete(last.key);
+      else this.#entries.set(last.key, last.before);
+    }
+  }
+
+  #read(key: string): Entry | undefined {
+    const entry = this.#entries.get(key);
+    if (entry === undefined || entry.expiresAt > this.now()) return entry;
+    this.#entries.delete(key);
+    return undefined;
+  }
+
+  #write(key: string, value: string | Scores, expiresAt: number): void {
+    const at = this.now();
+    this.#writes.push({ at, key, before: this.#entries.get(key) });
+    if (this.#writes.length > 20_000) this.#writes = this.#writes.filter((write) => write.at > at - UNDO_MS);
+    if (expiresAt <= at || (typeof value !== 'string' && value.size === 0)) this.#entries.delete(key);
+    else this.#entries.set(key, { value, expiresAt });
+  }
+
+  readonly #command = (name: string, args: readonly LuaValue[]): LuaValue => {
+    const [key = '', a = '', b = '', c = ''] = args.map(String);
+    if (name === 'TIME') {
+      const now = this.now();
+      return [undefined, String(Math.floor(now / 1_000)), String(Math.floor((now % 1_000) * 1_000))];
+    }
+    if (name === 'MGET') {
+      const values = args.map((each) => this.#read(String(each))?.value);
+      return [undefined, ...values.map((value) => (typeof value === 'string' ? value : false))];
+    }
+    const { value, expiresAt = NEVER } = this.#read(key) ?? {};
+    switch (name) {
+      case 'SET':
+        if (b !== '' && b !== 'PX' && b !== 'KEEPTTL') throw new LuaError(`SET with ${b}`);
+        if (b === 'PX' && integer(c) <= 0) return { $err: "ERR invalid expire time in 'set' command" };
+        this.#write(key, a, b === 'PX' ? this.now() + integer(c) : b === 'KEEPTTL' ? expiresAt : NEVER);
+        return OK;
+      case 'DEL':
+        this.#write(key, '', 0);
+        return value === undefined ? 0 : 1;
+      case 'PEXPIRE':
+        if (value !== undefined) this.#write(key, value, this.now() + integer(a));
+        return value === undefined ? 0 : 1;
+      case 'PTTL':
+        if (value === undefined) return -2;
+        return expiresAt === NEVER ? -1 : expiresAt - this.now();
+    }
+    if (name.startsWith('Z')) {
+      return typeof value === 'string'
+        ? WRONG_TYPE
+        : this.#sortedSet(name, key, value ?? NO_SCORES, expiresAt, [a, b, c]);
+    }
+    if (typeof value === 'object') return WRONG_TYPE;
+    switch (name) {
+      case 'GET':
+        return value ?? false;
+      case 'INCR': {
+        const next = integer(value ?? '0') + 1;
+        this.#write(key, String(next), expiresAt);
+        return next;
+      }
+      case 'SETRANGE': {
+        const before = (value ?? '').padEnd(integer(a), '\0');
+        const after = before.slice(0, integer(a)) + b + before.slice(integer(a) + b.length);
+        this.#write(key, after, expiresAt);
+        return after.length;
+      }
+      default:
+        throw new LuaError(`the simulated Redis does not support ${name}`);
+    }
+  };
+
+  #sortedSet(
+    name: string,
+    key: string,
+    set: Scores,
+    expiresAt: number,
+    [a, b, c]: readonly [string, string, string],
+  ): LuaValue {
+    const remove = (matches: (member: string, score: number) => boolean): number => {
+      const left = new Map([...set].filter(([member, score]) => !matches(member, score)));
+      if (left.size < set.size) this.#write(key, left, expiresAt);
+      return set.size - left.size;
+    };
+    switch (name) {
+      case 'ZADD':
+        this.#write(key, new Map(set).set(b, Number(a)), expiresAt);
+        return set.has(b) ? 0 : 1;
+      case 'ZCARD':
+        return set.size;
+      case 'ZSCORE':
+        return set.has(a) ? String(set.get(a)) : false;
+      case 'ZREM':
+        return remove((member) => member === a);
+      case 'ZREMRANGEBYSCORE': {
+        const [low, high] = [boundary(a), boundary(b)];
+        return remove(
+          (_, score) =>
+            (low.isOpen ? score > low.score : score >= low.score) &&
+            (high.isOpen ? score < high.score : score <= high.score),
+        );
+      }
+      case 'ZRANGE': {
+        const sorted = [...set].sort(([x, i], [y, j]) => i - j || (x < y ? -1 : 1));
+        const last = integer(b);
+        const range = sorted.slice(integer(a), last < 0 ? sorted.length + last + 1 : last + 1);
+        return [
+          undefined,
+          ...range.flatMap(([member, score]) => (c === 'WITHSCORES' ? [member, String(score)] : [member])),
+        ];
+      }
+      default:
+        throw new LuaError(`the simulated Redis does not support ${name}`);
+    }
+  }
+}
+
+function integer(text: string): number {
+  const value = Number(text);
+  if (!Number.isSafeInteger(value)) throw new LuaError(`ERR value is not an integer or out of range: ${text}`);
+  return value;
+}
+
+/** Reads `-inf`, `+inf`, a score, or `(score`, which is excluded. */
+function boundary(text: string): { readonly score: number; readonly isOpen: boolean } {
+  const isOpen = text.startsWith('(');
+  const score = Number(text.replace('(', '').replace('inf', 'Infinity'));
+  if (Number.isNaN(score)) throw new LuaError('ERR min or max is not a float');
+  return { score, isOpen };
+}
+
+/** Converts a value of Lua to a reply: numbers are truncated, false is nil, and a list ends at its first nil. */
+function replyOf(value: LuaValue): unknown {
+  if (value === undefined || value === false) return null;
+  if (value === true) return 1;
+  if (typeof value === 'number') return Math.trunc(value);
+  if (typeof value !== 'object') return value;
+  if (!Array.isArray(value)) return (value as LuaTable)['$ok'];
+  const end = value.indexOf(undefined, 1);
+  return value.slice(1, end < 0 ? undefined : end).map(replyOf);
+}

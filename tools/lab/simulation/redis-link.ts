@@ -1,0 +1,177 @@
+import { StoreError } from '../../../src/core/errors.ts';
+import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
+import { reconnectDelay } from '../../../src/sharing/redis/redis-connection.ts';
+import type { InstanceClock } from './instance-clock.ts';
+import type { RedisNode } from './redis-node.ts';
+import type { World } from './world.ts';
+
+type Settle = (error: StoreError | undefined, reply?: unknown) => void;
+
+const CONNECT_TIMEOUT_MS = 2_000;
+
+export interface RedisLinkOptions {
+  readonly world: World;
+  readonly clock: InstanceClock;
+  readonly node: RedisNode;
+  /** Name of the instance. */
+  readonly instance: string;
+  /** `redis.timeout` */
+  readonly timeoutMs: number;
+  /** Called after each attempt to connect. */
+  readonly onAttempt: (isConnected: boolean) => void;
+}
+
+/** The TCP connection of an instance to a node, with the timeouts that Sluice sets for ioredis. Reconnects. */
+export class RedisLink {
+  readonly #options: RedisLinkOptions;
+  /** Increases with each connection and its end. Replies to earlier connections are ignored. */
+  #session = 0;
+  #isReady = false;
+  #isClosed = false;
+  #attempts = 0;
+  /** The life of the node in which it accepted this connection. */
+  #life = 0;
+  /** Times before which no packet arrives, because TCP keeps their order: at the node, at the instance. */
+  #earliest: [number, number] = [0, 0];
+  /** Packets that TCP repeats after a network partition. */
+  #held: (() => void)[] | undefined;
+  readonly #pending = new Set<Settle>();
+  #lastReplyAt = 0;
+
+  constructor(options: RedisLinkOptions) {
+    this.#options = options;
+    options.node.onCrash.add(() => {
+      const session = this.#session;
+      this.#toInstance(() => this.#lost(session, 'Connection is closed.'));
+    });
+  }
+
+  connect(): void {
+    const { clock, node, instance, world, onAttempt } = this.#options;
+    if (this.#isClosed) return;
+    const session = ++this.#session;
+    const finish = (isConnected: boolean): void => {
+      if (session !== this.#session || this.#isReady || this.#isClosed) return;
+      this.#isReady = isConnected;
+      if (isConnected) {
+        this.#attempts = 0;
+        world.trace(`${instance} connected to ${node.name}`);
+      } else this.#retry();
+      onAttempt(isConnected);
+    };
+    clock.after(CONNECT_TIMEOUT_MS, () => finish(false));
+    this.#toNode(() => {
+      if (!node.isUp) this.#toInstance(() => finish(false));
+      node.receive(() => {
+        this.#life = node.life;
+        this.#toInstance(() => finish(true));
+      });
+    });
+  }
+  #retry(): void {
+    this.#session += 1;
+    this.#attempts += 1;
+    this.#options.clock.after(reconnectDelay(this.#attempts), () => this.connect());
+  }
+  #lost(session: number, reason: string): void {
+    if (!this.#isReady || session !== this.#session) return;
+    const { world, instance, node } = this.#options;
+    world.trace(`${instance} lost ${node.name}: ${reason}`);
+    this.#isReady = false;
+    this.#retry();
+    for (const settle of [...this.#pending]) settle(new StoreError('SLUICE_STORE_CONNECTION', `redis: ${reason}`));
+  }
+
+  #toNode(arrived: () => void): void {
+    this.#send(0, arrived);
+  }
+  #toInstance(arrived: () => void): void {
+    this.#send(1, () => this.#options.clock.receive(arrived));
+  }
+  #send(direction: 0 | 1, arrived: () => void): void {
+    const { world } = this.#options;
+    const now = world.clock.monotonic();
+    const at = Math.max(this.#earliest[direction], now + world.delay());
+    this.#earliest[direction] = at;
+    world.clock.after(at - now, () => {
+      if (this.#held === undefined) arrived();
+      else this.#held.push(arrived);
+    });
+  }
+
+  run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+    if (!this.#isReady) return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected'));
+    const { clock, node, timeoutMs } = this.#options;
+    const session = this.#session;
+    const life = this.#life;
+    return new Promise((resolve, reject) => {
+      const timeout = clock.after(timeoutMs * 2, () =>
+        settle(new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply')),
+      );
+      const settle: Settle = (error, reply) => {
+        timeout.cancel();
+        this.#pending.delete(settle);
+        if (error === undefined) resolve(reply);
+        else reject(error);
+      };
+      if (this.#pending.size === 0) this.#expectReply(session);
+      this.#pending.add(settle);
+      this.#toNode(() =>
+        node.receive(() => {
+          // A connection from before a crash.
+          if (life !== node.life) return;
+          const { error, reply } = this.#execute(script, keys, args);
+          this.#toInstance(() => {
+            if (session !== this.#session) return;
+            this.#lastReplyAt = clock.monotonic();
+            settle(error, reply);
+          });
+        }),
+      );
+    });
+  }
+
+  #execute(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]) {
+    const { world, node, instance } = this.#options;
+    try {
+      const reply = node.data.run(script, keys, args);
+      if (world.isTraced) {
+        const call = `${script.name} ${keys.join(' ')} [${args.join(' ')}]`;
+        world.trace(`${node.name} < ${instance}: ${call} -> ${JSON.stringify(reply)}`);
+      }
+      return { error: undefined, reply };
+    } catch (error) {
+      world.problems.add(`the script ${script.name} failed: ${error}`);
+      return { error: new StoreError('SLUICE_STORE_REPLY', `redis: ${error}`), reply: undefined };
+    }
+  }
+
+  /** Replaces a connection on which replies are due, but nothing arrives (`socketTimeout`). */
+  #expectReply(session: number): void {
+    const { clock, timeoutMs } = this.#options;
+    const limitMs = Math.max(300, timeoutMs * 6);
+    this.#lastReplyAt = clock.monotonic();
+    const check = (): void => {
+      if (session !== this.#session || this.#pending.size === 0) return;
+      const left = this.#lastReplyAt + limitMs - clock.monotonic();
+      if (left > 0.01) clock.after(left, check);
+      else this.#lost(session, 'Socket timeout');
+    };
+    clock.after(limitMs, check);
+  }
+
+  /** Starts a network partition. */
+  cut(): void {
+    this.#held ??= [];
+  }
+  heal(): void {
+    const held = this.#held ?? [];
+    this.#held = undefined;
+    for (const arrived of held) arrived();
+  }
+  close(): void {
+    this.#isClosed = true;
+    this.#isReady = false;
+    this.#session += 1;
+  }
+}

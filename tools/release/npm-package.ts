@@ -1,0 +1,63 @@
+/**
+ * Builds the archive of the npm package. The package.json of the repository lists all that the
+ * sources need. The package contains bundles instead, so it gets a manifest of its own.
+ *
+ * Usage: npm run package [-- FOLDER]
+ */
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { argv, stdout } from 'node:process';
+import manifest from '../../package.json' with { type: 'json' };
+import { buildBundles } from '../build.ts';
+
+/** What the package contains besides its bundles and its manifest. */
+const COPIED = ['bin', 'config/examples', 'README.md', 'CHANGELOG.md', 'LICENSE'];
+
+/**
+ * Writes the archive into the folder `output`, and returns its path.
+ *
+ * @param repositoryUrl is written into the manifest, because npm accepts a proof of origin only
+ *   for a package that names its repository
+ */
+export async function buildNpmPackage(output: string, repositoryUrl?: string): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), 'sluice-npm-'));
+  try {
+    await buildBundles(join(folder, 'dist'));
+    // The SBOM names the Node.js of the image, which the package does not contain.
+    rmSync(join(folder, 'dist/sbom.cdx.json'));
+
+    for (const path of COPIED) cpSync(path, join(folder, path), { recursive: true });
+    const published = JSON.stringify(publishedManifest(repositoryUrl), undefined, 2);
+    writeFileSync(join(folder, 'package.json'), `${published}\n`);
+
+    mkdirSync(output, { recursive: true });
+    execFileSync('npm', ['pack', folder, '--pack-destination', output], {
+      stdio: ['ignore', 'ignore', 'inherit'],
+    });
+    return join(output, `${manifest.name}-${manifest.version}.tgz`);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+function publishedManifest(repositoryUrl: string | undefined): object {
+  return {
+    name: manifest.name,
+    version: manifest.version,
+    description: manifest.description,
+    keywords: manifest.keywords,
+    license: manifest.license,
+    repository: repositoryUrl && { type: 'git', url: `git+${repositoryUrl}.git` },
+    type: manifest.type,
+    engines: manifest.engines,
+    bin: manifest.bin,
+    exports: manifest.exports,
+    types: manifest.types,
+    // build.ts bundles all other dependencies.
+    dependencies: { ioredis: manifest.dependencies.ioredis },
+  };
+}
+
+if (import.meta.main) stdout.write(`${await buildNpmPackage(resolve(argv[2] ?? '.'))}\n`);
