@@ -14,16 +14,16 @@ import { Argument, Command, InvalidArgumentError } from 'commander';
 
 const TARGETS = {
   http1: [
-    'test/proxy/http/http1-parser.test.ts',
-    'test/proxy/http/http1-client-connection.test.ts',
+    'test/http/http1/http1-parser.test.ts',
+    'test/http/http1/http1-client-connection.test.ts',
     'test/proxy/forwarding/written-messages.test.ts',
   ],
   http2: [
-    'test/proxy/http/http2/http2-fuzz.test.ts',
-    'test/proxy/http/http2/http2-request.test.ts',
-    'test/proxy/http/http2/hpack.test.ts',
+    'test/http/http2/http2-fuzz.test.ts',
+    'test/http/http2/http2-request.test.ts',
+    'test/http/http2/hpack.test.ts',
   ],
-  bodies: ['test/integration/fuzz.test.ts', 'test/limiter/costs/json-fields.test.ts'],
+  bodies: ['test/integration/fuzz.test.ts', 'test/request/json-fields.test.ts'],
   responses: ['test/proxy/upstreams/response-fuzz.test.ts'],
 };
 type Target = keyof typeof TARGETS;

@@ -1,6 +1,6 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { customerWith } from '../limiter/callers.ts';
+import { customerWith } from '../customers/callers.ts';
 import type { Summary, TopSummary } from '../telemetry/top-keys.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { AdminDeps } from './admin-deps.ts';

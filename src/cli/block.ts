@@ -2,7 +2,7 @@
 import { systemClock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
-import { parseClient } from '../limiter/client-id.ts';
+import { parseClient } from '../customers/client-id.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
 

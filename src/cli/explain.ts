@@ -1,16 +1,17 @@
 /** `sluice explain`: prints which route, limits and keys apply to a request, without a running instance. */
+
+import type { ExplainedRequest } from '../admin/explain.ts';
+import { explainRequest } from '../admin/explain.ts';
 import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
-import { createOfflineLimiter } from '../create-limiter.ts';
-import { Callers } from '../limiter/callers.ts';
-import { ListedKinds } from '../limiter/list-readers.ts';
+import { Callers } from '../customers/callers.ts';
+import { ListedKinds } from '../customers/list-readers.ts';
+import { Records } from '../customers/records/records.ts';
+import { createOfflineLimiter } from '../limiter/create-limiter.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
-import { Router } from '../proxy/routing/router.ts';
-import type { ExplainedRequest } from '../services/explain.ts';
-import { explainRequest } from '../services/explain.ts';
-import { LocalStrategy } from '../sharing/local-strategy.ts';
-import { Records } from '../sharing/records/records.ts';
+import { Router } from '../proxy/router.ts';
+import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import { configFromFile } from './configs.ts';
 import { print, usageError } from './program.ts';
 

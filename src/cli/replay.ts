@@ -1,11 +1,11 @@
 /** `sluice replay`: shows which requests of an access log a configuration would have denied. */
 import { systemClock } from '../core/clock.ts';
-import { normalizeHost } from '../proxy/routing/normalized-request.ts';
 import type { Spread } from '../replay/fleet.ts';
 import { progressLines } from '../replay/progress.ts';
 import type { NamedConfig } from '../replay/replay.ts';
 import { replay } from '../replay/replay.ts';
 import { replayText } from '../replay/replay-text.ts';
+import { normalizeHost } from '../request/normalized-request.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import { print, usageError } from './program.ts';
 

@@ -1,5 +1,5 @@
 /** `sluice run`: runs an instance with a configuration from a file or from flags until a signal stops it. */
-import { App } from '../app.ts';
+
 import { formatAddress, readAddress, readListener, socketPath } from '../config/addresses.ts';
 import type { Address, Config, LogConfig } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
@@ -9,6 +9,7 @@ import { systemClock } from '../core/clock.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import { systemRandom } from '../core/random.ts';
 import { formatRate } from '../core/units.ts';
+import { App } from '../runtime/app.ts';
 import { createLogger } from '../telemetry/log.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import type { DemoUpstream } from './demo-upstream.ts';

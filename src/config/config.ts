@@ -6,8 +6,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/algorithm.ts';
 import type { Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
+import type { DomainConfig } from '../envoy/limit-tree.ts';
 import { isWildcard } from './addresses.ts';
-import type { DomainConfig } from './limit-tree.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
 import type {

@@ -3,8 +3,8 @@ import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { codeOf, reasonOf } from '../core/errors.ts';
 import { describeFolder } from '../core/file-watcher.ts';
-import type { DomainConfig } from './limit-tree.ts';
-import { readDomains } from './rate-limit-domains.ts';
+import type { DomainConfig } from '../envoy/limit-tree.ts';
+import { readDomains } from '../envoy/rate-limit-domains.ts';
 
 export type PemReading = { readonly text: string } | { readonly error: string; readonly hint?: string };
 

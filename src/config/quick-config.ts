@@ -1,9 +1,10 @@
 /** The configuration from command-line flags: one upstream and one limit. It passes the same checks as a file. */
+
+import { readRateLimitEnv } from '../envoy/ratelimit-env.ts';
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
 import { formatConfigError } from './config-errors.ts';
 import { loadConfig, loadConfigFile } from './load-config.ts';
-import { readRateLimitEnv } from './ratelimit-env.ts';
 import type { Env } from './yaml-source.ts';
 
 /** Flags of the command line. Several values are a list, or separated by commas. */

@@ -2,8 +2,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { finished } from 'node:stream/promises';
 import { systemClock } from '../core/clock.ts';
-import { TrustedProxies } from '../proxy/routing/trusted-proxies.ts';
-import { UntrustedProxies } from '../proxy/routing/untrusted-proxies.ts';
+import { TrustedProxies } from '../request/trusted-proxies.ts';
+import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { LibraryConfig } from './options.ts';
 import { NO_ADDRESS, peerAddressOf } from './peer-address.ts';

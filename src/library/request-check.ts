@@ -1,14 +1,14 @@
 /** Decides on the requests of an adapter, whatever their framework is. */
 
+import { ownResponse } from '../http/http-errors.ts';
 import { badRequest } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
-import { ownResponse } from '../proxy/http/http-errors.ts';
-import type { DescribedRequest } from '../proxy/routing/normalized-request.ts';
-import { normalizeDescribed } from '../proxy/routing/normalized-request.ts';
-import type { TrustedProxies } from '../proxy/routing/trusted-proxies.ts';
-import { forwardedAddress } from '../proxy/routing/trusted-proxies.ts';
-import type { UntrustedProxies } from '../proxy/routing/untrusted-proxies.ts';
+import type { DescribedRequest } from '../request/normalized-request.ts';
+import { normalizeDescribed } from '../request/normalized-request.ts';
+import type { TrustedProxies } from '../request/trusted-proxies.ts';
+import { forwardedAddress } from '../request/trusted-proxies.ts';
+import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';

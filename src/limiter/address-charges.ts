@@ -1,6 +1,6 @@
+import type { LimitedRequest } from '../request/key.ts';
+import { AmbiguousField } from '../request/key.ts';
 import type { Evaluation } from './evaluation.ts';
-import type { LimitedRequest } from './key.ts';
-import { AmbiguousField } from './key.ts';
 import type { Limit } from './limit.ts';
 import { findPlan } from './limit.ts';
 

@@ -4,7 +4,7 @@ import type { ErrorLog } from '../core/logger.ts';
 import { SHARINGS } from '../core/sharings.ts';
 import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.ts';
 import type { FailurePolicy } from '../core/types.ts';
-import type { LocalStrategy } from '../sharing/local-strategy.ts';
+import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Check, Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters } from '../sharing/strategy.ts';
 import type { TopKeys } from '../telemetry/top-keys.ts';

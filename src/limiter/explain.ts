@@ -1,5 +1,5 @@
-import type { LimitedRequest } from './key.ts';
-import { AmbiguousField } from './key.ts';
+import type { LimitedRequest } from '../request/key.ts';
+import { AmbiguousField } from '../request/key.ts';
 import type { Limit } from './limit.ts';
 import { findPlan, isPreflight, readCost, sourceOf } from './limit.ts';
 import type { Plan } from './plans.ts';

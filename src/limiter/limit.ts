@@ -1,8 +1,8 @@
 import type { Amount, CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
+import type { LimitedRequest } from '../request/key.ts';
+import { AmbiguousField, countedAddress, KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import type { LimitedRequest } from './key.ts';
-import { AmbiguousField, countedAddress, KeyReader } from './key.ts';
 import type { Denial, Plan, PlanDeps } from './plans.ts';
 import { Plans } from './plans.ts';
 import type { ThrottledResponse } from './problem.ts';

@@ -20,8 +20,8 @@ import type { Policy } from '../algorithms/algorithm.ts';
 import { algorithmOf } from '../algorithms/registry.ts';
 import type { HeaderStyle } from '../config/config.ts';
 import { calendarUnitOf, formatDuration } from '../core/units.ts';
+import { escapeValue } from '../request/key.ts';
 import type { Decision } from '../sharing/strategy.ts';
-import { escapeValue } from './key.ts';
 
 /** Problem types that the draft defines. Their member `violated-policies` names policies as in RateLimit-Policy. */
 export const PROBLEMS = {

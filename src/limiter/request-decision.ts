@@ -1,6 +1,6 @@
 import type { DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
-import type { LimitedRequest } from './key.ts';
+import type { LimitedRequest } from '../request/key.ts';
 
 /** The limits of one route. The interface between the limiter and its callers. */
 export interface LimitSet {

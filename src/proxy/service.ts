@@ -1,7 +1,7 @@
 import type { ListenerTls } from '../config/config.ts';
-import type { CarrierUser, ClientConnection, ConnectionOwner, RequestCarrier } from './http/client-connection.ts';
-import type { HttpError } from './http/http-errors.ts';
-import type { ClientRequest } from './http/http-message.ts';
+import type { CarrierUser, ClientConnection, ConnectionOwner, RequestCarrier } from '../http/client-connection.ts';
+import type { HttpError } from '../http/http-errors.ts';
+import type { ClientRequest } from '../http/http-message.ts';
 
 /**
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of

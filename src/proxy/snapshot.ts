@@ -1,6 +1,6 @@
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
-import type { Route } from './routing/router.ts';
-import { Router } from './routing/router.ts';
+import type { Route } from './router.ts';
+import { Router } from './router.ts';
 import type { UpstreamDeps } from './upstreams/upstream.ts';
 import { Upstream } from './upstreams/upstream.ts';
 

@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../core/clock.ts';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, OutageLog } from '../core/logger.ts';
-import { isEntry } from './records/records.ts';
+import { isEntry } from '../customers/records/records.ts';
 
 export interface DataFileOptions<T> {
   readonly content: 'counters' | 'records';

@@ -13,10 +13,10 @@ import type {
   UpstreamState,
 } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
+import type { LimitHits, LimitSource } from '../envoy/limit-hits.ts';
+import { LimitHitSeries } from '../envoy/limit-hits.ts';
 import type { AccessLog } from './access-log.ts';
 import { Exposition } from './exposition.ts';
-import type { LimitHits, LimitSource } from './limit-hits.ts';
-import { LimitHitSeries } from './limit-hits.ts';
 import type { Families } from './metric-families.ts';
 import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';
 import type { ProcessSnapshot, WorkerProcesses } from './process-metrics.ts';

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
-import type { DescribedRequest } from '../../src/proxy/routing/normalized-request.ts';
+import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { problemOf, startAdmin, startCheckService } from './harness.ts';
 
 /** A check from Traefik or Caddy: GET, the original request in X-Forwarded-*, and the client's own fields. */

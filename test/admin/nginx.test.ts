@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import type { DescribedRequest } from '../../src/proxy/routing/normalized-request.ts';
+import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { end, hasEnded, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';

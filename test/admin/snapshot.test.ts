@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../src/admin/snapshot.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { Records } from '../../src/sharing/records/records.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import { Metrics } from '../../src/telemetry/metrics.ts';
 import { addUpTops, TopKeys } from '../../src/telemetry/top-keys.ts';
 import { requestEvent } from '../telemetry/events.ts';

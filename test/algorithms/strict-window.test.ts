@@ -8,7 +8,7 @@ import { systemClock } from '../../src/core/clock.ts';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import { LocalStrategy } from '../../src/sharing/local-strategy.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Group } from '../../src/sharing/redis/check-batch.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { Check, CounterView, Decision, Reservation } from '../../src/sharing/strategy.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { integerField, messageField, textField } from '../../src/core/protobuf.ts';
 import { seededRandom } from '../../src/core/random.ts';
+import { integerField, messageField, textField } from '../../src/http/protobuf.ts';
 import { readMessage, writeMessage } from '../support/protobuf.ts';
 import { randomRuns } from '../support/random-runs.ts';
 

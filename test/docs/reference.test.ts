@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { configJsonSchema } from '../../src/config/schema.ts';
-import { HTTP_ERRORS } from '../../src/proxy/http/http-errors.ts';
+import { HTTP_ERRORS } from '../../src/http/http-errors.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { startUpstream } from '../support/http.ts';

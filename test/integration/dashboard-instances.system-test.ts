@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
-import type { PeersReport } from '../../src/sharing/replicated/peer-sharing.ts';
+import type { PeersReport } from '../../src/sharing/peers/peer-sharing.ts';
 import { accessibilityErrors } from '../admin/axe.ts';
 import { startAdmin } from '../admin/harness.ts';
 import { openPage, startBrowser, textOf } from '../support/browser.ts';

@@ -1,7 +1,7 @@
 /** `GET /v1/top?fleet=true` on real instances: the sums of all, missing instances, and a Redis failure. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashText } from '../../src/limiter/key.ts';
+import { hashText } from '../../src/request/key.ts';
 import { eventually } from '../support/eventually.ts';
 import { startGateway } from '../support/gateway-process.ts';
 import { startUpstream } from '../support/http.ts';

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { Callers } from '../../src/limiter/callers.ts';
-import { JsonFields } from '../../src/limiter/costs/json-fields.ts';
-import { KeyReader } from '../../src/limiter/key.ts';
-import { Router } from '../../src/proxy/routing/router.ts';
+import { Callers } from '../../src/customers/callers.ts';
+import { Router } from '../../src/proxy/router.ts';
+import { JsonFields } from '../../src/request/json-fields.ts';
+import { KeyReader } from '../../src/request/key.ts';
 import { RawClient } from '../proxy/helpers.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';

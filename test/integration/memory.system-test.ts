@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs';
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
-import { FRAMES, frame, headers, PREFACE } from '../proxy/http/http2/raw-client.ts';
+import { FRAMES, frame, headers, PREFACE } from '../http/http2/raw-client.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { startGateway } from '../support/gateway-process.ts';
 import { request } from '../support/http.ts';

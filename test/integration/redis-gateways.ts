@@ -14,8 +14,8 @@ import { RedisClusterConnection } from '../../src/sharing/redis/redis-cluster-co
 import type { PrimaryAddress, RedisAccess } from '../../src/sharing/redis/redis-connection.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import type { RedisStrategyOptions } from '../../src/sharing/redis/redis-strategy.ts';
-import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
+import type { RedisStrategyOptions } from '../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import { NO_CREDENTIALS } from '../support/redis.ts';

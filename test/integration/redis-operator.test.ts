@@ -1,7 +1,7 @@
 /** Several instances on one Redis from the operator's view: keys, resets, failures and the number of commands. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { hashText } from '../../src/limiter/key.ts';
+import { hashText } from '../../src/request/key.ts';
 import type { RunningApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';

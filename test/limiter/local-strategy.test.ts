@@ -4,7 +4,7 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
-import { LocalStrategy } from '../../src/sharing/local-strategy.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { bench, concurrency, facts, field, limit } from './setup.ts';
 
 function real(limits: readonly LimitConfig[]): { set: LimitSet; clock: VirtualClock } {

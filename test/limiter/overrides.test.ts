@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../src/config/config.ts';
-import { hashText, KeyReader } from '../../src/limiter/key.ts';
 import { overrideLookup } from '../../src/limiter/plans.ts';
+import { hashText, KeyReader } from '../../src/request/key.ts';
 import { API_KEY, IP } from './setup.ts';
 
 const compile = (...parts: KeySource[][]) => new KeyReader(parts, 56);

@@ -4,11 +4,11 @@ import { runAtOnce } from '../../src/core/steps.ts';
 import type { Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import type { LimitedRequest, RequestFields } from '../../src/limiter/key.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
-import { readFields } from '../../src/proxy/routing/request-fields.ts';
+import type { LimitedRequest, RequestFields } from '../../src/request/key.ts';
+import { readFields } from '../../src/request/request-fields.ts';
 import { AsyncStrategy, MemoryStrategy } from './memory-strategy.ts';
 
 export const IP: KeySource = { kind: 'ip' };

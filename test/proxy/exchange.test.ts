@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LimitedRequest } from '../../src/limiter/key.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { LimitedRequest } from '../../src/request/key.ts';
 import {
   DENIED,
   echo,

@@ -15,14 +15,14 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import type { RequestEvent, Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import type { LimitedRequest } from '../../src/limiter/key.ts';
 import type { LimitSet, RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
-import type { DescribedRequest } from '../../src/proxy/routing/normalized-request.ts';
-import { fieldsOf } from '../../src/proxy/routing/normalized-request.ts';
-import type { Route } from '../../src/proxy/routing/router.ts';
+import type { Route } from '../../src/proxy/router.ts';
 import type { ProxySnapshot } from '../../src/proxy/snapshot.ts';
+import type { LimitedRequest } from '../../src/request/key.ts';
+import type { DescribedRequest } from '../../src/request/normalized-request.ts';
+import { fieldsOf } from '../../src/request/normalized-request.ts';
 
 export const SERVER: ServerConfig = {
   ...defaultsOf(serverSettings.settings),

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { connect as connectHttp2 } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { JsonFields } from '../../src/limiter/costs/json-fields.ts';
-import type { LimitedRequest } from '../../src/limiter/key.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import { JsonFields } from '../../src/request/json-fields.ts';
+import type { LimitedRequest } from '../../src/request/key.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from './helpers.ts';
 import {
   DENIED,

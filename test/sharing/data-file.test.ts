@@ -19,7 +19,7 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { DataFile } from '../../src/sharing/data-file.ts';
 import type { SavedCounter } from '../../src/sharing/leaders/types.ts';
-import { LocalStrategy } from '../../src/sharing/local-strategy.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';
 

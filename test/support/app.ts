@@ -2,13 +2,13 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { App } from '../../src/app.ts';
 import type { Address } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
+import { App } from '../../src/runtime/app.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import type { Gateway } from './gateway-process.ts';
 

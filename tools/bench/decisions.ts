@@ -8,16 +8,16 @@
 
 import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
-import { decodeCounters, encodeCounters } from '../../src/cluster/wire/counter-codec.ts';
-import type { CounterMessage } from '../../src/cluster/wire/counter-message.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import { Callers } from '../../src/limiter/callers.ts';
-import { parseClient } from '../../src/limiter/client-id.ts';
-import { ListedKinds } from '../../src/limiter/list-readers.ts';
-import { LocalStrategy } from '../../src/sharing/local-strategy.ts';
-import { Records } from '../../src/sharing/records/records.ts';
+import { Callers } from '../../src/customers/callers.ts';
+import { parseClient } from '../../src/customers/client-id.ts';
+import { ListedKinds } from '../../src/customers/list-readers.ts';
+import { Records } from '../../src/customers/records/records.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
+import { decodeCounters, encodeCounters } from '../../src/sharing/replicated/counter-codec.ts';
+import type { CounterMessage } from '../../src/sharing/replicated/counter-message.ts';
 import { GossipStrategy } from '../../src/sharing/replicated/gossip-strategy.ts';
 import { MeshStrategy } from '../../src/sharing/replicated/mesh-strategy.ts';
 import { Replica } from '../../src/sharing/replicated/replica.ts';

@@ -6,7 +6,7 @@ import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
+import { RedisStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
 

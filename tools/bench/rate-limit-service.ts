@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { END_HEADERS, END_STREAM, FRAMES, frame, PREFACE, uint32 } from '../../test/proxy/http/http2/raw-client.ts';
+import { END_HEADERS, END_STREAM, FRAMES, frame, PREFACE, uint32 } from '../../test/http/http2/raw-client.ts';
 import { eventually } from '../../test/support/eventually.ts';
 import { installServers } from '../../test/support/install-servers.ts';
 import type { RateLimitService } from '../../test/support/rate-limit-service.ts';

@@ -6,14 +6,14 @@ import { createHmac, createSecretKey } from 'node:crypto';
 import { setImmediate as turn } from 'node:timers/promises';
 import { TcpTransport } from '../../src/cluster/transport/tcp-transport.ts';
 import { UdpTransport } from '../../src/cluster/transport/udp-transport.ts';
-import { decodeCounters, encodeCounters } from '../../src/cluster/wire/counter-codec.ts';
-import type { CounterMessage } from '../../src/cluster/wire/counter-message.ts';
 import { Envelope, PeerKey } from '../../src/cluster/wire/envelope.ts';
 import { Messenger } from '../../src/cluster/wire/messenger.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { decodeCounters, encodeCounters } from '../../src/sharing/replicated/counter-codec.ts';
+import type { CounterMessage } from '../../src/sharing/replicated/counter-message.ts';
 
 const ROUNDS = 7;
 const A = { address: '10.0.0.1:7946', incarnation: 1_700_000_000_000 };

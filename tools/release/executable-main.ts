@@ -2,6 +2,6 @@
 import cluster from 'node:cluster';
 import { isMainThread } from 'node:worker_threads';
 
-if (cluster.isWorker) void import('../../src/workers/worker.ts');
+if (cluster.isWorker) void import('../../src/runtime/workers/worker.ts');
 else if (!isMainThread) void import('../../src/config/reload-thread.ts');
 else void import('../../src/main.ts');

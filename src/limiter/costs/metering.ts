@@ -1,8 +1,8 @@
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../core/http.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { LimitedRequest } from '../../request/key.ts';
 import type { AppliedLimit, Evaluation } from '../evaluation.ts';
-import type { LimitedRequest } from '../key.ts';
 import type { Limit } from '../limit.ts';
 import type { Plan, PlannedRate } from '../plans.ts';
 import { costAboveLimit } from '../problem.ts';

@@ -2,8 +2,8 @@ import { Buffer } from 'node:buffer';
 import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';
 import { fieldValue } from '../../core/http.ts';
+import { JsonFields } from '../../request/json-fields.ts';
 import { MAX_COST } from '../limit.ts';
-import { JsonFields } from './json-fields.ts';
 
 const DECODERS = new Map<string, (() => Transform) | undefined>([
   ['gzip', zlib.createGunzip],

@@ -1,5 +1,5 @@
 import type { HeaderChanges } from '../../config/config.ts';
-import { isReadAs } from '../http/http-syntax.ts';
+import { isReadAs } from '../../http/http-syntax.ts';
 
 /**
  * Applies the `requestHeaders` or `responseHeaders` of a route. Also removes other spellings of the names, such as

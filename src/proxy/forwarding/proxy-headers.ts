@@ -1,8 +1,7 @@
 import type { HeaderChanges } from '../../config/config.ts';
 import { UNIX_PEER } from '../../core/ip-address.ts';
-import type { CredentialNames } from '../../limiter/request-decision.ts';
-import type { ClientConnection } from '../http/client-connection.ts';
-import type { RequestHead, ResponseHead } from '../http/http-message.ts';
+import type { ClientConnection } from '../../http/client-connection.ts';
+import type { RequestHead, ResponseHead } from '../../http/http-message.ts';
 import {
   ALLOW_ORIGIN,
   CLIENT_CERTIFICATE,
@@ -29,8 +28,9 @@ import {
   TRAILER,
   TRANSFER_ENCODING,
   UPGRADE,
-} from '../http/http-syntax.ts';
-import { withoutOtherSpellings } from '../routing/credential-spellings.ts';
+} from '../../http/http-syntax.ts';
+import type { CredentialNames } from '../../limiter/request-decision.ts';
+import { withoutOtherSpellings } from '../../request/credential-spellings.ts';
 import { changedFields, without } from './header-changes.ts';
 
 /** What Sluice adds about the client's connection, and which fields it removes. */

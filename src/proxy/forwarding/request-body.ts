@@ -1,11 +1,11 @@
 import { Buffer } from 'node:buffer';
+import { HTTP_ERRORS } from '../../http/http-errors.ts';
+import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
+import { COLLECT_BYTES } from '../../http/http-message.ts';
+import { forwardableTrailers } from '../../http/http-syntax.ts';
+import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Exchange } from '../exchange.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
-import type { BodyConsumer, ClientRequest } from '../http/http-message.ts';
-import { COLLECT_BYTES } from '../http/http-message.ts';
-import { forwardableTrailers } from '../http/http-syntax.ts';
-import type { UpstreamCall } from '../http/upstream-client.ts';
-import type { Route } from '../routing/router.ts';
+import type { Route } from '../router.ts';
 import type { Forwarding } from './forwarding.ts';
 
 /** Chunks are joined in groups of this size, because each costs 100 bytes, and clients can send single bytes. */

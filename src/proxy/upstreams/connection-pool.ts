@@ -1,17 +1,17 @@
 import type { Clock, Timer } from '../../core/clock.ts';
-import { HeldWrites } from '../http/held-writes.ts';
-import type { Http1ConnectionOwner, LastHead } from '../http/http1-client-connection.ts';
-import { Http1ClientConnection } from '../http/http1-client-connection.ts';
-import type { PooledCall } from '../http/pooled-call.ts';
+import { HeldWrites } from '../../http/held-writes.ts';
+import type { Http1ConnectionOwner, LastHead } from '../../http/http1/http1-client-connection.ts';
+import { Http1ClientConnection } from '../../http/http1/http1-client-connection.ts';
+import type { PooledCall } from '../../http/pooled-call.ts';
 import type {
   UpstreamCall,
   UpstreamClient,
   UpstreamClientOptions,
   UpstreamHandler,
   UpstreamRequest,
-} from '../http/upstream-client.ts';
-import type { Origin } from '../http/upstream-socket.ts';
-import { originOf } from '../http/upstream-socket.ts';
+} from '../../http/upstream-client.ts';
+import type { Origin } from '../../http/upstream-socket.ts';
+import { originOf } from '../../http/upstream-socket.ts';
 import { FairShares } from './fair-shares.ts';
 
 /** Idle timeout if the server does not specify one. Below the shortest common default, the 2 s of gunicorn. */

@@ -1,8 +1,13 @@
 import type { Clock, Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
-import type { ClientShare } from '../http/pooled-call.ts';
-import { PooledCall } from '../http/pooled-call.ts';
-import type { UpstreamCall, UpstreamClientOptions, UpstreamHandler, UpstreamRequest } from '../http/upstream-client.ts';
+import type { ClientShare } from '../../http/pooled-call.ts';
+import { PooledCall } from '../../http/pooled-call.ts';
+import type {
+  UpstreamCall,
+  UpstreamClientOptions,
+  UpstreamHandler,
+  UpstreamRequest,
+} from '../../http/upstream-client.ts';
 
 /** What requests need one of: a connection, or a stream. */
 export interface Slot {

@@ -1,8 +1,8 @@
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
-import { IGNORED } from '../http/pooled-call.ts';
-import type { UpstreamCall, UpstreamFailure } from '../http/upstream-client.ts';
+import { IGNORED } from '../../http/pooled-call.ts';
+import type { UpstreamCall, UpstreamFailure } from '../../http/upstream-client.ts';
 import { countsAgainstServer } from './attempts.ts';
 import type { UpstreamServer } from './server-entry.ts';
 import type { UpstreamDeps } from './upstream.ts';

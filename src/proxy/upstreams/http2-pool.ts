@@ -1,16 +1,16 @@
 import type { Clock } from '../../core/clock.ts';
-import type { Http2ConnectionOwner } from '../http/http2/http2-client-connection.ts';
-import { Http2ClientConnection } from '../http/http2/http2-client-connection.ts';
-import type { PooledCall } from '../http/pooled-call.ts';
+import type { Http2ConnectionOwner } from '../../http/http2/http2-client-connection.ts';
+import { Http2ClientConnection } from '../../http/http2/http2-client-connection.ts';
+import type { PooledCall } from '../../http/pooled-call.ts';
 import type {
   UpstreamCall,
   UpstreamClient,
   UpstreamClientOptions,
   UpstreamHandler,
   UpstreamRequest,
-} from '../http/upstream-client.ts';
-import type { Origin } from '../http/upstream-socket.ts';
-import { originOf } from '../http/upstream-socket.ts';
+} from '../../http/upstream-client.ts';
+import type { Origin } from '../../http/upstream-socket.ts';
+import { originOf } from '../../http/upstream-socket.ts';
 import { ConnectionPool } from './connection-pool.ts';
 import { FairShares } from './fair-shares.ts';
 

@@ -6,7 +6,7 @@ import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { followName } from '../../core/dns-names.ts';
 import type { ServerState } from '../../core/telemetry.ts';
-import type { ServerAddress, UpstreamClient } from '../http/upstream-client.ts';
+import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
 import { ConnectionPool } from './connection-pool.ts';
 import { HealthCheck } from './health-check.ts';
 import { Http2Pool } from './http2-pool.ts';

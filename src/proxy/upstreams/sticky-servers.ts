@@ -1,8 +1,8 @@
 import type { KeySource } from '../../config/config.ts';
 import { hash, mix } from '../../core/hash.ts';
 import type { ErrorLog } from '../../core/logger.ts';
-import type { LimitedRequest } from '../../limiter/key.ts';
-import { KeyReader } from '../../limiter/key.ts';
+import type { LimitedRequest } from '../../request/key.ts';
+import { KeyReader } from '../../request/key.ts';
 import type { ServerEntry, UpstreamServer } from './server-entry.ts';
 
 /**

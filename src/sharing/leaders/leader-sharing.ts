@@ -6,7 +6,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { redisKeys } from '../redis/redis-keys.ts';
-import { RedisStrategy } from '../redis/redis-strategy.ts';
+import { RedisStrategy } from '../remote/remote-strategy.ts';
 import { Holdings } from './holdings.ts';
 import { Ledger } from './ledger.ts';
 import { listOf, PeerLink } from './peer-link.ts';

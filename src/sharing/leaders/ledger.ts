@@ -14,7 +14,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
-import type { LeaseRequest } from '../redis/lease.ts';
+import type { LeaseRequest } from '../remote/lease.ts';
 import type { Json, SavedCounter } from './types.ts';
 import { PARTITIONS } from './types.ts';
 

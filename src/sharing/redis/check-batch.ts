@@ -3,8 +3,8 @@ import type { Policy } from '../../algorithms/algorithm.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
 import { StoreError } from '../../core/errors.ts';
+import type { LeaseRequest } from '../remote/lease.ts';
 import type { Check, Decision, Reservation } from '../strategy.ts';
-import type { LeaseRequest } from './lease.ts';
 
 /** Numbers the policies of one call, so that each is sent only once. */
 export class PolicyTable {

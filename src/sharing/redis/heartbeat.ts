@@ -1,9 +1,9 @@
 import type { Timer } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
+import type { RedisNodeOptions } from '../remote/store-node.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
-import type { RedisNodeOptions } from './redis-node.ts';
 
 export interface HeartbeatOptions extends Pick<RedisNodeOptions, 'clock' | 'runner' | 'keys'> {
   /** Unique name of this instance. */

@@ -1,5 +1,5 @@
 import type { Peer } from '../../cluster/cluster.ts';
-import type { BucketCounts, CounterMessage, Counts, OriginCounts } from '../../cluster/wire/counter-message.ts';
+import type { BucketCounts, CounterMessage, Counts, OriginCounts } from './counter-message.ts';
 import { addTo, ReplicaPeer } from './peer-counts.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaBucket } from './replica-counter.ts';

@@ -1,6 +1,6 @@
 import type { Peer } from '../../cluster/cluster.ts';
-import type { Counts } from '../../cluster/wire/counter-message.ts';
-import { MAX_LEVEL } from '../../cluster/wire/counter-message.ts';
+import type { Counts } from './counter-message.ts';
+import { MAX_LEVEL } from './counter-message.ts';
 import { isSubtree, positionOf, sharedLevels } from './subtrees.ts';
 
 /** Up to this number of peers, a linear search is as fast as a lookup. */

@@ -1,6 +1,6 @@
-import type { BucketId, Counts } from '../../cluster/wire/counter-message.ts';
-import { MAX_LEVEL } from '../../cluster/wire/counter-message.ts';
 import type { CounterEntry } from '../counter-map.ts';
+import type { BucketId, Counts } from './counter-message.ts';
+import { MAX_LEVEL } from './counter-message.ts';
 import type { FairShare, Propagation } from './fair-share.ts';
 import type { PeerCounts } from './peer-counts.ts';
 

@@ -1,7 +1,7 @@
 import type { Peer } from '../../cluster/cluster.ts';
-import type { BucketId, CounterMessage, OriginCounts } from '../../cluster/wire/counter-message.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
+import type { BucketId, CounterMessage, OriginCounts } from './counter-message.ts';
 import type { ReplicaPeer } from './peer-counts.ts';
 import { PeerCounts, ReplicaPeers } from './peer-counts.ts';
 import type { ReplicaBucket } from './replica-counter.ts';

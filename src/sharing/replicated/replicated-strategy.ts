@@ -1,5 +1,4 @@
 import type { Channel, Member, Membership, Peer } from '../../cluster/cluster.ts';
-import type { CounterMessage } from '../../cluster/wire/counter-message.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { PeerError, StoreError, WireError } from '../../core/errors.ts';
@@ -9,6 +8,7 @@ import type { ReplicatedSharing } from '../../core/types.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters, UNAVAILABLE } from '../strategy.ts';
+import type { CounterMessage } from './counter-message.ts';
 import { Delta } from './delta.ts';
 import type { Rank } from './fair-share.ts';
 import { Replica } from './replica.ts';

@@ -1,5 +1,5 @@
-import { MAX_LEVEL } from '../../cluster/wire/counter-message.ts';
 import { hash } from '../../core/hash.ts';
+import { MAX_LEVEL } from './counter-message.ts';
 
 /**
  * Instances have positions in a tree, so that counts can be added up by subtree. A position has 32 bits, and each two of

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
-import type { BucketId, CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
-import { MAX_LEVEL } from '../../../src/cluster/wire/counter-message.ts';
+import type { BucketId, CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
+import { MAX_LEVEL } from '../../../src/sharing/replicated/counter-message.ts';
 
 const whole = fc.oneof(
   fc.nat({ max: 300 }),

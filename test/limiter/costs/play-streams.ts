@@ -2,7 +2,7 @@ import { Buffer } from 'node:buffer';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import { loadSharing } from '../../../src/create-limiter.ts';
+import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
 import { Instance } from '../../../tools/lab/simulation/instance.ts';

@@ -14,9 +14,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import type { LimitSet, Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { END_STREAM, FRAMES, frame, headers, RawHttp2Client } from '../../http/http2/raw-client.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { DENIED, limitSet, RawClient, route, startGateway, until } from '../helpers.ts';
-import { END_STREAM, FRAMES, frame, headers, RawHttp2Client } from '../http/http2/raw-client.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';
 type IncomingRequest = http.IncomingMessage | http2.Http2ServerRequest;

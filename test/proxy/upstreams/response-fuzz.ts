@@ -11,10 +11,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
-import { FrameReader } from '../../../src/proxy/http/http2/frames.ts';
-import { HpackDecoder } from '../../../src/proxy/http/http2/hpack.ts';
+import { FrameReader } from '../../../src/http/http2/frames.ts';
+import { HpackDecoder } from '../../../src/http/http2/hpack.ts';
+import {
+  END_HEADERS,
+  END_STREAM,
+  FRAMES,
+  frame,
+  get,
+  headerBlock,
+  PREFACE,
+  uint32,
+} from '../../http/http2/raw-client.ts';
 import { RawClient, startGateway, startRawUpstream, until } from '../helpers.ts';
-import { END_HEADERS, END_STREAM, FRAMES, frame, get, headerBlock, PREFACE, uint32 } from '../http/http2/raw-client.ts';
 
 /** In random responses: the path of the request, without the slash. */
 const TOKEN = '<token>_';

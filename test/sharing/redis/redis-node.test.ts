@@ -7,11 +7,11 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import type { CircuitState } from '../../../src/sharing/redis/circuit-breaker.ts';
 import type { LuaScript, ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
-import { RedisNode } from '../../../src/sharing/redis/redis-node.ts';
-import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
+import type { CircuitState } from '../../../src/sharing/remote/circuit-breaker.ts';
+import { RedisStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { RedisNode } from '../../../src/sharing/remote/store-node.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { checkOf, forever } from '../../integration/redis-gateways.ts';
 

@@ -1,7 +1,7 @@
 /** Gossip relays the counts of peers until nearly all instances have them. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
+import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
 import { Replica } from '../../../src/sharing/replicated/replica.ts';
 

@@ -14,7 +14,7 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
-import { PeerSharing } from '../../../src/sharing/replicated/peer-sharing.ts';
+import { PeerSharing } from '../../../src/sharing/peers/peer-sharing.ts';
 import { freePort } from '../../support/free-port.ts';
 
 function peersOf(peers: object): PeersConfig {

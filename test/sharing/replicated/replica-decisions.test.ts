@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { LocalStrategy } from '../../../src/sharing/local-strategy.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision } from '../../../src/sharing/strategy.ts';
 import { check } from '../../conformance/strategy.ts';
 import { randomRuns } from '../../support/random-runs.ts';

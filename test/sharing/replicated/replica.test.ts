@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
+import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
 import type { ReplicaOptions } from '../../../src/sharing/replicated/replica.ts';
 import { Replica } from '../../../src/sharing/replicated/replica.ts';

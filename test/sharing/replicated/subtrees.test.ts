@@ -1,8 +1,8 @@
 /** Totals of subtrees. The histories are those that break simpler versions. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
 import { seededRandom } from '../../../src/core/random.ts';
+import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
 import { Replica } from '../../../src/sharing/replicated/replica.ts';
 import { levelsFor, positionOf, sharedLevels, subtreeAt } from '../../../src/sharing/replicated/subtrees.ts';

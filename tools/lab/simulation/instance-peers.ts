@@ -1,8 +1,6 @@
 import type { Member, Membership, Peer } from '../../../src/cluster/cluster.ts';
 import { Swim } from '../../../src/cluster/membership/swim.ts';
 import { untilReached } from '../../../src/cluster/membership/until-reached.ts';
-import { decodeCounters, encodeCounters } from '../../../src/cluster/wire/counter-codec.ts';
-import type { CounterMessage } from '../../../src/cluster/wire/counter-message.ts';
 import type { Config } from '../../../src/config/config.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import type { Random } from '../../../src/core/random.ts';
@@ -12,6 +10,8 @@ import type { SharingName } from '../../../src/core/types.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import { LeaderSharing } from '../../../src/sharing/leaders/leader-sharing.ts';
 import { RegisteredCandidates } from '../../../src/sharing/leaders/registered-candidates.ts';
+import { decodeCounters, encodeCounters } from '../../../src/sharing/replicated/counter-codec.ts';
+import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { GossipStrategy } from '../../../src/sharing/replicated/gossip-strategy.ts';
 import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
 import type { CounterCodec, ReplicatedStrategy } from '../../../src/sharing/replicated/replicated-strategy.ts';

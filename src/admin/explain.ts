@@ -1,0 +1,61 @@
+import { SluiceError } from '../core/errors.ts';
+import { HTTP_ERRORS } from '../http/http-errors.ts';
+import type { Explanation } from '../limiter/request-decision.ts';
+import type { Route, Router } from '../proxy/router.ts';
+import { redirectLocation } from '../proxy/target-path.ts';
+import type { NormalizedRequest } from '../request/normalized-request.ts';
+import { fieldsOf, normalizeDescribed } from '../request/normalized-request.ts';
+
+/** The input of `sluice explain` and `POST /v1/explain`. */
+export interface ExplainedRequest {
+  readonly method: string;
+  /** Absolute. */
+  readonly url: string;
+  /** Names in lower case. */
+  readonly headers: Readonly<Record<string, string | readonly string[]>>;
+  /** undefined: 127.0.0.1. */
+  readonly clientIp: string | undefined;
+}
+
+/**
+ * Explains how the gateway would handle the request if it came from `clientIp`. Does not charge any counter.
+ *
+ * @throws SluiceError SLUICE_USAGE if the gateway would respond with 400
+ */
+export function explainRequest(router: Router, { method, url, headers, clientIp }: ExplainedRequest): Explanation {
+  // Do not use `URL`, because it would normalize the host and path before the gateway does.
+  const [, authority = '', rest = ''] = /^https?:\/\/([^/?#]*)([^#]*)/i.exec(url) ?? [];
+  const described = {
+    method,
+    target: rest.startsWith('/') ? rest : `/${rest}`,
+    fields: fieldsOf({ ...headers, host: joined(headers['host']) ?? (authority === '' ? undefined : authority) }),
+    peer: clientIp ?? '127.0.0.1',
+  };
+  const request = normalizeDescribed(described, router.trustedProxies);
+  const route = router.find(request);
+  const { error } = request;
+  if (error !== undefined && error !== HTTP_ERRORS.noRoute) throw new SluiceError('SLUICE_USAGE', error.detail);
+  const denial = route?.limits.denies(request);
+  const denied = denial instanceof Promise ? undefined : denial?.response;
+  return {
+    method,
+    host: request.host,
+    path: request.path,
+    clientIp: request.clientIp,
+    route: route?.name,
+    upstream: route?.upstream,
+    response: denied ? `${denied.status} ${denied.detail}` : route && ownResponseOf(request, route),
+    limits: route === undefined || denied ? [] : route.limits.explain(request),
+  };
+}
+
+function ownResponseOf(request: NormalizedRequest, route: Route): string | undefined {
+  const { redirect, respond } = route;
+  return redirect === undefined
+    ? respond && String(respond.status)
+    : `${redirect.status} to ${redirectLocation(request, route)}`;
+}
+
+function joined(value: string | readonly string[] | undefined): string | undefined {
+  return typeof value === 'object' ? value.join(', ') : value;
+}

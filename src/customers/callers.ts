@@ -1,0 +1,191 @@
+import type { Config, LimitConfig } from '../config/config.ts';
+import { formatPart } from '../config/value-types.ts';
+import type { Denial } from '../limiter/plans.ts';
+import { badRequest, invalidToken, keyBlocked, tooManyTokens } from '../limiter/problem.ts';
+import type { LimitedRequest } from '../request/key.ts';
+import { AmbiguousField, checkCredential, isAuthorization } from '../request/key.ts';
+import type { ClientReader } from './client-id.ts';
+import { clientId, clientReader, parseClient } from './client-id.ts';
+import type { Token, Tokens } from './jwt-verifier.ts';
+import type { ListedKinds, ListReaders } from './list-readers.ts';
+import { listReadersOf } from './list-readers.ts';
+import type { Records } from './records/records.ts';
+
+/** Who sends a request, as far as the configuration and records identify it. */
+export interface Caller {
+  /** The claims of a valid token. */
+  claims?: ReadonlyMap<string, string> | undefined;
+  /** The keys for tokens have never been loaded, so `onFailure` of the limits that need the token decides. */
+  isUnverified?: boolean;
+  /** The denial is the 401 for an invalid token, which is charged to the client address. */
+  hasInvalidToken?: boolean;
+  customer: Customer | undefined;
+  /** No limit applies. */
+  isExempt: boolean;
+  /** For blocked clients and invalid tokens. */
+  denial: Denial | undefined;
+}
+
+/** What the limits of a route need to know about a caller. */
+export interface CallerNeeds {
+  /** A limit reads the token, if only in shadow mode. */
+  readonly readsToken: boolean;
+  /** An enforced limit reads the token, so an invalid token is an error. */
+  readonly enforcesToken: boolean;
+  /** An enforced limit depends on the record of the customer. */
+  readonly enforcesCustomer: boolean;
+}
+
+/** The record of a customer. */
+export interface Customer {
+  readonly plan?: string;
+  readonly label?: string;
+  readonly team?: string;
+  /** Day on which the months of calendar rates begin. */
+  readonly firstDay?: number;
+  readonly expires?: string;
+}
+
+export interface CallersDeps {
+  readonly records: Records;
+  readonly listedKinds: ListedKinds;
+  /** undefined: the configuration has no `jwt`. */
+  readonly tokens?: Pick<Tokens, 'read'> | undefined;
+}
+
+/** Identifies the senders of requests. */
+export class Callers {
+  readonly #deps: CallersDeps;
+  /** The IDs of the first source that a request has. With all of them, a client could add a credential for its plan. */
+  readonly #customer: ClientReader;
+  /** Whether the Authorization header can identify a customer. */
+  readonly #hasCustomersInAuthorization: boolean;
+  /** Whether a claim of the token can identify a customer. */
+  readonly #hasCustomersInToken: boolean;
+  /** The records of clients in the configuration. */
+  readonly #listed: ReadonlyMap<string, Customer>;
+  /** The readers, and the IDs of the records for which they were created. */
+  #cached: { readonly examples: readonly string[]; readonly readers: ListReaders } | undefined;
+
+  constructor({ block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>, deps: CallersDeps) {
+    this.#deps = deps;
+    const readers = customers.map((source) => clientReader('c:', source));
+    this.#hasCustomersInAuthorization = customers.some((source) => source.kind === 'jwt' || isAuthorization(source));
+    this.#customer = (request) => {
+      for (const read of readers) {
+        const ids = read(request);
+        if (ids.length > 0) return ids;
+      }
+      return [];
+    };
+    const ids = [...block.map((client) => `b:${clientId(client)}`), ...exempt.map((client) => `e:${clientId(client)}`)];
+    this.#listed = new Map(ids.map((id) => [id, {}]));
+    this.#hasCustomersInToken = customers.some(({ kind }) => kind === 'jwt');
+  }
+
+  /** How to find the clients that are blocked or exempt now, in the configuration or by a record. */
+  get #readers(): ListReaders {
+    const examples = this.#deps.listedKinds.examples();
+    if (this.#cached?.examples !== examples) {
+      this.#cached = { examples, readers: listReadersOf([...this.#listed.keys(), ...examples]) };
+    }
+    return this.#cached.readers;
+  }
+
+  /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
+  isNeeded(needs: CallerNeeds): boolean {
+    const { records, tokens } = this.#deps;
+    const listed = records.size + this.#listed.size;
+    return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
+  }
+
+  /** Whether some clients are known by their API key, so that other spellings of its header must not be forwarded. */
+  get hasCredentials(): boolean {
+    return this.#readers.hasCredentials;
+  }
+
+  /** Identifies the caller, and sets it on the request. Throws or rejects only after a bug. */
+  find(request: LimitedRequest, needs: CallerNeeds): Caller | Promise<Caller> {
+    try {
+      const token = this.#readToken(request, needs);
+      if (!(token instanceof Promise)) return this.#identify(request, token, needs);
+      return token.then((read) => this.#identify(request, read, needs)).catch((error) => denyAmbiguous(request, error));
+    } catch (error) {
+      // Shadow limits never deny requests.
+      const isShadow = needs.readsToken && !needs.enforcesToken;
+      if (isShadow) return this.find(request, { ...needs, readsToken: false });
+      return denyAmbiguous(request, error);
+    }
+  }
+
+  /** @throws AmbiguousField */
+  #readToken(request: LimitedRequest, needs: CallerNeeds): Token | Promise<Token> {
+    const { tokens } = this.#deps;
+    if (this.#dependsOnAuthorization(needs)) {
+      checkCredential('authorization', request.header('authorization'));
+    }
+
+    if (tokens === undefined) return 'absent';
+    const isRead = needs.readsToken || this.#hasCustomersInToken || this.#readers.needsToken;
+    return isRead ? tokens.read(request.header('authorization'), request.clientIp) : 'absent';
+  }
+
+  /** Whether a client could pass a block or an enforced limit by hiding who it is. */
+  #dependsOnAuthorization({ enforcesToken, enforcesCustomer }: CallerNeeds): boolean {
+    if (enforcesToken || this.#readers.blocksTokens) return true;
+    return enforcesCustomer && this.#hasCustomersInAuthorization;
+  }
+
+  #identify(request: LimitedRequest, token: Token, needs: CallerNeeds): Caller {
+    const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
+    const invalid = typeof token === 'object' && 'problem' in token ? token : undefined;
+    const isUnverified = token === 'unavailable';
+    const caller: Caller = { claims, isUnverified, customer: undefined, isExempt: false, denial: undefined };
+    // Keys by `jwt` and `customer` read it there.
+    request.caller = caller;
+
+    const { records } = this.#deps;
+    const { blocked, exempt } = this.#readers;
+    if (records.size > 0) caller.customer = this.#find([this.#customer], request);
+    if (this.#find(blocked, request)) {
+      caller.denial = { response: keyBlocked(), headers: [] };
+      return caller;
+    }
+
+    caller.isExempt = this.#find(exempt, request) !== undefined;
+    // A misspelled token could be that of a blocked user, and the application could accept it.
+    const isEnforced = invalid?.isMisspelled ? this.#dependsOnAuthorization(needs) : needs.enforcesToken;
+    if (invalid !== undefined && isEnforced) {
+      caller.denial = invalidToken(invalid.problem);
+      caller.hasInvalidToken = true;
+    } else if (token === 'busy' && this.#dependsOnAuthorization(needs)) {
+      caller.denial = tooManyTokens();
+    }
+    return caller;
+  }
+
+  /** The first record of the request. */
+  #find(readers: Iterable<ClientReader>, request: LimitedRequest): Customer | undefined {
+    for (const read of readers) {
+      for (const id of read(request)) {
+        const record = this.#listed.get(id) ?? this.#deps.records.read<Customer>(id);
+        if (record !== undefined) return record;
+      }
+    }
+    return undefined;
+  }
+}
+
+/** The record of the customer with this key of a limit. */
+export function customerWith(key: string, limit: LimitConfig, records: Records): Customer | undefined {
+  if (records.size === 0) return undefined;
+  const client = parseClient(`${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
+  return 'value' in client ? records.read<Customer>(`c:${client.value}`) : undefined;
+}
+
+function denyAmbiguous(request: LimitedRequest, error: unknown): Caller {
+  if (!(error instanceof AmbiguousField)) throw error;
+  const denial = { response: badRequest('ambiguous_credential', error.message), headers: [] };
+  request.caller = { customer: undefined, isExempt: false, denial };
+  return request.caller;
+}

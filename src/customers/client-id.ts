@@ -1,0 +1,158 @@
+/**
+ * The IDs of clients that are blocked, exempt or customers: `ip=203.0.113.0/24`, `jwt:sub=42`, `credential=sha256=…`.
+ * They contain neither spaces nor credentials. `credential` is an API key or token, wherever a request contains it.
+ */
+import type { Reading } from '../config/addresses.ts';
+import type { ClientPattern, KeySource } from '../config/config.ts';
+import { formatSource, readClient, readKeyPart } from '../config/value-types.ts';
+import { ipv4Bits } from '../core/ip-address.ts';
+import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
+import type { LimitedRequest } from '../request/key.ts';
+import {
+  CREDENTIALS,
+  checkCredential,
+  countedAddress,
+  escapeValue,
+  hashText,
+  isAuthorization,
+  isCredential,
+  KeyReader,
+  readerOf,
+  remembered,
+  withoutBearer,
+} from '../request/key.ts';
+
+/** Reads a client as written in `block`, or its ID. */
+export function parseClient(text: string): Reading<string> {
+  const client = readClient(text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key='));
+  return 'error' in client ? client : { value: clientId(client.value) };
+}
+
+export function clientId({ source, value }: ClientPattern): string {
+  if (source.kind === 'ip') {
+    const [address = '', length = ''] = value.split('/');
+    const isSingle = length === '' || length === (address.includes(':') ? '128' : '32');
+    return `ip=${isSingle ? address : networkOf(address, Number(length))}`;
+  }
+  const key = new KeyReader([[source]], 128);
+  const text = key.normalize(value);
+  return kindOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
+}
+
+function kindOf(source: KeySource): string {
+  return isCredential(source) ? 'credential=' : `${formatSource(source)}=`;
+}
+
+/** Returns the IDs of the records that a request could have by its sources. */
+export type ClientReader = (request: LimitedRequest) => readonly string[];
+
+/** The prefix length that keeps all bits of an IPv6 address. */
+const WHOLE_IPV6_ADDRESS = 128;
+
+/**
+ * Reads the IDs of a client from one source.
+ *
+ * @param list what the IDs of records begin with
+ */
+export function clientReader(list: string, source: KeySource): ClientReader {
+  const read = readerOf(source, WHOLE_IPV6_ADDRESS);
+  const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
+  const kind = list + kindOf(source);
+  const idsOf = remembered((value) => {
+    const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
+    const bare = isCredential(source) ? withoutBearer(text) : text;
+    // The keys of a limit by `header:authorization` include `Bearer`.
+    return [...new Set([bare, text])].map((each) => kind + key.idOf(each));
+  });
+  return (request) => {
+    const value = read(request);
+    return value ? idsOf(value) : NO_IDS;
+  };
+}
+
+const NO_IDS: readonly string[] = [];
+
+/** Reads the IDs of all readers. */
+function combined(readers: readonly ClientReader[]): ClientReader {
+  return (request) => {
+    let ids = NO_IDS;
+    for (const read of readers) {
+      const more = read(request);
+      if (more.length > 0) ids = ids.length === 0 ? more : [...ids, ...more];
+    }
+    return ids;
+  };
+}
+
+/**
+ * More headers in which a blocked key is found. CGI and PHP read the first two as `api_key` and
+ * `access_token`; Azure, Kong and Google use `api-key`, `apikey` and `x-goog-api-key`.
+ */
+const MORE_KEY_HEADERS = ['api-key', 'access-token', 'apikey', 'x-goog-api-key'];
+
+/**
+ * The query parameters in which a blocked key is found under any spelling, such as `apiKey`. Google
+ * uses `key`. Applications use that name for other data, too, so repeating it is not an error.
+ */
+const KEY_PARAMETERS = ['api_key', 'access_token', 'key'];
+
+/**
+ * Reads the IDs under which any key in a request could be blocked. Unlike exemptions and customers,
+ * blocks apply to all that an application could take as a key.
+ */
+function blockedKeyReader(list: string): ClientReader {
+  const idsOf = remembered((value) => {
+    const asSent = [value, canonicalAuthorization(value)];
+    const texts = new Set([...asSent, ...possibleKeys(value).flatMap(countedSpellings)]);
+    return Array.from(texts, (text) => `${list}credential=${hashText(escapeValue(text))}`);
+  });
+
+  const headers = MORE_KEY_HEADERS.map((name) => ({ kind: 'header' as const, name }));
+  const readers = [...CREDENTIALS, ...headers].map(({ kind, name }): ClientReader => {
+    return (request) => {
+      const value = request[kind](name);
+      if (kind === 'header') checkCredential(name, value);
+      return value ? idsOf(value) : NO_IDS;
+    };
+  });
+  const inQuery: ClientReader = (request) => request.queryValues(KEY_PARAMETERS).flatMap((value) => idsOf(value));
+  return combined([...readers, inQuery]);
+}
+
+/**
+ * The values by which limits can count an API key. The dashboard blocks the hash of one of them.
+ */
+function countedSpellings(key: string): readonly string[] {
+  return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
+}
+
+/** What a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a kind. */
+export function kindOfClient(id: string): string {
+  if (!id.startsWith('ip=')) return id.slice(0, id.indexOf('='));
+  const [, length = ''] = id.split('/');
+  return `ip/${length}`;
+}
+
+/** Reads those IDs of requests that `id` could be equal to. */
+export function readerLike(list: string, id: string): ClientReader {
+  if (id.startsWith('ip=')) {
+    const [, length] = id.split('/');
+    const idsOf = remembered((ip) => [`${list}ip=${length ? networkOf(ip, Number(length)) : ip}`]);
+    return ({ clientIp }) => idsOf(clientIp);
+  }
+  const kind = kindOfClient(id);
+  if (kind === 'credential' && list === 'b:') return blockedKeyReader(list);
+
+  const part = readKeyPart(kind);
+  const named = 'value' in part ? part.value : [];
+  const sources = kind === 'credential' ? CREDENTIALS : named;
+  return combined(sources.map((source) => clientReader(list, source)));
+}
+
+/** The address block of this length that contains the address. */
+function networkOf(address: string, length: number): string {
+  if (address.includes(':')) return countedAddress(address, length);
+  const size = 2 ** (32 - length);
+  const first = Math.floor(ipv4Bits(address) / size) * size;
+  return `${[24, 16, 8, 0].map((shift) => Math.floor(first / 2 ** shift) % 256).join('.')}/${length}`;
+}

@@ -1,0 +1,139 @@
+/**
+ * Gets limits from an xDS server, such as Envoy Gateway, with the "state of the world" variant of
+ * the protocol: each response has all limits, and the client accepts or rejects it as a whole
+ * (envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol).
+ */
+import { Buffer } from 'node:buffer';
+import type { ClientHttp2Stream } from 'node:http2';
+import { connect } from 'node:http2';
+import type { ReloadReport } from '../admin/admin-deps.ts';
+import { formatAddress } from '../config/addresses.ts';
+import type { XdsSettings } from '../config/config.ts';
+import type { Clock } from '../core/clock.ts';
+import { reasonOf } from '../core/errors.ts';
+import type { Logger } from '../core/logger.ts';
+import { ErrorLog } from '../core/logger.ts';
+import type { DiscoveryResponse } from './generated/xds_pb.ts';
+import { PREFIX_BYTES } from './grpc-service.ts';
+import type { DomainConfig } from './limit-tree.ts';
+import { MalformedMessageError, readDiscoveryResponse, readDomains, writeDiscoveryRequest } from './xds-messages.ts';
+
+const HEADER = {
+  ':method': 'POST',
+  ':path': '/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources',
+  'content-type': 'application/grpc',
+  te: 'trailers',
+};
+const RETRY_MS = 3_000;
+/** TCP keep-alive notices that the machine of the server has lost power. */
+const KEEP_ALIVE_MS = 30_000;
+/** The position of the length in the prefix of a gRPC message. */
+const LENGTH_OFFSET = 1;
+
+/** Applies the limits of a response. The server receives the errors of the report. */
+type ApplyLimits = (domains: readonly DomainConfig[]) => Promise<ReloadReport>;
+
+interface XdsClientDeps {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Applies the limits of the server and their changes until `signal` aborts. Connects again after
+ * any failure.
+ *
+ * @param settings is called for each connection, because certificates change
+ */
+export async function runXdsClient(
+  settings: () => XdsSettings,
+  apply: ApplyLimits,
+  { clock, logger, signal }: XdsClientDeps,
+): Promise<void> {
+  const errorLog = new ErrorLog(clock, logger);
+  const subscription = new Subscription(apply, logger);
+  while (!signal.aborted) {
+    const { server, tls, node } = settings();
+    const session = connect(`${tls ? 'https' : 'http'}://${formatAddress(server)}`, { ...tls });
+    session.on('connect', (_, socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
+    const stream = session.request(HEADER, { signal });
+    // Errors are handled below, because reading from the stream throws them, too.
+    for (const source of [session, stream]) source.on('error', () => {});
+
+    let reason = 'the server has ended the stream';
+    try {
+      await subscription.follow(stream, node);
+    } catch (error) {
+      if (!(error instanceof MalformedMessageError)) errorLog.reportIfBug('xDS client', error);
+      reason = reasonOf(error);
+    }
+    session.destroy();
+    if (signal.aborted) return;
+
+    logger.warn({ server: formatAddress(server), reason }, 'no connection to the xDS server');
+    await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
+  }
+}
+
+/** Answers the responses of the server, and remembers the accepted version across connections. */
+class Subscription {
+  readonly #apply: ApplyLimits;
+  readonly #logger: Logger;
+  #version = '';
+
+  constructor(apply: ApplyLimits, logger: Logger) {
+    this.#apply = apply;
+    this.#logger = logger;
+  }
+
+  /** Subscribes, and accepts or rejects each response until the stream ends. */
+  async follow(stream: ClientHttp2Stream, node: string): Promise<void> {
+    const send = (nonce: string, errors: readonly string[]): void => {
+      const request = writeDiscoveryRequest({ node, version: this.#version, nonce, errors });
+      stream.write(withPrefix(request));
+    };
+
+    send('', []);
+    for await (const message of messagesOf(stream)) {
+      const response = readDiscoveryResponse(message);
+      const errors = await this.#applyResponse(response);
+      if (errors.length === 0) this.#version = response.versionInfo;
+      send(response.nonce, errors);
+    }
+  }
+
+  /** Returns why the limits were rejected, or no errors if they apply now. */
+  async #applyResponse(response: DiscoveryResponse): Promise<readonly string[]> {
+    try {
+      const { errors = [] } = await this.#apply(readDomains(response));
+      return errors;
+    } catch (error) {
+      if (!(error instanceof MalformedMessageError)) throw error;
+
+      const fields = { version: response.versionInfo, reason: error.message };
+      this.#logger.warn(fields, 'limits of the xDS server rejected');
+      return [error.message];
+    }
+  }
+}
+
+function withPrefix(message: Uint8Array): Buffer {
+  const prefix = Buffer.alloc(PREFIX_BYTES);
+  prefix.writeUInt32BE(message.length, LENGTH_OFFSET);
+  return Buffer.concat([prefix, message]);
+}
+
+/** Splits the body of a gRPC stream into its messages, without their prefixes. */
+async function* messagesOf(body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of body) {
+    bytes = Buffer.concat([bytes, chunk]);
+    while (bytes.length >= PREFIX_BYTES) {
+      const end = PREFIX_BYTES + bytes.readUInt32BE(LENGTH_OFFSET);
+      if (bytes.length < end) break;
+
+      yield bytes.subarray(PREFIX_BYTES, end);
+      bytes = bytes.subarray(end);
+    }
+  }
+}

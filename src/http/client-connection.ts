@@ -1,0 +1,156 @@
+import type { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import type { Clock } from '../core/clock.ts';
+import type { CidrSet } from '../core/ip-address.ts';
+import { canonicalIp, UNIX_PEER } from '../core/ip-address.ts';
+import type { Telemetry } from '../core/telemetry.ts';
+import type { ReadingLimits } from './arrival-timer.ts';
+import type { OpenConnection } from './connection-limits.ts';
+import type { HttpError } from './http-errors.ts';
+import { rawErrorResponse } from './http-errors.ts';
+import type { ClientRequest, ClientResponse, ResponseContext } from './http-message.ts';
+
+/** Memory of a TLS session, measured with OpenSSL 3.5. */
+const TLS_BYTES = 40_000;
+
+/** One connection of a client, whatever protocol it speaks. */
+export class ClientConnection {
+  /** Where requests are read from: the connection itself, or its content as decrypted by TLS. */
+  socket: Socket;
+  /** Address of the client or of the proxy in front, in canonical form, or `UNIX_PEER`. */
+  peer: string;
+  registration: OpenConnection;
+  protocol: ConnectionProtocol | undefined = undefined;
+  /** Of the requests. */
+  scheme: 'http' | 'https' = 'http';
+  /** Verified by TLS. */
+  certificate: ClientCertificate | undefined = undefined;
+  /** The response to all requests; undefined: they are served. */
+  refusal: HttpError | undefined = undefined;
+  /** All requests are redirected to HTTPS. */
+  isRedirected = false;
+  #isTrusted = false;
+  #trustedIn: CidrSet | undefined = undefined;
+
+  constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>) {
+    this.socket = socket;
+    // A connection that is already closed has no address. Its requests end before they are counted.
+    this.peer = canonicalIp(socket.remoteAddress ?? '') ?? (socket.localAddress === undefined ? UNIX_PEER : '0.0.0.0');
+    this.registration = owner.register(this);
+    // Every error is followed by `close`.
+    socket.on('error', () => {});
+    socket.on('close', () => {
+      this.registration.remove();
+      this.protocol?.closed();
+    });
+  }
+
+  /** No request is being served. */
+  get idle(): boolean {
+    return this.protocol?.idle ?? true;
+  }
+
+  /** Bytes held for its requests and responses, and for TLS. */
+  get buffered(): number {
+    if (this.socket.destroyed) return 0;
+    return (this.protocol?.buffered ?? 0) + (this.scheme === 'https' ? TLS_BYTES : 0);
+  }
+
+  /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
+  evict(excess: number): void {
+    this.protocol?.evict(excess);
+  }
+
+  /** The peer is a proxy that forwards everything on this connection for one client. @param address canonical */
+  assignTo(address: string, owner: Pick<ConnectionOwner, 'register'>): void {
+    this.registration.remove();
+    this.peer = address;
+    this.#trustedIn = undefined;
+    this.registration = owner.register(this);
+  }
+
+  /** Responds to input that is not a valid request, and closes the connection. Without input, only closes it. */
+  reject(error: HttpError, owner: ConnectionOwner, start = ''): void {
+    const { socket } = this;
+    if (socket.bytesRead > 0) {
+      if (socket.writable) socket.write(rawErrorResponse(error, owner.httpDate()), 'latin1');
+      owner.invalidRequest(this, error, start);
+    }
+    socket.destroySoon();
+  }
+
+  /** The TLS handshake is complete. */
+  encrypt(socket: TLSSocket): void {
+    this.socket = socket;
+    this.scheme = 'https';
+    // Every error is followed by `close`.
+    socket.on('error', () => {});
+  }
+
+  /** Whether the peer is a trusted proxy; cached for each set. */
+  trustedBy(trusted: CidrSet): boolean {
+    if (this.#trustedIn !== trusted) {
+      this.#trustedIn = trusted;
+      this.#isTrusted = trusted.contains(this.peer);
+    }
+    return this.#isTrusted;
+  }
+}
+
+export interface ClientCertificate {
+  /** As in RFC 4514: `CN=alice,O=Example`. */
+  readonly subject: string;
+  /** Value of the Client-Cert field (RFC 9440). */
+  readonly field: string;
+}
+
+/** What reads a connection now: the PROXY protocol and the TLS handshake, as configured, and then the requests. */
+export interface ConnectionProtocol {
+  readonly idle: boolean;
+  readonly buffered: number;
+  evict(excess: number): void;
+  /** Closes the connection while it is idle. */
+  close(): void;
+  /** The connection is closed. */
+  closed(): void;
+  /** @param slackMs how much too early the recorded times may be */
+  checkTimeouts(now: number, slackMs: number): void;
+}
+
+/** What carries one request at a time: an HTTP/1.x connection, or a stream of an HTTP/2 connection. */
+export interface RequestCarrier {
+  readonly client: ClientConnection;
+  beginExchange(user: CarrierUser): void;
+  endExchange(user: CarrierUser): void;
+  /** Aborts the request without a response. */
+  cutOff(): void;
+}
+
+/** The exchange that a carrier is in use for. */
+export interface CarrierUser {
+  clientDisconnected(): void;
+  /** Nothing more is read of the request, because of `error`. */
+  requestFailed(error: HttpError): void;
+  /** Bytes held for the request. */
+  readonly buffered: number;
+  /** The request is a gRPC call, whose messages may be far apart. */
+  readonly mayPause: boolean;
+}
+
+/** The gateway, as seen by its connections. */
+export interface ConnectionOwner extends ResponseContext {
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly limits: ReadingLimits;
+  /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
+  readonly coarseNow: number;
+  /** Counts a new connection toward the connection limits. */
+  register(client: ClientConnection): OpenConnection;
+  /** The header of a request is complete. */
+  serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
+  /** @param input what was received already */
+  startHttp2(client: ClientConnection, input: Buffer | undefined): void;
+  /** Records a request that was rejected without an exchange. @param start its method, a space, its target, and more */
+  invalidRequest(client: ClientConnection, error: HttpError, start: string): void;
+}

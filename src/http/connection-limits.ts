@@ -1,0 +1,220 @@
+import type { Clock } from '../core/clock.ts';
+import type { Logger } from '../core/logger.ts';
+import type { ConnectionCloseReason, Telemetry } from '../core/telemetry.ts';
+
+export interface ConnectionLimitsOptions {
+  /** For the log. */
+  readonly listener: 'gateway' | 'admin';
+  readonly maxConnections: number;
+  readonly maxConnectionsPerClient: number;
+  /** For the log: a hint for the operator when a client reaches its limit. */
+  readonly clientHint: string | undefined;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called for each connection that is closed to make room. */
+  readonly closed: (reason: ConnectionCloseReason) => void;
+}
+
+type Limit = 'client_limit' | 'total_limit';
+
+/** The minimum time between two warnings about the same limit. */
+const LOG_INTERVAL_MS = 10_000;
+
+/** One open connection, as counted by `ConnectionLimits`. A new connection is idle. */
+export class OpenConnection {
+  readonly #limits: ConnectionLimits;
+  /** undefined: only the total limit applies. */
+  readonly client: string | undefined;
+  readonly close: () => void;
+  /** The limit was reached, and no connection was idle. The first request gets a 503, and the connection is closed. */
+  isOverLimit = false;
+  previous: OpenConnection | undefined = undefined;
+  next: OpenConnection | undefined = undefined;
+  idle = false;
+  open = true;
+
+  constructor(limits: ConnectionLimits, client: string | undefined, close: () => void) {
+    this.#limits = limits;
+    this.client = client;
+    this.close = close;
+  }
+
+  /** A request has begun. */
+  begin(): void {
+    if (this.idle) this.#limits.unlink(this);
+  }
+
+  /** The request is over. */
+  end(): void {
+    if (!this.idle && this.open) this.#limits.append(this);
+  }
+
+  /** The connection is closed. Idempotent. */
+  remove(): void {
+    this.#limits.remove(this);
+  }
+}
+
+/**
+ * Limits the open connections of a listener, in total and per client. At a limit, a new connection replaces the
+ * longest-idle one: at the client's limit that of the same client, at the total limit that of any client. Idle
+ * connections therefore never block new clients.
+ */
+export class ConnectionLimits {
+  readonly #options: ConnectionLimitsOptions;
+  readonly #clients = new Map<string, number>();
+  /** Ends of the list of idle connections. */
+  #longestIdle: OpenConnection | undefined = undefined;
+  #latestIdle: OpenConnection | undefined = undefined;
+  #size = 0;
+  readonly #loggedAt: Record<Limit, number> = {
+    client_limit: Number.NEGATIVE_INFINITY,
+    total_limit: Number.NEGATIVE_INFINITY,
+  };
+
+  constructor(options: ConnectionLimitsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Adds a new connection, and closes an idle one if a limit is reached.
+   *
+   * @param client undefined: only the total limit applies
+   */
+  add(client: string | undefined, close: () => void): OpenConnection {
+    const { maxConnections, maxConnectionsPerClient } = this.#options;
+    const connection = new OpenConnection(this, client, close);
+    const own = client === undefined ? 0 : (this.#clients.get(client) ?? 0);
+    if (own >= maxConnectionsPerClient) connection.isOverLimit = !this.#makeRoom('client_limit', client);
+    else if (this.#size >= maxConnections) connection.isOverLimit = !this.#makeRoom('total_limit', undefined);
+    this.#size++;
+    if (client !== undefined) this.#clients.set(client, (this.#clients.get(client) ?? 0) + 1);
+    this.append(connection);
+    return connection;
+  }
+
+  append(connection: OpenConnection): void {
+    connection.idle = true;
+    connection.previous = this.#latestIdle;
+    if (this.#latestIdle === undefined) this.#longestIdle = connection;
+    else this.#latestIdle.next = connection;
+    this.#latestIdle = connection;
+  }
+
+  unlink(connection: OpenConnection): void {
+    const { previous, next } = connection;
+    if (previous === undefined) this.#longestIdle = next;
+    else previous.next = next;
+    if (next === undefined) this.#latestIdle = previous;
+    else next.previous = previous;
+    connection.previous = undefined;
+    connection.next = undefined;
+    connection.idle = false;
+  }
+
+  remove(connection: OpenConnection): void {
+    if (!connection.open) return;
+    connection.open = false;
+    if (connection.idle) this.unlink(connection);
+    this.#size--;
+    const { client } = connection;
+    if (client === undefined) return;
+    const left = (this.#clients.get(client) ?? 1) - 1;
+    if (left === 0) this.#clients.delete(client);
+    else this.#clients.set(client, left);
+  }
+
+  /** Closes the longest-idle connection, of `client` if given. @returns whether there was one */
+  #makeRoom(limit: Limit, client: string | undefined): boolean {
+    let connection = this.#longestIdle;
+    while (connection !== undefined && client !== undefined && connection.client !== client)
+      connection = connection.next;
+    this.#log(limit, client, connection !== undefined);
+    if (connection === undefined) return false;
+    connection.remove();
+    connection.close();
+    this.#options.closed(limit);
+    return true;
+  }
+
+  #log(limit: Limit, client: string | undefined, hasRoom: boolean): void {
+    const { clock, logger, listener, maxConnections, maxConnectionsPerClient } = this.#options;
+    const now = clock.monotonic();
+    if (now - this.#loggedAt[limit] < LOG_INTERVAL_MS) return;
+    this.#loggedAt[limit] = now;
+    const max = limit === 'client_limit' ? maxConnectionsPerClient : maxConnections;
+    const hint = limit === 'client_limit' ? this.#options.clientHint : undefined;
+    const who = limit === 'client_limit' ? 'a client has' : 'clients have';
+    const action = hasRoom ? 'closing idle connections' : 'rejecting new connections';
+    logger.warn({ listener, limit: max, client, hint }, `${who} reached the connection limit: ${action}`);
+  }
+}
+
+/** A client connection, as seen by `ConnectionMemory`. */
+interface Connection {
+  /** Address of the client. */
+  readonly peer: string;
+  /** Bytes buffered for its request and response. */
+  readonly buffered: number;
+  /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
+  evict(excess: number): void;
+}
+
+/** Heap bytes of an idle connection. */
+const CONNECTION_BYTES = 6_000;
+/**
+ * Part of the limit. After receiving that much, connections are checked; if they exceed the limit, that much is freed.
+ */
+const STEP = 1 / 8;
+
+/**
+ * Limits the total memory of all client connections. Over the limit, it closes connections of the client that uses the
+ * most.
+ *
+ * Instead of tracking each buffer, it sums up all connections at regular intervals, and whenever an eighth of the limit
+ * has been received since the last check.
+ */
+export class ConnectionMemory {
+  readonly #limit: number;
+  readonly #connections: Iterable<Connection>;
+  readonly #telemetry: Telemetry;
+  #unchecked = 0;
+
+  constructor(limit: number, connections: Iterable<Connection>, telemetry: Telemetry) {
+    this.#limit = limit;
+    this.#connections = connections;
+    this.#telemetry = telemetry;
+  }
+
+  /** Accounts for received bytes that may be buffered now. */
+  added(bytes: number): void {
+    this.#unchecked += bytes;
+    if (this.#unchecked > this.#limit * STEP) this.check();
+  }
+
+  check(): void {
+    this.#unchecked = 0;
+    let total = 0;
+    for (const connection of this.#connections) total += CONNECTION_BYTES + connection.buffered;
+    if (total > this.#limit) this.#free(total - this.#limit * (1 - STEP));
+  }
+
+  #free(bytes: number): void {
+    const all: { connection: Connection; bytes: number }[] = [];
+    const clients = new Map<string, number>();
+    for (const connection of this.#connections) {
+      const held = CONNECTION_BYTES + connection.buffered;
+      all.push({ connection, bytes: held });
+      clients.set(connection.peer, (clients.get(connection.peer) ?? 0) + held);
+    }
+    const ofClient = (each: { connection: Connection }): number => clients.get(each.connection.peer) ?? 0;
+    all.sort((a, b) => ofClient(b) - ofClient(a) || b.bytes - a.bytes);
+    let left = bytes;
+    for (const each of all) {
+      if (left <= 0) return;
+      this.#telemetry.connectionClosed('memory');
+      each.connection.evict(left);
+      left -= each.bytes;
+    }
+  }
+}

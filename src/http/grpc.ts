@@ -1,0 +1,97 @@
+/** What differs for gRPC calls (grpc/doc/PROTOCOL-HTTP2.md): their errors and their deadline. */
+import { Buffer } from 'node:buffer';
+import { fieldValue } from '../core/http.ts';
+import type { ProblemResponse } from '../limiter/request-decision.ts';
+import type { OwnResponse } from './http-errors.ts';
+import { corsFields } from './http-errors.ts';
+import { integerField, messageField, textField } from './protobuf.ts';
+
+const UNKNOWN = 2;
+const DEADLINE_EXCEEDED = 4;
+const PERMISSION_DENIED = 7;
+const RESOURCE_EXHAUSTED = 8;
+const UNIMPLEMENTED = 12;
+const INTERNAL = 13;
+const UNAVAILABLE = 14;
+const UNAUTHENTICATED = 16;
+
+/**
+ * What gRPC clients make of an HTTP status (grpc/doc/http-grpc-status-mapping.md), with more specific codes where one
+ * exists.
+ */
+const STATUS_CODES: Readonly<Record<number, number>> = {
+  400: INTERNAL,
+  401: UNAUTHENTICATED,
+  403: PERMISSION_DENIED,
+  404: UNIMPLEMENTED,
+  408: UNAVAILABLE,
+  413: RESOURCE_EXHAUSTED,
+  429: RESOURCE_EXHAUSTED,
+  431: RESOURCE_EXHAUSTED,
+  500: INTERNAL,
+  501: UNIMPLEMENTED,
+  502: UNAVAILABLE,
+  503: UNAVAILABLE,
+  504: DEADLINE_EXCEEDED,
+};
+
+type GrpcError = Pick<ProblemResponse, 'status' | 'detail'>;
+
+/** The content type of a gRPC or gRPC-Web call; undefined for other requests. @param raw fields of the request, flat */
+function grpcType(raw: readonly string[]): string | undefined {
+  const type = fieldValue(raw, 'content-type');
+  return type !== undefined && /^application\/grpc(?:$|[-+;])/i.test(type) ? type : undefined;
+}
+
+export function isGrpc(raw: readonly string[]): boolean {
+  return grpcType(raw) !== undefined;
+}
+
+/** An error that Sluice generates, in the format of gRPC. @returns undefined for other requests */
+export function grpcResponse(
+  error: GrpcError,
+  added: readonly string[],
+  raw: readonly string[],
+): OwnResponse | undefined {
+  const contentType = grpcType(raw);
+  if (contentType === undefined) return undefined;
+  const fields = grpcStatus(error, fieldValue(added, 'retry-after'));
+  return { status: 200, contentType, body: '', fields: [...fields, ...corsFields(raw, [...added, ...fields])] };
+}
+
+/**
+ * The trailers that end a call after its response has begun.
+ * @returns undefined if the request is not gRPC. The trailers of gRPC-Web are a part of the body
+ */
+export function grpcTrailers(error: GrpcError, raw: readonly string[]): string[] | undefined {
+  const type = grpcType(raw);
+  return type === undefined || /^application\/grpc-/i.test(type) ? undefined : grpcStatus(error, undefined);
+}
+
+function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefined): string[] {
+  const code = STATUS_CODES[status] ?? UNKNOWN;
+  const fields = statusFields(code, detail);
+  const seconds = Number(retryAfter);
+  if (Number.isNaN(seconds)) return fields;
+  // An Int32. Retries of the gRPC library wait that long.
+  fields.push('grpc-retry-pushback-ms', String(Math.min(seconds * 1_000, 2 ** 31 - 1)));
+  // google.rpc.Status with a google.rpc.RetryInfo, which applications can read.
+  const retryInfo = messageField(1, integerField(1, seconds));
+  const any = textField(1, 'type.googleapis.com/google.rpc.RetryInfo') + messageField(2, retryInfo);
+  const message = integerField(1, code) + textField(2, detail) + messageField(3, any);
+  fields.push('grpc-status-details-bin', Buffer.from(message, 'latin1').toString('base64'));
+  return fields;
+}
+
+/** The end of a call. @param code of gRPC */
+export function statusFields(code: number, message: string): string[] {
+  return ['grpc-status', String(code), 'grpc-message', message.replace(/[^ -$&-~]+/g, encodeURIComponent)];
+}
+
+const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
+
+/** Milliseconds that the client waits for the end of the call; undefined if it sets no deadline. */
+export function grpcTimeout(raw: readonly string[]): number | undefined {
+  const [, digits, unit = ''] = /^(\d{1,8})([HMSmun])$/.exec(fieldValue(raw, 'grpc-timeout') ?? '') ?? [];
+  return digits === undefined ? undefined : Number(digits) * (UNIT_MS[unit] ?? 0);
+}

@@ -1,0 +1,32 @@
+import type { Socket } from 'node:net';
+import type { Clock } from '../core/clock.ts';
+
+/**
+ * Holds back the writes to some sockets until the end of this turn of the event loop, in their order.
+ *
+ * A write to a process that waits for data wakes it up, which can cost more than everything else that a request needs.
+ * If the writes of many requests follow each other, one wake-up serves all of them.
+ */
+export class HeldWrites {
+  readonly #clock: Clock;
+  #sockets: Socket[] = [];
+  /** Number of releases: what was held under the current number has not been sent. */
+  released = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  hold(socket: Socket): void {
+    if (socket.writableCorked > 0) return;
+    socket.cork();
+    if (this.#sockets.push(socket) === 1) this.#clock.endOfTurn(this.#release);
+  }
+
+  readonly #release = (): void => {
+    const sockets = this.#sockets;
+    this.#sockets = [];
+    this.released++;
+    for (const socket of sockets) socket.uncork();
+  };
+}

@@ -1,0 +1,278 @@
+/** The header fields that a proxy must process (RFC 9110, 7.6.1), and the character classes of HTTP and URIs. */
+import type { CredentialNames } from '../limiter/request-decision.ts';
+
+/** An end-to-end field that is forwarded unchanged. */
+export const PLAIN = 0;
+export const HOST = 1;
+export const CONNECTION = 2;
+export const CONTENT_LENGTH = 3;
+export const TRANSFER_ENCODING = 4;
+export const TE = 5;
+export const UPGRADE = 6;
+export const EXPECT = 7;
+export const TRAILER = 8;
+export const FORWARDED_FOR = 9;
+export const FORWARDED_PROTO = 10;
+export const FORWARDED_HOST = 11;
+export const FORWARDED = 12;
+export const MAX_FORWARDS = 13;
+export const DATE = 14;
+/** Other hop-by-hop fields: Keep-Alive, Proxy-*, HTTP2-Settings. */
+export const HOP_BY_HOP = 15;
+/** W3C trace context. Replaced if tracing is enabled. */
+export const TRACE_CONTEXT = 16;
+/**
+ * Set by proxies to describe the client or the original request. Applications trust these fields, so they are removed
+ * from requests of clients.
+ */
+export const CLIENT_INFO = 17;
+/** RFC 9440: the certificate of a TLS client. */
+export const CLIENT_CERTIFICATE = 19;
+/** Marks a response that pages on other origins may read. */
+export const ALLOW_ORIGIN = 18;
+
+interface Known {
+  readonly name: string;
+  readonly lower: string;
+  readonly kind: number;
+}
+
+/**
+ * The known fields, indexed by length, first and last letter. This excludes nearly all other fields and is faster than
+ * a hash map.
+ */
+const BY_SHAPE: (readonly Known[] | undefined)[] = new Array(32 * 32).fill(undefined);
+
+function register(kind: number, ...names: readonly string[]): void {
+  for (const name of names) {
+    const shape = shapeOf(name);
+    BY_SHAPE[shape] = [...(BY_SHAPE[shape] ?? []), { name, lower: name.toLowerCase(), kind }];
+  }
+}
+
+register(HOST, 'Host');
+register(CONNECTION, 'Connection');
+register(CONTENT_LENGTH, 'Content-Length');
+register(TRANSFER_ENCODING, 'Transfer-Encoding');
+register(TE, 'TE');
+register(UPGRADE, 'Upgrade');
+register(EXPECT, 'Expect');
+register(TRAILER, 'Trailer');
+register(FORWARDED_FOR, 'X-Forwarded-For');
+register(FORWARDED_PROTO, 'X-Forwarded-Proto');
+register(FORWARDED_HOST, 'X-Forwarded-Host');
+register(FORWARDED, 'Forwarded');
+register(MAX_FORWARDS, 'Max-Forwards');
+register(DATE, 'Date');
+register(ALLOW_ORIGIN, 'Access-Control-Allow-Origin');
+register(TRACE_CONTEXT, 'traceparent', 'tracestate');
+register(HOP_BY_HOP, 'Keep-Alive', 'HTTP2-Settings', 'Proxy-Connection', 'Proxy-Authenticate', 'Proxy-Authorization');
+// CGI passes a field called Proxy to the application as HTTP_PROXY, the proxy for its own requests (httpoxy.org).
+register(HOP_BY_HOP, 'Proxy-Authentication-Info', 'Proxy');
+// The address of the client, for frameworks, middleware and CDNs.
+register(
+  CLIENT_INFO,
+  'X-Real-IP',
+  'X-Client-IP',
+  'Client-IP',
+  'True-Client-IP',
+  'X-Cluster-Client-IP',
+  'Forwarded-For',
+);
+register(CLIENT_INFO, 'CF-Connecting-IP', 'CF-Connecting-IPv6', 'CF-Pseudo-IPv4', 'Fastly-Client-IP', 'Fly-Client-IP');
+register(CLIENT_INFO, 'DO-Connecting-IP', 'X-AppEngine-User-IP', 'X-Azure-ClientIP', 'X-Azure-SocketIP');
+register(CLIENT_INFO, 'X-Envoy-External-Address', 'WL-Proxy-Client-IP', 'X-Original-For', 'X-Original-Forwarded-For');
+// The original URL. IIS, Laminas and older versions of Symfony use it for routing instead of the request line.
+register(CLIENT_INFO, 'X-Original-URL', 'X-Original-URI', 'X-Rewrite-URL', 'X-Original-Host', 'X-Original-Proto');
+register(CLIENT_INFO, 'X-Original-Method', 'X-Original-Prefix', 'Front-End-Https', 'X-Url-Scheme', 'X-Forwarded');
+register(CLIENT_CERTIFICATE, 'Client-Cert', 'Client-Cert-Chain');
+
+function shapeOf(name: string): number {
+  const { length } = name;
+  return ((length & 31) << 5) | ((name.charCodeAt(0) ^ name.charCodeAt(length - 1)) & 31);
+}
+
+/**
+ * The kind of a field, by its name in any case. With other punctuation, such as X_Forwarded_For, it is `HOP_BY_HOP`,
+ * because CGI, WSGI and similar interfaces would read it as the known field.
+ */
+export function fieldKind(name: string): number {
+  const known = BY_SHAPE[shapeOf(name)];
+  if (known !== undefined) {
+    for (let i = 0; i < known.length; i++) {
+      const one = known[i];
+      if (one === undefined) continue;
+      if (one.name === name || one.lower === name) return one.kind;
+      if (isReadAs(name, one.lower)) return name.toLowerCase() === one.lower ? one.kind : HOP_BY_HOP;
+    }
+  }
+  const first = name.charCodeAt(0) | 32;
+  if (first === 112 && startsLike(name, 'proxy-')) return HOP_BY_HOP;
+  if (first === 120 && (name.charCodeAt(2) | 32) === 102 && startsLike(name, 'x-forwarded-')) {
+    return /[^a-z0-9-]/i.test(name) ? HOP_BY_HOP : CLIENT_INFO;
+  }
+  return PLAIN;
+}
+
+/**
+ * The fields that a Connection field declares as hop-by-hop, in lower case; undefined if there are only common options.
+ * Callers handle `close`, `keep-alive`, `upgrade` and `te` themselves.
+ *
+ * @param kept fields that limits count by, which must reach the upstream
+ */
+export function connectionOptions(value: string, kept?: CredentialNames): ReadonlySet<string> | undefined {
+  if (value === 'keep-alive' || value === 'close' || value === 'Upgrade' || value === 'Keep-Alive') return undefined;
+  const options = new Set<string>();
+  for (const part of value.split(',')) {
+    const option = part.trim().toLowerCase();
+    if (option !== '' && option !== 'keep-alive' && option !== 'close') options.add(option);
+  }
+  if (kept !== undefined) {
+    for (const name of kept.headers) options.delete(name);
+    if (kept.cookies.length > 0) options.delete('cookie');
+  }
+  return options.size === 0 ? undefined : options;
+}
+
+/**
+ * Whether a common server framework reads `given` as `name`. CGI, WSGI and PHP replace punctuation by `_`, ASP.NET
+ * ignores case, PHP drops leading spaces and everything after a `[` or a zero byte, and Rack ignores brackets.
+ */
+export function isReadAs(given: string, name: string): boolean {
+  let at = 0;
+  while (at < given.length && ' ?[]'.includes(given.charAt(at))) at++;
+  const end = at + name.length;
+  if (!startsLike(given, name, at)) return false;
+  return end === given.length || '[]\0'.includes(given.charAt(end));
+}
+
+/** Whether `text` has `start` at `at`. Ignores case, and treats all punctuation as equal. */
+function startsLike(text: string, start: string, at = 0): boolean {
+  if (at + start.length > text.length) return false;
+  for (let i = 0; i < start.length; i++) {
+    if (folded(text.charCodeAt(at + i)) !== folded(start.charCodeAt(i))) return false;
+  }
+  return true;
+}
+
+/** Lower case for letters, `_` for punctuation. */
+function folded(code: number): number {
+  if (code >= 65 && code <= 90) return code + 32;
+  return (code >= 97 && code <= 122) || (code >= 48 && code <= 57) || code >= 128 ? code : 95;
+}
+
+/** Whether a flat list contains the field. Ignores case. */
+export function hasField(flat: readonly string[], name: string): boolean {
+  for (let i = 0; i < flat.length; i += 2) {
+    const other = flat[i] ?? '';
+    if (other.length === name.length && other.toLowerCase() === name.toLowerCase()) return true;
+  }
+  return false;
+}
+
+/** The names in a flat list of fields, separated by commas. */
+export function fieldNames(flat: readonly string[]): string {
+  let names = flat[0] ?? '';
+  for (let i = 2; i < flat.length; i += 2) names += `, ${flat[i]}`;
+  return names;
+}
+
+/** Whether a comma-separated list contains the token. @param token in lower case */
+export function listHas(list: string, token: string): boolean {
+  return list
+    .toLowerCase()
+    .split(',')
+    .some((part) => part.trim() === token);
+}
+
+/**
+ * Whether a field is allowed in a trailer section: not for framing, routing, authentication or one hop (RFC 9110,
+ * 6.5.1).
+ */
+function allowedInTrailer(name: string): boolean {
+  const kind = fieldKind(name);
+  if (kind !== PLAIN && kind !== DATE && kind !== TRACE_CONTEXT) return false;
+  return !HEADER_ONLY.some((one) => isReadAs(name, one));
+}
+
+const HEADER_ONLY = ['authorization', 'cookie', 'set-cookie', 'content-encoding'];
+
+/** The trailer fields that may be forwarded. @param removed other fields to remove, in every spelling of their names */
+export function forwardableTrailers(raw: readonly string[], removed: readonly string[] = []): string[] {
+  const out: string[] = [];
+  for (let i = 0; i + 1 < raw.length; i += 2) {
+    const name = raw[i] ?? '';
+    const isRemoved = removed.some((one) => isReadAs(name, one));
+    if (!isRemoved && allowedInTrailer(name)) out.push(name, raw[i + 1] ?? '');
+  }
+  return out;
+}
+
+/** A character class, as a table indexed by character code. */
+function table(chars: string): Uint8Array {
+  const out = new Uint8Array(256);
+  for (let i = 0; i < chars.length; i++) out[chars.charCodeAt(i)] = 1;
+  return out;
+}
+
+const ALPHANUMERIC = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
+
+/** RFC 3986 unreserved: equivalent with and without percent-encoding. */
+export const UNRESERVED = table(`${ALPHANUMERIC}-._~`);
+/** RFC 3986 pchar without percent-encoding: allowed unescaped in a path segment. */
+export const PATH_PLAIN = table(`${ALPHANUMERIC}-._~!$&'()*+,;=:@`);
+/** RFC 9110 tchar: field names, methods, protocol names. */
+export const TOKEN = table(`${ALPHANUMERIC}!#$%&'*+-.^_\`|~`);
+/**
+ * Characters of host names. Excludes the sub-delimiters of RFC 3986: real names have none, and a comma would make a
+ * list.
+ */
+export const HOST_NAME = table(`${ALPHANUMERIC}-._~`);
+
+/** The value of a hexadecimal digit; -1 for other characters. */
+export function hexValue(code: number): number {
+  if (code >= 48 && code <= 57) return code - 48;
+  const lower = code | 32;
+  return lower >= 97 && lower <= 102 ? lower - 87 : -1;
+}
+
+export function isToken(text: string): boolean {
+  if (text.length === 0) return false;
+  for (let i = 0; i < text.length; i++) if (TOKEN[text.charCodeAt(i)] !== 1) return false;
+  return true;
+}
+
+/** Whether a text can be a request target: neither whitespace nor control characters. */
+export function isTarget(text: string): boolean {
+  return text !== '' && !/[^!-~\x80-\xff]/.test(text);
+}
+
+/** Parses at most 15 decimal digits, which a double represents exactly; -1 for anything else. */
+export function decimal(text: string): number {
+  if (text.length === 0 || text.length > 15) return -1;
+  let value = 0;
+  for (let i = 0; i < text.length; i++) {
+    const c = text.charCodeAt(i);
+    if (c < 48 || c > 57) return -1;
+    value = value * 10 + c - 48;
+  }
+  return value;
+}
+
+/**
+ * Copies a string. A substring keeps the original string in memory, so use this to store a part of a request for longer
+ * than the request.
+ */
+export function detached(text: string): string {
+  return text.length < 13 ? text : ` ${text}`.slice(1);
+}
+
+const HEX_UPPER = '0123456789ABCDEF';
+
+/** `%2F` for 0x2f. */
+export function escapeByte(byte: number): string {
+  return `%${HEX_UPPER.charAt(byte >> 4)}${HEX_UPPER.charAt(byte & 15)}`;
+}
+
+/** Idempotent methods (RFC 9110, 9.2.2). */
+export const IDEMPOTENT: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE', 'PUT', 'DELETE', 'QUERY']);

@@ -1,0 +1,427 @@
+import { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import type { Clock } from '../../core/clock.ts';
+import { ChunkDecoder, lastChunkText } from '../chunked.ts';
+import type { HeldWrites } from '../held-writes.ts';
+import { IDEMPOTENT } from '../http-syntax.ts';
+import type { CallCarrier, ClientShare, PooledCall } from '../pooled-call.ts';
+import { freeChunk, READ_BYTES, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import type { UpstreamRequest } from '../upstream-client.ts';
+import type { Origin, SocketError } from '../upstream-socket.ts';
+import { openSocket, socketError } from '../upstream-socket.ts';
+import type { ResponseHeadText } from './http1-parser.ts';
+import { CHUNKED, findResponseHeadEnd, parseResponseHead, UNTIL_CLOSE } from './http1-parser.ts';
+
+/** After a larger read, a connection gets its own read buffer. */
+const SHARED_BYTES = 16_384;
+/** Bodies of up to this size are sent in one string with the header. */
+const STRING_BODY_BYTES = 8_192;
+const CRLF = Buffer.from('\r\n');
+const MAX_HEAD_BYTES = 65_536;
+/** Search the first 4 KiB for the end of the header, to avoid decoding a large body. */
+const USUAL_HEAD_BYTES = 4_096;
+/** Longer headers are not cached as `LastHead`. */
+const KEPT_HEAD_BYTES = 2_048;
+const NO_TRAILERS: readonly string[] = [];
+/** The connection was closed without a socket error. */
+const NO_ERROR: SocketError = { cause: '', code: '' };
+
+/** Connection pool of one server. */
+export interface Http1ConnectionOwner {
+  readonly clock: Clock;
+  readonly lastHead: LastHead;
+  readonly heldWrites: HeldWrites;
+  /** The connection can carry another request. */
+  released(connection: Http1ClientConnection, keepAliveSeconds: number | undefined): void;
+  /** The connection is closed. */
+  removed(connection: Http1ClientConnection): void;
+}
+
+/**
+ * Caches the latest response header of a server. Most servers send identical bytes until the second in `Date` changes,
+ * which saves parsing them again.
+ */
+export interface LastHead {
+  /** Latin-1, with its empty line; '' for none. */
+  text: string;
+  head: ResponseHeadText | undefined;
+}
+
+/** One HTTP/1.1 connection to a server. It carries one request at a time. */
+export class Http1ClientConnection implements CallCarrier {
+  readonly #socket: Socket;
+  readonly #owner: Http1ConnectionOwner;
+  /** For the pool: when the connection is too old for another request, in monotonic milliseconds. */
+  retiresAt = 0;
+  /** For the pool: number of checks after which the idle connection is closed. */
+  idleSweeps = 0;
+  /** For the pool: the only client connection whose requests it may carry; undefined: any. */
+  session: object | undefined = undefined;
+  /** For the pool: the client whose request or upgraded connection it carries; undefined when idle. */
+  holder: ClientShare | undefined = undefined;
+  #call: PooledCall | undefined;
+  /** The buffer for the next read; undefined: allocate one. Response bodies are written to clients directly from it. */
+  #buffer: Buffer | undefined = SHARED_READ_BUFFER;
+  #connected = false;
+  /** Completed requests on this connection. */
+  #served = 0;
+  #error: SocketError | undefined = undefined;
+  #paused = false;
+
+  #chunkedRequest = false;
+  #requestSent = false;
+  /** `HeldWrites.released` when the header of the request was written. */
+  #heldAt = -1;
+
+  /** Part of the response to the current request has arrived. */
+  #received = false;
+  /** Start of a response header that is incomplete. */
+  #partial: Buffer | undefined = undefined;
+  /** The final response header; undefined until it is complete. */
+  #head: ResponseHeadText | undefined = undefined;
+  /** Remaining bytes of the body, CHUNKED or UNTIL_CLOSE. */
+  #left = 0;
+  #chunks: ChunkDecoder | undefined = undefined;
+  readonly #chunkData = (chunk: Buffer): void => {
+    if (this.#call?.over === false) this.#call.handler.onData(chunk);
+  };
+
+  /** @param call the request that the connection is opened for */
+  constructor(owner: Http1ConnectionOwner, origin: Origin, call: PooledCall) {
+    this.#owner = owner;
+    this.#call = call;
+    call.carrier = this;
+    this.#socket = this.#open(origin, call.request.upgrade === undefined);
+    this.#socket.on('drain', () => {
+      if (this.#call?.over === false) this.#call.handler.onDrain();
+    });
+    this.#socket.on('end', () => this.#ended());
+    this.#socket.on('close', () => this.#closed());
+  }
+
+  get destroyed(): boolean {
+    return this.#socket.destroyed;
+  }
+
+  get buffered(): number {
+    return this.#socket.writableLength;
+  }
+
+  /** Sends a request on this idle connection. */
+  carry(call: PooledCall): void {
+    this.#call = call;
+    call.carrier = this;
+    this.#served++;
+    this.#send(call);
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  writeBody(chunk: Buffer): boolean {
+    // In chunked framing, a chunk of size 0 would end the body.
+    if (chunk.length === 0) return true;
+
+    const socket = this.#socket;
+    this.#owner.heldWrites.hold(socket);
+    if (!this.#chunkedRequest) return socket.write(chunk);
+    socket.write(`${chunk.length.toString(16)}\r\n`, 'latin1');
+    socket.write(chunk);
+    return socket.write(CRLF);
+  }
+
+  endBody(trailers: readonly string[]): void {
+    this.#requestSent = true;
+    if (!this.#chunkedRequest) return;
+    this.#owner.heldWrites.hold(this.#socket);
+    this.#socket.write(lastChunkText(trailers), 'latin1');
+  }
+
+  pause(): void {
+    this.#paused = true;
+    this.#socket.pause();
+  }
+
+  resume(): void {
+    if (!this.#paused) return;
+    this.#paused = false;
+    this.#socket.resume();
+  }
+
+  /**
+   * The request was aborted. Closes the connection, unless it is still being opened: then other requests can use it.
+   */
+  abandon(): void {
+    if (this.#connected) this.#socket.destroy();
+  }
+
+  #open(origin: Origin, reading: boolean): Socket {
+    // `onread` reuses one buffer, instead of a new buffer and a stream event for each read. Upgraded connections need
+    // an ordinary stream. TLS may read during a write on another connection, so it never uses the shared buffer.
+    if (origin.isSecure) this.#buffer = undefined;
+    const onread = {
+      buffer: () => {
+        this.#buffer ??= Buffer.allocUnsafeSlow(READ_BYTES);
+        return this.#buffer;
+      },
+      callback: (size: number, bytes: Uint8Array): boolean => {
+        this.#read(bytes as Buffer, size);
+        return true;
+      },
+    };
+    const mode = reading ? { onread } : { allowHalfOpen: true };
+    const established = (): void => this.#established();
+    const socket = openSocket(origin, mode, this.#owner.clock, established, (error) => {
+      this.#error ??= error;
+    });
+    if (!reading) socket.on('data', (chunk: Buffer) => this.#read(chunk, chunk.length));
+    return socket;
+  }
+
+  #established(): void {
+    this.#connected = true;
+    const call = this.#call;
+    if (call === undefined || call.over) {
+      this.#call = undefined;
+      this.#owner.released(this, undefined);
+    } else this.#send(call);
+  }
+
+  #send(call: PooledCall): void {
+    const { request } = call;
+    const { body, streaming } = request;
+    const head = requestHeadText(request);
+    this.#received = false;
+    this.#head = undefined;
+    this.#chunks = undefined;
+    this.#requestSent = !streaming;
+    this.#chunkedRequest = streaming && request.length === undefined;
+    this.#owner.heldWrites.hold(this.#socket);
+    this.#heldAt = this.#owner.heldWrites.released;
+    if (body !== undefined && body.length <= STRING_BODY_BYTES) {
+      this.#socket.write(head + body.toString('latin1'), 'latin1');
+      return;
+    }
+    this.#socket.write(head, 'latin1');
+    // Other requests are never sent again.
+    const isKept = IDEMPOTENT.has(request.method);
+    if (body !== undefined) this.#socket.write(body, isKept ? undefined : () => freeChunk(body));
+    if (!streaming) return;
+    this.#keepReading();
+    call.handler.onReady();
+  }
+
+  /**
+   * A server may reject an upload and close the connection, while its response has arrived but was not read yet. Node.js
+   * destroys a socket when a write fails. Without that error, it reads the response, and then the end of the connection.
+   */
+  #keepReading(): void {
+    const socket = this.#socket;
+    if (Object.hasOwn(socket, '_write')) return;
+    const { _write, _writev } = socket;
+    const written = (done: () => void) => (error?: Error | null) => {
+      if (error) this.#error ??= socketError(error);
+      done();
+    };
+    socket._write = (chunk, encoding, done) => _write.call(socket, chunk, encoding, written(done));
+    socket._writev = (chunks, done) => _writev?.call(socket, chunks, written(done));
+  }
+
+  #read(bytes: Buffer, size: number): void {
+    const call = this.#call;
+    // A request that is still held has no response yet. Otherwise bytes on an idle connection, or after an earlier
+    // response, would be read as the response to the next request.
+    if (call === undefined || this.#heldAt === this.#owner.heldWrites.released) {
+      this.#socket.destroy();
+      return;
+    }
+    this.#received = true;
+    let at = 0;
+    while (at < size && !call.over) {
+      if (this.#head === undefined) at = this.#readHead(call, bytes, at, size);
+      else if (this.#chunks !== undefined) at = this.#readChunks(call, this.#chunks, bytes, at, size);
+      else at = this.#readPlain(call, bytes, at, size);
+    }
+    if (call === this.#call) {
+      if (this.#head !== undefined && !call.over) call.handler.onPause();
+    } else if (at < size) this.#socket.destroy();
+    const outgrown = size > SHARED_BYTES && bytes === SHARED_READ_BUFFER;
+    if (call.handler.takesBuffer() || outgrown) this.#buffer = undefined;
+  }
+
+  /** @returns the index after the header, or `size` if the header is incomplete or malformed */
+  #readHead(call: PooledCall, fresh: Buffer, from: number, size: number): number {
+    let bytes = fresh;
+    let at = from;
+    let end = size;
+    const kept = this.#partial?.length ?? 0;
+    if (this.#partial !== undefined) {
+      bytes = Buffer.concat([this.#partial, fresh.subarray(from, size)]);
+      at = 0;
+      end = bytes.length;
+      this.#partial = undefined;
+    }
+    const last = this.#owner.lastHead;
+    const lastEnd = at + last.text.length;
+    if (last.head !== undefined && lastEnd <= end && bytes.toString('latin1', at, lastEnd) === last.text) {
+      this.#begin(call, last.head);
+      return from + last.text.length - kept;
+    }
+    let text = bytes.toString('latin1', at, Math.min(end, at + USUAL_HEAD_BYTES));
+    let headEnd = findResponseHeadEnd(text);
+    if (headEnd === -1 && end - at > USUAL_HEAD_BYTES) {
+      text = bytes.toString('latin1', at, Math.min(end, at + MAX_HEAD_BYTES));
+      headEnd = findResponseHeadEnd(text);
+    }
+    if (headEnd === -1) {
+      if (end - at >= MAX_HEAD_BYTES) {
+        const [longest = ''] = text.split('\n').sort((a, b) => b.length - a.length);
+        const name = longest.slice(0, 40).split(':', 1)[0];
+        this.#malformed(call, `response header larger than 64 KiB; longest field: ${name}`, 'response_header');
+      } else this.#partial = Buffer.from(bytes.subarray(at, end));
+      return size;
+    }
+    const head = parseResponseHead(text, headEnd);
+    if (typeof head !== 'object') {
+      if (head === undefined) this.#malformed(call, 'malformed response header');
+      else this.#malformed(call, `malformed response header: ${head}`, 'response_header');
+      return size;
+    }
+    const isBare = text.charCodeAt(headEnd) === 10;
+    const bodyAt = from + headEnd + (isBare ? 2 : 4) - kept;
+    if (head.status === 101) {
+      this.#upgraded(call, head, fresh.subarray(bodyAt, size));
+      return size;
+    }
+    if (head.status < 200) call.handler.onInformation(head.status, head.fields);
+    else {
+      if (headEnd < KEPT_HEAD_BYTES && !isBare) {
+        last.text = text.slice(0, headEnd + 4);
+        last.head = head;
+      }
+      this.#begin(call, head);
+    }
+    return bodyAt;
+  }
+
+  /** The final response header is complete. */
+  #begin(call: PooledCall, head: ResponseHeadText): void {
+    const { status } = head;
+    this.#head = head;
+    if (head.isPersonal) this.session = call.request.session;
+    this.#left = status === 204 || status === 304 || call.request.method === 'HEAD' ? 0 : head.length;
+    if (this.#left === CHUNKED) this.#chunks = new ChunkDecoder(true);
+    call.handler.onHead(status, head.fields);
+    const { body } = call.request;
+    if (body !== undefined && this.#socket.writableLength === 0) freeChunk(body);
+    if (this.#left === 0) this.#complete(call, NO_TRAILERS);
+  }
+
+  #readPlain(call: PooledCall, bytes: Buffer, at: number, size: number): number {
+    const end = this.#left === UNTIL_CLOSE ? size : Math.min(size, at + this.#left);
+    call.handler.onData(bytes.subarray(at, end));
+    if (this.#left === UNTIL_CLOSE) return end;
+    this.#left -= end - at;
+    if (this.#left === 0) this.#complete(call, NO_TRAILERS);
+    return end;
+  }
+
+  #readChunks(call: PooledCall, chunks: ChunkDecoder, bytes: Buffer, at: number, size: number): number {
+    const end = chunks.decode(bytes, at, size, this.#chunkData);
+    if (end === -1) {
+      this.#malformed(call, 'malformed chunked encoding');
+      return size;
+    }
+    if (chunks.done) this.#complete(call, chunks.trailers);
+    return end;
+  }
+
+  #complete(call: PooledCall, trailers: readonly string[]): void {
+    const head = this.#head;
+    if (call.over || head === undefined) return;
+    call.over = true;
+    this.#call = undefined;
+    this.resume();
+    if (head.keepAlive && this.#requestSent && !announcesBody(head) && !this.#socket.destroyed) {
+      this.#owner.released(this, head.keepAliveSeconds);
+    } else this.#socket.destroy();
+    call.handler.onEnd(trailers);
+  }
+
+  #malformed(call: PooledCall, cause: string, code = 'protocol'): void {
+    this.#socket.destroy();
+    call.fail('protocol', false, cause, code);
+  }
+
+  /** @param rest bytes received after the header, in the new protocol */
+  #upgraded(call: PooledCall, head: ResponseHeadText, rest: Buffer): void {
+    if (call.request.upgrade === undefined) {
+      this.#malformed(call, 'unexpected status 101 (Switching Protocols)');
+      return;
+    }
+    const socket = this.#socket;
+    this.#call = undefined;
+    call.over = true;
+    for (const event of ['data', 'end', 'error', 'close', 'drain']) socket.removeAllListeners(event);
+    socket.once('close', () => this.#owner.removed(this));
+    socket.pause();
+    call.handler.onUpgrade(head.fields, socket, rest);
+  }
+
+  /** The server has closed the connection for writing. */
+  #ended(): void {
+    // After a failed write, the end may be a reset.
+    const isComplete = this.#left === UNTIL_CLOSE && this.#error === undefined;
+    if (this.#call !== undefined && this.#head !== undefined && isComplete) {
+      this.#complete(this.#call, NO_TRAILERS);
+    }
+    this.#socket.destroy();
+  }
+
+  #closed(): void {
+    this.#owner.removed(this);
+    const call = this.#call;
+    this.#call = undefined;
+    if (call === undefined) return;
+    const { cause, code } = this.#error ?? NO_ERROR;
+    if (!this.#connected) {
+      call.fail('connect', false, cause || 'connection closed before it was established', code);
+      return;
+    }
+    const more = cause === '' ? '' : `: ${cause}`;
+    // After part of a response, the server has started to process the request, so it must not be retried.
+    if (this.#head !== undefined) {
+      call.fail('lost', false, `connection closed before the end of the response${more}`, code);
+    } else if (this.#received) {
+      call.fail('protocol', false, `connection closed within the response header${more}`, 'protocol');
+    } else call.fail('lost', this.#served > 0, `connection closed before the response${more}`, code || 'closed');
+  }
+}
+
+/** Some servers send a body after a 204 or 304 whose header announces one. The connection cannot be reused then. */
+function announcesBody(head: ResponseHeadText): boolean {
+  if (head.status === 204) return head.length === CHUNKED || head.length > 0;
+  return head.status === 304 && head.length === CHUNKED;
+}
+
+/** The header of a request with its framing, up to and including the empty line. Latin-1. */
+export function requestHeadText(request: UpstreamRequest): string {
+  const { fields, length, upgrade } = request;
+  let head = `${request.method} ${request.target} HTTP/1.1\r\nHost: ${request.host}\r\n`;
+  let connection = '';
+  for (let i = 0; i < fields.length; i += 2) {
+    const name = fields[i] ?? '';
+    head += `${name}: ${fields[i + 1] ?? ''}\r\n`;
+    // RFC 9110, 10.1.4: TE is a hop-by-hop field and must be listed in Connection.
+    if (name === 'TE') connection = 'TE';
+  }
+  if (upgrade !== undefined) {
+    head += `Connection: ${connection === '' ? 'Upgrade' : 'TE, Upgrade'}\r\nUpgrade: ${upgrade}\r\n`;
+  } else if (connection !== '') head += `Connection: ${connection}\r\n`;
+  if (length !== undefined) head += `Content-Length: ${length}\r\n`;
+  else if (request.streaming) head += 'Transfer-Encoding: chunked\r\n';
+  // RFC 9110, 8.6. Browsers omit it over HTTP/2, and some servers then respond with 411 (Length Required).
+  else if (/^P(OST|UT|ATCH)$/.test(request.method)) head += 'Content-Length: 0\r\n';
+  return `${head}\r\n`;
+}

@@ -1,0 +1,251 @@
+import { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import { STATUS_CODES } from '../../core/http.ts';
+import { lastChunkText } from '../chunked.ts';
+import type { ClientRequest, ClientResponse, ResponseContext, ResponseHead } from '../http-message.ts';
+import { SHARED_READ_BUFFER } from '../read-buffer.ts';
+
+/** Bodies of up to this size are sent in one string with the header, because a single write is fastest. */
+const STRING_BODY_BYTES = 16_384;
+/**
+ * If more than this remains of a request body, the connection is closed after the response. Otherwise the rest is
+ * discarded.
+ */
+const DRAIN_BYTES = 65_536;
+const CLOSE_FIELDS = 'Connection: close\r\n\r\n';
+const CRLF = '\r\n';
+
+/**
+ * A response over HTTP/1.x. If the body is complete when the header is written, both are sent in one write, with a
+ * Content-Length. Otherwise the body is chunked, or for HTTP/1.0 delimited by the end of the connection.
+ */
+export class Http1Response implements ClientResponse {
+  readonly #socket: Socket;
+  readonly #request: ClientRequest;
+  readonly #context: ResponseContext;
+  readonly #ended: (response: Http1Response) => void;
+  /** Whether another request may follow on the connection. Final once the header is written. */
+  shouldKeepAlive: boolean;
+  awaitsContinue: boolean;
+  started = false;
+  ended = false;
+  /** A header that is held back, together with the start of the body. */
+  #head: ResponseHead | undefined = undefined;
+  #first: Buffer | undefined = undefined;
+  #more: Buffer[] | undefined = undefined;
+  #isChunked = false;
+  /** The body ends when the connection is closed. */
+  #isCloseDelimited = false;
+  #takesBuffer = false;
+  #bufferBytes = 0;
+
+  /** @param ended called when the whole response has been written to the socket, but not necessarily flushed */
+  constructor(
+    socket: Socket,
+    request: ClientRequest,
+    context: ResponseContext,
+    shouldKeepAlive: boolean,
+    ended: (response: Http1Response) => void,
+  ) {
+    this.#socket = socket;
+    this.#request = request;
+    this.#context = context;
+    this.#ended = ended;
+    this.shouldKeepAlive = shouldKeepAlive;
+    this.awaitsContinue = request.version === '1.1' && request.head.expect !== undefined;
+  }
+
+  get destroyed(): boolean {
+    return this.#socket.destroyed;
+  }
+
+  get unflushed(): number {
+    return this.#socket.writableLength;
+  }
+
+  get bufferBytes(): number {
+    return this.#socket.writableLength > 0 ? this.#bufferBytes : 0;
+  }
+
+  send(status: number, fields: readonly string[], body: string): void {
+    const { complete, framing, head, version, received } = this.#request;
+    const drains = complete || (framing === 'length' && (head.contentLength ?? 0) - received <= DRAIN_BYTES);
+    if (!drains || (version === '1.0' && status === 204)) this.shouldKeepAlive = false;
+    const text = startText(status, fields) + this.#endText(false);
+    this.#finish(this.#hasNoBody(status) ? text : text + body);
+  }
+
+  begin(head: ResponseHead): void {
+    this.#head = head;
+  }
+
+  data(chunk: Buffer): boolean {
+    // In chunked framing, a chunk of size 0 would end the body.
+    if (chunk.length === 0) return true;
+
+    if (this.#head === undefined) return this.#write('', chunk);
+    if (this.#first === undefined) this.#first = chunk;
+    else if (this.#more === undefined) this.#more = [this.#first, chunk];
+    else this.#more.push(chunk);
+    return true;
+  }
+
+  flush(): boolean {
+    const head = this.#head;
+    if (head === undefined) return true;
+    const text = this.#headText(head, head.status === 204 ? undefined : head.contentLength, true);
+    const body = this.#takeBody();
+    if (body !== undefined && !this.#hasNoBody(head.status)) return this.#write(text, body);
+    this.#socket.write(text, 'latin1');
+    return true;
+  }
+
+  end(trailers: readonly string[]): void {
+    const head = this.#head;
+    let text = '';
+    if (head !== undefined) {
+      const body = this.#takeBody();
+      const hasNoBody = this.#hasNoBody(head.status);
+      const declared = head.status === 204 ? undefined : head.contentLength;
+      // Only chunks can carry trailers.
+      const isChunked = trailers.length > 0 && declared === undefined && this.#request.version !== '1.0';
+      text = this.#headText(head, hasNoBody || isChunked ? declared : (body?.length ?? 0), isChunked);
+      if (body !== undefined && !hasNoBody) {
+        if (body.length > STRING_BODY_BYTES) {
+          this.#write(text, body);
+          text = '';
+        } else if (this.#isChunked) text += `${body.length.toString(16)}\r\n${body.toString('latin1')}\r\n`;
+        else text += body.toString('latin1');
+      }
+    }
+    this.#finish(this.#isChunked ? text + lastChunkText(trailers) : text);
+  }
+
+  discard(): void {
+    this.#head = undefined;
+    this.#first = undefined;
+    this.#more = undefined;
+  }
+
+  destroy(): void {
+    // A complete response is still delivered, even if its write is held.
+    if (this.ended && this.#socket.writableCorked > 0) this.#socket.destroySoon();
+    // Closing the connection normally would mark a close-delimited body as complete, so reset it instead.
+    else if (this.#isCloseDelimited) this.#socket.resetAndDestroy();
+    else this.#socket.destroy();
+  }
+
+  takesBuffer(): boolean {
+    const taken = this.#takesBuffer;
+    this.#takesBuffer = false;
+    return taken;
+  }
+
+  writeContinue(): void {
+    this.awaitsContinue = false;
+    this.#socket.write('HTTP/1.1 100 Continue\r\n\r\n', 'latin1');
+  }
+
+  writeInformation(status: number, fields: readonly string[]): void {
+    this.#socket.write(startText(status, fields) + CRLF, 'latin1');
+  }
+
+  drained(callback: () => void): void {
+    this.#socket.once('drain', callback);
+  }
+
+  flushed(callback: () => void): void {
+    // After `end`, a write would be an error and close the connection.
+    if (this.#socket.writableEnded) {
+      this.#socket.once('finish', callback);
+      return;
+    }
+    this.#socket.write('', (error) => {
+      if (error === undefined || error === null) callback();
+    });
+  }
+
+  #hasNoBody(status: number): boolean {
+    return status === 204 || status === 304 || this.#request.method === 'HEAD';
+  }
+
+  #takeBody(): Buffer | undefined {
+    const body = this.#more === undefined ? this.#first : Buffer.concat(this.#more);
+    this.#first = undefined;
+    this.#more = undefined;
+    return body;
+  }
+
+  /** The header with its framing. @param length value of Content-Length; undefined: omit the field */
+  #headText(head: ResponseHead, length: number | undefined, mayChunk: boolean): string {
+    this.#head = undefined;
+    const { complete, version } = this.#request;
+    let text = startText(head.status, head.fields);
+    if (length !== undefined) text += `Content-Length: ${length}\r\n`;
+    else if (!this.#hasNoBody(head.status)) {
+      this.#isChunked = mayChunk && version !== '1.0';
+      this.#isCloseDelimited = !this.#isChunked;
+      if (this.#isChunked && head.trailer !== undefined) text += `Trailer: ${head.trailer}\r\n`;
+      if (this.#isChunked) text += 'Transfer-Encoding: chunked\r\n';
+    }
+    if (!complete || this.#isCloseDelimited || (version === '1.0' && length === undefined))
+      this.shouldKeepAlive = false;
+    return text + this.#endText(head.hasDate);
+  }
+
+  /** The end of a header: date, connection, and the empty line. */
+  #endText(hasDate: boolean): string {
+    this.started = true;
+    // After a final response instead of 100 Continue, the client may or may not send the body, so the next bytes are
+    // ambiguous.
+    if (this.awaitsContinue || this.#context.draining) this.shouldKeepAlive = false;
+    const end = this.shouldKeepAlive ? this.#context.keepAliveFields : CLOSE_FIELDS;
+    return hasDate ? end : `Date: ${this.#context.httpDate()}\r\n${end}`;
+  }
+
+  /** Writes `head` and a part of the body, the latter without copying it if possible. */
+  #write(head: string, chunk: Buffer): boolean {
+    const socket = this.#socket;
+    const isQueued = socket.writableLength > 0;
+    // TLS encrypts the chunk at once, unless it is queued.
+    const isEncrypted = !isQueued && 'encrypted' in socket;
+    // Copy a chunk that is queued behind other data. Otherwise a slow client would occupy many read buffers.
+    const copies = isQueued || (!isEncrypted && chunk.buffer === SHARED_READ_BUFFER.buffer);
+    const bytes = copies ? Buffer.from(chunk) : chunk;
+    const before = this.#isChunked ? `${head}${chunk.length.toString(16)}\r\n` : head;
+    let taken: boolean;
+    if (before === '') taken = socket.write(bytes);
+    else {
+      socket.cork();
+      socket.write(before, 'latin1');
+      taken = socket.write(bytes);
+      if (this.#isChunked) socket.write(CRLF, 'latin1');
+      socket.uncork();
+    }
+    // Node.js also returns false for a large chunk that was flushed immediately.
+    if (socket.writableLength === 0) return true;
+    const takesBuffer = !copies && !isEncrypted;
+    if (takesBuffer) {
+      this.#takesBuffer = true;
+      this.#bufferBytes = chunk.buffer.byteLength;
+    }
+    this.#context.memory.added(takesBuffer ? this.#bufferBytes : chunk.length);
+    return taken;
+  }
+
+  #finish(text: string): void {
+    if (text !== '') {
+      this.#context.heldWrites.hold(this.#socket);
+      this.#socket.write(text, 'latin1');
+    }
+    this.ended = true;
+    this.#ended(this);
+  }
+}
+
+/** Status line and fields. @param fields flat */
+function startText(status: number, fields: readonly string[]): string {
+  let text = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'unknown'}\r\n`;
+  for (let i = 0; i < fields.length; i += 2) text += `${fields[i]}: ${fields[i + 1]}\r\n`;
+  return text;
+}

@@ -1,0 +1,390 @@
+import { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import { ArrivalTimer } from '../arrival-timer.ts';
+import { ChunkDecoder } from '../chunked.ts';
+import type {
+  CarrierUser,
+  ClientConnection,
+  ConnectionOwner,
+  ConnectionProtocol,
+  RequestCarrier,
+} from '../client-connection.ts';
+import { readDirectly } from '../direct-reads.ts';
+import type { HttpError } from '../http-errors.ts';
+import { HTTP_ERRORS } from '../http-errors.ts';
+import type { BodyFraming, BodySource } from '../http-message.ts';
+import { ClientRequest, COLLECT_BYTES, RequestHead } from '../http-message.ts';
+import { listHas } from '../http-syntax.ts';
+import { PREFACE } from '../http2/frames.ts';
+import { parseProxyHeader } from '../proxy-protocol.ts';
+import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import type { RequestText } from './http1-parser.ts';
+import { parseRequest, requestFraming, startError, startOf } from './http1-parser.ts';
+import { Http1Response } from './http1-response.ts';
+
+/**
+ * Maximum input that is buffered. Beyond it, reading a request body pauses, and pipelining more requests is an error.
+ */
+const HELD_BYTES = 65_536;
+/** Search the first 4 KiB for the end of the header, to avoid decoding a large body. */
+const USUAL_HEAD_BYTES = 4_096;
+
+/** HTTP/1.x on a client connection. It reads one request at a time: the next one after the response to the previous one. */
+export class Http1ServerConnection implements BodySource, ConnectionProtocol, RequestCarrier {
+  readonly client: ClientConnection;
+  readonly #socket: Socket;
+  /** A request was invalid or timed out: no further requests are served. */
+  #isBroken = false;
+  readonly #owner: ConnectionOwner;
+  #user: CarrierUser | undefined = undefined;
+  /** A request was read, so the protocol is certain. */
+  #hasServed = false;
+  /** Received but not yet parsed. */
+  #input: Buffer | undefined = undefined;
+  /** The request whose body is still being received. */
+  #request: ClientRequest | undefined = undefined;
+  #body: BodyDecoder | undefined = undefined;
+  /** The response that is still being written. */
+  #response: Http1Response | undefined = undefined;
+  /** Further input is ignored. */
+  #isReadClosed = false;
+  /** The last response was complete at this time, and the client is still sending. */
+  #lingersSince: number | undefined = undefined;
+  #reading = false;
+  #paused = false;
+  readonly #timer: ArrivalTimer;
+  readonly #take = (chunk: Buffer): void => this.#request?.data(chunk);
+  readonly #stopReading: () => void;
+
+  constructor(client: ClientConnection, owner: ConnectionOwner) {
+    this.client = client;
+    this.#socket = client.socket;
+    this.#owner = owner;
+    this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
+    this.#stopReading = readDirectly(this.#socket, this.#received);
+    this.#socket.on('end', this.#finished);
+  }
+
+  readonly #received = (chunk: Buffer): void => {
+    if (this.#isReadClosed) return;
+    this.#owner.memory.added(chunk.length);
+    this.#input = this.#input === undefined ? chunk : Buffer.concat([this.#input, chunk]);
+    this.#read();
+    if (this.#input?.buffer === SHARED_READ_BUFFER.buffer) this.#input = ownCopy(this.#input);
+  };
+
+  readonly #finished = (): void => {
+    if (this.#request !== undefined) this.#socket.destroy();
+    else if (this.#response === undefined) this.#socket.destroySoon();
+    else this.#socket.end();
+  };
+
+  /** No exchange is running. */
+  get idle(): boolean {
+    return this.#user === undefined;
+  }
+
+  /** Buffered bytes: unparsed input, the request, and the unflushed part of the response. */
+  get buffered(): number {
+    const { readableLength, writableLength } = this.#socket;
+    // The rest of a read keeps all of its buffer.
+    return (this.#input?.buffer.byteLength ?? 0) + (this.#user?.buffered ?? 0) + readableLength + writableLength;
+  }
+
+  evict(): void {
+    const quiet = this.#isBroken || (this.idle && this.#input === undefined);
+    if (!quiet) this.#break(HTTP_ERRORS.memory);
+    // Without a request, there is nothing to respond to. With unflushed data, an error response would only use more
+    // memory.
+    if (quiet || this.#socket.writableLength > 0) this.#socket.destroy();
+  }
+
+  beginExchange(user: CarrierUser): void {
+    this.#user = user;
+    this.client.registration.begin();
+  }
+
+  endExchange(user: CarrierUser): void {
+    if (this.#user !== user) return;
+    this.#user = undefined;
+    this.client.registration.end();
+  }
+
+  cutOff(): void {
+    this.#socket.destroy();
+  }
+
+  close(): void {
+    this.#socket.destroySoon();
+  }
+
+  closed(): void {
+    this.#user?.clientDisconnected();
+  }
+
+  /** @param slackMs the recorded times can be too early by up to this much */
+  checkTimeouts(now: number, slackMs: number): void {
+    const timer = this.#timer;
+    const request = this.#request;
+    if (this.#lingersSince !== undefined) {
+      if (now - this.#lingersSince > LINGER_MS + slackMs) this.#close();
+    } else if (!timer.arriving) {
+      const idle = this.#response === undefined && this.idle;
+      if (idle && timer.isIdleTooLong(now, slackMs)) this.#socket.destroy();
+    } else if (!this.#isReadClosed) {
+      const hasResponse = this.#response?.started !== false;
+      const slow =
+        request !== undefined && timer.isBodySlow(slackMs, this.#socket.bytesRead, request.isFlowing, hasResponse);
+      if (slow || timer.isLate(now, slackMs, request === undefined)) this.#break(HTTP_ERRORS.requestTimeout);
+    }
+  }
+
+  wake(): void {
+    this.#read();
+  }
+
+  readonly #responseEnded = (response: Http1Response): void => {
+    if (response !== this.#response) return;
+    if (response.unflushed > 0) this.#owner.memory.added(response.unflushed);
+    const request = this.#request;
+    if (response.shouldKeepAlive) {
+      request?.discard();
+      if (response.unflushed > HELD_BYTES) response.flushed(() => this.#next());
+      else this.#next();
+    } else if (this.#body === undefined) this.#close();
+    else this.#linger();
+  };
+
+  /** Closes the connection once the response is flushed. */
+  #close(): void {
+    this.#lingersSince = undefined;
+    this.#isReadClosed = true;
+    this.#socket.destroySoon();
+  }
+
+  /**
+   * Ignores what the client still sends, until it closes the connection. Closing it first would cause a TCP reset, which
+   * can destroy the response before the client has read it (RFC 9112, 9.6).
+   */
+  #linger(): void {
+    this.#lingersSince = this.#owner.coarseNow;
+    this.#isReadClosed = true;
+    this.#input = undefined;
+    this.#request = undefined;
+    this.#socket.end();
+    this.#socket.resume();
+  }
+
+  #next(): void {
+    this.#response = undefined;
+    if (this.#request !== undefined) return;
+    this.#timer.idle(this.#owner.coarseNow);
+    if (this.#input !== undefined) this.#read();
+  }
+
+  #read(): void {
+    if (this.#reading) return;
+    this.#reading = true;
+    while (this.#input !== undefined && !this.#isReadClosed) {
+      if (this.#request !== undefined) {
+        if (!this.#readBody(this.#request, this.#input)) break;
+      } else if (this.#response !== undefined || !this.#readHead(this.#input)) break;
+    }
+    this.#reading = false;
+    const held = this.#input?.length ?? 0;
+    if (held > HELD_BYTES && this.#response !== undefined && this.#request === undefined && !this.#isReadClosed) {
+      // Pausing is not an option: without reading, a disconnect of the client cannot be detected.
+      this.#owner.telemetry.connectionClosed('pipelining');
+      this.#break(HTTP_ERRORS.pipelining);
+    }
+    const pause = !this.#isReadClosed && held >= HELD_BYTES && this.#request !== undefined;
+    if (pause === this.#paused) return;
+    this.#paused = pause;
+    if (pause) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  /** @returns whether a request was read */
+  #readHead(bytes: Buffer): boolean {
+    const { maxHeadBytes } = this.#owner.limits;
+    let text = bytes.toString('latin1', 0, Math.min(bytes.length, USUAL_HEAD_BYTES));
+    let start = startOf(text);
+    let end = text.indexOf('\r\n\r\n', start);
+    if (end === -1 && bytes.length > USUAL_HEAD_BYTES) {
+      text = bytes.toString('latin1', 0, Math.min(bytes.length, maxHeadBytes + 4));
+      start = startOf(text);
+      end = text.indexOf('\r\n\r\n', start);
+    }
+    if (end === -1) {
+      if (bytes.length >= maxHeadBytes) this.#break(HTTP_ERRORS.headersTooLarge);
+      else {
+        const error = startError(text, start);
+        if (error !== undefined) this.#notHttp1(bytes, error);
+        else if (!this.#timer.arriving && start < text.length) this.#timer.start(this.#owner.coarseNow);
+      }
+      return false;
+    }
+    if (end - start > maxHeadBytes) {
+      this.#break(HTTP_ERRORS.headersTooLarge);
+      return false;
+    }
+    const parsed = parseRequest(text, start, end);
+    if ('status' in parsed) {
+      this.#notHttp1(bytes, parsed);
+      return false;
+    }
+    this.#input = bytes.length === end + 4 ? undefined : bytes.subarray(end + 4);
+    this.#begin(parsed);
+    return true;
+  }
+
+  /** A connection can also start with HTTP/2, without an upgrade (RFC 9113, 3.3). */
+  #notHttp1(bytes: Buffer, error: HttpError): void {
+    const isHttp2 = !this.#hasServed && PREFACE.startsWith(bytes.toString('latin1', 0, PREFACE.length));
+    if (!isHttp2) {
+      this.#break((this.#hasServed ? undefined : otherProtocolError(bytes)) ?? error);
+      return;
+    }
+    this.#isReadClosed = true;
+    this.#stopReading();
+    this.#socket.off('end', this.#finished);
+    this.#owner.startHttp2(this.client, ownCopy(bytes));
+  }
+
+  #begin({ method, target, version, fields }: RequestText): void {
+    this.#hasServed = true;
+    const head = new RequestHead(fields);
+    const framing = requestFraming(head, version);
+    const request = new ClientRequest(this, method, target, version, head, framing);
+    // If the end of this request is ambiguous, so is the start of the next.
+    const isFramed = framing !== 'malformed' && framing !== 'unsupported';
+    const isReusable = isFramed && !this.client.registration.isOverLimit && !mayUpgrade(request);
+    const keep = isReusable && allowsKeepAlive(request);
+    const response = new Http1Response(this.#socket, request, this.#owner, keep, this.#responseEnded);
+    this.#response = response;
+    if (request.complete) this.#arrived(request);
+    else {
+      if (!this.#timer.arriving) this.#timer.start(this.#owner.coarseNow);
+      this.#request = request;
+      this.#body = new BodyDecoder(framing, head.contentLength);
+    }
+    this.#owner.serve(this, request, response);
+  }
+
+  /** @returns whether to continue reading */
+  #readBody(request: ClientRequest, bytes: Buffer): boolean {
+    const body = this.#body;
+    if (!request.isFlowing || body === undefined) return false;
+    // The consumer may close the connection.
+    this.#input = undefined;
+    const used = body.decode(bytes, this.#take);
+    if (used === -1) {
+      this.#break(HTTP_ERRORS.malformed);
+      return false;
+    }
+    if (used < bytes.length) this.#input = bytes.subarray(used);
+    if (body.done && this.#request === request) this.#bodyEnded(request, body.trailers);
+    return true;
+  }
+
+  #bodyEnded(request: ClientRequest, trailers: readonly string[]): void {
+    this.#request = undefined;
+    this.#body = undefined;
+    this.#arrived(request);
+    request.ended(trailers);
+  }
+
+  /** The request is complete. For an upgrade, the tunnel gets the connection. */
+  #arrived(request: ClientRequest): void {
+    this.#timer.arriving = false;
+    if (this.#response === undefined) this.#timer.idle(this.#owner.coarseNow);
+    else if (!this.#response.shouldKeepAlive) this.#isReadClosed = true;
+    if (this.#response === undefined || !mayUpgrade(request)) return;
+    request.upgrade = { socket: this.#socket, head: Buffer.from(this.#input ?? []) };
+    this.#input = undefined;
+    this.#paused = false;
+    this.#stopReading();
+    this.#socket.off('end', this.#finished);
+    this.#socket.pause();
+  }
+
+  #break(error: HttpError): void {
+    const start = this.#input?.toString('latin1', 0, 1_024);
+    this.#isReadClosed = true;
+    if (this.#response !== undefined) this.#response.shouldKeepAlive = false;
+    this.#isBroken = true;
+    const hasResponded = this.#request !== undefined && this.#response === undefined;
+    this.#input = undefined;
+    this.#request = undefined;
+    const user = this.#user;
+    const reported = this.client.registration.isOverLimit && user === undefined ? HTTP_ERRORS.connections : error;
+    if (user !== undefined) user.requestFailed(error);
+    else if (hasResponded) this.#socket.destroySoon();
+    else this.client.reject(reported, this.#owner, start);
+  }
+}
+
+/** Whether the client allows another request on the connection. */
+function allowsKeepAlive({ head: { connection }, version }: ClientRequest): boolean {
+  if (connection === '' || connection === 'keep-alive') return version === '1.1' || connection !== '';
+  return !listHas(connection, 'close') && (version === '1.1' || listHas(connection, 'keep-alive'));
+}
+
+/**
+ * Upgrades to h2c and TLS, and of requests with a body that is not buffered first, are not supported. Their Upgrade field
+ * is ignored, as RFC 9110 allows. Apache HttpClient 5.4 sends `Upgrade: TLS/1.2` with its requests.
+ */
+function mayUpgrade({ head, version }: ClientRequest): boolean {
+  const { upgrade, connection, transferEncoding, contentLength = 0 } = head;
+  if (upgrade === undefined || version !== '1.1' || transferEncoding !== undefined) return false;
+  if (contentLength < 0 || contentLength > COLLECT_BYTES) return false;
+  return listHas(connection, 'upgrade') && !/(^|[\s,])(h2c?|tls\/[\d.]+)([\s,]|$)/i.test(upgrade);
+}
+
+/** The first byte of a TLS connection. */
+const TLS_HANDSHAKE = 22;
+
+/** Explains a connection that starts with TLS or a PROXY header. */
+function otherProtocolError(bytes: Buffer): HttpError | undefined {
+  if (bytes[0] === TLS_HANDSHAKE && bytes[1] === 3) return HTTP_ERRORS.unexpectedTls;
+  return parseProxyHeader(bytes) === 'invalid' ? undefined : HTTP_ERRORS.untrustedProxyHeader;
+}
+
+/** Maximum time for ignoring the rest of a request. Many clients read the response only after a whole upload. */
+const LINGER_MS = 30_000;
+
+const NO_TRAILERS: readonly string[] = [];
+
+/** Decodes the body of one request from the bytes that follow its header. */
+export class BodyDecoder {
+  readonly #chunks: ChunkDecoder | undefined;
+  #left: number;
+
+  /** @param length the Content-Length, if the framing is `length`. With invalid framing, the body never ends */
+  constructor(framing: BodyFraming, length: number | undefined) {
+    this.#chunks = framing === 'chunked' ? new ChunkDecoder(false) : undefined;
+    this.#left = framing === 'length' ? (length ?? 0) : Number.POSITIVE_INFINITY;
+  }
+
+  get done(): boolean {
+    return this.#chunks === undefined ? this.#left === 0 : this.#chunks.done;
+  }
+
+  /** Flat list. Complete once `done`. */
+  get trailers(): readonly string[] {
+    return this.#chunks?.trailers ?? NO_TRAILERS;
+  }
+
+  /**
+   * Passes the data of the body to `take`.
+   *
+   * @returns the number of bytes that belong to the body; -1 if the framing is invalid
+   */
+  decode(bytes: Buffer, take: (chunk: Buffer) => void): number {
+    if (this.#chunks !== undefined) return this.#chunks.decode(bytes, 0, bytes.length, take);
+    const size = Math.min(this.#left, bytes.length);
+    this.#left -= size;
+    take(size === bytes.length ? bytes : bytes.subarray(0, size));
+    return size;
+  }
+}

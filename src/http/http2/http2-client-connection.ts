@@ -1,0 +1,422 @@
+import type { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import type { Clock, Timer } from '../../core/clock.ts';
+import type { CallCarrier, PooledCall } from '../pooled-call.ts';
+import type { UpstreamRequest } from '../upstream-client.ts';
+import type { Origin, SocketError } from '../upstream-socket.ts';
+import { openSocket } from '../upstream-socket.ts';
+import { ERROR, errorName } from './frames.ts';
+import { HeldBytes } from './held-bytes.ts';
+import type { HeaderField } from './hpack.ts';
+import type { ResponseFields } from './http2-request.ts';
+import { readResponse, readTrailers } from './http2-request.ts';
+import type { HeaderBlock, Http2Stream, SessionOwner, StreamHandler } from './http2-session.ts';
+import { Http2Session, MAX_UNREAD } from './http2-session.ts';
+
+const MAX_HEADER_BYTES = 65_536;
+/** Smaller parts of a response that arrive together are joined, because each would be a write to the client. */
+const SMALL_BYTES = 1_024;
+const LINGER_MS = 1_000;
+const SILENT_MS = 10_000;
+/** Most time that a server has to end its stream after a response that is complete for the client. */
+const LATE_END_MS = 300_000;
+/** Servers close connections with many resets, and thereby abort the requests of others: Node.js and nghttp2 after 1,000. */
+const MAX_ABORTED = 100;
+/** The last stream number of a connection. */
+const LAST_STREAM = 2 ** 31 - 1;
+
+const NO_HTTP2: SocketError = { cause: 'the server does not support HTTP/2', code: 'no_http2' };
+
+/** The pool that a connection belongs to. */
+export interface Http2ConnectionOwner {
+  readonly clock: Clock;
+  /** A request has ended: the connection can carry another one. */
+  released(call: PooledCall): void;
+  /** The connection accepts no more requests. */
+  removed(connection: Http2ClientConnection): void;
+}
+
+/** One HTTP/2 connection to a server. It carries many requests at a time. */
+export class Http2ClientConnection implements SessionOwner {
+  readonly maxHeaderBytes = MAX_HEADER_BYTES;
+  readonly isShared = true;
+  readonly owner: Http2ConnectionOwner;
+  readonly #socket: Socket;
+  readonly #scheme: string;
+  readonly #onEstablished: () => void;
+  readonly #connectTimeoutMs: number;
+  #session: Http2Session | undefined = undefined;
+  /** Requests in progress, including those that wait for the connection. */
+  readonly #requests = new Set<Http2ClientRequest>();
+  /** Requests that have received content in this read. */
+  #flowing: Http2ClientRequest[] = [];
+  #lastFields: readonly HeaderField[] | undefined = undefined;
+  #lastHeader: ResponseFields | undefined = undefined;
+  #error: SocketError | undefined = undefined;
+  /** A request has ended, so the server may have closed the connection as idle since. */
+  hasServed = false;
+  /** For the pool: calls it when the connection should be replaced. */
+  age: Timer | undefined = undefined;
+  #isRemoved = false;
+  /** Number of requests. */
+  #aborted = 0;
+  /** When the first request was sent after the last data of the server; undefined: none was sent. Monotonic milliseconds. */
+  #unansweredSince: number | undefined = undefined;
+
+  constructor(owner: Http2ConnectionOwner, origin: Origin, onEstablished = () => {}) {
+    this.owner = owner;
+    this.#onEstablished = onEstablished;
+    this.#connectTimeoutMs = origin.timeoutMs;
+    this.#scheme = origin.isSecure ? 'https' : 'http';
+    const established = (): void => this.#established();
+    this.#socket = openSocket(origin, { ALPNProtocols: ['h2'] }, owner.clock, established, (error) => {
+      this.#error ??= error;
+    });
+    this.#socket.on('data', (chunk: Buffer) => this.#received(chunk));
+    this.#socket.on('drain', () => this.#session?.drained());
+    this.#socket.on('end', () => this.#socket.destroy());
+    this.#socket.on('close', () => this.#closed());
+  }
+
+  get clock(): Clock {
+    return this.owner.clock;
+  }
+
+  /** Number of requests in progress. */
+  get load(): number {
+    return this.#requests.size;
+  }
+
+  get isFull(): boolean {
+    return this.#requests.size >= (this.#session?.maxStreams ?? 100);
+  }
+
+  /** Whether the server has sent nothing since a request 10 s ago. It may have lost the connection, or just be slow. */
+  get isSilent(): boolean {
+    return this.#unansweredSince !== undefined && this.clock.monotonic() - this.#unansweredSince >= SILENT_MS;
+  }
+
+  /** Whether the server reads what it is sent. Otherwise, further request bodies would have to wait. */
+  get hasRoom(): boolean {
+    return this.#session?.hasRoom !== false;
+  }
+
+  /** Sends a request, as soon as the connection is established. */
+  carry(call: PooledCall): void {
+    const request = new Http2ClientRequest(this, call);
+    call.carrier = request;
+    this.#requests.add(request);
+    this.#unansweredSince ??= this.clock.monotonic();
+    if (this.#session !== undefined) request.start(this.#session, this.#scheme);
+  }
+
+  /** Accepts no more requests, and closes the connection after the last one. */
+  close(): void {
+    this.#remove();
+    if (this.#requests.size === 0) this.#end();
+  }
+
+  /** For requests. */
+  ended(request: Http2ClientRequest): void {
+    if (!this.#requests.delete(request)) return;
+    if (this.#unansweredSince === undefined) this.hasServed = true;
+    request.lateEnd?.cancel();
+    this.owner.released(request.call);
+    if (this.#isRemoved && this.#requests.size === 0) this.#end();
+  }
+
+  /**
+   * For requests: one was aborted. If the server has sent nothing for `connectTimeout`, it may have lost the connection, for
+   * example in a power failure. Further requests then use another one, also if it does not read them or has received many resets.
+   */
+  aborted(request: Http2ClientRequest): void {
+    const since = this.#unansweredSince;
+    const isLost = since !== undefined && this.clock.monotonic() - since >= this.#connectTimeoutMs;
+    if (isLost || ++this.#aborted >= MAX_ABORTED || this.#socket.writableLength > MAX_UNREAD) this.#remove();
+    this.ended(request);
+  }
+
+  /** For requests: `paused` has to be called after this read. */
+  flowing(request: Http2ClientRequest): void {
+    this.#flowing.push(request);
+  }
+
+  /** Reads a response header. Most are the same as the one before. */
+  readHeader(fields: readonly HeaderField[]): ResponseFields | undefined {
+    if (fields !== this.#lastFields) {
+      this.#lastFields = fields;
+      this.#lastHeader = readResponse(fields);
+    }
+    return this.#lastHeader;
+  }
+
+  failed(_error: number, reason: string): void {
+    this.#error = { cause: `invalid HTTP/2: ${reason}`, code: 'protocol' };
+    this.#end();
+  }
+
+  /** GOAWAY: the server has not processed and will not process later streams. */
+  peerEnded(lastStream: number): void {
+    this.#remove();
+    for (const request of this.#requests) request.rejectedAfter(lastStream);
+    if (this.#requests.size === 0) this.#end();
+  }
+
+  #established(): void {
+    const protocol = this.#scheme === 'https' ? (this.#socket as TLSSocket).alpnProtocol : 'h2';
+    if (protocol !== 'h2') {
+      this.#error = NO_HTTP2;
+      this.#socket.destroy();
+      return;
+    }
+    const session = new Http2Session(this.#socket, this, 'client');
+    this.#session = session;
+    for (const request of this.#requests) request.start(session, this.#scheme);
+    this.#onEstablished();
+  }
+
+  #received(chunk: Buffer): void {
+    this.#unansweredSince = undefined;
+    if (!this.hasServed && chunk.toString('latin1', 0, 5) === 'HTTP/') {
+      this.#error = NO_HTTP2;
+      this.#socket.destroy();
+      return;
+    }
+    this.#session?.read(chunk);
+  }
+
+  wasRead(): void {
+    const flowing = this.#flowing;
+    if (flowing.length === 0) return;
+    this.#flowing = [];
+    for (const request of flowing) request.paused();
+  }
+
+  /** Closes the connection, also if the server does not read the last frames. */
+  #end(): void {
+    this.#socket.destroySoon();
+    this.clock.after(LINGER_MS, () => this.#socket.destroy());
+  }
+
+  #remove(): void {
+    if (this.#isRemoved) return;
+    this.#isRemoved = true;
+    this.owner.removed(this);
+  }
+
+  #closed(): void {
+    this.#remove();
+    const { cause, code } = this.#error ?? { cause: '', code: '' };
+    for (const request of this.#requests) {
+      if (this.#session === undefined)
+        request.fail('connect', cause || 'connection closed before it was established', code);
+      else request.connectionLost(cause, code);
+    }
+  }
+}
+
+/** One request on its stream. */
+class Http2ClientRequest implements CallCarrier, StreamHandler {
+  readonly call: PooledCall;
+  readonly #connection: Http2ClientConnection;
+  #stream: Http2Stream | undefined = undefined;
+  readonly #isReused: boolean;
+  /** The final response header was received. */
+  #hasHead = false;
+  /** Bytes that are missing of the response body; undefined: unknown. */
+  #left: number | undefined = undefined;
+  #isPaused = false;
+  #isFlowing = false;
+  /** Parts of the body in this read. */
+  #parts = 0;
+  /** Received while paused, or small. */
+  readonly #held = new HeldBytes();
+  /** The server has ended its stream. */
+  #trailers: readonly string[] | undefined = undefined;
+  /** The response is complete for the client, but the server has not ended its stream. */
+  lateEnd: Timer | undefined = undefined;
+
+  constructor(connection: Http2ClientConnection, call: PooledCall) {
+    this.#connection = connection;
+    this.call = call;
+    this.#isReused = connection.hasServed;
+  }
+
+  start(session: Http2Session, scheme: string): void {
+    const { request, handler } = this.call;
+    const { body, streaming } = request;
+    const stream = session.open(this);
+    this.#stream = stream;
+    if (stream.id === LAST_STREAM) this.#connection.close();
+    stream.header(requestBlock(session, request, scheme), !streaming && (body === undefined || body.length === 0));
+    if (streaming) handler.onReady();
+    else if (body !== undefined && body.length > 0) stream.write(body, true);
+  }
+
+  get buffered(): number {
+    return this.#held.size + (this.#stream?.queued ?? 0);
+  }
+
+  writeBody(chunk: Buffer): boolean {
+    const stream = this.#stream;
+    stream?.write(chunk, false);
+    if (stream?.isCongested !== true) return true;
+    stream.session.wait(stream);
+    return false;
+  }
+
+  endBody(trailers: readonly string[]): void {
+    this.#stream?.end(trailers);
+  }
+
+  pause(): void {
+    this.#isPaused = true;
+  }
+
+  resume(): void {
+    if (!this.#isPaused) return;
+    this.#isPaused = false;
+    this.paused();
+  }
+
+  abandon(): void {
+    this.#stream?.reset(ERROR.cancel);
+    this.#connection.aborted(this);
+  }
+
+  /** Everything of this read was delivered. */
+  paused(): void {
+    this.#deliver();
+    this.#isFlowing = false;
+    this.#parts = 0;
+    if (this.call.over) return;
+    const { handler, request } = this.call;
+    // HTTP/1.1 clients send their next request after the last byte.
+    const isComplete = this.#left === 0 && this.#held.size === 0 && this.#stream?.isEnded === true;
+    if (!isComplete || request.awaitsTrailers) handler.onPause();
+    else {
+      // A reset would cancel what the server still does for the request.
+      this.lateEnd = this.#connection.clock.after(LATE_END_MS, () => this.abandon());
+      this.#finish([]);
+    }
+  }
+
+  /** The server has processed no streams after `lastStream`. */
+  rejectedAfter(lastStream: number): void {
+    if (this.#stream === undefined || this.#stream.id > lastStream)
+      this.fail('rejected', 'the server is shutting down', '');
+  }
+
+  connectionLost(cause: string, code: string): void {
+    const more = cause === '' ? '' : `: ${cause}`;
+    const when = this.#hasHead ? 'before the end of the response' : 'before the response';
+    const kind = code === 'protocol' ? 'protocol' : 'lost';
+    this.fail(kind, `connection closed ${when}${more}`, code || 'closed');
+  }
+
+  fail(kind: Parameters<PooledCall['fail']>[0], cause: string, code: string): void {
+    this.#connection.ended(this);
+    this.call.fail(kind, this.#isReused && !this.#hasHead, cause, code);
+  }
+
+  header({ fields, isLast }: HeaderBlock): boolean {
+    const head = this.#connection.readHeader(fields);
+    const { call } = this;
+    if (head === undefined) {
+      this.#malformed('malformed response header');
+      return true;
+    }
+    if (head.status < 200) {
+      if (!call.over) call.handler.onInformation(head.status, head.fields);
+      return false;
+    }
+    this.#hasHead = true;
+    const hasNoBody = call.request.method === 'HEAD' || head.status === 204 || head.status === 304;
+    this.#left = hasNoBody ? 0 : head.contentLength;
+    if (isLast && this.#left !== undefined && this.#left > 0)
+      this.#malformed('a body that is shorter than Content-Length');
+    else if (!call.over) {
+      this.#flow();
+      call.handler.onHead(head.status, head.fields);
+    }
+    return true;
+  }
+
+  data(chunk: Buffer): void {
+    if (this.#left !== undefined) {
+      this.#left -= chunk.length;
+      if (this.#left < 0) {
+        this.#malformed('a body that is longer than Content-Length');
+        return;
+      }
+    }
+    const isJoined = this.#parts++ > 0 && chunk.length < SMALL_BYTES;
+    if (this.#isPaused || this.#held.size > 0 || isJoined) this.#held.push(chunk);
+    else this.#pass(chunk);
+  }
+
+  ended(fields: readonly HeaderField[]): void {
+    const trailers = readTrailers(fields);
+    if (!this.#hasHead || trailers === undefined) this.#malformed('malformed trailers');
+    else if (this.#left !== undefined && this.#left > 0) this.#malformed('a body that is shorter than Content-Length');
+    else {
+      this.#trailers = trailers;
+      if (this.#stream?.isEnded === true) this.#connection.ended(this);
+      // The rest of the request body is not needed any more.
+      else this.abandon();
+      this.#deliver();
+    }
+  }
+
+  reset(error: number, isInvalid = false): void {
+    if (isInvalid) this.fail('protocol', `invalid HTTP/2 on the stream (${errorName(error)})`, 'closed');
+    else if (error === ERROR.refusedStream) this.fail('rejected', 'the server refused the stream', '');
+    else this.fail('lost', `stream reset by the server (${errorName(error)})`, 'closed');
+  }
+
+  drained(): void {
+    if (!this.call.over) this.call.handler.onDrain();
+  }
+
+  #flow(): void {
+    if (this.#isFlowing) return;
+    this.#isFlowing = true;
+    this.#connection.flowing(this);
+  }
+
+  #pass(chunk: Buffer): void {
+    if (this.call.over) return;
+    this.#flow();
+    this.call.handler.onData(chunk);
+    this.#stream?.consumed(chunk.length);
+  }
+
+  #deliver(): void {
+    while (!this.#isPaused) {
+      const chunk = this.#held.shift();
+      if (chunk === undefined) break;
+      this.#pass(chunk);
+    }
+    if (this.#trailers !== undefined && this.#held.size === 0) this.#finish(this.#trailers);
+  }
+
+  #finish(trailers: readonly string[]): void {
+    if (this.call.over) return;
+    this.call.over = true;
+    this.call.handler.onEnd(trailers);
+  }
+
+  #malformed(cause: string): void {
+    this.#stream?.reset(ERROR.protocol);
+    this.fail('protocol', cause, 'protocol');
+  }
+}
+
+function requestBlock({ encoder }: Http2Session, request: UpstreamRequest, scheme: string): string {
+  const { method, target, host, fields, length } = request;
+  let block = encoder.start() + encoder.field(':method', method) + encoder.field(':scheme', scheme);
+  block += encoder.field(':authority', host) + encoder.field(':path', target);
+  for (let i = 0; i < fields.length; i += 2) block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');
+  return length === undefined ? block : block + encoder.field('content-length', String(length));
+}

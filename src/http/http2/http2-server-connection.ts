@@ -1,0 +1,333 @@
+import { Buffer } from 'node:buffer';
+import { isForwardable } from '../../core/http.ts';
+import { ArrivalTimer } from '../arrival-timer.ts';
+import type {
+  CarrierUser,
+  ClientConnection,
+  ConnectionOwner,
+  ConnectionProtocol,
+  RequestCarrier,
+} from '../client-connection.ts';
+import type { HttpError } from '../http-errors.ts';
+import { HTTP_ERRORS } from '../http-errors.ts';
+import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
+import { ClientRequest } from '../http-message.ts';
+import { ERROR, PREFACE } from './frames.ts';
+import { HeldBytes } from './held-bytes.ts';
+import type { HeaderField } from './hpack.ts';
+import type { RequestHeader } from './http2-request.ts';
+import { readRequest, readTrailers } from './http2-request.ts';
+import { Http2Response } from './http2-response.ts';
+import type { HeaderBlock, Http2Stream, SessionOwner, StreamHandler } from './http2-session.ts';
+import { Http2Session, IGNORED } from './http2-session.ts';
+
+/** Most time that the client has to close the connection after it was told to. */
+const LINGER_MS = 1_000;
+
+/** A client connection that speaks HTTP/2: each stream carries a request. */
+export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
+  readonly client: ClientConnection;
+  readonly owner: ConnectionOwner;
+  readonly #session: Http2Session;
+  readonly #timer: ArrivalTimer;
+  readonly #requests = new Set<Http2Request>();
+  /** The last request header. Clients often repeat it. */
+  #lastFields: readonly HeaderField[] | undefined = undefined;
+  #lastHeader: RequestHeader | undefined = undefined;
+  /** The start of the preface. */
+  #preface: Buffer | undefined = Buffer.alloc(0);
+  #hasAnnouncedEnd = false;
+  /** Since when the same frame or header block is incomplete. */
+  #incompleteSince: number | undefined = undefined;
+  #received = 0;
+  /** When the connection was closed for sending. */
+  #closedAt: number | undefined = undefined;
+
+  /** @param input what was received already */
+  constructor(client: ClientConnection, owner: ConnectionOwner, input: Buffer | undefined) {
+    this.client = client;
+    this.owner = owner;
+    this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
+    const { socket } = client;
+    this.#session = new Http2Session(socket, this, 'server');
+    socket.on('data', (chunk: Buffer) => this.#read(chunk));
+    socket.on('drain', () => this.#session.drained());
+    socket.on('end', () => socket.destroy());
+    if (input !== undefined) this.#read(input);
+  }
+
+  get clock(): ConnectionOwner['clock'] {
+    return this.owner.clock;
+  }
+
+  get maxHeaderBytes(): number {
+    return this.owner.limits.maxHeadBytes;
+  }
+
+  /** Trusted proxies forward the resets and errors of many clients. */
+  get isShared(): boolean {
+    return this.client.registration.client === undefined;
+  }
+
+  get idle(): boolean {
+    return this.#requests.size === 0;
+  }
+
+  get buffered(): number {
+    const { readableLength, writableLength } = this.client.socket;
+    let bytes = readableLength + writableLength + this.#session.buffered;
+    for (const request of this.#requests) bytes += request.buffered;
+    return bytes;
+  }
+
+  /** Closes the connection. Trusted proxies keep it, and lose the largest requests: the others may be of other clients. */
+  evict(excess: number): void {
+    let left = this.isShared ? excess : Number.POSITIVE_INFINITY;
+    for (const request of [...this.#requests].sort((a, b) => b.buffered - a.buffered)) {
+      left -= request.buffered;
+      request.failed(HTTP_ERRORS.memory);
+      if (left <= 0) return;
+    }
+    this.#close(ERROR.enhanceYourCalm);
+    if (this.client.socket.writableLength > 0) this.client.socket.destroy();
+  }
+
+  close(): void {
+    this.#close(ERROR.none);
+  }
+
+  closed(): void {
+    for (const request of this.#requests) request.reset();
+  }
+
+  checkTimeouts(now: number, slackMs: number): void {
+    if (this.#closedAt !== undefined) {
+      if (now - this.#closedAt > LINGER_MS + slackMs) this.client.socket.destroy();
+      return;
+    }
+    this.#session.endLingering();
+    this.#checkInput(now);
+    if (this.owner.draining && !this.#hasAnnouncedEnd) {
+      this.#hasAnnouncedEnd = true;
+      this.#session.announceEnd();
+    }
+    if (this.idle) {
+      const timer = this.#timer;
+      if (timer.arriving ? timer.isLate(now, slackMs, true) : timer.isIdleTooLong(now, slackMs)) this.close();
+    }
+    for (const request of this.#requests) request.checkTimeouts(now, slackMs);
+  }
+
+  /** A header has to arrive in time, also if it consists of several frames. */
+  #checkInput(now: number): void {
+    const { isIncomplete, received } = this.#session;
+    if (!isIncomplete || received !== this.#received) this.#incompleteSince = undefined;
+    this.#received = received;
+    if (!isIncomplete) return;
+    this.#incompleteSince ??= now;
+    const { headMs } = this.owner.limits;
+    if (headMs === 0 || now - this.#incompleteSince <= headMs) return;
+    this.owner.invalidRequest(this.client, HTTP_ERRORS.requestTimeout, '');
+    this.close();
+  }
+
+  opened(stream: Http2Stream, { fields, isTooLarge, isLast }: HeaderBlock): StreamHandler {
+    this.#timer.arriving = false;
+    if (isTooLarge) return this.#refuse(stream, HTTP_ERRORS.headersTooLarge, fields);
+    if (fields !== this.#lastFields) {
+      this.#lastFields = fields;
+      this.#lastHeader = readRequest(fields);
+    }
+    const header = this.#lastHeader;
+    if (header === undefined) return this.#malformed(stream, fields);
+    const { method, target, head } = header;
+    if (!isForwardable(method)) return this.#refuse(stream, HTTP_ERRORS.method, fields);
+    const { contentLength } = head;
+    const isFramed = contentLength === undefined || (contentLength >= 0 && (!isLast || contentLength === 0));
+    if (!isFramed) return this.#malformed(stream, fields);
+    const framing = contentLength !== undefined ? 'length' : isLast ? 'none' : 'chunked';
+    const request = new Http2Request(this, stream, method, target, head, framing);
+    this.owner.serve(request, request.received, request.response);
+    return request;
+  }
+
+  /** The client closes the connection itself. */
+  peerEnded(): void {}
+
+  failed(error: number): void {
+    if (error === ERROR.enhanceYourCalm) this.owner.telemetry.connectionClosed('flood');
+    else this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, '');
+    this.#close(error);
+  }
+
+  enter(request: Http2Request): void {
+    if (this.idle) this.client.registration.begin();
+    this.#requests.add(request);
+  }
+
+  leave(request: Http2Request): void {
+    if (!this.#requests.delete(request) || !this.idle) return;
+    this.client.registration.end();
+    this.#timer.idle(this.owner.coarseNow);
+    if (this.client.registration.isOverLimit) this.close();
+  }
+
+  #read(chunk: Buffer): void {
+    this.owner.memory.added(chunk.length);
+    if (this.#preface === undefined) this.#session.read(chunk);
+    else this.#readPreface(Buffer.concat([this.#preface, chunk]));
+  }
+
+  #readPreface(input: Buffer): void {
+    const text = input.toString('latin1', 0, PREFACE.length);
+    if (!PREFACE.startsWith(text)) this.#session.invalidFrame(ERROR.protocol, 'not the start of an HTTP/2 connection');
+    else if (text.length < PREFACE.length) this.#preface = input;
+    else {
+      this.#preface = undefined;
+      this.#session.read(input.subarray(PREFACE.length));
+    }
+  }
+
+  /** Further input is read and discarded, because closing the connection at once could destroy the last responses (RFC 9112, 9.6). */
+  #close(error: number): void {
+    if (this.#closedAt !== undefined) return;
+    this.#closedAt = this.owner.coarseNow;
+    this.#session.close(error);
+    this.client.socket.end();
+    this.client.socket.resume();
+  }
+
+  /** Responds to a request that is not served. */
+  #refuse(stream: Http2Stream, error: HttpError, fields: readonly HeaderField[]): StreamHandler {
+    const { encoder } = this.#session;
+    const type = encoder.field('content-type', 'application/problem+json');
+    const date = encoder.field('date', this.owner.httpDate());
+    stream.header(encoder.start() + encoder.status(error.status) + type + date, false);
+    stream.write(Buffer.from(error.body), true);
+    stream.ignoreRest();
+    this.owner.invalidRequest(this.client, error, startOf(fields));
+    return IGNORED;
+  }
+
+  #malformed(stream: Http2Stream, fields: readonly HeaderField[]): StreamHandler {
+    stream.fail(ERROR.protocol);
+    this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, startOf(fields));
+    return IGNORED;
+  }
+}
+
+/** Method and target, for the log. */
+function startOf(fields: readonly HeaderField[]): string {
+  return [':method', ':path'].map((name) => fields.find((field) => field.name === name)?.value).join(' ');
+}
+
+/** One request with its stream. */
+class Http2Request implements StreamHandler, BodySource, RequestCarrier {
+  readonly #connection: Http2ServerConnection;
+  readonly #stream: Http2Stream;
+  readonly received: ClientRequest;
+  readonly response: Http2Response;
+  #user: CarrierUser | undefined = undefined;
+  readonly #timer: ArrivalTimer;
+  /** Content that the consumer does not accept yet. */
+  readonly #held = new HeldBytes();
+  /** Bytes of content that have arrived. */
+  #arrived = 0;
+  /** The request is complete, except for what is held. */
+  #trailers: readonly string[] | undefined = undefined;
+
+  constructor(
+    connection: Http2ServerConnection,
+    stream: Http2Stream,
+    method: string,
+    target: string,
+    head: RequestHead,
+    framing: BodyFraming,
+  ) {
+    this.#connection = connection;
+    this.#stream = stream;
+    this.received = new ClientRequest(this, method, target, '2', head, framing);
+    this.response = new Http2Response(stream, this.received, connection.owner);
+    this.#timer = new ArrivalTimer(connection.owner.limits, connection.owner.coarseNow);
+  }
+
+  get client(): ClientConnection {
+    return this.#connection.client;
+  }
+
+  get buffered(): number {
+    return this.#held.size + this.#stream.queued + (this.#user?.buffered ?? 0);
+  }
+
+  beginExchange(user: CarrierUser): void {
+    this.#user = user;
+    this.#connection.enter(this);
+  }
+
+  endExchange(): void {
+    this.#user = undefined;
+    this.#connection.leave(this);
+  }
+
+  cutOff(): void {
+    this.#stream.reset(ERROR.cancel);
+  }
+
+  failed(error: HttpError): void {
+    this.#user?.requestFailed(error);
+  }
+
+  checkTimeouts(now: number, slackMs: number): void {
+    const { received, response } = this;
+    if (received.complete || this.#user?.mayPause === true) return;
+    const isSlow = this.#timer.isBodySlow(slackMs, received.received, received.isFlowing, response.started);
+    if (isSlow || this.#timer.isLate(now, slackMs, false)) this.failed(HTTP_ERRORS.requestTimeout);
+  }
+
+  data(chunk: Buffer): void {
+    const { contentLength } = this.received.head;
+    this.#arrived += chunk.length;
+    if (contentLength !== undefined && this.#arrived > contentLength) this.#stream.fail(ERROR.protocol);
+    else if (this.#held.size > 0 || !this.received.isFlowing) this.#held.push(chunk);
+    else this.#deliver(chunk);
+  }
+
+  ended(fields: readonly HeaderField[]): void {
+    const { contentLength } = this.received.head;
+    const trailers = readTrailers(fields);
+    if (trailers === undefined || (contentLength !== undefined && this.#arrived < contentLength)) {
+      this.#stream.fail(ERROR.protocol);
+      return;
+    }
+    this.#trailers = trailers;
+    this.#finish();
+  }
+
+  reset(): void {
+    this.#user?.clientDisconnected();
+  }
+
+  drained(): void {
+    this.response.streamDrained();
+  }
+
+  wake(): void {
+    while (this.received.isFlowing) {
+      const chunk = this.#held.shift();
+      if (chunk === undefined) break;
+      this.#deliver(chunk);
+    }
+    this.#finish();
+  }
+
+  #deliver(chunk: Buffer): void {
+    this.received.data(chunk);
+    this.#stream.consumed(chunk.length);
+  }
+
+  /** Ends the request once everything before its end was delivered. */
+  #finish(): void {
+    const { received } = this;
+    if (this.#trailers !== undefined && this.#held.size === 0 && !received.complete) received.ended(this.#trailers);
+  }
+}

@@ -1,0 +1,131 @@
+/** The interface between forwarding and the HTTP client for an upstream server. */
+import type { Buffer } from 'node:buffer';
+import type { LookupFunction } from 'node:net';
+import type { Duplex } from 'node:stream';
+import type { UpstreamConfig } from '../config/config.ts';
+
+export interface UpstreamRequest {
+  readonly method: string;
+  /** Origin-form, or `*`. */
+  readonly target: string;
+  /** Value of the Host field. */
+  readonly host: string;
+  /** End-to-end fields, flat; neither Host nor framing nor connection fields. */
+  readonly fields: readonly string[];
+  /** Protocols for the Upgrade field; undefined = none. */
+  readonly upgrade: string | undefined;
+  /** The complete body; undefined if there is none, or if it is streamed through the call. Invalid once it cannot be sent again. */
+  readonly body: Buffer | undefined;
+  /** Whether the body is written through the call after `onReady`. */
+  readonly streaming: boolean;
+  /** Value of Content-Length; undefined = no such field: chunked when streaming, otherwise no body. */
+  readonly length: number | undefined;
+  /** The client can receive trailers behind a body of known length. */
+  readonly awaitsTrailers: boolean;
+  /** Use a new connection, not an idle one. */
+  readonly fresh: boolean;
+  /** The connection of the client, to which a server may bind its authentication. */
+  readonly session: object | undefined;
+}
+
+export type FailureKind =
+  /** No connection was established: nothing was sent. */
+  | 'connect'
+  /** The connection was closed before the end of the response. */
+  | 'lost'
+  /** The server did not process the request, and is likely to process it on another connection. */
+  | 'rejected'
+  /** The response was not valid HTTP. */
+  | 'protocol'
+  /** No connection became free in time. */
+  | 'overloaded'
+  /** The client already uses its share of the connections. */
+  | 'client_limit';
+
+export interface UpstreamFailure {
+  readonly kind: FailureKind;
+  /** The connection was reused, so the server may have closed it as idle while the request was sent. */
+  readonly reused: boolean;
+  /** One line, for the log. */
+  readonly cause: string;
+  /** Selects the hint, see upstream-error.ts; '' = none. */
+  readonly code: string;
+}
+
+/**
+ * Receives the events of one request, in this order: ready, information*, head, data*, end. A failure or an upgrade can
+ * occur instead of any of them. Nothing follows an end, failure or upgrade. Field lists are flat, with values as
+ * received. Implementations must not throw.
+ */
+export interface UpstreamHandler {
+  /** The connection is ready; the body of a streaming request may be written. */
+  onReady(): void;
+  /** An interim response: status 1xx, except 101. */
+  onInformation(status: number, fields: readonly string[]): void;
+  onHead(status: number, fields: readonly string[]): void;
+  /** The bytes are valid until `onPause` or `onEnd` returns, and longer if `takesBuffer` then returns true. */
+  onData(chunk: Buffer): void;
+  onEnd(trailers: readonly string[]): void;
+  /** All received data has been delivered, and the response is incomplete: flush now. */
+  onPause(): void;
+  /**
+   * Called after each read.
+   *
+   * @returns true if the handler keeps the read buffer, because a part of it is still being written
+   */
+  takesBuffer(): boolean;
+  /** Status 101: the handler takes over the connection. */
+  onUpgrade(fields: readonly string[], socket: Duplex, head: Buffer): void;
+  /** The end of the backpressure that `write` reported. */
+  onDrain(): void;
+  onFailure(failure: UpstreamFailure): void;
+}
+
+/** One request in flight. */
+export interface UpstreamCall {
+  /** Bytes held of the request and the response. */
+  readonly buffered: number;
+  /** No connection has become free yet. */
+  readonly isWaiting: boolean;
+  /** The chunk must not be modified afterwards. @returns false during backpressure: wait for `onDrain` */
+  write(chunk: Buffer): boolean;
+  /** Ends the body of a streaming request. @param trailers flat */
+  end(trailers: readonly string[]): void;
+  /** Stops reading. `onData` may still be called for data that has already been read. */
+  pause(): void;
+  resume(): void;
+  /** Aborts the request, without further events. No effect after its end. */
+  abort(): void;
+}
+
+/** An HTTP client for one server, with a connection pool. */
+export interface UpstreamClient {
+  /** @param client identifies the client, because clients share the connections */
+  dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall;
+  /** Accepts no more requests, closes idle connections immediately, and the others after their request. */
+  close(): void;
+}
+
+/** One of the servers behind a name. Certificates and `Host` are still those of the name. */
+export interface ServerAddress {
+  readonly name: string;
+  /** undefined: that of the origin. */
+  readonly port: number | undefined;
+  readonly lookup: LookupFunction;
+}
+
+export interface UpstreamClientOptions {
+  /** `http://host:port` or `https://host:port`. */
+  readonly origin: string;
+  /** undefined: all that the system finds. */
+  readonly address?: ServerAddress | undefined;
+  /** Current number of addresses that the name in `origin` has. They share `maxConnections`. */
+  readonly addresses: () => number;
+  /** The age at which the next connection is closed, after its requests. Random, so that they are not all replaced at once. */
+  readonly maxAgeMs: () => number;
+  readonly maxConnections: number;
+  /** Maximum connections in use by one client; undefined: as many as are free. */
+  readonly maxConnectionsPerClient: number | undefined;
+  readonly connectTimeoutMs: number;
+  readonly tls: UpstreamConfig['tls'] | undefined;
+}

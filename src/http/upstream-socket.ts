@@ -1,0 +1,86 @@
+/** Connects to upstream servers. */
+import type { Socket } from 'node:net';
+import { connect as connectTcp, isIP } from 'node:net';
+import { connect as connectTls, createSecureContext } from 'node:tls';
+import { socketPath } from '../config/addresses.ts';
+import type { Clock } from '../core/clock.ts';
+import { formatDuration } from '../core/units.ts';
+import type { UpstreamClientOptions } from './upstream-client.ts';
+
+export type Origin = ReturnType<typeof originOf>;
+
+/** An error of a connection, in one line. */
+export interface SocketError {
+  readonly cause: string;
+  /** Selects the hint, see upstream-error.ts; '' = none. */
+  readonly code: string;
+}
+
+/** Where to connect to, and how. The certificates are parsed only once. */
+export function originOf({ origin, address, tls, connectTimeoutMs: timeoutMs }: UpstreamClientOptions) {
+  const url = new URL(origin);
+  const isSecure = url.protocol === 'https:';
+  const host = url.hostname.replace(/^\[|\]$/g, '');
+  const { ca, cert, key, servername = host, verify = true } = tls ?? {};
+  const options = {
+    host,
+    port: address?.port ?? (Number(url.port) || (isSecure ? 443 : 80)),
+    path: socketPath(origin),
+    lookup: address?.lookup,
+    noDelay: true,
+    // Finds out within a minute that a server has lost power while it works on a request.
+    keepAlive: true,
+    keepAliveInitialDelay: 30_000,
+    ALPNProtocols: ['http/1.1'],
+    rejectUnauthorized: verify,
+    // An IP address is checked against the certificate, but is not allowed as a server name (RFC 6066, 3).
+    servername: isIP(servername) === 0 ? servername : undefined,
+    secureContext: (ca ?? cert) === undefined ? undefined : createSecureContext({ ca, cert, key }),
+  };
+  return { isSecure, timeoutMs, options };
+}
+
+/**
+ * @param changes to the options
+ * @param failed called with the reason, if there is one, before the socket is closed
+ */
+export function openSocket(
+  { isSecure, timeoutMs, options }: Origin,
+  changes: object,
+  clock: Clock,
+  established: () => void,
+  failed: (error: SocketError) => void,
+): Socket {
+  const all = { ...options, ...changes };
+  const socket = isSecure ? connectTls(all) : connectTcp(all);
+  let isEstablished = false;
+
+  const giveUp = (): void => {
+    if (isEstablished || socket.destroyed) return;
+    failed({ cause: `no connection within ${formatDuration(timeoutMs)}`, code: 'connect_timeout' });
+    socket.destroy();
+  };
+  // If the event loop was blocked, the server may have accepted the connection in the meantime.
+  const timer = clock.after(timeoutMs, () => clock.endOfTurn(giveUp));
+
+  socket.once(isSecure ? 'secureConnect' : 'connect', () => {
+    isEstablished = true;
+    timer.cancel();
+    established();
+  });
+  socket.on('error', (error) => failed(socketError(error)));
+  socket.on('close', () => timer.cancel());
+  return socket;
+}
+
+export function socketError(error: Error): SocketError {
+  // A host name with several addresses: one error for each of them, and no message.
+  const [first, ...others]: readonly Error[] = error instanceof AggregateError ? error.errors : [error];
+  if (first === undefined) return { cause: error.message, code: '' };
+  const code = 'code' in first ? String(first.code) : '';
+  // OpenSSL: use the reason, because the message contains file names and memory addresses.
+  const openssl = code.startsWith('ERR_SSL_') && 'reason' in first ? String(first.reason) : undefined;
+  // For unknown certificate authorities, Node.js appends a hint about its own flags. Remove it.
+  const text = openssl ?? first.message.replace(/; if the root CA .*$/, '');
+  return { cause: [text, ...others.map(({ message }) => message)].join('; ').trim(), code };
+}

@@ -1,0 +1,182 @@
+import type { RouteConfig } from '../config/config.ts';
+import type { Ordered } from '../core/pattern-index.ts';
+import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
+import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/patterns.ts';
+import { HTTP_ERRORS } from '../http/http-errors.ts';
+import type { LimitSet } from '../limiter/request-decision.ts';
+import type { NormalPath } from '../request/normalize-path.ts';
+import { normalizePath } from '../request/normalize-path.ts';
+import type { NormalizedRequest } from '../request/normalized-request.ts';
+import { TrustedProxies } from '../request/trusted-proxies.ts';
+
+/** An escaped `..` segment. In a path with another prefix, it could lead out of that prefix. */
+const HIDDEN_PARENT = /(?:\/|%2F|%5C)\.\.(?:$|;|\/|%2F|%5C)/;
+
+/**
+ * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes can surround them. The
+ * expressions take linear time.
+ */
+const IGNORED_PARTS = [
+  // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
+  /(?<=\/)[^/]+\.php(?:\/|%2f|%5c)*(?!\/|%2f|%5c|$)/,
+  // The format in `/login.json`
+  /(?<=[^/])\.[^./]*(?:\/(?:%2f|%5c)*)*$/,
+  // A format with dots (Symfony)
+  /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
+];
+/** Enough for each combination of the parts. */
+const MAX_READINGS = 8;
+const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
+
+/** A route with its limits. */
+export type Route = Omit<RouteConfig, 'limits'> & { readonly limits: LimitSet };
+
+/**
+ * Finds the route of a request: the first in the configuration that matches. The upstream determines whether paths are
+ * compared in loose or exact mode. If patterns differ only in spelling, an exact match takes precedence. Lookup time
+ * does not depend on the number of routes.
+ */
+export class Router {
+  readonly #loose = new PatternIndex(() => new LoosePattern());
+  readonly #exact = new PatternIndex(() => new ExactPattern());
+  /** Whether any route compares paths in loose mode. */
+  #needsLoose = false;
+  /** Whether any route depends on the spelling of paths. */
+  #needsExact = false;
+  readonly #foundLoose: LoosePattern[] = [];
+  readonly #foundExact: ExactPattern[] = [];
+
+  readonly trustedProxies: TrustedProxies;
+
+  /** @param trustedProxies CIDR blocks */
+  constructor(routes: readonly Route[], trustedProxies: readonly string[], clientIpHeader = 'x-forwarded-for') {
+    this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader);
+    for (const [order, route] of routes.entries()) this.#add(route, order);
+  }
+
+  /** Finds the route, and sets it on the request. @returns undefined if there is none; then `request.error` is set */
+  find(request: NormalizedRequest): Route | undefined {
+    if (request.error !== undefined) return undefined;
+    let route = this.match(request.method, request.host, request.spellings);
+    if (typeof route === 'object') {
+      request.routeTo(route.name, route.match.paths);
+      const isCovered = route.match.paths === 'loose' && route.upstream !== undefined;
+      if (isCovered && request.spellings.match.includes('.')) route = this.#withCovering(route, request);
+    }
+    if (typeof route === 'object') return route;
+    request.error = route === 'ambiguous' ? HTTP_ERRORS.ambiguousPath : HTTP_ERRORS.noRoute;
+    return undefined;
+  }
+
+  /** @returns `ambiguous` if the upstream could interpret the path as one that has another route */
+  match(method: string, host: string, path: NormalPath): Route | undefined | 'ambiguous' {
+    const { match, decoded, loose } = path;
+    if (loose === undefined) return this.#first(method, host, match, match);
+    const route = this.#first(method, host, match, loose.match);
+    if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route) return 'ambiguous';
+    if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
+    return loose.ambiguous && route?.match.paths !== 'exact' ? 'ambiguous' : route;
+  }
+
+  /**
+   * Adds the limits of the routes for the paths that the upstream could read instead, without {@link IGNORED_PARTS}. A
+   * route that names the path has only its own limits.
+   */
+  #withCovering(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
+    const { method, host, spellings } = request;
+    const received = (spellings.loose ?? spellings).match;
+    const readings = [received];
+    const covering = [route];
+    for (const path of readings) {
+      const normal = normalizePath(path);
+      const found = path === received ? route : normal && this.match(method, host, normal);
+      if (normal === undefined || found === 'ambiguous') return 'ambiguous';
+      if (found !== undefined && found.upstream === route.upstream && !covering.includes(found)) {
+        covering.push(found);
+        // On the same route, `/hosts/10.0.0.1` and `/hosts/10.0.0.2` stay different keys.
+        request.countAs(found.name, normal);
+      }
+      if (found !== undefined && isNamed(path, found)) continue;
+      for (const part of IGNORED_PARTS) {
+        const shorter = path.replace(part, '');
+        if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
+      }
+    }
+    if (covering.length === 1) return route;
+    // Pages load assets without the headers that a limit may require.
+    const isAsset = (method === 'GET' || method === 'HEAD') && ASSET.test(received);
+    return { ...route, limits: covering.slice(1).reduce((all, other) => all.and(other.limits, isAsset), route.limits) };
+  }
+
+  #add(route: Route, order: number): void {
+    const { host, path, methods, paths } = route.match;
+    // Applications handle HEAD like GET, so a route for GET also matches HEAD (RFC 9110, 9.3.2).
+    const accepted = methods?.includes('GET') ? [...methods, 'HEAD'] : methods;
+    const spelling = normalizePattern(path ?? '/*');
+    const loose = this.#loose.at(host, loosePattern(spelling));
+    const exact = this.#exact.at(host, spelling);
+    loose.spelling ??= spelling;
+    if (loose.spelling !== spelling) loose.hasSpellings = true;
+    if (paths === 'loose') this.#needsLoose = true;
+    if (loose.hasSpellings || paths === 'exact') this.#needsExact = true;
+    const entry = { route, order, loose };
+    exact.all.add(entry, accepted);
+    (paths === 'exact' ? exact : loose).routes.add(entry, accepted);
+  }
+
+  #first(method: string, host: string, exactPath: string, loosePath: string): Route | undefined {
+    let first: Entry | undefined;
+    if (this.#needsLoose) {
+      const loose = this.#foundLoose;
+      const count = this.#loose.match(host, loosePath, loose);
+      for (let i = 0; i < count; i++) first = earlier(first, loose[i]?.routes.get(method));
+    }
+    if (!this.#needsExact) return first?.route;
+    const exact = this.#foundExact;
+    const count = this.#exact.match(host, exactPath, exact);
+    for (let i = 0; i < count; i++) first = earlier(first, exact[i]?.routes.get(method));
+    if (!first?.loose.hasSpellings) return first?.route;
+    let same: Entry | undefined;
+    for (let i = 0; i < count; i++) {
+      const entry = exact[i]?.all.get(method);
+      if (entry?.loose === first.loose) same = earlier(same, entry);
+    }
+    return (same ?? first).route;
+  }
+}
+
+interface Entry extends Ordered {
+  readonly route: Route;
+  readonly loose: LoosePattern;
+}
+
+/** Routes whose patterns are equal in loose mode. */
+class LoosePattern {
+  /** The routes that compare paths in loose mode. */
+  readonly routes = new FirstByMethod<Entry>();
+  /** The spelling of the first route. */
+  spelling: string | undefined;
+  hasSpellings = false;
+}
+
+/** Routes whose patterns are equal in exact mode. */
+class ExactPattern {
+  /** The routes that compare paths in exact mode. */
+  readonly routes = new FirstByMethod<Entry>();
+  readonly all = new FirstByMethod<Entry>();
+}
+
+/** Whether the pattern of the route is `path`, `path*` or `path/*`, without `{id}`. */
+function isNamed(path: string, { match }: Route): boolean {
+  const pattern = match.path ?? '/*';
+  if (pattern.includes('{')) return false;
+  const [text, end] = splitPattern(loosePattern(pattern));
+  return end === '' || text === path;
+}
+
+/** Normalizes a pattern in the same way as the paths that it is compared with. */
+function normalizePattern(pattern: string): string {
+  const [text, end] = splitPattern(pattern);
+  const parts = text.split(ANY_SEGMENT);
+  return parts.map((part) => normalizePath(part)?.match ?? part).join('{}') + end;
+}

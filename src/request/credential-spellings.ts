@@ -1,0 +1,156 @@
+/**
+ * Normalizes the credentials that limits use as keys. Server frameworks accept different spellings of the same header,
+ * cookie or parameter, and without normalization each spelling would have its own quota.
+ */
+import { isUtf8 } from 'node:buffer';
+import { isReadAs } from '../http/http-syntax.ts';
+import type { CredentialNames } from '../limiter/request-decision.ts';
+
+const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
+
+/**
+ * The trimmed value of a header field. For `Authorization`, also normalizes the scheme and the
+ * spaces after it.
+ */
+export function headerValue(lowerName: string, value: string): string {
+  const text = trimmed(fieldText(value));
+  if (lowerName !== 'authorization') return text;
+  const space = text.search(/\s/);
+  if (space === -1) return text;
+
+  const scheme = text.charAt(0).toUpperCase() + text.slice(1, space).toLowerCase();
+  return `${scheme} ${text.slice(space).trimStart()}`;
+}
+
+/** The normalized value of the first cookie with this name in a Cookie field. */
+export function findCookie(field: string, name: string): string | undefined {
+  const pieces = splitCookies(field);
+  for (let i = 0; i < pieces.length; i += 2) {
+    const cookie = pieces[i] ?? '';
+    const equals = cookie.indexOf('=');
+    if (equals === -1 || cookie.slice(0, equals).trim() !== name) continue;
+    const value = cookie.slice(equals + 1);
+    const separator = pieces[i + 1] ?? ';';
+    // The value is in the next piece if it contains `=` after a space or quotation mark: `sid= YWJj=`.
+    const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
+    return cookieValue(isSplit ? value + separator + (pieces[i + 2] ?? '') : value);
+  }
+  return undefined;
+}
+
+/** A value in quotes, or up to a space: Python's http.cookies ignores what follows. */
+const COOKIE_VALUE = /^(?:"(?:[^"\\]|\\.)*"(?![^ \t])|[^ \t]*)/;
+
+/** The value of a cookie without quotes, backslash escapes (Python) and percent-encoding (Node.js, PHP, Ruby). */
+export function cookieValue(value: string): string {
+  let [text = ''] = COOKIE_VALUE.exec(trimmed(fieldText(value))) ?? [];
+  if (text.length > 1 && text.startsWith('"') && text.endsWith('"')) {
+    text = text
+      .slice(1, -1)
+      .replace(/\\(?:([0-3][0-7]{2})|(.))/g, (_all, octal: string | undefined, character: string) =>
+        octal === undefined ? character : String.fromCharCode(Number.parseInt(octal, 8)),
+      );
+  }
+  return trimmed(percentDecoded(text));
+}
+
+/** Decodes a field value, which is Latin-1 text, if its bytes are UTF-8: some frameworks remove spaces from the result. */
+function fieldText(value: string): string {
+  if (!/[^\0-\x7f]/.test(value) || /[^\0-\xff]/.test(value)) return value;
+  const bytes = Buffer.from(value, 'latin1');
+  return isUtf8(bytes) ? bytes.toString() : value;
+}
+
+/** Decodes a name or value of a query string (`application/x-www-form-urlencoded`). */
+export function parameterText(text: string): string {
+  return percentDecoded(text.includes('+') ? text.replaceAll('+', ' ') : text);
+}
+
+/** Removes surrounding whitespace and invisible characters, as some frameworks do (Laravel, Python's `strip`). */
+export function trimmed(text: string): string {
+  let start = 0;
+  let end = text.length;
+  while (start < end && isInvisible(text.charCodeAt(start))) start++;
+  while (end > start && isInvisible(text.charCodeAt(end - 1))) end--;
+  return text.slice(start, end);
+}
+
+function isInvisible(code: number): boolean {
+  return code <= 32 || (code >= 127 && INVISIBLE.test(String.fromCharCode(code)));
+}
+
+/** Decodes percent-encoding, byte by byte if the result is not UTF-8, and `%u0061` (ASP.NET). Keeps invalid escapes. */
+function percentDecoded(encoded: string): string {
+  if (!encoded.includes('%')) return encoded;
+  const text = encoded.replace(/%u([0-9a-f]{4})/gi, (_all, hex: string) =>
+    String.fromCharCode(Number.parseInt(hex, 16)),
+  );
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text.replace(/%([0-9a-f]{2})/gi, (_all, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+  }
+}
+
+/** The first header field that a server could read as one of `names` (lower case), although it has another name. */
+export function otherSpelling(fields: readonly string[], names: readonly string[]): string | undefined {
+  for (let i = 0; i < fields.length; i += 2) {
+    const field = fields[i] ?? '';
+    for (let n = 0; n < names.length; n++) {
+      if (isReadAs(field, names[n] ?? '') && !names.includes(field.toLowerCase())) return field;
+    }
+  }
+  return undefined;
+}
+
+/**
+ * The fields to forward, flat, without those that a server could mistake for a credential. Of several cookies with the
+ * same name, only the first is kept, because limits use that one.
+ */
+export function withoutOtherSpellings(
+  fields: readonly string[],
+  { headers, cookies }: CredentialNames,
+): readonly string[] {
+  if (cookies.length === 0 && otherSpelling(fields, headers) === undefined) return fields;
+  const out: string[] = [];
+  const seen = new Set<string>();
+  for (let i = 0; i < fields.length; i += 2) {
+    const name = fields[i] ?? '';
+    const value = fields[i + 1] ?? '';
+    if (otherSpelling([name], headers) !== undefined) continue;
+    const isCookie = cookies.length > 0 && name.length === 6 && name.toLowerCase() === 'cookie';
+    const kept = isCookie ? firstCookies(value, cookies, seen) : value;
+    if (!isCookie || kept !== '') out.push(name, kept);
+  }
+  return out;
+}
+
+/**
+ * Separates cookies. ASP.NET Core also splits at a comma and finds `name=` after any character that is invalid in a
+ * value; Python's http.cookies (aiohttp, Bottle) after a space.
+ */
+const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\s=;,"\\\x7f-\uffff]+[\s\x7f-\uffff]*=))/;
+const NOT_IN_NAMES = /[^\w!#$%&'*+.^`|~-]+/;
+
+/** Splits a Cookie field. @returns cookies and separators in turn */
+function splitCookies(value: string): string[] {
+  return value.split(COOKIE_END);
+}
+
+function firstCookies(value: string, names: readonly string[], seen: Set<string>): string {
+  const pieces = splitCookies(value);
+  let kept = '';
+  for (let i = 0; i < pieces.length; i += 2) {
+    const cookie = pieces[i] ?? '';
+    const equals = cookie.indexOf('=');
+    const given = (equals === -1 ? cookie : cookie.slice(0, equals)).trim();
+    // Servers ignore different characters around a name.
+    const bare = given.split(NOT_IN_NAMES).findLast((part) => part !== '') ?? '';
+    if (names.some((name) => isReadAs(percentDecoded(given), name) || isReadAs(bare, name))) {
+      if (equals === -1 || !names.includes(given) || seen.has(given)) continue;
+      seen.add(given);
+    }
+    kept += kept === '' ? cookie : (pieces[i - 1] ?? '') + cookie;
+  }
+  return kept;
+}

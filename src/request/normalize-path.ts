@@ -1,0 +1,202 @@
+/**
+ * Normalizes paths, so that no alternative spelling bypasses a limit.
+ *
+ * Routes and limits use a path that is derived from the forwarded one, never from the received one. Otherwise the
+ * upstream could interpret the path differently. A path has three spellings:
+ *
+ * - `forward`: sent to the upstream. Unreserved characters are decoded, dot segments removed (RFC 3986, 5.2.4 and
+ *   6.2.2), and invalid bytes escaped. Repeated slashes stay.
+ * - `match`: selects the route. Like `forward`, but all characters that are valid in a segment are decoded, all others
+ *   escaped in upper case, and repeated slashes merged.
+ * - `decoded`: the key of limits that count by path. Like `match`, but `%2F`, `%5C` and `\` are slashes, because some
+ *   upstreams read them that way.
+ *
+ * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for upstreams that compare
+ * paths in this way.
+ */
+import type { PathMode } from '../core/patterns.ts';
+import { loosePath } from '../core/patterns.ts';
+import { escapeByte, hexValue, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
+
+export interface NormalPath {
+  readonly forward: string;
+  readonly match: string;
+  readonly decoded: string;
+  /** undefined if loose mode makes no difference for this path. */
+  readonly loose: LoosePath | undefined;
+}
+
+/** A path as upstreams in loose mode receive and interpret it. */
+export interface LoosePath {
+  /**
+   * Has one leading slash, because `new URL(target, base)` and PHP's `parse_url` read the `x` of `//x/login` as a host.
+   */
+  readonly forward: string;
+  readonly match: string;
+  readonly decoded: string;
+  /** Some upstreams interpret it as another path, so limits could be bypassed. */
+  readonly ambiguous: boolean;
+}
+
+const PERCENT = 37;
+const DOT = 46;
+const SLASH = 47;
+
+/** Like PATH_PLAIN, with 2 for characters that are special in loose mode: upper case and `;`. */
+const SPELLING = PATH_PLAIN.map((plain, c) => (c === 59 || (c >= 65 && c <= 90) ? 2 : plain));
+
+/**
+ * @param path begins with `/` and has no query; or `*`
+ * @returns undefined if the path is invalid or ambiguous: it has a control character (escaped or not), an invalid
+ * escape, a `#`, or escaped slashes next to dot segments that upstreams resolve differently
+ */
+export function normalizePath(path: string): NormalPath | undefined {
+  const spelling = spellingOf(path);
+  if (spelling === 'normal') return { forward: path, match: path, decoded: path, loose: undefined };
+  if (spelling === 'loose') return withLoose(path, path, path);
+  const unescaped = decodeUnreserved(path);
+  if (unescaped === undefined) return undefined;
+  const forward = removeDotSegments(unescaped);
+  const canonicalForward = canonical(forward);
+  const match = mergeSlashes(canonicalForward);
+  if (!hasHiddenSlash(match)) return withLoose(forward, match, match);
+  const decoded = decodeHiddenSlashes(canonicalForward);
+  return decoded === undefined ? undefined : withLoose(forward, match, decoded);
+}
+
+/** The spellings for an upstream in this mode. */
+export function pathFor(mode: PathMode, path: NormalPath): Pick<NormalPath, 'forward' | 'match' | 'decoded'> {
+  if (mode === 'exact' || path.loose === undefined) return path;
+  return { forward: path.loose.forward, match: path.match, decoded: path.loose.decoded };
+}
+
+function withLoose(forward: string, match: string, decoded: string): NormalPath {
+  const looseMatch = loosePath(match);
+  const loose = {
+    forward: forward.startsWith('//') ? forward.replace(/^\/+/, '/') : forward,
+    match: looseMatch,
+    decoded: decoded === match ? looseMatch : loosePath(decoded),
+    ambiguous: forward.includes('\\') || hasAmbiguousParameters(match) || hasAmbiguousParameters(decoded),
+  };
+  return { forward, match, decoded, loose };
+}
+
+/**
+ * Servlet containers remove `;parameters` before they resolve dot segments and decode escapes; others do so afterwards
+ * or never. Some upstreams therefore read `/x/..;/login` or `/login;%2Fx` as `/login`.
+ */
+function hasAmbiguousParameters(path: string): boolean {
+  return path.includes(';') && (hasHiddenSlash(path) || /\/\.{1,2};/.test(path));
+}
+
+/**
+ * A fast check for common paths. `normal`: all spellings are equal. `loose`: only the spellings for loose mode differ.
+ * `other`: the path needs to be normalized.
+ */
+function spellingOf(path: string): 'normal' | 'loose' | 'other' {
+  const length = path.length;
+  let spelling: 'normal' | 'loose' = 'normal';
+  let afterSlash = false;
+  for (let i = 0; i < length; i++) {
+    const c = path.charCodeAt(i);
+    if (c === SLASH) {
+      if (afterSlash) return 'other';
+      afterSlash = true;
+    } else {
+      const plain = SPELLING[c];
+      if (!plain || (afterSlash && c === DOT)) return 'other';
+      if (plain === 2) spelling = 'loose';
+      afterSlash = false;
+    }
+  }
+  return afterSlash && length > 1 ? 'loose' : spelling;
+}
+
+/**
+ * Decodes unreserved characters, and escapes bytes that are invalid in a URI.
+ *
+ * @returns undefined if the path is invalid
+ */
+function decodeUnreserved(path: string): string | undefined {
+  let out = '';
+  for (let i = 0; i < path.length; i++) {
+    const c = path.charCodeAt(i);
+    if (c === PERCENT) {
+      const byte = escapedByte(path, i);
+      if (byte < 32 || byte === 127) return undefined;
+      out += UNRESERVED[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + 3);
+      i += 2;
+    } else if (c <= 32 || c === 127 || c === 35 || c > 255) {
+      return undefined;
+    } else {
+      out += c > 127 ? escapeByte(c) : path.charAt(i);
+    }
+  }
+  return out;
+}
+
+/** The byte that the escape at `i` stands for; -1 if it is invalid. */
+function escapedByte(path: string, i: number): number {
+  const high = hexValue(path.charCodeAt(i + 1));
+  const low = hexValue(path.charCodeAt(i + 2));
+  return high < 0 || low < 0 ? -1 : high * 16 + low;
+}
+
+/** Resolves `.` and `..` (RFC 3986, 5.2.4) in a path that begins with a slash. Empty segments count as segments. */
+function removeDotSegments(path: string): string {
+  if (!path.includes('/.')) return path;
+  const out: string[] = [];
+  const segments = path.slice(1).split('/');
+  for (let i = 0; i < segments.length; i++) {
+    const segment = segments[i] ?? '';
+    if (segment === '..') out.pop();
+    else if (segment !== '.') out.push(segment);
+    if (i === segments.length - 1 && (segment === '.' || segment === '..')) out.push('');
+  }
+  return `/${out.join('/')}`;
+}
+
+/** Decodes characters that are valid in a segment, and escapes all other bytes in upper case. */
+function canonical(path: string): string {
+  let out = '';
+  for (let i = 0; i < path.length; i++) {
+    const c = path.charCodeAt(i);
+    if (c === PERCENT) {
+      const byte = escapedByte(path, i);
+      out += PATH_PLAIN[byte] === 1 ? String.fromCharCode(byte) : escapeByte(byte);
+      i += 2;
+    } else {
+      out += c === SLASH || PATH_PLAIN[c] === 1 ? path.charAt(i) : escapeByte(c);
+    }
+  }
+  return out;
+}
+
+function mergeSlashes(path: string): string {
+  return path.includes('//') ? path.replace(/\/{2,}/g, '/') : path;
+}
+
+function hasHiddenSlash(canonicalPath: string): boolean {
+  return canonicalPath.includes('%2F') || canonicalPath.includes('%5C');
+}
+
+const HIDDEN_SLASH = /%2F|%5C/g;
+
+/**
+ * Replaces escaped slashes and backslashes by slashes. If this creates dot segments, the result depends on the order in
+ * which an upstream decodes, merges slashes and resolves segments. Returns undefined unless every order has the same
+ * result.
+ */
+function decodeHiddenSlashes(path: string): string | undefined {
+  const plain = path.replace(HIDDEN_SLASH, '/');
+  const decoded = mergeSlashes(removeDotSegments(plain));
+  if (decoded === mergeSlashes(plain)) return decoded;
+  const bothKinds = path.includes('%2F') && path.includes('%5C');
+  const readings = bothKinds ? [plain, path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')] : [plain];
+  for (const reading of readings) {
+    for (const order of [reading, mergeSlashes(reading)]) {
+      if (mergeSlashes(removeDotSegments(order).replace(HIDDEN_SLASH, '/')) !== decoded) return undefined;
+    }
+  }
+  return decoded;
+}

@@ -1,0 +1,118 @@
+import type { Clock } from '../core/clock.ts';
+import type { CidrSet } from '../core/ip-address.ts';
+import { UNIX_PEER } from '../core/ip-address.ts';
+import type { Logger } from '../core/logger.ts';
+import { detached } from '../http/http-syntax.ts';
+import { forwardedAddress } from './trusted-proxies.ts';
+
+/** An address is reported if its X-Forwarded-For fields name this number of clients within `WINDOW_MS`. */
+const CLIENTS = 5;
+const WINDOW_MS = 60_000;
+/** A trusted proxy is reported if this number of its requests names no client. Its health checks are fewer. */
+const UNNAMED = 100;
+/** Maximum number of addresses that are watched at the same time. */
+const MAX_WATCHED = 64;
+/** Maximum number of reports, because attackers can forge X-Forwarded-For from many addresses. */
+const MAX_FOUND = 10;
+
+interface Watched {
+  readonly since: number;
+  readonly clients: Set<string>;
+  unnamed: number;
+}
+
+/**
+ * Finds load balancers that are missing in `trustedProxies`, and trusted ones that do not name the client. All clients
+ * behind such a load balancer share one counter. Because other clients can look the same, the only consequence is a
+ * warning.
+ */
+export class UntrustedProxies {
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #watched = new Map<string, Watched>();
+  readonly #found = new Set<string>();
+  readonly #unnamed = new Set<string>();
+
+  constructor(clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /** Addresses that may be load balancers, first found first. */
+  get found(): readonly string[] {
+    return [...this.#found];
+  }
+
+  /** Records a request from an untrusted address, possibly through trusted proxies. */
+  observe(source: string, forwardedFor: string | undefined): void {
+    if (source === UNIX_PEER) this.#reportSocket();
+    if (forwardedFor === undefined || forwardedFor.startsWith(source)) return;
+    if (this.#found.size >= MAX_FOUND || this.#found.has(source)) return;
+    const comma = forwardedFor.indexOf(',');
+    const client = forwardedAddress(comma === -1 ? forwardedFor : forwardedFor.slice(0, comma));
+    if (client === undefined || client === source) return;
+    const watched = this.#watch(source);
+    if (watched === undefined || watched.clients.has(client)) return;
+    watched.clients.add(detached(client));
+    if (watched.clients.size >= CLIENTS) this.#report(source);
+  }
+
+  /** Records a request of a trusted proxy that does not name the client. @param header where it should */
+  observeUnnamed(source: string, header: string): void {
+    if (this.#unnamed.size >= MAX_FOUND || this.#unnamed.has(source)) return;
+    const watched = this.#watch(source);
+    if (watched === undefined || ++watched.unnamed < UNNAMED) return;
+    this.#unnamed.add(source);
+    const lines =
+      header === 'x-forwarded-for'
+        ? ' (nginx: proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; HAProxy: option forwardfor)'
+        : '';
+    const hint = `Let it send the client address in ${header}${lines}. If it is a client, exclude it from trustedProxies.`;
+    this.#logger.warn({ source, hint }, 'all clients behind a trusted proxy share their rate limits');
+  }
+
+  /** Reports that a Unix socket is not trusted. */
+  #reportSocket(): void {
+    if (this.#found.has(UNIX_PEER)) return;
+    this.#found.add(UNIX_PEER);
+    const hint =
+      'Set trustedProxies: [unix] (or --trusted-proxies unix). Let the proxy in front send X-Forwarded-For. ' +
+      'Otherwise, its clients also share server.maxConnectionsPerClient and one part of the upstream connections.';
+    this.#logger.warn({ hint }, 'all clients behind the Unix socket share their rate limits');
+  }
+
+  /** Forgets the sources that are trusted now. */
+  trust(trusted: CidrSet): void {
+    for (const source of this.#found) if (trusted.contains(source)) this.#found.delete(source);
+  }
+
+  #watch(source: string): Watched | undefined {
+    const now = this.#clock.monotonic();
+    const known = this.#watched.get(source);
+    if (known !== undefined && now - known.since < WINDOW_MS) return known;
+    this.#watched.delete(source);
+    if (this.#watched.size >= MAX_WATCHED) {
+      // Maps are iterated in insertion order.
+      const [oldest] = this.#watched;
+      if (oldest === undefined || now - oldest[1].since < WINDOW_MS) return undefined;
+      this.#watched.delete(oldest[0]);
+    }
+    const watched = { since: now, clients: new Set<string>(), unnamed: 0 };
+    this.#watched.set(source, watched);
+    return watched;
+  }
+
+  #report(source: string): void {
+    this.#watched.delete(source);
+    this.#found.add(source);
+    const hint =
+      `If ${source} is your load balancer or CDN, add it to the configuration: trustedProxies: [${quoted(source)}] ` +
+      `(or --trusted-proxies ${source}). Otherwise, a client sends forged X-Forwarded-For headers. Sluice ignores them.`;
+    this.#logger.warn({ source, hint }, 'many clients behind one untrusted address share its rate limits');
+  }
+}
+
+/** In a YAML list, an address such as `::1` needs quotes. */
+function quoted(address: string): string {
+  return address.includes(':') ? `"${address}"` : address;
+}

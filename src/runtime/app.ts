@@ -1,0 +1,176 @@
+/** The composition root: creates an instance from a configuration, and starts, reloads and stops it. */
+import { availableParallelism } from 'node:os';
+import { adminRules } from '../admin/access.ts';
+import { createAdmin } from '../admin/admin.ts';
+import type { ReloadReport, StoreReport } from '../admin/admin-deps.ts';
+import { explainRequest } from '../admin/explain.ts';
+import { summarizeLimits } from '../admin/limit-routes.ts';
+import type { Address } from '../config/config.ts';
+import type { ConfigSource } from '../config/reload-thread.ts';
+import { withDeadline } from '../core/clock.ts';
+import { reasonOf } from '../core/errors.ts';
+import { ErrorLog } from '../core/logger.ts';
+import { checkRoutes } from '../forward-auth/check-routes.ts';
+import type { Check } from '../forward-auth/forward-auth.ts';
+import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
+import { removeUnusedSocket } from '../http/listener.ts';
+import type { DataPlaneOptions } from './data-plane.ts';
+import { DataPlane } from './data-plane.ts';
+import { Reloader } from './reloader.ts';
+import { warmUp } from './warm-up.ts';
+import type { WorkerPool } from './workers/worker-pool.ts';
+
+export interface AppOptions extends Pick<DataPlaneOptions, 'config' | 'version' | 'clock' | 'random' | 'logs'> {
+  /** Read again at each reload. */
+  readonly source: ConfigSource;
+}
+
+/** The time for admin requests, such as a scrape, to finish after everything else has stopped. */
+const ADMIN_GRACE_MS = 500;
+
+/**
+ * One instance of the gateway. With one worker, it serves clients in this process. With several, this process is their
+ * supervisor: it has the admin listener, and the counters that are not in Redis.
+ */
+export class App {
+  readonly #options: AppOptions;
+  readonly #dataPlane: DataPlane;
+  readonly #workers: WorkerPool | undefined;
+  readonly #reloader: Reloader;
+  #admin: Awaited<ReturnType<typeof createAdmin>> | undefined;
+  #state: 'starting' | 'ready' | 'draining' = 'starting';
+
+  /** Creates an instance. Call {@link start} to start it. */
+  static async create(options: AppOptions): Promise<App> {
+    const { config } = options;
+    const count = config.workers === 'auto' ? availableParallelism() : config.workers;
+    if (count === 1) return new App(options, await DataPlane.create(options), undefined);
+    const dataPlane = await DataPlane.create({ ...options, processes: count + 1, isSupervisor: true });
+    const { WorkerPool } = await import('./workers/worker-pool.ts');
+    return new App(options, dataPlane, new WorkerPool({ ...options, count, dataPlane }));
+  }
+
+  private constructor(options: AppOptions, dataPlane: DataPlane, workers: WorkerPool | undefined) {
+    const { config, source, clock, logs } = options;
+    this.#options = options;
+    this.#dataPlane = dataPlane;
+    this.#workers = workers;
+    // Those of an xDS server count when they arrive.
+    if (config.domains !== undefined) dataPlane.metrics.limitsLoaded();
+    this.#reloader = new Reloader({
+      clock,
+      telemetry: dataPlane.metrics,
+      logger: logs.logger,
+      source,
+      config,
+      apply: async (changed) => {
+        await workers?.apply(changed);
+        await dataPlane.apply(changed);
+      },
+    });
+  }
+
+  /**
+   * Starts the instance. Resolves with its addresses once it accepts requests, even if Redis, etcd or peers are
+   * unreachable.
+   * @throws SluiceError SLUICE_LISTEN; SLUICE_STORE_REFUSED if Redis does not permit the required commands
+   */
+  async start(): Promise<{ readonly gateway: Address; readonly admin: Address }> {
+    // Before peers wait for decisions of this instance.
+    if (this.#workers === undefined) await warmUp(this.#options);
+    await this.#dataPlane.start();
+    this.#admin = await this.#createAdmin();
+    const admin = await this.#admin.listen(this.#options.config.admin.listen);
+    await removeUnusedSocket(this.#options.config.listen);
+    await removeUnusedSocket(this.#options.config.rateLimitService?.listen);
+    const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
+    await this.#reloader.start();
+    // Start the heartbeat last, because every live instance gets a share of each limit.
+    await this.#dataPlane.limiter.redis?.heartbeat.start({ isCounted: this.#workers === undefined });
+    this.#state = 'ready';
+    return { gateway, admin };
+  }
+
+  /** See {@link Reloader.reload}. */
+  reload(): Promise<ReloadReport> {
+    return this.#reloader.reload();
+  }
+
+  /**
+   * Shuts down gracefully: reports that it is not ready, stops accepting connections after `shutdownDelay`, and
+   * finishes the requests in flight.
+   * @returns whether all requests finished within `shutdownTimeout`
+   */
+  async stop(): Promise<boolean> {
+    this.#state = 'draining';
+    const finished = await (this.#workers?.stop() ?? this.#dataPlane.drain());
+    await Promise.all([this.#dataPlane.close(), this.#reloader.close(), this.#closeAdmin()]);
+    return finished;
+  }
+
+  #createAdmin(): ReturnType<typeof createAdmin> {
+    const { config, version, clock, logs } = this.#options;
+    const { instance, metrics, limiter, gateway } = this.#dataPlane;
+    return createAdmin(
+      {
+        access: () => adminRules(this.#dataPlane.config.admin),
+        logger: logs.logger,
+        clock,
+        version,
+        instance,
+        metrics,
+        metricsPath: config.rateLimitService?.metricsPath,
+        keys: {
+          peek: (limit, key) => limiter.limits.keys.peek(limit, key),
+          reset: (limit, key) => limiter.limits.keys.reset(limit, key),
+        },
+        records: limiter.records,
+        recordId: (limit, key) => limiter.limits.recordId(limit, key),
+        config: () => this.#dataPlane.config,
+        readiness: () => {
+          if (this.#state !== 'ready') return { ready: false, reasons: [this.#state] };
+          if (this.#workers?.isServing === false) return { ready: false, reasons: ['no worker is running'] };
+          return { ready: true, reasons: [] };
+        },
+        limits: () => summarizeLimits(this.#dataPlane.config),
+        explain: async (request) => {
+          // A token is verified once. After that, it is known without I/O.
+          await limiter.tokens?.read(request.headers['authorization'], request.clientIp ?? '');
+          return explainRequest(gateway.router, request);
+        },
+        top: (limit) => limiter.top(limit),
+        fleetTop: limiter.fleetTop,
+        usage: limiter.redis?.usage,
+        reload: () => this.reload(),
+        upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),
+        peers: () => limiter.peers?.report(),
+        lastReload: () => this.#reloader.last,
+        untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
+        store: () => this.#store(),
+      },
+      (admin) => {
+        const check: Check = (original) => decideForProxy(gateway.router, original, limiter.limits);
+        return checkRoutes(admin, denyingAfterErrors(check, new ErrorLog(clock, logs.logger)));
+      },
+    );
+  }
+
+  #store(): StoreReport | undefined {
+    const { redis } = this.#options.config;
+    if (redis === undefined) return undefined;
+    return {
+      kind: redis.url ? 'single' : redis.cluster ? 'cluster' : 'sentinel',
+      instances: this.#dataPlane.limiter.redis?.heartbeat.live ?? 1,
+    };
+  }
+
+  /** Closes the admin listener. Does not wait longer than {@link ADMIN_GRACE_MS} for busy connections. */
+  async #closeAdmin(): Promise<void> {
+    if (this.#admin === undefined) return;
+    const { clock, logs } = this.#options;
+    const late = (): Error => new Error('admin connections are still busy');
+    await withDeadline(clock, ADMIN_GRACE_MS, this.#admin.close(), late).catch((error: unknown) => {
+      logs.logger.debug({ reason: reasonOf(error) }, 'admin listener closed with open connections');
+    });
+  }
+}

@@ -1,0 +1,228 @@
+/** The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics. */
+
+import type { AccessRules } from '../admin/access.ts';
+import { forwardAuthRules } from '../admin/access.ts';
+import type { Address, Config } from '../config/config.ts';
+import { deepFreeze } from '../config/config.ts';
+import { partsOf } from '../config/config-parts.ts';
+import type { Clock } from '../core/clock.ts';
+import { mapInSteps } from '../core/clock.ts';
+import { SluiceError } from '../core/errors.ts';
+import type { Logger } from '../core/logger.ts';
+import { ErrorLog } from '../core/logger.ts';
+import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
+import type { Random } from '../core/random.ts';
+import type { SharingName } from '../core/types.ts';
+import { grpcService } from '../envoy/grpc-service.ts';
+import type { HitCounter } from '../envoy/hit-counters.ts';
+import type { RateLimitService } from '../envoy/rate-limit-service.ts';
+import { checkService } from '../forward-auth/check-service.ts';
+import type { Check } from '../forward-auth/forward-auth.ts';
+import { decideForProxy, denyingAfterErrors, MAX_CHECK_HEADER_BYTES } from '../forward-auth/forward-auth.ts';
+import { InstanceLimiter } from '../limiter/create-limiter.ts';
+import type { CompiledLimits } from '../limiter/limiter.ts';
+import { Gateway } from '../proxy/gateway.ts';
+import type { Route } from '../proxy/router.ts';
+import type { ProxySnapshot } from '../proxy/snapshot.ts';
+import type { Strategy } from '../sharing/strategy.ts';
+import { createAccessLog } from '../telemetry/access-log.ts';
+import type { LogSink } from '../telemetry/log.ts';
+import { Metrics } from '../telemetry/metrics.ts';
+import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
+
+/** For the warm-up, which has no Redis. */
+const UNCOUNTED: HitCounter = { add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })) };
+
+export interface DataPlaneOptions {
+  readonly config: Config;
+  readonly version: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logs: LogSink;
+  /** Number of processes that share the memory of the machine or container. Default 1. */
+  readonly processes?: number;
+  /** 48 random bytes, which all processes of a listener share. Default: new ones. */
+  readonly ticketKeys?: Buffer | undefined;
+  /** Whether this process only decides for workers. It then does not check the health of upstreams. */
+  readonly isSupervisor?: boolean;
+  /** In a worker: the sharing strategies whose counters are in the supervisor. */
+  readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
+}
+
+export class DataPlane {
+  /** Name of this process, unique among those that share limits. */
+  readonly instance: string;
+  readonly metrics: Metrics;
+  readonly limiter: InstanceLimiter;
+  readonly gateway: Gateway;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #tracing: TracingEngine | undefined;
+  #rateLimitService: RateLimitService | undefined;
+  #config: Config;
+  #forwardAuthRules: AccessRules;
+  readonly #isSupervisor: boolean | undefined;
+  #isListening = false;
+  #isStopping = false;
+
+  static async create(options: DataPlaneOptions): Promise<DataPlane> {
+    const { config, clock, random, logs, version, processes = 1, supervisorStrategies } = options;
+    const accessLog = createAccessLog({ ...config.log, write: logs.writeAccess, clock, random });
+    const hasRateLimitService = config.rateLimitService !== undefined;
+    const metrics = new Metrics({ version, clock, accessLog, hasRateLimitService });
+    const instance = random.hex(8);
+    const memory = memoryBudget(availableMemory() / processes);
+    const deps = { clock, random, telemetry: metrics, logger: logs.logger };
+    const limiter = await InstanceLimiter.create(config, {
+      ...deps,
+      instance,
+      counterBytes: memory.counters,
+      supervisorStrategies,
+    });
+    let tracing: TracingEngine | undefined;
+    if (config.tracing !== undefined) {
+      const { TracingEngine } = await import('../telemetry/tracing/tracer.ts');
+      tracing = new TracingEngine(config.tracing, { ...deps, instance, version });
+    }
+    const gateway = new Gateway({
+      ...deps,
+      tracer: tracing,
+      server: config.server,
+      snapshot: snapshotOf(config, routesOf(config, limiter.limits), options.isSupervisor),
+      connectionBytes: memory.connections,
+      ticketKeys: options.ticketKeys,
+    });
+    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway });
+  }
+
+  private constructor(
+    { config, clock, logs, isSupervisor }: DataPlaneOptions,
+    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway'> & {
+      readonly tracing: TracingEngine | undefined;
+    },
+  ) {
+    const { instance, metrics, limiter, gateway, tracing } = parts;
+    this.instance = instance;
+    this.metrics = metrics;
+    this.limiter = limiter;
+    this.gateway = gateway;
+    this.#tracing = tracing;
+    this.#clock = clock;
+    this.#logger = logs.logger;
+    this.#isSupervisor = isSupervisor;
+    this.#config = config;
+    this.#forwardAuthRules = forwardAuthRules(config);
+    this.#declare(config);
+    metrics.watch({
+      requestsInFlight: () => gateway.inFlight,
+      liveInstances: () => limiter.liveInstances,
+      countersHeld: () => limiter.size,
+      peers: () => limiter.peers?.states(),
+      logLinesDropped: () => logs.dropped(),
+      untrustedProxies: () => gateway.untrustedProxies.length,
+      upstreams: () => gateway.upstreams(),
+    });
+  }
+
+  /** The active configuration. */
+  get config(): Config {
+    return this.#config;
+  }
+
+  /** Connects to Redis and peers. Resolves even if they are unreachable. @throws SluiceError */
+  start(): Promise<void> {
+    return this.limiter.start();
+  }
+
+  /**
+   * Accepts requests. Without routes, only the rate limit service does.
+   * @returns the address for clients, or that of the rate limit service
+   * @throws SluiceError SLUICE_LISTEN
+   */
+  async listen(): Promise<Address> {
+    const { listen, tls, forwardAuth, routes } = this.#config;
+    const { gateway } = this;
+    const service = await this.#startRateLimitService();
+    const address = service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
+    await gateway.redirectFrom(tls?.redirect);
+    if (forwardAuth !== undefined) {
+      const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
+      const deps = { clock: this.#clock, logger: this.#logger };
+      const errors = new ErrorLog(this.#clock, this.#logger);
+      const safeCheck = denyingAfterErrors(check, errors);
+      const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
+      const options = { headerBytes: MAX_CHECK_HEADER_BYTES };
+      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', options);
+    }
+    this.#isListening = true;
+    return address;
+  }
+
+  async #startRateLimitService(): Promise<Address | undefined> {
+    const { rateLimitService: settings } = this.#config;
+    const { limiter, gateway, metrics } = this;
+    if (settings === undefined) return undefined;
+    const counters = limiter.redis?.hitCounter(settings) ?? UNCOUNTED;
+    const { RateLimitService } = await import('../envoy/rate-limit-service.ts');
+    const service = new RateLimitService(counters, { clock: this.#clock, metrics, logger: this.#logger });
+    this.#rateLimitService = service;
+    service.use(this.#config.domains, settings);
+    const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
+    for (const address of settings.http) await gateway.serveAt(address, handler, 'rateLimitService.http');
+    const tls = () => this.#config.rateLimitService?.tls;
+    return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', { tls });
+  }
+
+  /**
+   * Finishes the requests in flight.
+   * @returns whether all of them finished within `shutdownTimeout`
+   */
+  drain(): Promise<boolean> {
+    this.#isStopping = true;
+    if (this.#rateLimitService !== undefined) this.#rateLimitService.isServing = false;
+    return this.gateway.drain(this.#config.shutdownTimeoutMs, this.#config.shutdownDelayMs);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.#tracing?.stop(), this.limiter.close()]);
+    this.metrics.close();
+  }
+
+  /** Applies a configuration in steps, so that requests are not delayed for long. */
+  async apply(config: Config): Promise<void> {
+    const { limiter } = this;
+    const limits = limiter.compile(config);
+    this.#declare(config);
+    const parts = await mapInSteps(this.#clock, partsOf(config), (part) => routesOf(deepFreeze(part), limits));
+    deepFreeze(config);
+    const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
+    if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
+    if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
+    // Throws if limits of an xDS server are invalid.
+    if (config.rateLimitService !== undefined) this.#rateLimitService?.use(config.domains, config.rateLimitService);
+    limiter.apply(config, limits);
+    this.gateway.apply(snapshot);
+    this.#config = config;
+    this.#forwardAuthRules = forwardAuthRules(config);
+  }
+
+  #declare({ routes, limits, upstreams }: Config): void {
+    this.metrics.declare({ routes, limits: limits.values(), upstreams: upstreams.values() });
+  }
+}
+
+function routesOf({ routes = [] }: Partial<Config>, limits: CompiledLimits): readonly Route[] {
+  return routes.map((route) => ({ ...route, limits: limits.set(route.limits, route.usage) }));
+}
+
+function snapshotOf(config: Config, routes: readonly Route[], isSupervisor = false): ProxySnapshot {
+  const upstreams = [...config.upstreams.values()];
+  return {
+    routes,
+    upstreams: isSupervisor ? upstreams.map((each) => ({ ...each, healthCheck: undefined })) : upstreams,
+    trustedProxies: config.trustedProxies,
+    clientIpHeader: config.clientIpHeader,
+    ipv6Prefix: config.ipv6Prefix,
+    tls: config.tls,
+  };
+}

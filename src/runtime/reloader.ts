@@ -1,0 +1,167 @@
+import type { ReloadReport, TimedReload } from '../admin/admin-deps.ts';
+import type { Config, XdsSettings } from '../config/config.ts';
+import type { ConfigChange } from '../config/plan-reload.ts';
+import { pendingChanges } from '../config/plan-reload.ts';
+import type { ConfigSource } from '../config/reload-thread.ts';
+import { planInThread } from '../config/reload-thread.ts';
+import type { Clock } from '../core/clock.ts';
+import { reasonOf } from '../core/errors.ts';
+import { FileWatcher } from '../core/file-watcher.ts';
+import type { Logger } from '../core/logger.ts';
+import { ErrorLog } from '../core/logger.ts';
+import type { Telemetry } from '../core/telemetry.ts';
+import type { DomainConfig } from '../envoy/limit-tree.ts';
+
+export interface ReloaderOptions {
+  readonly source: ConfigSource;
+  /** The configuration at the start of the process. */
+  readonly config: Config;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly telemetry: Telemetry;
+  /** Activates a configuration. If it rejects, the previous configuration stays active. */
+  readonly apply: (config: Config) => Promise<void>;
+}
+
+/** A certificate and its key are replaced one after the other. */
+const PEM_DEBOUNCE_MS = 500;
+
+/**
+ * Reloads the configuration, one reload at a time, also when a PEM file changes to which it refers. Reports, logs and
+ * counts the result.
+ */
+export class Reloader {
+  readonly #options: ReloaderOptions;
+  readonly #errors: ErrorLog;
+  #running: Config;
+  /** The running configuration, including changes that take effect after a restart. */
+  #loaded: Config;
+  /** When `#loaded` was applied, in milliseconds since the Unix epoch. */
+  #inForceSince: number;
+  #last: TimedReload | undefined;
+  #current: Promise<unknown> = Promise.resolve();
+  #next: Promise<ReloadReport> | undefined;
+  /** By path. */
+  readonly #watchers = new Map<string, FileWatcher>();
+  readonly #closing = new AbortController();
+
+  constructor(options: ReloaderOptions) {
+    this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
+    this.#running = options.config;
+    this.#loaded = options.config;
+    this.#inForceSince = options.clock.now();
+  }
+
+  /** The last reload; undefined: none yet. */
+  get last(): TimedReload | undefined {
+    return this.#last;
+  }
+
+  /** Watches the PEM files, and applies the limits of an xDS server. */
+  async start(): Promise<void> {
+    await this.#watch(this.#loaded.pemFiles);
+    const xds = this.#running.rateLimitService?.xds;
+    if (xds === undefined) return;
+    const { runXdsClient } = await import('../envoy/xds-client.ts');
+    const settings = (): XdsSettings => this.#running.rateLimitService?.xds ?? xds;
+    const apply = (domains: readonly DomainConfig[]): Promise<ReloadReport> =>
+      this.#inTurn(async () => {
+        const config = { ...this.#running, domains };
+        await this.#options.apply(config);
+        this.#running = config;
+        return { result: 'success', changes: ['limits of the xDS server'] };
+      });
+    void runXdsClient(settings, apply, { ...this.#options, signal: this.#closing.signal });
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#watch(new Map());
+  }
+
+  /**
+   * Applies the current configuration. If it has errors, the previous configuration stays active. All calls during a
+   * reload share one further reload, which starts afterwards. Never rejects.
+   */
+  reload(): Promise<ReloadReport> {
+    this.#next ??= this.#inTurn(() => {
+      this.#next = undefined;
+      return this.#load();
+    });
+    return this.#next;
+  }
+
+  #inTurn(load: () => Promise<ReloadReport>): Promise<ReloadReport> {
+    const report = this.#current.then(() => this.#report(load));
+    this.#current = report;
+    return report;
+  }
+
+  async #report(load: () => Promise<ReloadReport>): Promise<ReloadReport> {
+    const { clock, logger, telemetry } = this.#options;
+    const report = await load().catch((error: unknown): ReloadReport => {
+      this.#errors.reportIfBug('reload', error);
+      return { result: 'failure', errors: [reasonOf(error)] };
+    });
+    this.#last = { ...report, at: clock.now() };
+    telemetry.configReload(report.result);
+    if (report.result === 'failure') {
+      logger.error({ errors: report.errors }, 'reload failed, keeping the previous configuration');
+    } else if (report.result === 'success') {
+      logger.info({ changes: report.changes }, 'reloaded');
+    } else {
+      const inForceSince = new Date(this.#inForceSince).toISOString();
+      logger.info({ inForceSince }, 'reload: nothing has changed');
+    }
+    return report;
+  }
+
+  async #load(): Promise<ReloadReport> {
+    const { source, clock, logger, apply } = this.#options;
+    const result = await planInThread(source, this.#running, this.#loaded, clock);
+    if ('errors' in result) return { result: 'failure', errors: result.errors };
+    for (const warning of result.warnings) logger.warn({ warning }, 'configuration warning');
+    const { loaded, plan } = result;
+    void this.#watch(loaded.pemFiles);
+    if ('error' in plan) return { result: 'failure', errors: [plan.error] };
+    if (plan.changes.length === 0) return this.#reportUnchanged();
+
+    await apply(plan.config);
+    this.#running = plan.config;
+    this.#loaded = loaded;
+    this.#inForceSince = clock.now();
+    return { result: 'success', changes: plan.changes.map(describeChange) };
+  }
+
+  /** The file watcher may have applied an edit already, so the report says when that happened. */
+  #reportUnchanged(): ReloadReport {
+    const pending = pendingChanges(this.#options.config, this.#running, this.#loaded);
+    const pendingRestart = pending.map(({ text }) => text);
+    return { result: 'unchanged', changes: [], inForceSince: this.#inForceSince, pendingRestart };
+  }
+
+  /** Watches these files, and no others. @param texts their content as loaded, by path */
+  async #watch(texts: ReadonlyMap<string, string>): Promise<void> {
+    const { clock, logger } = this.#options;
+    const changing: Promise<void>[] = [];
+    for (const [file, watcher] of this.#watchers) {
+      if (texts.has(file)) continue;
+      this.#watchers.delete(file);
+      changing.push(watcher.close());
+    }
+    for (const [file, text] of texts) {
+      if (this.#watchers.has(file)) continue;
+      const onChange = (): void => void this.reload();
+      const debounceMs = PEM_DEBOUNCE_MS;
+      const watcher = new FileWatcher({ file, subject: 'PEM file', text, clock, logger, onChange, debounceMs });
+      this.#watchers.set(file, watcher);
+      changing.push(watcher.start());
+    }
+    await Promise.all(changing);
+  }
+}
+
+function describeChange(change: ConfigChange): string {
+  return change.needsRestart ? `${change.text} (takes effect after a restart)` : change.text;
+}

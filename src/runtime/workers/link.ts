@@ -1,0 +1,145 @@
+import type { Clock } from '../../core/clock.ts';
+import type { ErrorCode } from '../../core/errors.ts';
+import { codeOf, framesOf, reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
+
+/** All calls and results of one turn of the event loop. */
+interface Message {
+  readonly calls: readonly Call[];
+  readonly results: readonly Result[];
+}
+
+/** The ID is 0 if the caller expects no result. */
+type Call = readonly [id: number, name: string, ...args: unknown[]];
+type Result = readonly [id: number, value: unknown] | readonly [id: number, value: null, error: SentError];
+interface SentError {
+  /** The code of a `SluiceError`. */
+  readonly code: ErrorCode | undefined;
+  /** The code of another error, such as `EMFILE`. */
+  readonly systemCode: string | undefined;
+  readonly name: string;
+  readonly message: string;
+  readonly frames: readonly string[];
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: arguments have passed through JSON, like those of any remote call.
+export type Handlers = Readonly<Record<string, (...args: any[]) => unknown>>;
+
+/** The function that sends a message to the process at the other end. */
+export type Send = (message: object) => void;
+
+/**
+ * Calls functions of another process of this instance. Arguments and results pass through JSON. All calls of one turn of
+ * the event loop leave in one message, because a message costs more than the calls in it.
+ */
+export class Link {
+  readonly #clock: Clock;
+  readonly #send: Send;
+  readonly #handlers: Handlers;
+  readonly #onNotifyError: (error: unknown) => void;
+  readonly #pending = new Map<number, PromiseWithResolvers<unknown>>();
+  #lastId = 0;
+  #calls: Call[] = [];
+  #results: Result[] = [];
+  #isScheduled = false;
+  #closed: Error | undefined;
+
+  /**
+   * @param handlers the functions that the other process can call, by name
+   * @param onNotifyError receives the errors of handlers for whose result the caller does not wait
+   */
+  constructor(clock: Clock, send: Send, handlers: Handlers, onNotifyError: (error: unknown) => void) {
+    this.#clock = clock;
+    this.#send = send;
+    this.#handlers = handlers;
+    this.#onNotifyError = onNotifyError;
+  }
+
+  /** Resolves with the result. Rejects with the error of the other process, or if it ends first. */
+  call<T>(name: string, ...args: readonly unknown[]): Promise<T> {
+    if (this.#closed !== undefined) return Promise.reject(this.#closed);
+    const id = ++this.#lastId;
+    const result = Promise.withResolvers<unknown>();
+    this.#pending.set(id, result);
+    this.#calls.push([id, name, ...args]);
+    this.#schedule();
+    return result.promise as Promise<T>;
+  }
+
+  /** Calls a function without waiting for its result. The other process logs its errors. */
+  notify(name: string, ...args: readonly unknown[]): void {
+    if (this.#closed !== undefined) return;
+    this.#calls.push([0, name, ...args]);
+    this.#schedule();
+  }
+
+  /** Handles a message of the other process. Ignores those that arrive after its end. */
+  receive(message: unknown): void {
+    if (this.#closed !== undefined) return;
+    const { calls, results } = message as Message;
+    for (const [id, value, error] of results) {
+      const result = this.#pending.get(id);
+      this.#pending.delete(id);
+      if (error === undefined) result?.resolve(value);
+      else result?.reject(errorOf(error));
+    }
+    for (const [id, name, ...args] of calls) this.#run(id, name, args);
+  }
+
+  /** Rejects all calls, because the other process has ended. */
+  close(error: Error): void {
+    this.#closed = error;
+    for (const { reject } of this.#pending.values()) reject(error);
+    this.#pending.clear();
+  }
+
+  #run(id: number, name: string, args: readonly unknown[]): void {
+    const failed = (error: unknown): void => {
+      if (id === 0) this.#onNotifyError(error);
+      else this.#reply([id, null, sendableError(error)]);
+    };
+    try {
+      const value = this.#handlers[name]?.(...args);
+      if (value instanceof Promise) value.then((later) => this.#reply([id, later]), failed);
+      else this.#reply([id, value]);
+    } catch (error) {
+      failed(error);
+    }
+  }
+
+  #reply(result: Result): void {
+    if (result[0] === 0 || this.#closed !== undefined) return;
+    this.#results.push(result);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#clock.endOfTurn(() => {
+      const message: Message = { calls: this.#calls, results: this.#results };
+      this.#calls = [];
+      this.#results = [];
+      this.#isScheduled = false;
+      if (this.#closed === undefined) this.#send(message);
+    });
+  }
+}
+
+function sendableError(error: unknown): SentError {
+  return {
+    code: error instanceof SluiceError ? error.code : undefined,
+    systemCode: codeOf(error),
+    name: error instanceof Error ? error.name : 'Error',
+    message: reasonOf(error),
+    frames: framesOf(error),
+  };
+}
+
+/** Restores an error of the other process, with the stack frames of that process. */
+function errorOf({ code, systemCode, name, message, frames }: SentError): Error {
+  if (code === undefined) {
+    const stack = [`${name}: ${message}`, ...frames].join('\n    ');
+    return Object.assign(new Error(message), { name, code: systemCode, stack });
+  }
+  return code.startsWith('SLUICE_STORE_') ? new StoreError(code, message) : new SluiceError(code, message);
+}

@@ -1,0 +1,180 @@
+import type { Policy } from '../../algorithms/algorithm.ts';
+import type { FailurePolicy, SharingName } from '../../core/types.ts';
+import type { Check, CounterView, Decision, Reservation, Strategy } from '../../sharing/strategy.ts';
+import type { Handlers, Link } from './link.ts';
+
+/** A {@link Check}. The policy is a number. `limit` is only sent if units may be leased. */
+type SentCheck = readonly [
+  counter: string,
+  policy: number,
+  cost: number,
+  shadow: boolean,
+  onFailure: FailurePolicy,
+  limit?: string,
+];
+
+/**
+ * A {@link Decision}, without the state of the counter that strategies add, and which may be large. Arrays take half of
+ * the time of objects. JSON has null for undefined and Infinity.
+ */
+type SentDecision = readonly [
+  allowed: boolean,
+  remaining: number | null,
+  retryAfterMs: number,
+  resetMs: number,
+  at: number,
+  by?: Decision['by'] | null,
+  permit?: string | null | undefined,
+];
+type SentReservation = readonly [allowed: boolean, ...decisions: (SentDecision | null)[]];
+
+/** Policies that the supervisor knows of each worker. Every reload creates new ones. */
+const MAX_POLICIES = 100_000;
+
+/**
+ * The sharing strategy of a worker whose counters are in its supervisor. All workers of an instance therefore share
+ * exact counters, and to its peers they are one instance.
+ */
+export class SupervisorStrategy implements Strategy {
+  readonly sharing: SharingName;
+  readonly #link: Link;
+  /** The number of each policy that the supervisor knows. */
+  readonly #policies = new Map<Policy, number>();
+
+  constructor(sharing: SharingName, link: Link) {
+    this.sharing = sharing;
+    this.#link = link;
+  }
+
+  async start(): Promise<void> {}
+
+  async close(): Promise<void> {}
+
+  /** Rejects after an unexpected error in the supervisor, or its end. The limiter then decides without it. */
+  async reserve(checks: readonly Check[]): Promise<Reservation> {
+    if (this.#policies.size > MAX_POLICIES) this.#policies.clear();
+    const sent = checks.map((check) => this.#sent(check));
+    const [allowed, ...decisions] = await this.#link.call<SentReservation>('reserve', this.sharing, sent);
+    return { allowed, decisions: decisions.map((decision) => (decision ? receivedDecision(decision) : undefined)) };
+  }
+
+  settle(check: Check, decision: Decision, units: number): void {
+    if (units === check.cost && decision.permit === undefined) return;
+    this.#link.notify('settle', this.sharing, this.#sent(check), sentDecision(decision), units);
+  }
+
+  peek(check: Check): Promise<CounterView> {
+    return this.#link.call('peek', this.sharing, this.#sent(check));
+  }
+
+  reset(check: Check): Promise<boolean> {
+    return this.#link.call('reset', this.sharing, this.#sent(check));
+  }
+
+  #sent({ limit, counter, policy, cost, shadow, onFailure, lease }: Check): SentCheck {
+    const number = this.#numberOf(policy);
+    return lease ? [counter, number, cost, shadow, onFailure, limit] : [counter, number, cost, shadow, onFailure];
+  }
+
+  #numberOf(policy: Policy): number {
+    let number = this.#policies.get(policy);
+    if (number === undefined) {
+      number = this.#policies.size;
+      this.#policies.set(policy, number);
+      this.#link.notify('policy', this.sharing, number, policy);
+    }
+    return number;
+  }
+}
+
+interface ServedStrategy {
+  readonly strategy: Strategy;
+  /** By the number that the worker has given them. */
+  readonly policies: Policy[];
+}
+
+/** The other end of {@link SupervisorStrategy}, for one worker. */
+export class StrategyServer {
+  readonly #strategies: ReadonlyMap<SharingName, ServedStrategy>;
+  /** The permits that the worker holds, by name. */
+  readonly #permits = new Map<string, () => void>();
+  #isClosed = false;
+
+  constructor(strategies: ReadonlyMap<SharingName, Strategy>) {
+    this.#strategies = new Map(Array.from(strategies, ([sharing, strategy]) => [sharing, { strategy, policies: [] }]));
+  }
+
+  readonly handlers: Handlers = {
+    policy: (sharing: SharingName, number: number, policy: Policy) => {
+      this.#served(sharing).policies[number] = policy;
+    },
+    reserve: (sharing: SharingName, sent: readonly SentCheck[]) => {
+      const { strategy, policies } = this.#served(sharing);
+      const checks = sent.map((check) => receivedCheck(check, policies));
+      const reserved = strategy.reserve(checks);
+      if (reserved instanceof Promise) return reserved.then((later) => this.#reserved(strategy, checks, later));
+      return this.#reserved(strategy, checks, reserved);
+    },
+    settle: (sharing: SharingName, sent: SentCheck, sentBack: SentDecision, units: number) => {
+      const { strategy, policies } = this.#served(sharing);
+      const decision = receivedDecision(sentBack);
+      if (decision.permit !== undefined) this.#permits.delete(decision.permit);
+      strategy.settle(receivedCheck(sent, policies), decision, units);
+    },
+    peek: (sharing: SharingName, sent: SentCheck) => {
+      const { strategy, policies } = this.#served(sharing);
+      return strategy.peek(receivedCheck(sent, policies));
+    },
+    reset: (sharing: SharingName, sent: SentCheck) => {
+      const { strategy, policies } = this.#served(sharing);
+      return strategy.reset(receivedCheck(sent, policies));
+    },
+  };
+
+  /** Releases the permits of a worker that has ended, now and when its pending checks are decided. */
+  close(): void {
+    this.#isClosed = true;
+    for (const release of this.#permits.values()) release();
+    this.#permits.clear();
+  }
+
+  #reserved(strategy: Strategy, checks: readonly Check[], { allowed, decisions }: Reservation): SentReservation {
+    for (const [i, check] of checks.entries()) {
+      const decision = decisions[i];
+      if (!allowed || decision?.permit === undefined) continue;
+      this.#permits.set(decision.permit, () => strategy.settle(check, decision, 0));
+    }
+    if (this.#isClosed) this.close();
+    return [allowed, ...decisions.map((decision) => decision && sentDecision(decision))] as SentReservation;
+  }
+
+  #served(sharing: SharingName): ServedStrategy {
+    const served = this.#strategies.get(sharing);
+    if (served === undefined) throw new Error(`sharing ${sharing} is not running`);
+    return served;
+  }
+}
+
+function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
+  const [counter, number, cost, shadow, onFailure, limit] = sent;
+  const policy = policies[number];
+  if (policy === undefined) throw new Error(`policy ${number} is unknown`);
+  return { limit: limit ?? '', counter, policy, cost, shadow, onFailure, lease: limit !== undefined };
+}
+
+function sentDecision({ allowed, remaining, retryAfterMs, resetMs, at, by, permit }: Decision): SentDecision {
+  if (by === undefined && permit === undefined) return [allowed, remaining, retryAfterMs, resetMs, at];
+  return [allowed, remaining, retryAfterMs, resetMs, at, by, permit];
+}
+
+function receivedDecision([allowed, remaining, retryAfterMs, resetMs, at, by, permit]: SentDecision): Decision {
+  return {
+    allowed,
+    remaining: remaining ?? Number.POSITIVE_INFINITY,
+    retryAfterMs,
+    resetMs,
+    at,
+    by: by ?? undefined,
+    permit: permit ?? undefined,
+  };
+}

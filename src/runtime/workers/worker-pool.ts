@@ -1,0 +1,400 @@
+import type { Worker } from 'node:cluster';
+import cluster from 'node:cluster';
+import { randomBytes } from 'node:crypto';
+import { getCompileCacheDir } from 'node:module';
+import { dirname } from 'node:path';
+import type { Address, Config, LogConfig } from '../../config/config.ts';
+import type { Clock } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import { reasonOf, SluiceError } from '../../core/errors.ts';
+import { ErrorLog } from '../../core/logger.ts';
+import { availableMemory } from '../../core/memory-budget.ts';
+import type { ServerState, UpstreamState } from '../../core/telemetry.ts';
+import type { SharingName } from '../../core/types.ts';
+import type { Strategy } from '../../sharing/strategy.ts';
+import type { LogSink } from '../../telemetry/log.ts';
+import type { CircuitState, MetricsReport } from '../../telemetry/metrics.ts';
+import type { ProcessSnapshot } from '../../telemetry/process-metrics.ts';
+import type { TopSummary } from '../../telemetry/top-keys.ts';
+import { readTop } from '../../telemetry/top-keys.ts';
+import type { DataPlane } from '../data-plane.ts';
+import type { Handlers } from './link.ts';
+import { Link } from './link.ts';
+import { StrategyServer } from './supervisor-strategy.ts';
+import type { WorkerReport, WorkerSettings } from './worker.ts';
+import { sendableConfig, WORKER_FILE } from './worker.ts';
+
+export interface WorkerPoolOptions {
+  /** Number of workers. */
+  readonly count: number;
+  readonly config: Config;
+  readonly version: string;
+  readonly clock: Clock;
+  readonly logs: LogSink;
+  /** That of this process. It has the counters that the workers share, and the metrics. */
+  readonly dataPlane: DataPlane;
+}
+
+interface WorkerState {
+  readonly link: Link;
+  /** Whether it accepts requests. */
+  isStarted: boolean;
+  report: WorkerReport | undefined;
+  /** The process metrics that the worker has sent last, for a scrape. */
+  snapshot: ProcessSnapshot;
+  /** The wait for the next snapshot. It is shared, so a frozen worker delays only one scrape. */
+  snapshotWait: Promise<void> | undefined;
+  /** The busiest keys of each limit, with the monotonic time of the report. */
+  readonly tops: Map<string, { readonly at: number; readonly top: TopSummary }>;
+}
+
+/** How a worker has ended. */
+interface Exit {
+  readonly pid?: number | undefined;
+  readonly code?: number;
+  readonly signal?: string;
+  readonly reason: string | undefined;
+}
+
+/** A worker that exits sooner is replaced after a pause, because the next one may exit for the same reason. */
+const SHORT_LIFE_MS = 10_000;
+const PAUSE_MS = 1_000;
+/** A worker that takes longer to start is replaced. */
+const START_MS = 60_000;
+/** A worker that takes this much longer than `shutdownDelay` and `shutdownTimeout` to stop is killed. */
+const STOP_MS = 5_000;
+/** A scrape waits this long for the snapshot of a worker, and then uses its previous snapshot. */
+const SNAPSHOT_MS = 250;
+/** Busiest keys cover one to two minutes. */
+const TOP_AGE_MS = 120_000;
+/** The default of Node.js on machines with much memory. */
+const MAX_HEAP_MIB = 4_096;
+/** The percentage would apply to each process. */
+const HEAP_PERCENTAGE = /--max-old-space-size-percentage\S*/;
+const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
+
+/**
+ * Runs the workers of an instance, and replaces those that exit unexpectedly.
+ *
+ * All workers accept connections from one socket, so a connection is never assigned to a worker that has exited, and an
+ * idle worker takes the next one. The socket belongs to this process.
+ */
+export class WorkerPool {
+  readonly #options: WorkerPoolOptions;
+  /** Those whose counters the workers share through this process. */
+  readonly #strategies: ReadonlyMap<SharingName, Strategy>;
+  readonly #workers = new Map<Worker, WorkerState>();
+  readonly #ticketKeys = randomBytes(48).toString('hex');
+  readonly #errors: ErrorLog;
+  #config: Config;
+  #isRunning = false;
+
+  constructor(options: WorkerPoolOptions) {
+    this.#options = options;
+    this.#config = options.config;
+    this.#errors = new ErrorLog(options.clock, options.logs.logger);
+    const { metrics, limiter } = options.dataPlane;
+    this.#strategies = new Map([...limiter.strategies].filter(([sharing]) => sharing !== 'redis'));
+    limiter.records.onChange((changed) => {
+      for (const { link } of this.#workers.values()) link.notify('records', changed);
+    });
+    limiter.topsOfWorkers = (limit) => this.#topsOf(limit);
+    metrics.watch({
+      requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
+      logLinesDropped: () => options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
+      untrustedProxies: () => this.untrustedProxies.length,
+      upstreams: () => this.upstreams(),
+      workers: () => this.#reports.length,
+      workerProcesses: {
+        refresh: () => this.#refreshSnapshots(),
+        snapshots: () => Array.from(this.#workers.values(), ({ snapshot }) => snapshot),
+      },
+    });
+  }
+
+  /** Resolves with the address when all workers accept requests. @throws SluiceError SLUICE_LISTEN */
+  async start(): Promise<Address> {
+    const { count } = this.#options;
+    cluster.schedulingPolicy = cluster.SCHED_NONE;
+    const execArgv = process.execArgv.filter((flag) => !HEAP_PERCENTAGE.test(flag));
+    cluster.setupPrimary({ exec: WORKER_FILE, args: [], execArgv });
+    this.#isRunning = true;
+    const starting = Array.from({ length: count }, () => {
+      const started = Promise.withResolvers<Address>();
+      void this.#keepRunning(started);
+      return started.promise;
+    });
+    const [address] = await Promise.all(starting);
+    return address as Address;
+  }
+
+  /** Applies a configuration to all workers. If one of them rejects it, all keep the previous one. */
+  async apply(config: Config): Promise<void> {
+    const previous = this.#config;
+    try {
+      await this.#send(config);
+    } catch (error) {
+      await this.#send(previous).catch((failure: unknown) => this.#errors.reportIfBug('reload', failure));
+      throw error;
+    }
+  }
+
+  async #send(config: Config): Promise<void> {
+    this.#config = config;
+    const sent = sendableConfig(this.#configOfWorker());
+    const results = await Promise.allSettled(
+      Array.from(this.#workers, async ([worker, { link }]) => {
+        await link.call('apply', sent).catch((error: unknown) => {
+          // A worker that has exited is replaced by one with this configuration.
+          if (this.#workers.has(worker)) throw error;
+        });
+      }),
+    );
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  /**
+   * Finishes the requests in flight, and ends the workers.
+   * @returns whether all requests finished within `shutdownTimeout`
+   */
+  async stop(): Promise<boolean> {
+    this.#isRunning = false;
+    const finished = await Promise.all(Array.from(this.#workers, ([worker, { link }]) => this.#drain(worker, link)));
+    for (const worker of this.#workers.keys()) worker.process.disconnect();
+    return finished.every(Boolean);
+  }
+
+  /** Waits until a worker has finished its requests. Kills it if it does not respond. */
+  async #drain({ process }: Worker, link: Link): Promise<boolean> {
+    const { clock, logs } = this.#options;
+    const { shutdownDelayMs, shutdownTimeoutMs } = this.#config;
+    const late = (): Error => workerError('no response');
+    try {
+      return await withDeadline(clock, shutdownDelayMs + shutdownTimeoutMs + STOP_MS, link.call<boolean>('stop'), late);
+    } catch (error) {
+      this.#errors.reportIfBug('shutdown of a worker', error);
+      logs.logger.error({ pid: process.pid, reason: reasonOf(error) }, 'worker failed during the shutdown');
+      process.kill('SIGKILL');
+      return true;
+    }
+  }
+
+  /** Whether at least one worker accepts requests. */
+  get isServing(): boolean {
+    return Array.from(this.#workers.values()).some(({ isStarted }) => isStarted);
+  }
+
+  /** See `Gateway.untrustedProxies`. */
+  get untrustedProxies(): readonly string[] {
+    return [...new Set(this.#reports.flatMap(({ untrustedProxies }) => untrustedProxies))];
+  }
+
+  /** The health of all servers, with the failures that workers have seen. */
+  upstreams(): readonly UpstreamState[] {
+    const failed = new Map<string, ServerState>();
+    for (const { name, servers } of this.#reports.flatMap(({ upstreams }) => upstreams)) {
+      for (const server of servers) {
+        const key = `${name} ${server.origin}`;
+        failed.set(key, worseOf(failed.get(key), server));
+      }
+    }
+    return this.#options.dataPlane.gateway.upstreams().map(({ name, servers }) => ({
+      name,
+      servers: servers.map((server) => failed.get(`${name} ${server.origin}`) ?? server),
+    }));
+  }
+
+  get #reports(): readonly WorkerReport[] {
+    return Array.from(this.#workers.values()).flatMap(({ report }) => report ?? []);
+  }
+
+  #sum(field: (metrics: MetricsReport) => number): number {
+    return this.#reports.reduce((sum, { metrics }) => sum + field(metrics), 0);
+  }
+
+  /** Asks the started workers for the metrics of their processes. Never rejects. */
+  async #refreshSnapshots(): Promise<void> {
+    const started = Array.from(this.#workers.values()).filter(({ isStarted }) => isStarted);
+    for (const state of started) state.snapshotWait ??= this.#requestSnapshot(state);
+    await Promise.all(started.map(({ snapshotWait }) => snapshotWait));
+  }
+
+  /** Resolves when the worker has sent its snapshot or exited, or after {@link SNAPSHOT_MS}. */
+  async #requestSnapshot(state: WorkerState): Promise<void> {
+    const receive = async (): Promise<void> => {
+      try {
+        state.snapshot = await state.link.call<ProcessSnapshot>('processSnapshot');
+      } finally {
+        state.snapshotWait = undefined;
+      }
+    };
+
+    const late = (): Error => workerError('no response');
+    try {
+      await withDeadline(this.#options.clock, SNAPSHOT_MS, receive(), late);
+    } catch (error) {
+      this.#errors.reportIfBug('metrics of a worker', error);
+    }
+  }
+
+  /** The busiest keys of a limit, one list for each worker. */
+  #topsOf(limit: string): readonly TopSummary[] {
+    const oldest = this.#options.clock.monotonic() - TOP_AGE_MS;
+    return Array.from(this.#workers.values()).flatMap(({ tops }) => {
+      const known = tops.get(limit);
+      return known === undefined || known.at < oldest ? [] : [known.top];
+    });
+  }
+
+  /**
+   * Runs a worker, and another one each time it exits.
+   * @param started resolves when the first one accepts requests. Rejects if it reports an error or crashes before
+   */
+  async #keepRunning(started: PromiseWithResolvers<Address>): Promise<void> {
+    const { clock, logs } = this.#options;
+    while (this.#isRunning) {
+      const startedAt = clock.monotonic();
+      const exit = await this.#runWorker(started).catch((error: unknown): Exit => ({ reason: reasonOf(error) }));
+      // A signal for all processes of a terminal or service may end a worker before it can ignore it.
+      if (!exit.signal) started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
+      if (!this.#isRunning) return;
+      logs.logger.error(exit, 'worker exited unexpectedly, starting another');
+      const isShort = clock.monotonic() - startedAt < SHORT_LIFE_MS;
+      if (isShort) await new Promise<void>((resume) => clock.after(PAUSE_MS, resume));
+    }
+  }
+
+  /** Runs one worker until it exits. Rejects if the system cannot create the process. */
+  async #runWorker(started: PromiseWithResolvers<Address>): Promise<Exit> {
+    const { clock, dataPlane, count } = this.#options;
+    const strategies = new StrategyServer(this.#strategies);
+    const worker = cluster.fork(environment(count + 1));
+    let reason: string | undefined;
+    const start = async (): Promise<void> => {
+      if (!this.#isRunning) return;
+      this.#workers.set(worker, state);
+      const late = (): Error => workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
+      try {
+        const address = await withDeadline(clock, START_MS, link.call<Address>('start', this.#settings()), late);
+        state.isStarted = true;
+        started.resolve(address);
+      } catch (error) {
+        if (!this.#workers.has(worker)) return; // It has exited.
+        this.#errors.reportIfBug('start of a worker', error);
+        started.reject(error);
+        reason = reasonOf(error);
+        worker.process.kill('SIGKILL');
+      }
+    };
+    const handlers: Handlers = {
+      ...strategies.handlers,
+      // Node.js drops messages that arrive before the worker has loaded its modules.
+      loaded: () => void start(),
+      report: (report: WorkerReport) => this.#received(state, report),
+    };
+    const link: Link = new Link(
+      clock,
+      (message) => worker.send(message),
+      handlers,
+      (error) => this.#errors.report('supervisor', error),
+    );
+    const state: WorkerState = {
+      link,
+      isStarted: false,
+      report: undefined,
+      snapshot: [],
+      snapshotWait: undefined,
+      tops: new Map(),
+    };
+    worker.on('message', (message) => link.receive(message));
+    const exit = await new Promise<Exit>((resolve, reject) => {
+      worker.on('exit', (code, signal) => resolve({ pid: worker.process.pid, code, signal, reason }));
+      worker.on('error', (error) => {
+        // Otherwise, a message could not be sent, because the worker is exiting.
+        if (worker.process.pid === undefined) reject(error);
+      });
+    });
+    this.#workers.delete(worker);
+    link.close(workerError('the worker has exited'));
+    strategies.close();
+    if (this.#isRunning) {
+      const logLinesDropped = state.report?.metrics.logLinesDropped ?? 0;
+      dataPlane.metrics.workerExited({ process: state.snapshot, logLinesDropped });
+    }
+    return exit;
+  }
+
+  #settings(): WorkerSettings {
+    const { version, logs, count } = this.#options;
+    return {
+      config: sendableConfig(this.#configOfWorker()),
+      version,
+      logLevel: logs.logger.level as LogConfig['level'],
+      processes: count + 1,
+      ticketKeys: this.#ticketKeys,
+      sharings: [...this.#strategies.keys()],
+      records: [...this.#options.dataPlane.limiter.records.entries()],
+    };
+  }
+
+  #received(state: WorkerState, report: WorkerReport): void {
+    const { dataPlane, clock } = this.#options;
+    const { metrics } = dataPlane;
+    state.report = report;
+    metrics.addReport(report.metrics);
+    const circuits = new Set(this.#reports.map(({ metrics: { circuit } }) => circuit));
+    metrics.circuit(WORST_FIRST.find((circuit) => circuits.has(circuit)) ?? 'closed');
+    for (const [limit, text] of report.tops) {
+      const top = readTop(text);
+      if (top !== undefined) state.tops.set(limit, { at: clock.monotonic(), top });
+    }
+  }
+
+  /** Each worker gets an equal part of the connections, and counts as an instance in Redis. */
+  #configOfWorker(): Config {
+    const { count } = this.#options;
+    const part = (connections: number): number => Math.ceil(connections / count);
+    const { server, upstreams, redis } = this.#config;
+    return {
+      ...this.#config,
+      redis: redis && { ...redis, instances: redis.instances * count },
+      server: {
+        ...server,
+        maxConnections: part(server.maxConnections),
+        maxConnectionsPerClient: part(server.maxConnectionsPerClient),
+      },
+      upstreams: new Map(
+        Array.from(upstreams, ([name, upstream]) => {
+          const { maxConnections, maxConnectionsPerClient: perClient } = upstream;
+          const parts = { maxConnections: part(maxConnections), maxConnectionsPerClient: perClient && part(perClient) };
+          return [name, { ...upstream, ...parts }];
+        }),
+      ),
+    };
+  }
+}
+
+/** The variables of a worker that differ from those of this process. Half of its part of the memory is for the heap. */
+function environment(processes: number): Record<string, string> {
+  const heapMiB = Math.floor(availableMemory() / processes / 2 / 1024 ** 2);
+  const options = (process.env['NODE_OPTIONS'] ?? '').replace(HEAP_PERCENTAGE, '');
+  const cache = getCompileCacheDir();
+  return {
+    // First, so that a size that the user has set takes precedence.
+    NODE_OPTIONS: `--max-old-space-size=${Math.min(heapMiB, MAX_HEAP_MIB)} ${options}`,
+    // Node.js appends the folder of its version.
+    ...(cache !== undefined && { NODE_COMPILE_CACHE: dirname(cache) }),
+  };
+}
+
+/** The state of a server as the worker with more failures sees it. */
+function worseOf(known: ServerState | undefined, server: ServerState): ServerState {
+  if (known === undefined) return server;
+  const isWorse = (server.ejectedUntil ?? 0) > (known.ejectedUntil ?? 0) || server.failures > known.failures;
+  const isNewer = (server.lastError?.at ?? 0) > (known.lastError?.at ?? 0);
+  return { ...(isWorse ? server : known), lastError: (isNewer ? server : known).lastError };
+}
+
+function workerError(message: string): SluiceError {
+  return new SluiceError('SLUICE_WORKER', message);
+}

@@ -1,0 +1,148 @@
+/**
+ * A worker: a process that serves clients, on a port that it shares with the other workers of its instance. Its
+ * supervisor sends the configuration, keeps the counters that are not in Redis, and collects metrics.
+ */
+
+import { Buffer } from 'node:buffer';
+import cluster from 'node:cluster';
+import { fileURLToPath } from 'node:url';
+import { deserialize, serialize } from 'node:v8';
+import type { Address, Config, LogConfig } from '../../config/config.ts';
+import { systemClock } from '../../core/clock.ts';
+import { describeCrash, EXIT_CODE_OF_BUG } from '../../core/errors.ts';
+import { ErrorLog } from '../../core/logger.ts';
+import { systemRandom } from '../../core/random.ts';
+import type { UpstreamState } from '../../core/telemetry.ts';
+import type { SharingName } from '../../core/types.ts';
+import type { Entry } from '../../customers/records/records.ts';
+import type { LogSink } from '../../telemetry/log.ts';
+import { createLogger } from '../../telemetry/log.ts';
+import type { MetricsReport } from '../../telemetry/metrics.ts';
+import { ALL_LIMITS, writeTop } from '../../telemetry/top-keys.ts';
+import { DataPlane } from '../data-plane.ts';
+import { warmUp } from '../warm-up.ts';
+import type { Handlers } from './link.ts';
+import { Link } from './link.ts';
+import { SupervisorStrategy } from './supervisor-strategy.ts';
+
+/** The program that the supervisor runs. */
+export const WORKER_FILE = fileURLToPath(import.meta.url);
+
+export interface WorkerSettings {
+  readonly config: SentConfig;
+  readonly version: string;
+  readonly logLevel: LogConfig['level'];
+  /** Number of processes of the instance, including the supervisor. */
+  readonly processes: number;
+  /** In hexadecimal digits. */
+  readonly ticketKeys: string;
+  /** Sharing strategies whose counters the supervisor has. */
+  readonly sharings: readonly SharingName[];
+  readonly records: readonly Entry[];
+}
+
+/** A configuration as text. */
+export type SentConfig = string & { readonly sent: unique symbol };
+
+/** What a worker reports to its supervisor several times per second. */
+export interface WorkerReport {
+  readonly metrics: MetricsReport;
+  /** The busiest keys of some limits, see `readTop`. */
+  readonly tops: readonly (readonly [limit: string, top: string])[];
+  /** Upstreams with a server that has failed. */
+  readonly upstreams: readonly UpstreamState[];
+  readonly untrustedProxies: readonly string[];
+}
+
+const REPORT_MS = 250;
+/** Maximum number of limits in a report whose busiest keys are included, because each takes about 0.2 ms. */
+const MAX_TOPS = 10;
+
+export function sendableConfig(config: Config): SentConfig {
+  return serialize(config).toString('base64') as SentConfig;
+}
+
+function receivedConfig(text: SentConfig): Config {
+  return deserialize(Buffer.from(text, 'base64')) as Config;
+}
+
+function run(): void {
+  const running = Promise.withResolvers<{ readonly dataPlane: DataPlane; readonly logs: LogSink }>();
+  const errors = running.promise.then(({ logs }) => new ErrorLog(systemClock, logs.logger));
+  const handlers: Handlers = {
+    start: async (settings: WorkerSettings): Promise<Address> => {
+      const logs = createLogger({ level: settings.logLevel });
+      const options = {
+        ...settings,
+        config: receivedConfig(settings.config),
+        ticketKeys: Buffer.from(settings.ticketKeys, 'hex'),
+        clock: systemClock,
+        random: systemRandom,
+        logs,
+        supervisorStrategies: new Map(settings.sharings.map((name) => [name, new SupervisorStrategy(name, link)])),
+      };
+      await warmUp(options);
+      const dataPlane = await DataPlane.create(options);
+      dataPlane.limiter.records.merge(settings.records);
+      await dataPlane.start();
+      const address = await dataPlane.listen();
+      await dataPlane.limiter.redis?.heartbeat.start();
+      const createReport = reporter(dataPlane);
+      systemClock.every(REPORT_MS, () => link.notify('report', createReport()));
+      running.resolve({ dataPlane, logs });
+      return address;
+    },
+    records: async (changed: readonly Entry[]) => (await running.promise).dataPlane.limiter.records.merge(changed),
+    apply: async (config: SentConfig) => (await running.promise).dataPlane.apply(receivedConfig(config)),
+    processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),
+    stop: async (): Promise<boolean> => {
+      const { dataPlane, logs } = await running.promise;
+      const finished = await dataPlane.drain();
+      await dataPlane.close();
+      // The end of the supervisor may end the container before this process writes its last lines.
+      logs.flush();
+      return finished;
+    },
+  };
+  const link = new Link(
+    systemClock,
+    (message) => process.send?.(message),
+    handlers,
+    (error) => void errors.then((log) => log.report('worker', error)),
+  );
+  process.on('message', (message) => link.receive(message));
+  // The end of the supervisor ends this process. Until then, messages to it fail.
+  cluster.worker?.on('error', () => {});
+  // A terminal signals all processes, but the supervisor decides when workers stop.
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {});
+  process.on('uncaughtException', (error) => {
+    process.stderr.write(`sluice: internal error in a worker: ${describeCrash(error)}\n`);
+    process.exit(EXIT_CODE_OF_BUG);
+  });
+  link.notify('loaded');
+}
+
+/** Returns a function that reports what has happened since its last call. */
+function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport {
+  /** Limits whose busiest keys have changed since they were reported. Those that wait for longest are first. */
+  const changed = new Set<string>();
+  return () => {
+    const report = metrics.takeReport();
+    for (const [[limit = '']] of report.changes['limitUsed'] ?? []) changed.add(limit);
+    const tops: [limit: string, top: string][] = [];
+    const due = changed.size === 0 ? [] : [ALL_LIMITS, ...[...changed].slice(0, MAX_TOPS)];
+    for (const limit of due) {
+      changed.delete(limit);
+      const top = limiter.limits.top(limit);
+      if (top !== undefined) tops.push([limit, writeTop({ host: '', ...top })]);
+    }
+    return {
+      metrics: report,
+      tops,
+      upstreams: gateway.upstreams().filter(({ servers }) => servers.some(({ lastError }) => lastError !== undefined)),
+      untrustedProxies: gateway.untrustedProxies,
+    };
+  };
+}
+
+if (cluster.isWorker) run();

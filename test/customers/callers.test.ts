@@ -1,0 +1,186 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { KeySource } from '../../src/config/config.ts';
+import { readClient } from '../../src/config/value-types.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { Caller } from '../../src/customers/callers.ts';
+import { Callers } from '../../src/customers/callers.ts';
+import { parseClient } from '../../src/customers/client-id.ts';
+import type { Token } from '../../src/customers/jwt-verifier.ts';
+import { ListedKinds } from '../../src/customers/list-readers.ts';
+import { Records } from '../../src/customers/records/records.ts';
+import type { LimitedRequest } from '../../src/request/key.ts';
+import { AmbiguousField, hashText } from '../../src/request/key.ts';
+import type { FactParts } from '../limiter/setup.ts';
+import { API_KEY, facts } from '../limiter/setup.ts';
+
+const SUB: KeySource = { kind: 'jwt', name: 'sub' };
+const idOf = (client: string): string => {
+  const parsed = parseClient(client);
+  assert.ok('value' in parsed, client);
+  return parsed.value;
+};
+const pattern = (client: string) => {
+  const read = readClient(client);
+  assert.ok('value' in read, client);
+  return read.value;
+};
+
+interface Setup {
+  readonly block?: readonly string[];
+  readonly exempt?: readonly string[];
+  readonly customers?: readonly KeySource[];
+  readonly tokens?: Readonly<Record<string, Token | Promise<Token>>>;
+}
+
+/** Callers of one configuration. */
+function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) {
+  const clock = new VirtualClock();
+  const records = new Records(clock);
+  const callers = new Callers(
+    { block: block.map(pattern), exempt: exempt.map(pattern), customers },
+    {
+      records,
+      listedKinds: new ListedKinds(records),
+      tokens: tokens && { read: (authorization = '') => tokens[authorization] ?? 'absent' },
+    },
+  );
+  const find = async (parts: FactParts | LimitedRequest, needsToken = false): Promise<Caller> => {
+    const request = 'method' in parts && 'header' in parts ? parts : facts(parts);
+    const needs = { readsToken: needsToken, enforcesToken: needsToken, enforcesCustomer: false };
+    const caller = await callers.find(request, needs);
+    assert.equal(request.caller, caller);
+    return caller;
+  };
+  const status = async (parts: FactParts, needsToken = false): Promise<number | undefined> =>
+    (await find(parts, needsToken)).denial?.response?.status;
+  return { clock, records, find, status };
+}
+
+describe('the ID of a client', () => {
+  it('has one form for all spellings, and no credentials', () => {
+    const ids = [
+      ['203.0.113.7', 'ip=203.0.113.7'],
+      ['203.0.113.7/32', 'ip=203.0.113.7'],
+      ['203.0.113.0/24', 'ip=203.0.113.0/24'],
+      ['2001:DB8:0:0::1', 'ip=2001:db8::1'],
+      ['2001:db8:1:2::/64', 'ip=2001:db8:1:2::/64'],
+      ['jwt:sub=auth0|42', 'jwt:sub=auth0|42'],
+      ['jwt:sub=a=b, c%20d', 'jwt:sub=a%3Db%2C%20c%20d'],
+      ['header:x-api-key=K', `credential=${hashText('K')}`],
+      ['header:Authorization=Bearer K', `credential=${hashText('K')}`],
+      ['query:api_key=K', `credential=${hashText('K')}`],
+      ['header:x-tenant=7', `header:x-tenant=${hashText('7')}`],
+    ] as const;
+    for (const [written, id] of ids) {
+      assert.equal(idOf(written), id);
+      assert.equal(idOf(id), id, 'an ID is accepted, too');
+    }
+  });
+
+  it('is an error with a hint for anything else', () => {
+    for (const text of ['', 'alice', 'path=/a', 'jwt:sub=', 'jwt:first name=x', '10.0.0.0/33']) {
+      assert.ok('error' in parseClient(text), text);
+    }
+  });
+});
+
+describe('blocked clients', () => {
+  it('get a 403, whatever else they send', async () => {
+    const { status } = setup({ block: ['203.0.113.0/24', '2001:db8::/32', '192.0.2.9', 'header:x-api-key=stolen'] });
+    const blocked: FactParts[] = [
+      { ip: '203.0.113.7', headers: { 'x-api-key': 'mine' } },
+      { ip: '2001:db8:1::1' },
+      { ip: '192.0.2.9' },
+      { headers: { 'x-api-key': 'stolen' } },
+      { headers: { authorization: 'Bearer stolen', 'x-api-key': 'mine' } },
+      { query: { access_token: 'stolen' } },
+    ];
+    for (const parts of blocked) assert.equal(await status(parts), 403, JSON.stringify(parts));
+    const others: FactParts[] = [{ ip: '203.0.114.7' }, { ip: '2001:db9::1' }, { headers: { 'x-api-key': 'mine' } }];
+    for (const parts of others) assert.equal(await status(parts), undefined, JSON.stringify(parts));
+  });
+
+  it('are blocked at run time until the record expires or is deleted', async () => {
+    const { clock, records, status } = setup();
+    const ip = '198.51.100.7';
+    const expires = new Date(clock.now() + 3_600_000).toISOString();
+    await records.put([
+      [`b:${idOf('198.51.100.0/24')}`, { expires }],
+      [`b:${idOf('jwt:sub=42')}`, {}],
+      [`b:${idOf(`header:authorization=${hashText('Bearer%20K')}`)}`, {}],
+    ]);
+    assert.equal(await status({ ip }), 403);
+    assert.equal(await status({ headers: { authorization: 'Bearer K' } }), 403, 'by the hash that the dashboard shows');
+    clock.advance(3_600_000);
+    assert.equal(await status({ ip }), undefined);
+    await records.put([[`b:${idOf(ip)}`, {}]]);
+    assert.equal(await status({ ip }), 403);
+    await records.put([[`b:${idOf(ip)}`, null]]);
+    assert.equal(await status({ ip }), undefined);
+  });
+
+  it('take precedence over exempt ones, and headers only exempt requests of trusted proxies', async () => {
+    const { find } = setup({ block: ['192.0.2.1'], exempt: ['192.0.2.0/24', 'header:user-agent=probe'] });
+    assert.deepEqual(
+      [(await find({ ip: '192.0.2.1' })).isExempt, (await find({ ip: '192.0.2.2' })).isExempt],
+      [false, true],
+    );
+    const probe = { ip: '10.0.0.1', headers: { 'user-agent': 'probe' } };
+    assert.equal((await find(probe)).isExempt, true);
+    assert.equal((await find({ ...facts(probe), isPeerTrusted: false })).isExempt, false);
+  });
+
+  it('cannot hide a credential by sending two', async () => {
+    const { find } = setup({ block: ['header:x-api-key=stolen'] });
+    const header = (): never => {
+      throw new AmbiguousField('Send one.');
+    };
+    assert.equal((await find({ ...facts(), header })).denial?.response?.status, 400);
+  });
+});
+
+describe('tokens', () => {
+  const tokens = {
+    'Bearer good': Promise.resolve({ claims: new Map([['sub', '42']]) }),
+    'Bearer old': { problem: 'The token has expired.' },
+    'Bearer new': 'unavailable',
+  } as const;
+  const by = (authorization: string): FactParts => ({ headers: { authorization } });
+
+  it('are a 401 with the reason if they are invalid and a limit needs them', async () => {
+    const { find } = setup({ tokens, block: ['jwt:sub=7'] });
+    const { denial } = await find(by('Bearer old'), true);
+    assert.equal(denial?.response?.status, 401);
+    assert.match(denial.response.body, /The token has expired/);
+    assert.deepEqual(denial.headers, [
+      'WWW-Authenticate',
+      'Bearer error="invalid_token", error_description="The token has expired."',
+    ]);
+    assert.equal((await find(by('Bearer old'))).denial, undefined, 'so that clients can renew it');
+    assert.equal((await find(by('Bearer new'), true)).isUnverified, true);
+    assert.equal((await find(by('Basic YTpi'), true)).denial, undefined);
+  });
+
+  it('identify customers and blocked clients', async () => {
+    const { records, find, status } = setup({ tokens, customers: [SUB, API_KEY] });
+    await records.put([
+      ['c:jwt:sub=42', { plan: 'pro' }],
+      [`c:${idOf('header:x-api-key=K')}`, { team: 'acme' }],
+    ]);
+    assert.equal((await find(by('Bearer good'))).customer?.plan, 'pro');
+    assert.equal((await find({ headers: { 'x-api-key': 'K' } })).customer?.team, 'acme');
+    assert.equal((await find({ headers: { 'x-api-key': 'other' } })).customer, undefined);
+    await records.put([['b:jwt:sub=42', {}]]);
+    assert.equal(await status(by('Bearer good')), 403);
+  });
+
+  it('with an unpaired surrogate do not identify the client of another token', async () => {
+    const subjects = { broken: '\u{d800}', other: '\u{fffd}' };
+    const named = Object.entries(subjects).map(([name, sub]) => [name, { claims: new Map([['sub', sub]]) }]);
+    const { records, find } = setup({ tokens: Object.fromEntries(named), customers: [SUB] });
+    await records.put([['c:jwt:sub=%uD800', { plan: 'pro' }]]);
+    assert.equal((await find(by('broken'))).customer?.plan, 'pro');
+    assert.equal((await find(by('other'))).customer, undefined);
+  });
+});

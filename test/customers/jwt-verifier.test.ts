@@ -1,0 +1,200 @@
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { decodeJwt, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from 'jose';
+import { silentLogger } from '../../src/core/logger.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { Token } from '../../src/customers/jwt-verifier.ts';
+import { Tokens } from '../../src/customers/jwt-verifier.ts';
+import { eventually } from '../support/eventually.ts';
+import { startIssuer } from '../support/issuer.ts';
+
+const other = await generateKeyPair('ES256');
+const CLIENT = '192.0.2.1';
+const UNSIGNED = { problem: 'The token has no valid signature of its issuer.' };
+const EXPIRED = { problem: 'The token has expired.' };
+
+async function start(t: TestContext, works = true) {
+  const clock = new VirtualClock();
+  const issuer = await startIssuer(() => clock.now());
+  t.after(() => issuer[Symbol.asyncDispose]());
+  issuer.works = works;
+  const logged: string[] = [];
+  const log = (_fields: object, message: string): void => void logged.push(message);
+  const tokens = new Tokens(issuer.jwt, clock, { ...silentLogger, warn: log, error: log });
+  t.after(() => tokens.close());
+  await tokens.start();
+  const read = async (jwt: string): Promise<Token> => await tokens.read(`Bearer ${jwt}`, CLIENT);
+  const isValid = async (jwt: string): Promise<boolean> => 'claims' in Object(await read(jwt));
+  return { clock, issuer, tokens, read, isValid, logged };
+}
+
+test('the claims of a valid token are strings, numbers and booleans, by their literal names', async (t) => {
+  const { issuer, tokens } = await start(t);
+  const name = 'https://example.com/plan';
+  const jwt = await issuer.sign({ [name]: 'pro', tier: 3, trial: false, groups: ['a'], org: { id: 1 }, no: null });
+  const token = await tokens.read(`Bearer ${jwt}`, CLIENT);
+  assert.ok(typeof token === 'object' && 'claims' in token);
+  const { iss, aud, exp, ...claims } = Object.fromEntries(token.claims);
+  assert.deepEqual(claims, { sub: '42', [name]: 'pro', tier: '3', trial: 'false' });
+  assert.ok(!(tokens.read(`Bearer ${jwt}`, CLIENT) instanceof Promise), 'a known token needs no promise');
+});
+
+test('invalid tokens have a reason', async (t) => {
+  const { clock, issuer, read } = await start(t);
+  const now = clock.now() / 1_000;
+  assert.deepEqual(await read(await issuer.sign({ exp: now - 31 })), EXPIRED);
+  const wrong = { iss: 'https://other.example/', aud: 'shop', nbf: now + 60, exp: undefined };
+  for (const [claim, value] of Object.entries(wrong)) {
+    const problem = `The claim ${claim} of the token is missing or wrong.`;
+    assert.deepEqual(await read(await issuer.sign({ [claim]: value })), { problem });
+  }
+});
+
+test('forged tokens are invalid', async (t) => {
+  const { issuer, read } = await start(t);
+  const valid = await issuer.sign();
+  const claims = decodeJwt(valid);
+  const publicKey = new TextEncoder().encode(await exportSPKI(issuer.key.publicKey));
+  const forged = [
+    await issuer.sign({}, other),
+    await issuer.sign({}, other, 'unknown'),
+    new UnsecuredJWT(claims).encode(),
+    await new SignJWT(claims).setProtectedHeader({ alg: 'HS256', kid: 'first' }).sign(publicKey),
+    valid.slice(0, valid.lastIndexOf('.') + 1),
+    'ey..',
+  ];
+  for (const jwt of forged) assert.deepEqual(await read(jwt), UNSIGNED, jwt);
+});
+
+/** A JWT with this header, and a signature that is wrong. */
+function withHeader(header: string): string {
+  return `${Buffer.from(header).toString('base64url')}.e30.AAAA`;
+}
+
+test('malformed tokens are not logged', async (t) => {
+  const { read, logged } = await start(t);
+  const algorithms = ['"ES256"', '"none"', '"HS256"', '"constructor"', '5', '{"toString":1}'];
+  const fields = ['"kid":{"toString":1}', '"crit":5', '"crit":["b64"],"b64":false', '"jwk":1', '"a'];
+  for (const alg of algorithms) {
+    for (const field of fields) {
+      assert.deepEqual(await read(withHeader(`{"alg":${alg},${field}}`)), UNSIGNED);
+    }
+  }
+  assert.deepEqual(logged, []);
+});
+
+test('a bug during verification is logged, and the token is not accepted', async (t) => {
+  const { clock, issuer, read, logged } = await start(t);
+  const jwt = await issuer.sign();
+  t.mock.method(clock, 'now', () => {
+    throw new TypeError('a bug');
+  });
+  assert.deepEqual(await read(jwt), UNSIGNED);
+  assert.deepEqual(logged, ['unexpected error']);
+});
+
+test('a key of the issuer that is too short causes one warning, and is no bug', async (t) => {
+  const { issuer, tokens, read, logged } = await start(t);
+  const exponent = Uint8Array.of(1, 0, 1);
+  const rsa = { name: 'RSASSA-PKCS1-v1_5', hash: 'SHA-256', publicExponent: exponent };
+  const short = await crypto.subtle.generateKey({ ...rsa, modulusLength: 1_024 }, true, ['sign']);
+  await issuer.publish(short, 'short');
+  await tokens.start();
+
+  const jwt = withHeader('{"alg":"RS256","kid":"short"}');
+  assert.deepEqual([await read(jwt), await read(jwt)], [UNSIGNED, UNSIGNED]);
+  assert.deepEqual(logged, ['a key of the issuer cannot verify tokens']);
+});
+
+test('other credentials are absent', async (t) => {
+  const { tokens } = await start(t);
+  for (const value of [undefined, '', 'Basic ZXk6YS5iLmM=', 'Bearer sk-live-1', 'Bearer SG.a.b', 'Bearer ey.a.b.c.d']) {
+    assert.equal(tokens.read(value, CLIENT), 'absent', value);
+  }
+});
+
+test('a known token expires', async (t) => {
+  const { clock, issuer, read, isValid } = await start(t);
+  const jwt = await issuer.sign({ exp: clock.now() / 1_000 + 60 });
+  assert.ok(await isValid(jwt));
+  clock.advance(89_000);
+  assert.ok(await isValid(jwt));
+  clock.advance(1_000);
+  assert.deepEqual(await read(jwt), EXPIRED);
+});
+
+test('without the key server, the last keys stay valid', async (t) => {
+  const { clock, issuer, read, isValid } = await start(t, false);
+  const jwt = await issuer.sign();
+  assert.equal(await read(jwt), 'unavailable');
+  issuer.works = true;
+  clock.advance(5_000);
+  await eventually('the keys', () => isValid(jwt));
+
+  issuer.works = false;
+  const { requests } = issuer;
+  clock.advance(3_500_000);
+  await eventually('another attempt', () => issuer.requests > requests);
+  assert.ok(await isValid(jwt));
+  assert.deepEqual(await read(await issuer.sign({}, other, 'other')), UNSIGNED);
+});
+
+test('a new key replaces the previous one at the next load', async (t) => {
+  const { clock, issuer, isValid } = await start(t);
+  const [before, after] = [await issuer.sign(), await issuer.sign({}, other, 'other')];
+  assert.deepEqual([await isValid(before), await isValid(after)], [true, false]);
+  await issuer.publish(other, 'other');
+  clock.advance(600_000);
+  await eventually('the new key', () => isValid(after));
+  assert.equal(await isValid(before), false);
+});
+
+test('a token of the issuer counts under any scheme, and a token of another one does not', async (t) => {
+  const { issuer, tokens } = await start(t);
+  const jwt = await issuer.sign();
+  const basic = `Basic ${btoa(`oauth2:${jwt}`)}`;
+  for (const value of [jwt, `JWT ${jwt}`, `Basic ${jwt}`, basic, `Token token="${jwt}", a=1`, `Bearer "${jwt}"`]) {
+    assert.ok('claims' in Object(await tokens.read(value, CLIENT)), value);
+  }
+  // Some libraries ignore invalid characters.
+  for (const value of [`Bearer ${jwt}!`, `Token ${jwt}!`, `Bearer ${jwt}.x`, `Bearer${jwt}`]) {
+    assert.deepEqual(await tokens.read(value, CLIENT), { ...UNSIGNED, isMisspelled: true }, value);
+  }
+  const foreign = await issuer.sign({ iss: 'https://other.example/' }, other);
+  assert.equal(tokens.read(`DPoP ${foreign}`, CLIENT), 'absent');
+});
+
+test('unknown key IDs cause one download in 30 seconds, also while the issuer fails', async (t) => {
+  const { clock, issuer, isValid } = await start(t);
+  const rotated = await issuer.sign({}, other, 'other');
+  clock.advance(5_000);
+  // Waits for the download that the timer has started.
+  assert.equal(await isValid(rotated), false);
+
+  issuer.works = false;
+  clock.advance(30_000);
+  const { requests } = issuer;
+  for (let i = 0; i < 5; i++) assert.equal(await isValid(await issuer.sign({}, other, `${i}`)), false);
+  assert.equal(issuer.requests, requests + 1);
+  assert.ok(await isValid(await issuer.sign()));
+
+  issuer.works = true;
+  await issuer.publish(other, 'other');
+  clock.advance(30_000);
+  assert.deepEqual(await Promise.all([isValid(rotated), isValid(rotated)]), [true, true]);
+  assert.equal(issuer.requests, requests + 2);
+});
+
+test('a new token does not wait for the forged tokens of another IPv6 block', async (t) => {
+  const { issuer, tokens } = await start(t);
+  const forged = `Bearer ${await issuer.sign({}, other)}`;
+  const valid = `Bearer ${await issuer.sign()}`;
+  const finished: Token[] = [];
+  const read = async (value: string, ip: string) => finished.push(await tokens.read(value, ip));
+
+  const flood = Array.from({ length: 600 }, (_, i) => read(forged, `2001:db8::${i + 1}`));
+  await Promise.all([...flood, read(valid, CLIENT)]);
+  const position = finished.findIndex((token) => 'claims' in Object(token));
+  assert.ok(position >= 0 && position < 500, `finished after ${position} forged tokens`);
+});

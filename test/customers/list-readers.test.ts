@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { ListedKinds, listReadersOf } from '../../src/customers/list-readers.ts';
+import { Records } from '../../src/customers/records/records.ts';
+
+test('requests are not searched for a kind of client after its last record has expired', async () => {
+  const clock = new VirtualClock();
+  const records = new Records(clock);
+  const kinds = new ListedKinds(records);
+  const blocksTokens = (): boolean => listReadersOf(kinds.examples()).blocksTokens;
+  const expiringIn = (ms: number) => ({ expires: new Date(clock.now() + ms).toISOString() });
+
+  await records.put([
+    ['b:jwt:sub=1', expiringIn(1_000)],
+    ['b:jwt:sub=2', expiringIn(2_000)],
+    ['b:ip=192.0.2.1', {}],
+  ]);
+  await clock.advance(1_000);
+  assert.equal(blocksTokens(), true);
+
+  await clock.advance(1_000);
+  assert.equal(blocksTokens(), false);
+  assert.deepEqual(kinds.examples(), ['b:ip=192.0.2.1']);
+});

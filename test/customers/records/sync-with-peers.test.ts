@@ -1,0 +1,61 @@
+/** Records that instances share without Redis. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { WireError } from '../../../src/core/errors.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { Records } from '../../../src/customers/records/records.ts';
+import { syncWithPeers } from '../../../src/customers/records/sync-with-peers.ts';
+import type { NetHost } from '../../support/peer-net.ts';
+import { PeerNet } from '../../support/peer-net.ts';
+
+const PRO = { plan: 'pro' };
+
+async function join(net: PeerNet, host: NetHost): Promise<Records> {
+  const { clock, random } = net;
+  const records = new Records(clock);
+  syncWithPeers(records, host.channel, host.membership, random);
+  void records.start(silentLogger);
+  await net.advance(20);
+  return records;
+}
+
+test('a change reaches all peers at once, and others later', async () => {
+  const net = new PeerNet();
+  const hosts = ['a:1', 'b:1', 'c:1'].map((address) => net.host(address));
+  const [first, second, third] = hosts as [NetHost, NetHost, NetHost];
+  net.meet(first, second);
+  const [a, b] = [await join(net, first), await join(net, second)];
+  const ids = Array.from({ length: 2_500 }, (_, i) => `c:jwt:sub=${i}`);
+  await a.put(ids.map((id) => [id, PRO]));
+  await net.advance(10);
+  assert.equal(b.size, 2_500);
+  net.meet(first, second, third);
+  const c = await join(net, third);
+  assert.equal(c.size, 2_500, 'a new instance has all records when it has started');
+
+  net.partition([first], [second, third]);
+  await a.put([['c:jwt:sub=1', null]]);
+  await c.put([['c:jwt:sub=2', null]]);
+  await net.advance(10);
+  assert.deepEqual([b.read('c:jwt:sub=1'), b.read('c:jwt:sub=2')], [PRO, undefined]);
+  net.heal();
+  await net.advance(30_000, 50);
+  for (const each of [a, b, c]) {
+    assert.deepEqual([each.read('c:jwt:sub=1'), each.read('c:jwt:sub=2'), each.size], [undefined, undefined, 2_500]);
+  }
+});
+
+test('malformed records of a peer are invalid input, and change nothing', async (t) => {
+  const net = new PeerNet();
+  const host = net.host('a:1');
+  const receive = t.mock.method(host.channel, 'receive');
+  const records = await join(net, host);
+  const receiver = receive.mock.calls[0]?.arguments[0];
+  assert.ok(receiver);
+
+  const texts = ['', 'null', '[]', '[[null],0,""]', '[[["b:a",1,{}],[5]],0,""]', '[[],0,5]'];
+  for (const text of texts) {
+    assert.throws(() => receiver.request(host.membership.self, Buffer.from(text)), WireError, text);
+  }
+  assert.equal(records.size, 0);
+});

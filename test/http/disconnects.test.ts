@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import type { ConnectionCloseReason } from '../../src/core/telemetry.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { RequestDecision } from '../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import {
+  limitSet,
+  parseResponse,
+  RawClient,
+  startGateway,
+  startRawUpstream,
+  startUpstream,
+  until,
+} from '../proxy/helpers.ts';
+
+const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
+
+describe('during a request', { concurrency: true }, () => {
+  test('a client that pipelines more than 64 KiB is disconnected, and its request ends', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    const closed: ConnectionCloseReason[] = [];
+    let permits = 0;
+    const limits = limitSet(() => {
+      permits++;
+      return { ...UNLIMITED, charges: { settle: () => void permits-- } };
+    });
+    const { port, event, gateway } = await startGateway(t, {
+      servers: [upstream.origin],
+      limits,
+      telemetry: { connectionClosed: (reason) => void closed.push(reason) },
+    });
+    const raw = await RawClient.open(t, port);
+    raw.send(GET);
+    await until(() => upstream.sockets.size === 1, 'the request upstream');
+    raw.send(GET.repeat(6_000));
+    assert.equal((await event(0)).error, 'pipelining');
+    assert.equal(permits, 0);
+    assert.deepEqual(closed, ['pipelining']);
+    await until(() => upstream.sockets.size === 0 && gateway.connections === 0, 'all connections to close');
+  });
+
+  test('up to 64 KiB of pipelined requests get responses', async (t) => {
+    const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
+    const { port, events } = await startGateway(t, { servers: [upstream.origin] });
+    const raw = await RawClient.open(t, port);
+    raw.send(GET.repeat(1_000));
+    await until(() => events.length === 1_000, 'all responses');
+    assert.ok(events.every(({ status }) => status === 200));
+  });
+
+  test('a disconnect is detected while the request body is incomplete', async (t) => {
+    const limits = limitSet(() => new Promise<RequestDecision>(() => {}));
+    const { port, event, gateway } = await startGateway(t, { limits });
+    const raw = await RawClient.open(t, port);
+    raw.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf');
+    await until(() => gateway.inFlight === 1, 'the request');
+    raw.socket.destroy();
+    assert.equal((await event(0)).error, 'client_aborted');
+  });
+
+  test('a disconnect is detected before the upstream has accepted an upgrade', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const raw = await RawClient.open(t, port);
+    raw.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+    await until(() => upstream.sockets.size === 1, 'the request upstream');
+    raw.socket.destroy();
+    assert.equal((await event(0)).error, 'client_aborted');
+    await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
+  });
+});
+
+describe('a request body', () => {
+  test('that arrives slower than the minimum rate gets a 408', async (t) => {
+    const clock = new VirtualClock();
+    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    const { port, event } = await startGateway(t, {
+      servers: [upstream.origin],
+      server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
+      upstream: { timeoutMs: 0 },
+      clock,
+    });
+    const raw = await RawClient.open(t, port);
+    raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
+    // The start of the body is buffered.
+    const wait = async () => clock.advance(10);
+    await until(() => upstream.sockets.size === 1, 'the request upstream', 5_000, wait);
+    const start = clock.monotonic();
+    await until(
+      () => raw.ended,
+      'the end of the connection',
+      5_000,
+      async () => {
+        raw.send('1\r\nx\r\n');
+        clock.advance(1_000);
+      },
+    );
+    assert.equal(parseResponse(raw.text).status, 408);
+    assert.equal((await event(0)).error, 'request_timeout');
+    assert.ok(clock.monotonic() - start >= 30_000);
+  });
+});

@@ -1,0 +1,134 @@
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
+import { connect } from 'node:http2';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import { DENIED, echo, limitSet, startGateway, startUpstream, until, values } from '../../proxy/helpers.ts';
+
+interface Response {
+  readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };
+  readonly body: Buffer;
+  readonly trailers: IncomingHttpHeaders;
+}
+
+/** A request on a stream of its own. */
+function send(
+  session: ClientHttp2Session,
+  headers: OutgoingHttpHeaders,
+  body?: Buffer | string,
+  trailers?: OutgoingHttpHeaders,
+): Promise<Response> {
+  return new Promise((resolve, reject) => {
+    const stream = session.request(headers, { endStream: body === undefined, waitForTrailers: trailers !== undefined });
+    const chunks: Buffer[] = [];
+    let received: Response['headers'] = {};
+    let receivedTrailers = {};
+    stream.on('response', (fields) => {
+      received = fields;
+    });
+    stream.on('trailers', (fields) => {
+      receivedTrailers = fields;
+    });
+    stream.on('wantTrailers', () => stream.sendTrailers(trailers ?? {}));
+    stream.on('data', (chunk: Buffer) => chunks.push(chunk));
+    stream.on('end', () => resolve({ headers: received, body: Buffer.concat(chunks), trailers: receivedTrailers }));
+    stream.on('error', reject);
+    if (body !== undefined) stream.end(body);
+  });
+}
+
+async function start(
+  t: TestContext,
+  options: GatewayOptions,
+): Promise<RunningGateway & { readonly session: ClientHttp2Session }> {
+  const gateway = await startGateway(t, options);
+  const session = connect(`http://127.0.0.1:${gateway.port}`);
+  t.after(() => session.destroy());
+  return { ...gateway, session };
+}
+
+describe('an HTTP/2 connection', { concurrency: true }, () => {
+  test('carries many requests at a time, which reach the upstream as HTTP/1.1', async (t) => {
+    const upstream = await startUpstream(t, echo);
+    // They share 32 connections.
+    const { session, event } = await start(t, { servers: [upstream.origin], upstream: { connectTimeoutMs: 10_000 } });
+    const bodies = Array.from({ length: 50 }, (_, i) => `body ${i}`);
+    const responses = await Promise.all(
+      bodies.map((body, i) => send(session, { ':method': 'POST', ':path': `/${i}?q=1`, 'x-name': 'v' }, body)),
+    );
+    for (const [i, { headers, body }] of responses.entries()) {
+      const request = JSON.parse(body.toString()) as Echoed;
+      assert.equal(headers[':status'], 200);
+      assert.deepEqual([request.method, request.url, request.body], ['POST', `/${i}?q=1`, bodies[i]]);
+      assert.deepEqual(values(request.rawHeaders, 'x-name'), ['v']);
+      assert.match(values(request.rawHeaders, 'host')[0] ?? '', /^127\.0\.0\.1:\d+$/);
+      assert.deepEqual(values(request.rawHeaders, 'via'), ['2 sluice']);
+    }
+    assert.equal((await event(49)).outcome, 'allowed');
+  });
+
+  test('transfers large bodies in both directions', async (t) => {
+    const upstream = await startUpstream(t, (request, response) => request.pipe(response));
+    const { session } = await start(t, { servers: [upstream.origin] });
+    const body = randomBytes(1_500_000);
+    const responses = await Promise.all([1, 2, 3].map(() => send(session, { ':method': 'POST', ':path': '/' }, body)));
+    for (const response of responses) assert.ok(response.body.equals(body));
+  });
+
+  test('passes trailers on', async (t) => {
+    const upstream = await startUpstream(t, (request, response) => {
+      response.writeHead(200, { trailer: 'x-sum' });
+      request.resume().on('end', () => {
+        response.addTrailers({ 'x-sum': request.trailers['x-in'] ?? 'none' });
+        response.end('body');
+      });
+    });
+    const { session } = await start(t, { servers: [upstream.origin] });
+    const response = await send(session, { ':method': 'POST', ':path': '/' }, 'x', { 'x-in': '7' });
+    assert.equal(response.trailers['x-sum'], '7');
+  });
+
+  test('joins cookies that arrive in several fields, before keys are read', async (t) => {
+    const upstream = await startUpstream(t, echo);
+    let cookie: string | undefined;
+    const limits = limitSet((request) => {
+      cookie = request.cookie('b');
+      return { headers: [], denied: [], shadowDenied: [], response: undefined, charges: undefined };
+    });
+    const { session } = await start(t, { servers: [upstream.origin], limits });
+    const { body } = await send(session, { ':path': '/', cookie: ['a=1', 'b=2'] });
+    assert.equal(cookie, '2');
+    assert.deepEqual(values((JSON.parse(body.toString()) as Echoed).rawHeaders, 'cookie'), ['a=1; b=2']);
+  });
+
+  test('responds to throttled requests, and does not read their bodies', async (t) => {
+    const { session, event } = await start(t, { limits: limitSet(() => DENIED) });
+    const { headers, body } = await send(session, { ':method': 'POST', ':path': '/' }, Buffer.alloc(1_000_000));
+    assert.equal(headers[':status'], 429);
+    assert.equal(headers['ratelimit'], '"test";a=0;w=60');
+    assert.equal(body.toString(), '{"title":"over the limit"}');
+    assert.equal((await event(0)).outcome, 'denied');
+    assert.equal((await send(session, { ':path': '/' })).headers[':status'], 429, 'the connection stays open');
+  });
+
+  test('aborts the request to the upstream when the client cancels its stream', async (t) => {
+    const upstream = await startUpstream(t, () => {});
+    const { session, event } = await start(t, { servers: [upstream.origin] });
+    const stream = session.request({ ':path': '/' });
+    await until(() => upstream.sockets.size === 1, 'the request at the upstream');
+    stream.close(8);
+    assert.equal((await event(0)).error, 'client_aborted');
+    await until(() => upstream.sockets.size === 0, 'the end of the upstream connection');
+  });
+
+  test('ends gracefully: the client opens no more streams, and open ones complete', async (t) => {
+    const upstream = await startUpstream(t, (_, response) => void setTimeout(() => response.end('done'), 300));
+    const { session, gateway } = await start(t, { servers: [upstream.origin] });
+    const response = send(session, { ':path': '/' });
+    await until(() => gateway.inFlight === 1, 'the request');
+    assert.equal(await gateway.drain(5_000), true);
+    assert.equal((await response).body.toString(), 'done');
+  });
+});

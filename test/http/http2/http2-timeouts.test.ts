@@ -1,0 +1,206 @@
+import assert from 'node:assert/strict';
+import { Buffer } from 'node:buffer';
+import type { ServerResponse } from 'node:http';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import { startGateway, startRawUpstream, startUpstream, stoppedClock, until } from '../../proxy/helpers.ts';
+import { END_STREAM, FRAMES, frame, get, headers, POST, RawHttp2Client, uint32 } from './raw-client.ts';
+
+const NO_ERROR = 0;
+
+async function start(
+  t: TestContext,
+  options: GatewayOptions,
+): Promise<RunningGateway & { readonly client: RawHttp2Client; skip(ms: number): void }> {
+  const { clock, skip } = stoppedClock();
+  const gateway = await startGateway(t, { clock, ...options });
+  return { ...gateway, client: await RawHttp2Client.connect(t, gateway.port), skip };
+}
+
+describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
+  const incomplete = {
+    'a header block': headers(3, POST).replace('\x05\0\0\0\x03', '\x01\0\0\0\x03'),
+    'an empty header block': frame(FRAMES.headers, 0, 3),
+    'a frame': get(3).slice(0, -1),
+  };
+  for (const [what, text] of Object.entries(incomplete)) {
+    test(`${what} has to be complete in time, also during other requests`, async (t) => {
+      const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+      const { client, gateway, events, skip } = await start(t, {
+        servers: [upstream.origin],
+        server: { headersTimeoutMs: 100 },
+      });
+      client.send(get(1));
+      await until(() => gateway.inFlight === 1, 'the request');
+      client.send(text);
+      await until(
+        () => client.ended,
+        'the end',
+        5_000,
+        async () => skip(10),
+      );
+      assert.deepEqual(events.map(({ error }) => error).sort(), ['client_aborted', 'request_timeout']);
+    });
+  }
+
+  test('a connection without a request is closed', async (t) => {
+    const { client, events, skip } = await start(t, { server: { headersTimeoutMs: 100 } });
+    await client.frame(FRAMES.settings);
+    skip(1_000);
+    assert.equal(await client.goawayError(), NO_ERROR);
+    assert.equal(events.length, 0);
+  });
+
+  test('an idle connection is closed, even if the client does not react', async (t) => {
+    const { client, gateway, skip } = await start(t, { routes: [], server: { keepAliveTimeoutMs: 100 } });
+    client.send(get(1));
+    assert.equal(await client.status(1), 404);
+    skip(5_000);
+    assert.equal(await client.goawayError(), NO_ERROR);
+    await until(
+      () => gateway.connections === 0,
+      'the end',
+      5_000,
+      async () => skip(100),
+    );
+  });
+
+  test('a body that does not arrive in time gets a 408, and the connection stays open', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    const { client, gateway, event, skip } = await start(t, {
+      servers: [upstream.origin],
+      server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
+    });
+    client.send(headers(1, POST, 0) + frame(FRAMES.data, 0, 1, 'half'));
+    await until(() => gateway.inFlight === 1, 'the request');
+    skip(1_000);
+    assert.equal(await client.status(1), 408);
+    assert.equal((await event(0)).error, 'request_timeout');
+    client.send(get(3));
+    await until(() => gateway.inFlight === 1, 'the next request');
+  });
+
+  test('the rest of a request that was answered may arrive for a second', async (t) => {
+    const { client, skip } = await start(t, { routes: [], server: { headersTimeoutMs: 100 } });
+    client.send(headers(1, POST, 0) + headers(3, POST, 0));
+    assert.deepEqual([await client.status(1), await client.status(3)], [404, 404]);
+    const part = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
+    // More than the initial windows of the stream and of the connection.
+    for (let sent = 0; sent < 3_000_000; sent += 131_072) {
+      const updates = client.ofType(FRAMES.windowUpdate, 1).length;
+      client.send(part.repeat(8));
+      await until(() => client.ofType(FRAMES.windowUpdate, 1).length > updates, 'a larger window');
+    }
+    client.send(frame(FRAMES.data, END_STREAM, 1) + frame(FRAMES.ping, 0, 0, '12345678'));
+    await client.frame(FRAMES.ping);
+    assert.equal(client.ofType(FRAMES.reset).length, 0);
+    skip(1_000);
+    assert.equal(await client.resetError(3), NO_ERROR);
+    assert.equal(client.ofType(FRAMES.reset, 1).length, 0);
+  });
+
+  test('a body that arrives slower than the minimum rate gets a 408', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    const clock = new VirtualClock();
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
+      upstream: { timeoutMs: 0 },
+      clock,
+    });
+    const client = await RawHttp2Client.connect(t, port);
+    client.send(headers(1, POST, 0));
+    await until(
+      () => upstream.sockets.size === 1,
+      'the request upstream',
+      5_000,
+      async () => clock.advance(50),
+    );
+    const begin = clock.monotonic();
+    await until(
+      () => client.ofType(FRAMES.headers, 1).length > 0,
+      'the response',
+      5_000,
+      async () => {
+        client.send(frame(FRAMES.data, 0, 1, 'x'));
+        clock.advance(1_000);
+      },
+    );
+    assert.equal(await client.status(1), 408);
+    assert.ok(clock.monotonic() - begin >= 30_000);
+  });
+
+  test('a response without progress is aborted alone', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
+    );
+    const { client, event, gateway, skip } = await start(t, {
+      servers: [upstream.origin],
+      server: { streamIdleTimeoutMs: 100 },
+    });
+    client.send(get(1));
+    await client.frame(FRAMES.data, 1);
+    skip(1_000);
+    await client.resetError(1);
+    assert.equal((await event(0)).error, 'stream_idle');
+    assert.equal(gateway.connections, 1);
+  });
+
+  test('a client that closes its window loses the stream, and the upstream connection is free', async (t) => {
+    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(4_000_000)));
+    const { client, event, skip } = await start(t, {
+      servers: [upstream.origin],
+      server: { streamIdleTimeoutMs: 100 },
+    });
+    client.send(get(1));
+    await until(
+      () => client.ofType(FRAMES.data, 1).reduce((sum, { payload }) => sum + payload.length, 0) === 65_535,
+      'all',
+    );
+    skip(1_000);
+    await client.resetError(1);
+    assert.equal((await event(0)).error, 'stream_idle');
+    await until(() => upstream.sockets.size === 0, 'the end of the upstream connection');
+  });
+
+  test('a response at the end of which the window is closed is aborted, too', async (t) => {
+    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(65_600)));
+    const { client, event, skip } = await start(t, {
+      servers: [upstream.origin],
+      server: { streamIdleTimeoutMs: 100 },
+    });
+    client.send(get(1));
+    await until(() => client.ofType(FRAMES.data, 1).length >= 4, 'the window');
+    await until(
+      () => client.ofType(FRAMES.reset, 1).length === 1,
+      'the reset',
+      5_000,
+      async () => skip(10),
+    );
+    assert.equal((await event(0)).error, 'stream_idle');
+  });
+});
+
+describe('a graceful shutdown', () => {
+  test('announces the end, serves requests that were on their way, and names the last one', async (t) => {
+    const waiting: ServerResponse[] = [];
+    const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
+    const gateway = await startGateway(t, { servers: [upstream.origin], server: { headersTimeoutMs: 100 } });
+    const client = await RawHttp2Client.connect(t, gateway.port);
+    client.send(get(1));
+    await until(() => waiting.length === 1, 'the first request');
+    const drained = gateway.gateway.drain(2_000);
+    const first = await client.frame(FRAMES.goaway);
+    assert.deepEqual([first.payload.readUInt32BE(0), first.payload.readUInt32BE(4)], [2 ** 31 - 1, NO_ERROR]);
+    client.send(get(3));
+    await until(() => waiting.length === 2, 'the second request');
+    for (const response of waiting) response.end('done');
+    assert.equal(await client.goawayError(), NO_ERROR);
+    assert.deepEqual([await client.status(1), await client.status(3)], [200, 200]);
+    assert.equal(client.ofType(FRAMES.goaway)[1]?.payload.subarray(0, 4).toString('latin1'), uint32(3));
+    client.socket.destroy();
+    assert.equal(await drained, true);
+  });
+});

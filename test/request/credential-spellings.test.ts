@@ -1,0 +1,175 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { explainRequest } from '../../src/admin/explain.ts';
+import { readKeyPart } from '../../src/config/value-types.ts';
+import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
+import type { Explanation, LimitSet } from '../../src/limiter/request-decision.ts';
+import { Router } from '../../src/proxy/router.ts';
+import {
+  cookieValue,
+  headerValue,
+  parameterText,
+  withoutOtherSpellings,
+} from '../../src/request/credential-spellings.ts';
+import { bench, limit } from '../limiter/setup.ts';
+import type { Echoed } from '../proxy/helpers.ts';
+import { echo, exchange, original, route, startGateway, startUpstream, values } from '../proxy/helpers.ts';
+import type { CredentialKind, CredentialRequest } from '../support/credential-spellings.ts';
+import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/credential-spellings.ts';
+
+const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
+
+/** One request per minute for each credential. */
+function limitsBy(kind: CredentialKind, mode: 'enforce' | 'shadow' = 'enforce'): LimitSet {
+  const key = readKeyPart(kind);
+  assert.ok('value' in key);
+  return bench([limit({ key: [key.value], rates: [{ count: 1, windowMs: 60_000 }], mode })]).set;
+}
+
+function headOf({ query, headers }: CredentialRequest): string {
+  let lines = '';
+  for (let i = 0; i < headers.length; i += 2) lines += `${headers[i]}: ${headers[i + 1]}\r\n`;
+  return `GET /${query} HTTP/1.1\r\nHost: h\r\n${lines}\r\n`;
+}
+
+/** Header fields as forward auth and `explain` get them. */
+function headersOf({ headers }: CredentialRequest): Record<string, string[]> {
+  const record: Record<string, string[]> = {};
+  for (let i = 0; i < headers.length; i += 2) {
+    const name = (headers[i] ?? '').toLowerCase();
+    record[name] = [...(record[name] ?? []), headers[i + 1] ?? ''];
+  }
+  return record;
+}
+
+function explain(router: Router, request: CredentialRequest): Explanation {
+  const url = `http://h/${request.query}`;
+  return explainRequest(router, { method: 'GET', url, headers: headersOf(request), clientIp: '192.0.2.1' });
+}
+
+describe('a credential has one counter, however it is spelled', () => {
+  for (const kind of KINDS) {
+    it(`${kind} through the proxy`, async (t) => {
+      const upstream = await startUpstream(t, echo);
+      const { port, events } = await startGateway(t, { servers: [upstream.origin], limits: limitsBy(kind) });
+      const spellings = CREDENTIAL_SPELLINGS[kind];
+      for (const [i, { title, expected, request }] of spellings.entries()) {
+        const value = `k3y${i}x`;
+        const plain = await exchange(t, port, headOf(spellings[0]?.request(value, '') ?? request(value, '')));
+        assert.equal(plain.status, 200);
+        const response = await exchange(t, port, headOf(request(value, `other${i}`)));
+        if (expected === 'removed') {
+          assert.equal(response.status, 200, title);
+          const { rawHeaders } = JSON.parse(response.body) as Echoed;
+          assert.doesNotMatch(rawHeaders.join('\n'), new RegExp(value), title);
+        } else {
+          assert.equal(response.status, expected === 'counted' ? 429 : 400, title);
+          if (expected === 'bad-request') assert.match(response.body, /a rate limit depends on it/);
+        }
+      }
+      for (const { status, error } of events) {
+        assert.equal(error, status === 400 ? 'ambiguous_credential' : undefined);
+      }
+    });
+
+    it(`${kind} in explain and forward auth`, async () => {
+      const router = new Router([{ ...route(), limits: limitsBy(kind) }], []);
+      for (const [i, { title, expected, request }] of CREDENTIAL_SPELLINGS[kind].entries()) {
+        const sent = request(`k3y${i}x`, `other${i}`);
+        if (expected === 'bad-request') {
+          assert.throws(() => explain(router, sent), /a rate limit depends on it/, title);
+          assert.equal(
+            (await decideForProxy(router, original({ uri: `/${sent.query}`, headers: headersOf(sent) }))).response
+              ?.status,
+            400,
+            title,
+          );
+        } else {
+          const [{ key } = {}] = explain(router, sent).limits;
+          assert.equal(key?.endsWith(`k3y${i}x`) ?? false, expected === 'counted', title);
+        }
+      }
+    });
+  }
+
+  it('a cookie whose value contains an equals sign', () => {
+    const router = new Router([{ ...route(), limits: limitsBy('cookie:sid') }], []);
+    const keyOf = (cookie: string) => explain(router, { query: '', headers: ['Cookie', cookie] }).limits[0]?.key;
+    for (const value of [' YWJj=', '"YWJj="', '\xa0YWJj=', '\xe3\x80\x80YWJj=', ' "YWJj=" ']) {
+      assert.equal(keyOf(`a=1; sid=${value}; b=2`), 'YWJj%3D', value);
+    }
+  });
+
+  it('Basic credentials in any Base64 that decoders accept', () => {
+    const router = new Router([{ ...route(), limits: limitsBy('header:authorization') }], []);
+    const keys = BASIC_SPELLINGS.map((spelled) => {
+      const headers = ['Authorization', spelled('secret')];
+      return explain(router, { query: '', headers }).limits[0]?.key;
+    });
+    assert.equal(new Set(keys).size, 1);
+    assert.match(keys[0] ?? '', /^Basic%20/);
+  });
+});
+
+it('forward auth denies a header that it cannot remove', async () => {
+  const router = new Router([{ ...route(), limits: limitsBy('header:x-api-key') }], []);
+  const { response } = await decideForProxy(router, original({ headers: { x_api_key: 'k' } }));
+  assert.equal(response?.status, 400);
+  assert.match(response.body, /x_api_key/);
+});
+
+describe('requests are not changed', () => {
+  const FIELDS = ['X-Api-Key: 1', 'x-api-key: 2', 'X_Api_Key: 3', 'Cookie: sid=1; sid=2'];
+  const request = `GET /?api_key=1&api_key=2 HTTP/1.1\r\nHost: h\r\n${FIELDS.join('\r\n')}\r\n\r\n`;
+
+  for (const kind of KINDS) {
+    it(`by a limit in shadow mode: ${kind}`, async (t) => {
+      const upstream = await startUpstream(t, echo);
+      const limits = limitsBy(kind, 'shadow');
+      const { port } = await startGateway(t, { servers: [upstream.origin], limits });
+      const response = await exchange(t, port, request);
+      assert.equal(response.status, 200);
+      const { rawHeaders } = JSON.parse(response.body) as Echoed;
+      for (const field of FIELDS) assert.ok(rawHeaders.includes(field.split(': ')[1] ?? ''), field);
+    });
+  }
+
+  it('except for the credentials that a limit depends on', async (t) => {
+    const upstream = await startUpstream(t, echo);
+    const { port } = await startGateway(t, { servers: [upstream.origin], limits: limitsBy('cookie:sid') });
+    const cookies = ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'Sid=2', 'f; sid=3; g="h; i"; '];
+    const lines = cookies.map((value) => `Cookie: ${value}\r\n`).join('');
+    const { body } = await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${lines}\r\n`);
+    const { rawHeaders } = JSON.parse(body) as Echoed;
+    assert.deepEqual(values(rawHeaders, 'cookie'), ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'f; g="h; i"; '.trimEnd()]);
+  });
+
+  it('quickly, for any input', () => {
+    const names = { headers: ['x-api-key'], cookies: ['sid'] };
+    const started = process.cpuUsage().user;
+    for (const piece of [
+      ' ',
+      '; ',
+      'a ',
+      'a= ',
+      'sid=',
+      ' sid=',
+      '%',
+      '"',
+      '\\',
+      '=',
+      ';sid=1',
+      ',',
+      '\x85a',
+      '"a=',
+      '%u0061',
+    ]) {
+      const value = piece.repeat(64_000 / piece.length);
+      withoutOtherSpellings(['Cookie', value], names);
+      headerValue('authorization', `x${value}x`);
+      cookieValue(`"${value}"`);
+      parameterText(value);
+    }
+    assert.ok(process.cpuUsage().user - started < 1_000_000);
+  });
+});

@@ -1,0 +1,139 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import type { HttpVersion } from '../../src/http/http-message.ts';
+import { RequestHead } from '../../src/http/http-message.ts';
+import { fieldKind, HOP_BY_HOP, PLAIN } from '../../src/http/http-syntax.ts';
+import { requestFraming } from '../../src/http/http1/http1-parser.ts';
+import { NormalizedRequest, normalizeHost, parseTarget } from '../../src/request/normalized-request.ts';
+import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
+
+describe('hosts', () => {
+  test('are compared without case, port and trailing dot', () => {
+    assert.equal(normalizeHost('Example.COM.:8080'), 'example.com');
+    assert.equal(normalizeHost('[2001:DB8:0::1]:80'), '[2001:db8::1]');
+    assert.equal(normalizeHost('10.0.0.1:'), '10.0.0.1');
+  });
+  test('that are invalid are rejected', () => {
+    const bad = [
+      '',
+      ':80',
+      'a b',
+      'a/b',
+      'u@h',
+      'a,b',
+      'a:b',
+      'a:123456',
+      '[::1',
+      '[zz]',
+      '[::1]x',
+      'ex%61mple',
+      'a..',
+      '.',
+      'x'.repeat(300),
+    ];
+    for (const host of bad) assert.equal(normalizeHost(host), undefined, host);
+  });
+});
+
+describe('targets', () => {
+  test('are accepted in origin, absolute and asterisk form', () => {
+    assert.deepEqual(parseTarget('GET', '/a?b?c'), { authority: undefined, path: '/a', query: '?b?c' });
+    assert.deepEqual(parseTarget('GET', 'HTTP://h:1/a?x'), { authority: 'h:1', path: '/a', query: '?x' });
+    assert.deepEqual(parseTarget('GET', 'http://h?x'), { authority: 'h', path: '/', query: '?x' });
+    assert.deepEqual(parseTarget('OPTIONS', 'http://h'), { authority: 'h', path: '*', query: '' });
+    assert.deepEqual(parseTarget('OPTIONS', '*'), { authority: undefined, path: '*', query: '' });
+  });
+  test('in other forms are rejected', () => {
+    for (const target of ['*', 'h:80', 'ftp://h/', 'a', '', '/a?b#c'])
+      assert.equal(parseTarget('GET', target), undefined, target);
+  });
+});
+
+describe('framing', () => {
+  function framing(fields: string[], version: HttpVersion = '1.1'): string {
+    return requestFraming(new RequestHead(fields), version);
+  }
+  test('is unambiguous or rejected', () => {
+    assert.equal(framing([]), 'none');
+    assert.equal(framing(['content-length', '5']), 'length');
+    assert.equal(framing(['Transfer-Encoding', 'Chunked']), 'chunked');
+    assert.equal(framing(['transfer-encoding', 'gzip, chunked']), 'unsupported');
+    for (const coding of [
+      '',
+      ',chunked',
+      'chunked,',
+      'chunked, chunked',
+      'identity',
+      'gzip',
+      'chunked, gzip',
+      'identity, chunked',
+      'x chunked',
+    ]) {
+      assert.equal(framing(['transfer-encoding', coding]), 'malformed', coding);
+    }
+    assert.equal(framing(['transfer-encoding', 'chunked', 'transfer-encoding', 'chunked']), 'malformed');
+    assert.equal(framing(['transfer-encoding', '', 'content-length', '5']), 'malformed');
+    assert.equal(framing(['transfer-encoding', 'chunked', 'content-length', '5']), 'malformed');
+    assert.equal(framing(['content-length', '5', 'content-length', '5']), 'malformed');
+    assert.equal(framing(['transfer-encoding', 'chunked'], '1.0'), 'malformed');
+    for (const length of ['5, 5', '+5', '-1', '0x5', '', '5 ', '9'.repeat(16)]) {
+      assert.equal(framing(['content-length', length]), 'malformed', length);
+    }
+  });
+});
+
+test('a field matches in any case, but not with underscores instead of hyphens', () => {
+  assert.equal(fieldKind('pRoXy-fOo'), HOP_BY_HOP);
+  assert.equal(fieldKind('X_Forwarded_For'), HOP_BY_HOP);
+  assert.equal(fieldKind('X_Custom'), PLAIN);
+  assert.equal(fieldKind('proxied'), PLAIN);
+});
+
+function requestOf(target: string, fields: readonly string[]): NormalizedRequest {
+  return new NormalizedRequest({ method: 'GET', target, version: '1.1', head: new RequestHead(fields) }, '1.1.1.1');
+}
+
+describe('the normalized request', () => {
+  const raw = ['Host', 'h', 'X-Key', 'a', 'Cookie', 'a=1; sid="q"; b', 'cookie', 'c=3'];
+  const facts = requestOf('/p?a=1&b%20c=d+e%21&bad=%zz&flag', raw);
+  test('has fields, cookies and parameters', () => {
+    assert.equal(facts.header('x-key'), 'a');
+    assert.equal(facts.header('x-none'), undefined);
+    assert.equal(facts.cookie('sid'), 'q');
+    assert.equal(facts.cookie('c'), '3');
+    assert.equal(facts.cookie('b'), undefined);
+    assert.equal(facts.query('a'), '1');
+    assert.equal(facts.query('b c'), 'd e!');
+    assert.equal(facts.query('bad'), '%zz');
+    assert.equal(facts.query('flag'), '');
+    assert.equal(facts.query('none'), undefined);
+  });
+});
+
+test('does not keep the whole header in memory', () => {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as () => void;
+  const kept: (string | undefined)[] = [];
+  const size = 200_000;
+  const proxies = new TrustedProxies(['10.0.0.0/8'], 'x-real-ip');
+  const heapBytes = (): number => {
+    collect();
+    return process.memoryUsage().heapUsed;
+  };
+  const before = heapBytes();
+  for (let i = 0; i < 100; i++) {
+    const name = `a-name-that-is-long-${i}`;
+    const head = Buffer.from(`/${name}|${name}|c=${name}|?q=${name}|203.0.113.${100 + i}|${'x'.repeat(size)}`).toString(
+      'latin1',
+    );
+    const [path = '', header = '', cookie = '', query = '', client = ''] = head.split('|', 5);
+    const facts = requestOf(path + query, ['host', 'h', 'x-key', header, 'cookie', cookie]);
+    kept.push(facts.path, facts.header('x-key'), facts.cookie('c'), facts.query('q'));
+    kept.push(normalizeHost(head.slice(1, name.length + 1)));
+    kept.push(proxies.clientOf('10.0.0.1', new RequestHead(['x-real-ip', client])));
+  }
+  assert.ok(heapBytes() - before < 20 * size);
+  assert.equal(kept.length, 600);
+});

@@ -1,0 +1,166 @@
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import { describe, it } from 'node:test';
+import { systemClock } from '../../../src/core/clock.ts';
+import { framesOf, isBug, SluiceError, StoreError } from '../../../src/core/errors.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import type { SharingName } from '../../../src/core/types.ts';
+import type { Handlers } from '../../../src/runtime/workers/link.ts';
+import { Link } from '../../../src/runtime/workers/link.ts';
+import { StrategyServer, SupervisorStrategy } from '../../../src/runtime/workers/supervisor-strategy.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import type { Check, Strategy } from '../../../src/sharing/strategy.ts';
+import { NOT_COUNTED, UNAVAILABLE } from '../../../src/sharing/strategy.ts';
+import { check, strategyConformance } from '../../conformance/strategy.ts';
+
+/** Connects a worker and its supervisor as a pipe does. */
+function connect(
+  handlers: Handlers,
+  onNotifyError: (error: unknown) => void = assert.ifError,
+): { readonly worker: Link; readonly messages: () => number } {
+  let messages = 0;
+  const pass = (to: () => Link) => (message: object) => {
+    messages++;
+    const text = JSON.stringify(message);
+    setImmediate(() => to().receive(JSON.parse(text)));
+  };
+  const worker: Link = new Link(
+    systemClock,
+    pass(() => supervisor),
+    {},
+    assert.ifError,
+  );
+  const supervisor = new Link(
+    systemClock,
+    pass(() => worker),
+    handlers,
+    onNotifyError,
+  );
+  return { worker, messages: () => messages };
+}
+
+function share(strategy: Strategy): { readonly strategy: SupervisorStrategy; readonly server: StrategyServer } {
+  const server = new StrategyServer(new Map<SharingName, Strategy>([['local', strategy]]));
+  return { strategy: new SupervisorStrategy('local', connect(server.handlers).worker), server };
+}
+
+const SLIDING = { algorithm: 'sliding-window', limit: 5, windowMs: 3_600_000, buckets: 36 } as const;
+
+const local = (): LocalStrategy =>
+  new LocalStrategy({ clock: systemClock, maxKeys: 10_000, telemetry: silentTelemetry });
+
+strategyConformance('a strategy of the supervisor', async () => ({ strategy: share(local()).strategy }));
+
+describe('a strategy of the supervisor', () => {
+  it('returns decisions without the state of the counter', async () => {
+    const { decisions } = await share(local()).strategy.reserve([check(SLIDING)]);
+    const { resetMs, at } = decisions[0] ?? {};
+    const none = { by: undefined, permit: undefined };
+    assert.deepEqual(decisions, [{ allowed: true, remaining: 4, retryAfterMs: 0, resetMs, at, ...none }]);
+  });
+
+  it('returns decisions that were made without counters', async () => {
+    const shared = local();
+    const { strategy } = share(shared);
+    await shared.close();
+    const checks = (['allow', 'deny'] as const).map((onFailure) => check(SLIDING, { onFailure }));
+    assert.deepEqual(await strategy.reserve(checks), { allowed: false, decisions: [NOT_COUNTED.allow, UNAVAILABLE] });
+  });
+
+  it('rejects when the supervisor has ended, so that the limiter decides', async () => {
+    const { worker } = connect({});
+    worker.close(new Error('exited'));
+    await assert.rejects(new SupervisorStrategy('local', worker).reserve([check(SLIDING)]), /exited/);
+  });
+
+  it('releases the permits of a worker that has exited', async () => {
+    const shared = local();
+    const [first, second] = [share(shared), share(shared)];
+    const c = check({ algorithm: 'concurrency', limit: 2, leaseMs: 30_000 });
+    const allowed = async (by: Strategy): Promise<boolean> => (await by.reserve([c])).allowed;
+    assert.equal(await allowed(first.strategy), true);
+    assert.equal(await allowed(second.strategy), true);
+    assert.equal(await allowed(second.strategy), false);
+    first.server.close();
+    assert.equal(await allowed(second.strategy), true);
+    assert.equal(await allowed(second.strategy), false);
+  });
+
+  it('releases permits that are granted after their worker has exited', async () => {
+    const shared = local();
+    const reserve = shared.reserve.bind(shared);
+    const reply = Promise.withResolvers<void>();
+    const remote: Strategy = Object.assign(shared, {
+      reserve: (checks: readonly Check[]) => reply.promise.then(() => reserve(checks)),
+    });
+    const { server } = share(remote);
+    const c = check({ algorithm: 'concurrency', limit: 1, leaseMs: 30_000 });
+    server.handlers['policy']?.('local', 0, c.policy);
+    const pending = server.handlers['reserve']?.('local', [[c.counter, 0, 1, false, 'local']]);
+    server.close();
+    reply.resolve();
+    await pending;
+    assert.equal(reserve([c]).allowed, true);
+  });
+});
+
+describe('a link between processes', () => {
+  it('sends all calls of a turn in one message', async () => {
+    const { worker, messages } = connect({ double: (number: number) => number * 2 });
+    const results = await Promise.all([1, 2, 3].map((number) => worker.call('double', number)));
+    assert.deepEqual(results, [2, 4, 6]);
+    assert.equal(messages(), 2);
+  });
+
+  it('passes errors on', async () => {
+    const fail = (error: Error) => () => Promise.reject(error);
+    const { worker } = connect({
+      store: fail(new StoreError('SLUICE_STORE_TIMEOUT', 'no reply')),
+      listen: fail(new SluiceError('SLUICE_LISTEN', 'in use')),
+    });
+    await assert.rejects(worker.call('store'), new StoreError('SLUICE_STORE_TIMEOUT', 'no reply'));
+    await assert.rejects(worker.call('listen'), new SluiceError('SLUICE_LISTEN', 'in use'));
+  });
+
+  it('passes on the stack frames of a bug, and the code of a system error', async () => {
+    const bug = new TypeError('unexpected');
+    const { worker } = connect({
+      bug: () => Promise.reject(bug),
+      read: () => readFile('/does-not-exist'),
+    });
+    const received = await worker.call('bug').catch((error: unknown) => error);
+    assert.ok(isBug(received));
+    assert.deepEqual(framesOf(received), framesOf(bug));
+    await assert.rejects(worker.call('read'), (error) => !isBug(error));
+  });
+
+  it('reports the error of a notification in the process that handles it', async () => {
+    const bug = new TypeError('unexpected');
+    const reported = Promise.withResolvers<unknown>();
+    connect({ bug: () => Promise.reject(bug) }, reported.resolve).worker.notify('bug');
+    assert.equal(await reported.promise, bug);
+  });
+
+  it('ignores messages that arrive after the end of the other process', () => {
+    const received: string[] = [];
+    const link = new Link(
+      systemClock,
+      () => {},
+      { check: (counter: string) => received.push(counter) },
+      assert.ifError,
+    );
+    const message = { calls: [[1, 'check', 'a']], results: [] };
+    link.receive(message);
+    link.close(new Error('exited'));
+    link.receive(message);
+    assert.deepEqual(received, ['a']);
+  });
+
+  it('rejects pending and later calls when the other process has exited', async () => {
+    const { worker } = connect({ never: () => new Promise(() => {}) });
+    const pending = worker.call('never');
+    worker.close(new Error('exited'));
+    await assert.rejects(pending, /exited/);
+    await assert.rejects(worker.call('never'), /exited/);
+  });
+});

@@ -1,0 +1,373 @@
+/** What an instance decides without a call to Redis. The shipped scripts run in virtual time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import { StoreError } from '../../../src/core/errors.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
+import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
+import { check } from '../../conformance/strategy.ts';
+
+const MINUTE = 60_000;
+const WINDOW: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: MINUTE };
+
+class Scene {
+  /** The start of a minute. */
+  readonly clock = new VirtualClock(28_333_334 * MINUTE);
+  readonly #data = new RedisData(() => this.clock.now());
+  isDown = false;
+  /** Time until a reply arrives. */
+  delayMs = 0;
+  /** Names of the called scripts, without probes. */
+  readonly calls: string[] = [];
+
+  async start(live = 1): Promise<RedisStrategy> {
+    const runner: ScriptRunner = {
+      slotOf: () => 0,
+      nodeOf: () => 'redis',
+      onReconnect: () => {},
+      together: (send) => send(),
+      run: async (script, keys, args) => {
+        if (this.isDown) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+        if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
+        const reply = this.#data.run(script, keys, args);
+        if (this.delayMs > 0) await new Promise<void>((resolve) => this.clock.after(this.delayMs, resolve));
+        return reply;
+      },
+    };
+    const strategy = new RedisStrategy({
+      clock: this.clock,
+      random: seededRandom(live),
+      runner,
+      keys: redisKeys('test'),
+      instance: `i${live}`,
+      liveInstances: () => live,
+      timeoutMs: 50,
+      telemetry: silentTelemetry,
+      logger: silentLogger,
+    });
+    await strategy.start();
+    return strategy;
+  }
+
+  async pass(ms: number): Promise<void> {
+    // A lone check is sent in a microtask.
+    await undefined;
+    for (let passed = 0; passed <= ms; passed += 10) {
+      this.clock.advance(Math.min(10, ms - passed));
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+  }
+
+  async reserve(strategy: RedisStrategy, ...checks: readonly Check[]): Promise<Reservation> {
+    const reservation = strategy.reserve(checks);
+    if (reservation instanceof Promise) await this.pass(this.delayMs);
+    return reservation;
+  }
+}
+
+/** A key that has used up its limit. */
+async function denied(policy = WINDOW) {
+  const scene = new Scene();
+  const strategy = await scene.start();
+  const c = check(policy);
+  await scene.reserve(strategy, { ...c, cost: policy.limit });
+  assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  scene.calls.length = 0;
+  return { scene, strategy, c };
+}
+
+function sync(reservation: Reservation | Promise<Reservation>): Reservation {
+  assert.ok(!(reservation instanceof Promise), 'decided in memory');
+  return reservation;
+}
+
+describe('a key that Redis has denied', () => {
+  it('is denied in memory, with the time that is left', async () => {
+    const { scene, strategy, c } = await denied();
+    await scene.pass(400);
+    const [decision] = sync(strategy.reserve([c])).decisions;
+    assert.deepEqual([decision?.by, decision?.retryAfterMs], ['memory', MINUTE - 400]);
+    assert.deepEqual(strategy.knownDenial(c), decision);
+    assert.deepEqual(scene.calls, []);
+  });
+
+  it('is checked again after 0.5 s, then after 1 s and every 2 s, because units may have been refunded', async () => {
+    const { scene, strategy, c } = await denied();
+    for (let ms = 0; ms < 50_000; ms += 100) {
+      await scene.reserve(strategy, c);
+      scene.clock.advance(100);
+    }
+    assert.equal(scene.calls.length, 26);
+  });
+
+  it('may use fewer units than were denied', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    await scene.reserve(strategy, c);
+    assert.equal((await scene.reserve(strategy, { ...c, cost: 3 })).allowed, false);
+    assert.equal(sync(strategy.reserve([{ ...c, cost: 9 }])).allowed, false);
+    assert.equal((await scene.reserve(strategy, { ...c, cost: 2 })).allowed, true);
+  });
+
+  it('is checked again after a reset, a refund, and a reload with another limit', async () => {
+    const reset = await denied();
+    const done = reset.strategy.reset(reset.c);
+    await reset.scene.pass(10);
+    await done;
+    await reset.scene.pass(10);
+    assert.equal((await reset.scene.reserve(reset.strategy, reset.c)).allowed, true);
+
+    const reload = await denied();
+    const policy = { ...WINDOW, limit: 9 };
+    assert.equal((await reload.scene.reserve(reload.strategy, { ...reload.c, policy })).allowed, true);
+
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const large = { ...c, cost: 3 };
+    const [decision] = (await scene.reserve(strategy, large)).decisions;
+    assert.ok(decision);
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    strategy.settle(large, decision, 1);
+    await scene.pass(10);
+    assert.equal((await scene.reserve(strategy, c)).allowed, true);
+  });
+
+  it('ignores a denial that was decided before a reset', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    await scene.reserve(strategy, { ...c, cost: 3 });
+    scene.delayMs = 20;
+    const late = strategy.reserve([c]);
+    await scene.pass(10);
+    strategy.forget([c.counter]);
+    await scene.pass(20);
+    assert.equal((await late).allowed, false);
+    assert.equal(strategy.knownDenial(c), undefined);
+  });
+
+  it('gets no refund from before a reset, also after a slow reply', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const [decision] = (await scene.reserve(strategy, { ...c, cost: 2 })).decisions;
+    assert.ok(decision);
+    await strategy.reset(c);
+    scene.clock.advance(1);
+    scene.delayMs = 40;
+    await scene.reserve(strategy, c);
+    strategy.settle({ ...c, cost: 2 }, decision, 0);
+    await scene.pass(10);
+    assert.ok(!scene.calls.includes('settle'));
+  });
+
+  it('charges no other limit, unless it is in shadow mode', async () => {
+    const { strategy, c } = await denied();
+    const other = check(WINDOW);
+    assert.equal(sync(strategy.reserve([other, c])).allowed, false);
+    assert.equal((await strategy.peek(other)).remaining, 3);
+    const { allowed, decisions } = sync(strategy.reserve([{ ...c, shadow: true }]));
+    assert.deepEqual([allowed, decisions[0]?.allowed], [true, false]);
+  });
+});
+
+describe('a busy key in a month of the calendar', () => {
+  const DAY = 86_400_000;
+  const LIMIT = 100_000;
+  /** Sends 1,000 requests in one second, and returns how many were allowed. */
+  async function send(scene: Scene, strategy: RedisStrategy, c: Check): Promise<number> {
+    let allowed = 0;
+    for (let i = 0; i < 1_000; i++) {
+      if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
+      if (i % 10 === 9) await scene.pass(10);
+    }
+    assert.ok(scene.calls.length < 50, 'most requests are decided in memory');
+    scene.calls.length = 0;
+    return allowed;
+  }
+
+  it('gets back the units that were leased, but not used', async () => {
+    const scene = new Scene();
+    // Expired leases are found up to 50 ms later, here after the end of their bucket.
+    scene.clock.advance(30);
+    const strategy = await scene.start();
+    const end = scene.clock.now() + DAY;
+    const c = check({ algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end }, { lease: true });
+    // Leases end every quarter of an hour.
+    scene.clock.advance(MINUTE - 1_330);
+    const allowed = await send(scene, strategy, c);
+    await scene.pass(1_000);
+    assert.equal((await strategy.peek(c)).remaining, LIMIT - allowed);
+  });
+
+  it('cannot use or return them in the next month, even if the clock of the instance is slow', async () => {
+    for (const slowMs of [0, 200]) {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      const end = scene.clock.now() + MINUTE;
+      const month = { algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end } as const;
+      const c = check(month, { lease: true });
+      scene.clock.advance(MINUTE - 1_000 + slowMs);
+      await send(scene, strategy, c);
+      const next = { ...c, policy: { ...month, windowMs: 28 * DAY, end: end + 28 * DAY } };
+      const allowed = await send(scene, strategy, next);
+      await scene.pass(1_000);
+      assert.equal((await strategy.peek(next)).remaining, LIMIT - allowed);
+    }
+  });
+});
+
+describe('a new instance', () => {
+  it('lets Redis decide, even if the first reply was late', async () => {
+    const scene = new Scene();
+    scene.delayMs = 60;
+    const started = scene.start();
+    scene.delayMs = 0;
+    await scene.pass(60);
+    assert.equal((await scene.reserve(await started, check(WINDOW))).failure, undefined);
+  });
+});
+
+describe('a check whose reply is late', () => {
+  const WIDE: Policy = { ...WINDOW, limit: 100 };
+
+  for (const [when, ms] of [
+    ['before', 0],
+    ['after', 30],
+  ] as const) {
+    it(`gets back the units that its request has not used, if it ends ${when} the reply`, async () => {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      scene.delayMs = 70;
+      const c = check(WIDE, { cost: 10, onFailure: 'local' });
+      const reserved = strategy.reserve([c]);
+      await scene.pass(50);
+      const [decision] = (await reserved).decisions;
+      assert.equal(decision?.by, 'local');
+      scene.delayMs = 0;
+      await scene.pass(ms);
+      strategy.settle(c, decision, 4);
+      await scene.pass(500);
+      assert.equal((await strategy.peek(c)).remaining, 96);
+    });
+  }
+
+  it('gets back all units if it was denied', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.delayMs = 70;
+    const c = check(WIDE, { cost: 10, onFailure: 'deny' });
+    const reserved = strategy.reserve([c]);
+    await scene.pass(50);
+    assert.equal((await reserved).allowed, false);
+    scene.delayMs = 0;
+    await scene.pass(500);
+    assert.equal((await strategy.peek(c)).remaining, 100);
+  });
+});
+
+describe('while Redis is down', () => {
+  /** The number of requests that an instance allows for a key. */
+  async function allowed(scene: Scene, strategy: RedisStrategy, c: Check): Promise<number> {
+    let count = 0;
+    for (let i = 0; i < c.policy.limit; i++) if ((await scene.reserve(strategy, c)).allowed) count += 1;
+    return count;
+  }
+
+  it('each instance allows its share of what was left, and at least one request for an unused key', async () => {
+    const c = check({ ...WINDOW, limit: 100 });
+    const scene = new Scene();
+    const fleet = [await scene.start(2), await scene.start(2)] as const;
+    for (const [by, cost] of [
+      [0, 20],
+      [1, 19],
+      [0, 1],
+    ] as const) {
+      await scene.reserve(fleet[by], { ...c, cost });
+    }
+    scene.isDown = true;
+    const counts = [await allowed(scene, fleet[0], c), await allowed(scene, fleet[1], c)];
+    assert.ok(
+      counts.every((count) => count === 30 || count === 31),
+      `${counts}`,
+    );
+    for (const [live, share] of [
+      [3, 33],
+      [1_000, 1],
+    ] as const) {
+      const unused = { ...c, counter: `unused by ${live}` };
+      scene.isDown = false;
+      const strategy = await scene.start(live);
+      scene.isDown = true;
+      const count = await allowed(scene, strategy, unused);
+      assert.ok(count === share || count === share + 1, `${count} with ${live} instances`);
+    }
+  });
+
+  it('charges more units of a request later, also if another one is refunded meanwhile', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    const c = check({ ...WINDOW, limit: 100 });
+    const [first] = (await scene.reserve(strategy, c)).decisions;
+    scene.delayMs = 60;
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.by, 'local');
+    scene.delayMs = 0;
+    const [second] = (await scene.reserve(strategy, { ...c, cost: 9 })).decisions;
+    assert.ok(first && second);
+    strategy.settle(c, first, 5);
+    strategy.settle({ ...c, cost: 9 }, second, 0);
+    await scene.pass(1_500);
+    assert.equal((await strategy.peek(c)).remaining, 94);
+  });
+
+  it('allows requests whose units are refunded after the outage', async () => {
+    const c = check({ ...WINDOW, limit: 100 }, { cost: 40 });
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.isDown = true;
+    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    assert.ok(decision?.allowed);
+    scene.isDown = false;
+    await scene.pass(3_000);
+    assert.equal((await strategy.peek(c)).remaining, 60);
+    strategy.settle(c, decision, 10);
+    await scene.pass(10);
+    assert.equal((await strategy.peek(c)).remaining, 90);
+  });
+
+  it('deny and allow decide without counting', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.isDown = true;
+    const deny = await scene.reserve(strategy, check(WINDOW, { onFailure: 'deny' }));
+    assert.deepEqual([deny.allowed, deny.decisions[0]?.by], [false, 'deny']);
+    const allow = check(WINDOW, { onFailure: 'allow' });
+    for (let i = 0; i < 9; i++) assert.equal((await scene.reserve(strategy, allow)).allowed, true);
+  });
+
+  it('permits count afterwards, whatever the policy is', async () => {
+    for (const onFailure of ['allow', 'local'] as const) {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      scene.isDown = true;
+      const c = check({ algorithm: 'concurrency', limit: 2, leaseMs: 3_000 }, { onFailure });
+      const [decision] = (await scene.reserve(strategy, c)).decisions;
+      assert.ok(decision?.permit !== undefined);
+      scene.isDown = false;
+      await scene.pass(3_000);
+      assert.equal((await strategy.peek(c)).remaining, 1);
+      strategy.settle(c, decision, 1);
+      await scene.pass(10);
+      assert.equal((await strategy.peek(c)).remaining, 2);
+    }
+  });
+});
