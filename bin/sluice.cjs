@@ -17,14 +17,19 @@ const oldest = isCheckout ? [22, 18] : [22, 13];
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
   const fix = isCheckout ? 'run npm ci, which installs one for npm start' : 'install a newer one';
-  fail(`Node.js ${process.versions.node} is too old, ${oldest.join('.')} or later is required (${fix})`);
+  fail(
+    `Node.js ${process.versions.node} is too old, ${oldest.join('.')} or later is required (${fix})`,
+  );
 } else {
   // Halves the time that later starts take. Without permission to write there, each start compiles everything.
   enableCompileCache(`${__dirname}/../node_modules/.cache/node`);
   import(isCheckout ? '../src/main.ts' : '../dist/main.js').catch((error) => {
     // A missing module has a code. An error without one is a bug.
     if (error.code === undefined) fail(`internal error: ${error.stack}`);
-    else fail(`${error.message.split('\n')[0]} (${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`);
+    else
+      fail(
+        `${error.message.split('\n')[0]} (${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`,
+      );
   });
 }
 

@@ -18,13 +18,19 @@ const anyObject: Schema = { type: 'object' };
 const objects: Schema = { type: 'array', items: { type: 'object' } };
 const orNull = (schema: Schema): Schema => ({ anyOf: [schema, { type: 'null' }] });
 const word = (...words: readonly (string | null)[]): Schema => ({ enum: words });
-const name: Schema = { type: 'string', pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$', maxLength: 253 };
+const name: Schema = {
+  type: 'string',
+  pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$',
+  maxLength: 253,
+};
 const interval: Schema = { type: 'string', pattern: '^(\\d+(ms|s|m|h|d))*$' };
 
 /** Sections are required, because Helm removes those that contain only comments. */
 const strict = (
   properties: Readonly<Record<string, Schema>>,
-  required = Object.keys(properties).filter((key) => 'properties' in (properties[key] ?? {}) || key === 'config'),
+  required = Object.keys(properties).filter(
+    (key) => 'properties' in (properties[key] ?? {}) || key === 'config',
+  ),
 ): Schema => ({
   type: 'object',
   properties,
@@ -33,7 +39,14 @@ const strict = (
 });
 
 const pullPolicy = word('Always', 'IfNotPresent', 'Never');
-const CREDENTIALS = ['adminToken', 'peerSecret', 'redisUrl', 'redisPassword', 'sentinelPassword', 'etcdPassword'];
+const CREDENTIALS = [
+  'adminToken',
+  'peerSecret',
+  'redisUrl',
+  'redisPassword',
+  'sentinelPassword',
+  'etcdPassword',
+];
 const each = (names: readonly string[], schema: Schema): Record<string, Schema> =>
   Object.fromEntries(names.map((key) => [key, schema]));
 
@@ -76,7 +89,10 @@ const VALUES = {
     annotations: texts,
     hosts: {
       type: 'array',
-      items: strict({ host: { type: 'string', minLength: 1 }, path: { type: 'string', pattern: '^/' } }, ['host']),
+      items: strict(
+        { host: { type: 'string', minLength: 1 }, path: { type: 'string', pattern: '^/' } },
+        ['host'],
+      ),
     },
     tls: objects,
   }),
@@ -157,7 +173,12 @@ export function valuesSchema(descriptions: ReadonlyMap<string, string>): Schema 
  * configuration is the demo. The templates and Sluice itself find the remaining errors.
  */
 function configSchema(): Schema {
-  const { $schema: _, $id: __, title: ___, ...schema } = JSON.parse(printedSchema()) as Record<string, unknown>;
+  const {
+    $schema: _,
+    $id: __,
+    title: ___,
+    ...schema
+  } = JSON.parse(printedSchema()) as Record<string, unknown>;
   const { redis, peers, tls, ...others } = schema['properties'] as Record<string, Schema>;
   const { oneOf: ____, ...redisWithoutUrl } = redis ?? {};
   const properties = {
@@ -174,9 +195,8 @@ function describe(schema: Schema, path: string, descriptions: ReadonlyMap<string
   const own = description === undefined ? schema : { description, ...schema };
   // Sluice's schema has its own descriptions.
   if (path === 'config' || typeof schema['properties'] !== 'object') return own;
-  const properties = Object.entries(schema['properties'] as Record<string, Schema>).map(([key, inner]) => [
-    key,
-    describe(inner, path === '' ? key : `${path}.${key}`, descriptions),
-  ]);
+  const properties = Object.entries(schema['properties'] as Record<string, Schema>).map(
+    ([key, inner]) => [key, describe(inner, path === '' ? key : `${path}.${key}`, descriptions)],
+  );
   return { ...own, properties: Object.fromEntries(properties) };
 }

@@ -30,24 +30,44 @@ function commandLine(): Command {
 
   program
     .command('run [file]', { isDefault: true })
-    .description('run Sluice with a configuration file (default: sluice.yaml, or a demo if it does not exist)')
+    .description(
+      'run Sluice with a configuration file (default: sluice.yaml, or a demo if it does not exist)',
+    )
     .option('-c, --config <file>', 'configuration file, same as the argument')
     .option('-u, --upstream <url>', 'service to protect, such as http://localhost:3000')
     .option('-l, --limit <rate>', 'rate, such as 100/1m')
     .option('-k, --key <part>', 'key of the limit: ip, route, global, … (default: ip)')
-    .option('-r, --redis <url>', 'Redis, to share the limit with other instances (also: SLUICE_REDIS_URL)')
-    .option('--peers <list>', 'instances that share the limit, this one first (host:port,…), or a DNS name of all')
+    .option(
+      '-r, --redis <url>',
+      'Redis, to share the limit with other instances (also: SLUICE_REDIS_URL)',
+    )
+    .option(
+      '--peers <list>',
+      'instances that share the limit, this one first (host:port,…), or a DNS name of all',
+    )
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
-    .option('--envoy-config <directory>', 'limits of envoyproxy/ratelimit, to serve as its replacement')
-    .option('--rls-listen <address>', 'address for Envoy’s rate limit requests (default: 127.0.0.1:8081)')
+    .option(
+      '--envoy-config <directory>',
+      'limits of envoyproxy/ratelimit, to serve as its replacement',
+    )
+    .option(
+      '--rls-listen <address>',
+      'address for Envoy’s rate limit requests (default: 127.0.0.1:8081)',
+    )
     .option('--listen <address>', 'address for clients; overrides listen (default: 127.0.0.1:8080)')
-    .option('--tls-cert <file>', 'accept HTTPS with this certificate (PEM, with its intermediate certificates)')
+    .option(
+      '--tls-cert <file>',
+      'accept HTTPS with this certificate (PEM, with its intermediate certificates)',
+    )
     .option('--tls-key <file>', 'private key of the certificate (PEM)')
     .option(
       '--admin <address>',
       'address for metrics and the admin API; overrides admin.listen (default: 127.0.0.1:9090)',
     )
-    .option('--access-log <fraction>', 'fraction of allowed requests in the access log, or off (default: 1)')
+    .option(
+      '--access-log <fraction>',
+      'fraction of allowed requests in the access log, or off (default: 1)',
+    )
     .addOption(
       new Option('--log-level <level>', 'minimum severity; overrides log.level').choices([
         'debug',
@@ -58,7 +78,13 @@ function commandLine(): Command {
       ]),
     )
     .action(async (file: string | undefined, flags: RunFlags) =>
-      exit(await (await import('./cli/run.ts')).runCommand(file, isRateLimit ? { ratelimit: true } : flags, version)),
+      exit(
+        await (await import('./cli/run.ts')).runCommand(
+          file,
+          isRateLimit ? { ratelimit: true } : flags,
+          version,
+        ),
+      ),
     );
 
   program
@@ -91,7 +117,10 @@ function commandLine(): Command {
     .command('healthcheck')
     .description('check whether a running instance accepts requests; exit code 1 if not')
     .addOption(
-      new Option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)').conflicts('config'),
+      new Option(
+        '--admin <address>',
+        'address of its admin listener (default: 127.0.0.1:9090)',
+      ).conflicts('config'),
     )
     .option('-c, --config <file>', 'configuration file with this address')
     .action(async (flags: HealthcheckFlags) =>
@@ -100,47 +129,69 @@ function commandLine(): Command {
 
   program
     .command('top')
-    .description('show the busiest and most throttled keys of a running instance (token: SLUICE_ADMIN_TOKEN)')
+    .description(
+      'show the busiest and most throttled keys of a running instance (token: SLUICE_ADMIN_TOKEN)',
+    )
     .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)')
     .option('--limit <name>', 'only this limit')
     .option('--fleet', 'sum over all instances')
     .option('--once', 'print once and exit')
     .option('--json', 'print JSON, one line for each limit')
     .option('--interval <duration>', 'refresh interval', '2s')
-    .action(async (flags: TopFlags) => exit(await (await import('./cli/top.ts')).topCommand(flags)));
+    .action(async (flags: TopFlags) =>
+      exit(await (await import('./cli/top.ts')).topCommand(flags)),
+    );
 
   for (const method of ['PUT', 'DELETE'] as const) {
     const command = program
       .command(method === 'PUT' ? 'block <client>' : 'unblock <client>')
-      .description(`${method === 'PUT' ? 'block' : 'unblock'} a client on all routes (token: SLUICE_ADMIN_TOKEN)`)
+      .description(
+        `${method === 'PUT' ? 'block' : 'unblock'} a client on all routes (token: SLUICE_ADMIN_TOKEN)`,
+      )
       .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
       .action(async (client: string, flags: BlockFlags) =>
         exit(await (await import('./cli/block.ts')).blockCommand(method, client, flags)),
       );
     if (method === 'PUT')
-      command.option('--for <duration>', 'such as 1h').option('--reason <text>', 'for other operators');
+      command
+        .option('--for <duration>', 'such as 1h')
+        .option('--reason <text>', 'for other operators');
   }
 
   program
     .command('replay')
     .description('show which requests of an access log a limit or a configuration would throttle')
-    .argument('[logs...]', 'access logs, oldest first (combined or JSON, optionally gzip; -: standard input)')
+    .argument(
+      '[logs...]',
+      'access logs, oldest first (combined or JSON, optionally gzip; -: standard input)',
+    )
     .option('-l, --limit <rate>', 'rate for each client address, such as 100/1m')
     .option('-c, --config <file>', 'configuration file, instead of --limit')
     .option('--against <file>', 'second configuration, for comparison')
     .option('--log <file>', 'access log, same as an argument; repeatable', collect, [])
     .option('--hosts <number>', 'compare with this number of instances without shared counters')
-    .option('--spread <how>', 'with --hosts, distribute requests or clients over the instances', 'requests')
+    .option(
+      '--spread <how>',
+      'with --hosts, distribute requests or clients over the instances',
+      'requests',
+    )
     .option('--host <name>', 'host of the requests, if the log does not contain it')
     .option('--seed <number>', 'seed for the distribution over instances', '1')
     .option('--json', 'print JSON')
     .action(async (logs: readonly string[], flags: ReplayFlags) =>
-      exit(await (await import('./cli/replay.ts')).replayCommand({ ...flags, log: [...flags.log, ...logs] })),
+      exit(
+        await (await import('./cli/replay.ts')).replayCommand({
+          ...flags,
+          log: [...flags.log, ...logs],
+        }),
+      ),
     );
 
   program
     .command('suggest <logs...>')
-    .description('propose a limit for each client address, from access logs (formats: as for replay)')
+    .description(
+      'propose a limit for each client address, from access logs (formats: as for replay)',
+    )
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
     .action(async (logs: readonly string[], flags: { readonly trustedProxies?: string }) =>
       exit(await (await import('./cli/suggest.ts')).suggestCommand(logs, flags.trustedProxies)),

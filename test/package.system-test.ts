@@ -64,7 +64,9 @@ function manifestIn(folder: string) {
 }
 
 async function npm(cwd: string, ...args: readonly string[]): Promise<void> {
-  await promisify(execFile)('npm', [...args, '--loglevel=error', '--no-audit', '--no-fund'], { cwd });
+  await promisify(execFile)('npm', [...args, '--loglevel=error', '--no-audit', '--no-fund'], {
+    cwd,
+  });
 }
 
 describe('the npm package', { concurrency: 3 }, () => {
@@ -87,8 +89,13 @@ describe('the npm package', { concurrency: 3 }, () => {
     redis = await startRedis();
     for (const folder of [app, tools]) mkdirSync(folder, { recursive: true });
     const build = `node-${process.platform}-${process.arch}`;
-    const releases = [...SUPPORTED, ...UNSUPPORTED].map((release) => `node-${release}@npm:${build}@${release}`);
-    await Promise.all([npm(dir, 'install', '--prefix', join(dir, 'tools'), ...releases, 'jest@30'), installPackage()]);
+    const releases = [...SUPPORTED, ...UNSUPPORTED].map(
+      (release) => `node-${release}@npm:${build}@${release}`,
+    );
+    await Promise.all([
+      npm(dir, 'install', '--prefix', join(dir, 'tools'), ...releases, 'jest@30'),
+      installPackage(),
+    ]);
     writeFileSync(join(app, 'app.cjs'), APPLICATION);
     writeFileSync(join(app, 'limiter.test.js'), JEST_TEST);
   });
@@ -107,8 +114,15 @@ describe('the npm package', { concurrency: 3 }, () => {
   for (const release of SUPPORTED) {
     it(`runs on Node.js ${release}`, async () => {
       const program = [node(release), sluice];
-      await using gateway = await startGateway({ program, args: [...anyPort, '--redis', redis.url], cwd: app });
-      assert.match((await request({ port: gateway.port })).header('RateLimit') ?? '', /^"per-client";a=\d;/);
+      await using gateway = await startGateway({
+        program,
+        args: [...anyPort, '--redis', redis.url],
+        cwd: app,
+      });
+      assert.match(
+        (await request({ port: gateway.port })).header('RateLimit') ?? '',
+        /^"per-client";a=\d;/,
+      );
       for (const path of ['/', '/metrics', '/openapi.json']) {
         assert.equal((await request({ port: gateway.adminPort, path })).status, 200, path);
       }
@@ -130,7 +144,10 @@ describe('the npm package', { concurrency: 3 }, () => {
       assert.equal((await request({ port: gateway.port })).status, 204);
       writeFileSync(gateway.configFile ?? '', JSON.stringify(respondWith(202)));
       gateway.signal('SIGHUP');
-      await eventually('the new route applies', async () => (await request({ port: gateway.port })).status === 202);
+      await eventually(
+        'the new route applies',
+        async () => (await request({ port: gateway.port })).status === 202,
+      );
       assert.equal(gateway.stderrWithoutGreeting(), '');
     });
 
@@ -140,19 +157,35 @@ describe('the npm package', { concurrency: 3 }, () => {
 
   it('limits calls in a bundle, which has no files beside it', async () => {
     const outfile = join(dir, 'bundle.cjs');
-    buildSync({ entryPoints: [join(app, 'app.cjs')], outfile, bundle: true, minify: true, platform: 'node' });
+    buildSync({
+      entryPoints: [join(app, 'app.cjs')],
+      outfile,
+      bundle: true,
+      minify: true,
+      platform: 'node',
+    });
     await runApplication(outfile, OLDEST, 'bundle');
   });
 
   it('limits calls in tests with Jest and its timers', async () => {
     const program = [node(OLDEST), join(tools, 'jest/bin/jest.js')];
-    const { code, stderr } = await runSluice(['--rootDir', app], { program, cwd: app, env: { REDIS_URL: redis.url } });
+    const { code, stderr } = await runSluice(['--rootDir', app], {
+      program,
+      cwd: app,
+      env: { REDIS_URL: redis.url },
+    });
     assert.equal(code, 0, stderr);
   });
 
   it('names the required version of Node.js to applications', async () => {
-    const { stderr } = await runSluice([], { program: [node('20.20.2'), join(app, 'app.cjs')], cwd: app });
-    assert.match(stderr, /^Error: sluice-gateway requires Node\.js 22\.13 or later, not v20\.20\.2$/m);
+    const { stderr } = await runSluice([], {
+      program: [node('20.20.2'), join(app, 'app.cjs')],
+      cwd: app,
+    });
+    assert.match(
+      stderr,
+      /^Error: sluice-gateway requires Node\.js 22\.13 or later, not v20\.20\.2$/m,
+    );
   });
 
   it('installs only ioredis, in the version that the tests use', () => {

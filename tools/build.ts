@@ -11,8 +11,14 @@ import { loadScript } from '../src/sharing/redis/lua-script.ts';
 
 process.chdir(join(import.meta.dirname, '..'));
 
-const scripts = globSync('lua/*.lua').map((file) => [basename(file), loadScript(basename(file, '.lua')).source]);
-const page = globSync('src/admin/page/assets/*').map((file) => [basename(file), readFileSync(file, 'utf8')]);
+const scripts = globSync('lua/*.lua').map((file) => [
+  basename(file),
+  loadScript(basename(file, '.lua')).source,
+]);
+const page = globSync('src/admin/page/assets/*').map((file) => [
+  basename(file),
+  readFileSync(file, 'utf8'),
+]);
 
 export const bundleOptions = {
   bundle: true,
@@ -37,7 +43,9 @@ export async function buildBundles(dist: string): Promise<void> {
     format: 'esm',
     splitting: true,
     // Some dependencies are CommonJS modules, which call it.
-    banner: { js: "import { createRequire } from 'node:module';\nconst require = createRequire(import.meta.url);" },
+    banner: {
+      js: "import { createRequire } from 'node:module';\nconst require = createRequire(import.meta.url);",
+    },
   });
 
   // One CommonJS file for `import` and `require`: two builds would count apart, and Jest cannot require ES modules.
@@ -80,7 +88,9 @@ interface BundledPackage {
 /** Each package once, also if several folders have the same version. */
 export function bundledPackages(...bundles: readonly Metafile[]): readonly BundledPackage[] {
   const inputs = bundles.flatMap((bundle) => Object.keys(bundle.inputs));
-  const folders = new Set(inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
+  const folders = new Set(
+    inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []),
+  );
   const packages = new Map<string, BundledPackage>();
   for (const folder of folders) {
     const read = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as BundledPackage;
@@ -111,13 +121,17 @@ export function licenses(packages: readonly BundledPackage[]): string {
   const users = Map.groupBy(packages, licenseOf);
   return Array.from(
     users,
-    ([text, names]) => `${names.map(({ name, version }) => `${name} ${version}`).join('\n')}\n\n${text}\n`,
+    ([text, names]) =>
+      `${names.map(({ name, version }) => `${name} ${version}`).join('\n')}\n\n${text}\n`,
   ).join(`\n${'-'.repeat(80)}\n\n`);
 }
 
 /** All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX. */
 export function sbom(packages: readonly BundledPackage[]): string {
-  const component = (type: string, { name, version, license }: Omit<BundledPackage, 'folder' | 'sources'>) => ({
+  const component = (
+    type: string,
+    { name, version, license }: Omit<BundledPackage, 'folder' | 'sources'>,
+  ) => ({
     type,
     name,
     version,

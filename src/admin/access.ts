@@ -98,7 +98,8 @@ function checkHost(field = ''): Problem | undefined {
   if (field === 'localhost') return undefined;
   const host = field.replace(/:\d*$/, '').toLowerCase();
   const address = host.replace(/^\[(.*)\]$/, '$1');
-  if (host === '' || host === 'localhost' || host.endsWith('.localhost') || isIP(address) !== 0) return undefined;
+  if (host === '' || host === 'localhost' || host.endsWith('.localhost') || isIP(address) !== 0)
+    return undefined;
   return {
     status: 403,
     detail: 'without an admin token, the Host must be an IP address or localhost',

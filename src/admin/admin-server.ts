@@ -63,12 +63,20 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     return503OnClosing: false,
     routerOptions: { maxParamLength: MAX_PARAMETER },
     // The schemas are constants, so checking them at each start is not necessary.
-    ajv: { customOptions: { removeAdditional: false, coerceTypes: false, useDefaults: false, validateSchema: false } },
+    ajv: {
+      customOptions: {
+        removeAdditional: false,
+        coerceTypes: false,
+        useDefaults: false,
+        validateSchema: false,
+      },
+    },
     // Compiling a serializer for each response would take a fifth of the start time of an instance.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     rewriteUrl: ({ url = '/' }) => (url.split('?', 1)[0] === deps.metricsPath ? '/metrics' : url),
     clientErrorHandler: sendMalformed,
-    frameworkErrors: (error, _request, reply) => sendProblem(reply, { status: 400, detail: reasonOf(error) }),
+    frameworkErrors: (error, _request, reply) =>
+      sendProblem(reply, { status: 400, detail: reasonOf(error) }),
   }).withTypeProvider<TypeBoxProvider>();
 
   limitConnections(app.server, deps);
@@ -79,17 +87,23 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   // JSON only: pages of other sites can send text/plain without a CORS preflight.
   app.removeContentTypeParser('text/plain');
   const parseJson = app.getDefaultJsonParser('error', 'error');
-  app.addContentTypeParser<string>('application/json', { parseAs: 'string' }, (request, body, done) =>
-    body === '' ? done(null) : parseJson(request, body, done),
+  app.addContentTypeParser<string>(
+    'application/json',
+    { parseAs: 'string' },
+    (request, body, done) => (body === '' ? done(null) : parseJson(request, body, done)),
   );
   app.addSchema(ProblemSchema);
   const methods = new MethodTable();
   app.addHook('onRoute', (route) => methods.add(route.url, route.method));
   const errors = new ErrorLog(deps.clock, deps.logger);
-  app.setErrorHandler((error: FastifyError, request, reply) => sendError(error, request, reply, errors));
+  app.setErrorHandler((error: FastifyError, request, reply) =>
+    sendError(error, request, reply, errors),
+  );
   app.setNotFoundHandler((request, reply) => sendNotFound(request, reply, methods));
   await app.register(swagger, {
-    refResolver: { buildLocalReference: (schema, _base, _fragment, i) => String(schema['$id'] ?? `schema-${i}`) },
+    refResolver: {
+      buildLocalReference: (schema, _base, _fragment, i) => String(schema['$id'] ?? `schema-${i}`),
+    },
     openapi: {
       openapi: '3.1.0',
       info: {
@@ -100,7 +114,11 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
       },
       components: {
         securitySchemes: {
-          token: { type: 'http', scheme: 'bearer', description: 'admin.token or one of admin.tokens, if configured.' },
+          token: {
+            type: 'http',
+            scheme: 'bearer',
+            description: 'admin.token or one of admin.tokens, if configured.',
+          },
           page: { type: 'http', scheme: 'basic', description: 'Any user, the token as password.' },
           proxyToken: { type: 'apiKey', in: 'header', name: 'X-Sluice-Token' },
         },
@@ -137,7 +155,12 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   });
 }
 
-function sendError(error: FastifyError, request: FastifyRequest, reply: FastifyReply, errors: ErrorLog): FastifyReply {
+function sendError(
+  error: FastifyError,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  errors: ErrorLog,
+): FastifyReply {
   if (error instanceof ProblemError) return sendProblem(reply, error.problem);
   const status = error.validation === undefined ? (error.statusCode ?? 500) : 400;
   if (status >= 400 && status < 500) {
@@ -148,7 +171,11 @@ function sendError(error: FastifyError, request: FastifyRequest, reply: FastifyR
   return sendProblem(reply, { status: 500, detail: 'internal error, see the log of Sluice' });
 }
 
-function sendNotFound(request: FastifyRequest, reply: FastifyReply, methods: MethodTable): FastifyReply {
+function sendNotFound(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  methods: MethodTable,
+): FastifyReply {
   const [path = ''] = request.url.split('?', 1);
   const allowed = methods.of(path);
   if (allowed.length === 0) {
@@ -172,7 +199,12 @@ function sendMalformed(error: Error & { readonly code?: string }, socket: Socket
     socket.destroy();
     return;
   }
-  const status = error.code === 'HPE_HEADER_OVERFLOW' ? 431 : error.code === 'ERR_HTTP_REQUEST_TIMEOUT' ? 408 : 400;
+  const status =
+    error.code === 'HPE_HEADER_OVERFLOW'
+      ? 431
+      : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
+        ? 408
+        : 400;
   const body = problemBody({ status, detail: 'malformed HTTP request' });
   socket.end(
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nContent-Type: ${PROBLEM_TYPE}\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`,
@@ -185,13 +217,17 @@ class MethodTable {
 
   /** @param url a route as Fastify writes it: `/v1/limits/:limit` */
   add(url: string, methods: string | readonly string[]): void {
-    const pattern = new RegExp(`^${url.replace(/[.*+?^${}()|[\]\\]/g, '\\$&').replace(/:\w+/g, '[^/]+')}$`);
+    const pattern = new RegExp(
+      `^${url.replace(/[.*+?^${}()|[\]\\]/g, '\\$&').replace(/:\w+/g, '[^/]+')}$`,
+    );
     this.#routes.push({ pattern, methods: typeof methods === 'string' ? [methods] : methods });
   }
 
   /** Empty if no route matches. */
   of(path: string): string[] {
-    return [...new Set(this.#routes.filter((r) => r.pattern.test(path)).flatMap((r) => r.methods))].sort();
+    return [
+      ...new Set(this.#routes.filter((r) => r.pattern.test(path)).flatMap((r) => r.methods)),
+    ].sort();
   }
 }
 
@@ -269,7 +305,8 @@ function challenge(access: Access | undefined): string {
 }
 
 function credentials(request: FastifyRequest, basicToo: boolean): string | undefined {
-  const [, scheme = '', value = ''] = /^(\w+) +(\S+) *$/.exec(request.headers.authorization ?? '') ?? [];
+  const [, scheme = '', value = ''] =
+    /^(\w+) +(\S+) *$/.exec(request.headers.authorization ?? '') ?? [];
   if (scheme.toLowerCase() === 'bearer') return value;
   if (!basicToo || scheme.toLowerCase() !== 'basic') return undefined;
   const pair = Buffer.from(value, 'base64').toString('utf8');
@@ -283,7 +320,11 @@ function checkSite(request: FastifyRequest): Problem | undefined {
   const ownSite = site === undefined || site === 'same-origin' || site === 'none';
   const ownOrigin = origin === undefined || hostOf(origin) === host?.toLowerCase();
   if (ownSite && ownOrigin) return undefined;
-  return { status: 403, detail: 'cross-site requests cannot change anything', hint: 'use curl or a script' };
+  return {
+    status: 403,
+    detail: 'cross-site requests cannot change anything',
+    hint: 'use curl or a script',
+  };
 }
 
 function hostOf(origin: string): string | undefined {

@@ -52,7 +52,9 @@ export async function createAdmin(
         throw cannotListen({ host, port }, error, 'admin.listen');
       }
       const bound = app.server.address();
-      return bound === null || typeof bound === 'string' ? { host, port } : { host: bound.address, port: bound.port };
+      return bound === null || typeof bound === 'string'
+        ? { host, port }
+        : { host: bound.address, port: bound.port };
     },
     close: () => app.close(),
   };

@@ -107,14 +107,19 @@ export function pageRoutes(app: AdminApp): void {
 
 /** In a bundle, which has no files beside it: the files of the dashboard by name, as JSON. */
 declare const PAGE_FILES: string | undefined;
-const bundled = typeof PAGE_FILES === 'undefined' ? {} : (JSON.parse(PAGE_FILES) as Record<string, string>);
+const bundled =
+  typeof PAGE_FILES === 'undefined' ? {} : (JSON.parse(PAGE_FILES) as Record<string, string>);
 
 function read(file: FileName | 'index.html'): string {
   return bundled[file] ?? readFileSync(new URL(`./page/assets/${file}`, import.meta.url), 'utf8');
 }
 
 function mediaType(file: string): string {
-  return file.endsWith('.css') ? MEDIA_TYPES.css : file.endsWith('.svg') ? MEDIA_TYPES.svg : MEDIA_TYPES.js;
+  return file.endsWith('.css')
+    ? MEDIA_TYPES.css
+    : file.endsWith('.svg')
+      ? MEDIA_TYPES.svg
+      : MEDIA_TYPES.js;
 }
 
 const SnapshotQuery = Type.Object({

@@ -22,19 +22,26 @@ export interface ExplainedRequest {
  *
  * @throws SluiceError SLUICE_USAGE if the gateway would respond with 400
  */
-export function explainRequest(router: Router, { method, url, headers, clientIp }: ExplainedRequest): Explanation {
+export function explainRequest(
+  router: Router,
+  { method, url, headers, clientIp }: ExplainedRequest,
+): Explanation {
   // Do not use `URL`, because it would normalize the host and path before the gateway does.
   const [, authority = '', rest = ''] = /^https?:\/\/([^/?#]*)([^#]*)/i.exec(url) ?? [];
   const described = {
     method,
     target: rest.startsWith('/') ? rest : `/${rest}`,
-    fields: fieldsOf({ ...headers, host: joined(headers['host']) ?? (authority === '' ? undefined : authority) }),
+    fields: fieldsOf({
+      ...headers,
+      host: joined(headers['host']) ?? (authority === '' ? undefined : authority),
+    }),
     peer: clientIp ?? '127.0.0.1',
   };
   const request = normalizeDescribed(described, router.trustedProxies);
   const route = router.find(request);
   const { error } = request;
-  if (error !== undefined && error !== HTTP_ERRORS.noRoute) throw new SluiceError('SLUICE_USAGE', error.detail);
+  if (error !== undefined && error !== HTTP_ERRORS.noRoute)
+    throw new SluiceError('SLUICE_USAGE', error.detail);
   const denial = route?.limits.denies(request);
   const denied = denial instanceof Promise ? undefined : denial?.response;
   return {

@@ -15,7 +15,10 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'healthz',
         summary: 'Liveness',
         response: {
-          200: Type.Object({ status: Type.Literal('alive') }, { description: 'The process is alive.' }),
+          200: Type.Object(
+            { status: Type.Literal('alive') },
+            { description: 'The process is alive.' },
+          ),
           ...problems(),
         },
       },
@@ -34,7 +37,10 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         summary: 'Readiness',
         description: 'Not ready while the instance starts or drains.',
         response: {
-          200: Type.Object({ status: Type.Literal('ready') }, { description: 'The instance accepts requests.' }),
+          200: Type.Object(
+            { status: Type.Literal('ready') },
+            { description: 'The instance accepts requests.' },
+          ),
           ...problems(503),
         },
       },
@@ -42,7 +48,11 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
     (_request, reply) => {
       const { ready, reasons } = deps.readiness();
       if (ready) return { status: 'ready' as const };
-      return reply.problem({ status: 503, detail: reasons.join('; ') || 'not ready', errors: reasons });
+      return reply.problem({
+        status: 503,
+        detail: reasons.join('; ') || 'not ready',
+        errors: reasons,
+      });
     },
   );
 }

@@ -39,7 +39,10 @@ export class History {
   read(): { readonly totals: Totals; readonly rates: Rates } {
     const now = this.#sample();
     const [before = now] = this.#samples;
-    return { totals: now.totals, rates: ratesBetween(before.totals, now.totals, (now.at - before.at) / 1_000) };
+    return {
+      totals: now.totals,
+      rates: ratesBetween(before.totals, now.totals, (now.at - before.at) / 1_000),
+    };
   }
 
   close(): void {

@@ -107,13 +107,18 @@ const Peer = Type.Object({ address: Address, incarnation: Incarnation });
 const Member = Type.Object({
   address: Address,
   incarnation: Incarnation,
-  state: Type.Union([Type.Literal('alive'), Type.Literal('suspect'), Type.Literal('dead'), Type.Literal('gone')], {
-    description: 'suspect: did not respond to a probe. dead: unreachable, but possibly running. gone: stopped.',
-  }),
+  state: Type.Union(
+    [Type.Literal('alive'), Type.Literal('suspect'), Type.Literal('dead'), Type.Literal('gone')],
+    {
+      description:
+        'suspect: did not respond to a probe. dead: unreachable, but possibly running. gone: stopped.',
+    },
+  ),
   since: Type.String({ format: 'date-time', description: 'Start of this state.' }),
   clockAheadMs: Type.Optional(
     Type.Integer({
-      description: 'Milliseconds by which its clock is ahead of that of this instance. Left out: not yet known.',
+      description:
+        'Milliseconds by which its clock is ahead of that of this instance. Left out: not yet known.',
     }),
   ),
 });
@@ -121,15 +126,20 @@ const Member = Type.Object({
 const Leader = Type.Object({
   sharing: Type.Union([Type.Literal('leader'), Type.Literal('random-leaders')]),
   address: Address,
-  partitions: Type.Integer({ description: 'Number of partitions of the keys on which it decides, of 64.' }),
+  partitions: Type.Integer({
+    description: 'Number of partitions of the keys on which it decides, of 64.',
+  }),
 });
 
 export const PeersReport = Type.Object(
   {
     self: Type.Optional(Peer),
-    discovery: Type.Optional(Type.String({ description: 'How peers are discovered: file, dns, redis, etcd.' })),
+    discovery: Type.Optional(
+      Type.String({ description: 'How peers are discovered: file, dns, redis, etcd.' }),
+    ),
     visibleShare: Type.Number({
-      description: 'Fraction of the known instances that is reachable, this one included. Below 1, onFailure applies.',
+      description:
+        'Fraction of the known instances that is reachable, this one included. Below 1, onFailure applies.',
     }),
     peers: Type.Array(Member),
     leaders: Type.Array(Leader),
@@ -172,14 +182,22 @@ const ServerError = Type.Object(
 export const ServerReport = Type.Object({
   server: Type.String({ description: 'As in upstreams.<name>.servers.' }),
   state: Type.Union(
-    [Type.Literal('healthy'), Type.Literal('failing'), Type.Literal('ejected'), Type.Literal('unhealthy')],
+    [
+      Type.Literal('healthy'),
+      Type.Literal('failing'),
+      Type.Literal('ejected'),
+      Type.Literal('unhealthy'),
+    ],
     {
       description:
         'failing: the last request failed. ejected: gets no requests until ejectedUntil, and then one as a trial. unhealthy: gets none until a health check succeeds.',
     },
   ),
   ejectedUntil: Type.Optional(Type.String({ format: 'date-time' })),
-  failures: Type.Integer({ minimum: 0, description: 'Consecutive failed requests and health checks.' }),
+  failures: Type.Integer({
+    minimum: 0,
+    description: 'Consecutive failed requests and health checks.',
+  }),
   lastError: Type.Optional(ServerError),
 });
 
@@ -187,11 +205,20 @@ export type ServerReport = Static<typeof ServerReport>;
 
 const UpstreamReport = Type.Object({
   name: Type.String(),
-  requests: Type.Integer({ minimum: 0, description: 'Since the process started, like all counts here.' }),
-  errors: Type.Integer({ minimum: 0, description: 'Responses with a status 5xx, and failed requests.' }),
+  requests: Type.Integer({
+    minimum: 0,
+    description: 'Since the process started, like all counts here.',
+  }),
+  errors: Type.Integer({
+    minimum: 0,
+    description: 'Responses with a status 5xx, and failed requests.',
+  }),
   responses: Type.Object(
     { '2xx': Count, '3xx': Count, '4xx': Count, '5xx': Count, failed: Count },
-    { description: 'As in the metric sluice_upstream_responses_total. failed: no complete response.' },
+    {
+      description:
+        'As in the metric sluice_upstream_responses_total. failed: no complete response.',
+    },
   ),
   latency: Type.Optional(Quantiles),
   servers: Type.Array(ServerReport),
@@ -215,10 +242,22 @@ function upstreamsReport(deps: AdminDeps): UpstreamReport[] {
   });
 }
 
-export function serverReport({ origin, failures, isUnhealthy, ejectedUntil, lastError }: ServerState): ServerReport {
+export function serverReport({
+  origin,
+  failures,
+  isUnhealthy,
+  ejectedUntil,
+  lastError,
+}: ServerState): ServerReport {
   return {
     server: origin,
-    state: isUnhealthy ? 'unhealthy' : ejectedUntil !== undefined ? 'ejected' : failures > 0 ? 'failing' : 'healthy',
+    state: isUnhealthy
+      ? 'unhealthy'
+      : ejectedUntil !== undefined
+        ? 'ejected'
+        : failures > 0
+          ? 'failing'
+          : 'healthy',
     failures,
     ...some({
       ejectedUntil: ejectedUntil === undefined ? undefined : timeText(ejectedUntil),

@@ -10,7 +10,16 @@ import type { AdminApp } from './admin-server.ts';
 import type { Problem } from './problem-error.ts';
 import { ProblemError } from './problem-error.ts';
 import type { LimitSummary } from './problems.ts';
-import { LimitName, LimitSummarySchema, Mode, OnFailure, orUnavailable, PAGE, problems, Sharing } from './problems.ts';
+import {
+  LimitName,
+  LimitSummarySchema,
+  Mode,
+  OnFailure,
+  orUnavailable,
+  PAGE,
+  problems,
+  Sharing,
+} from './problems.ts';
 
 export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
@@ -49,7 +58,8 @@ export function unknownLimit(name: string, deps: AdminDeps): Problem {
 const Params = Type.Object({
   limit: LimitName,
   key: Type.String({
-    description: 'The key as `POST /v1/explain` and `sluice explain` show it, percent-encoded (a slash as %2F).',
+    description:
+      'The key as `POST /v1/explain` and `sluice explain` show it, percent-encoded (a slash as %2F).',
     minLength: 1,
   }),
 });
@@ -58,7 +68,9 @@ const Counter = Type.Object({
   policy: Type.String({ description: '100/1m sliding-window, 36 buckets' }),
   limit: Type.Number({ description: 'Units per window, or in flight.' }),
   remaining: Type.Number({ description: 'Units left.' }),
-  resetMs: Type.Number({ description: 'Milliseconds until all units are available if none is used.' }),
+  resetMs: Type.Number({
+    description: 'Milliseconds until all units are available if none is used.',
+  }),
   present: Type.Boolean({ description: 'False if there is no counter: never used, or expired.' }),
 });
 
@@ -79,7 +91,9 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
             {
               limit: LimitName,
               key: Type.String(),
-              counters: Type.Array(Counter, { description: 'One for each rate; none if the key is unlimited.' }),
+              counters: Type.Array(Counter, {
+                description: 'One for each rate; none if the key is unlimited.',
+              }),
             },
             { description: 'The key’s counters.' },
           ),
@@ -129,10 +143,17 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
 
 const Request = Type.Object(
   {
-    method: Type.Optional(Type.String({ description: 'Default GET.', pattern: '^[A-Za-z-]{1,32}$' })),
-    url: Type.String({ description: 'Absolute: http://api.example.com/v1/orders?page=2', maxLength: 8192 }),
+    method: Type.Optional(
+      Type.String({ description: 'Default GET.', pattern: '^[A-Za-z-]{1,32}$' }),
+    ),
+    url: Type.String({
+      description: 'Absolute: http://api.example.com/v1/orders?page=2',
+      maxLength: 8192,
+    }),
     headers: Type.Optional(Type.Record(Type.String(), Type.String())),
-    clientIp: Type.Optional(Type.String({ description: 'Address of the client. Default 127.0.0.1.', maxLength: 64 })),
+    clientIp: Type.Optional(
+      Type.String({ description: 'Address of the client. Default 127.0.0.1.', maxLength: 64 }),
+    ),
   },
   { additionalProperties: false },
 );
@@ -141,7 +162,9 @@ const LimitExplanation = Type.Object({
   limit: Type.String(),
   applies: Type.Boolean(),
   reason: Type.Optional(Type.String({ description: 'Why the limit does not apply.' })),
-  key: Type.Optional(Type.String({ description: 'As in /v1/limits/{limit}/keys/{key}, not encoded.' })),
+  key: Type.Optional(
+    Type.String({ description: 'As in /v1/limits/{limit}/keys/{key}, not encoded.' }),
+  ),
   cost: Type.Optional(Type.Number({ description: 'Left out: it depends on the response.' })),
   override: Type.Optional(Type.String({ description: 'Pattern of the override that applies.' })),
   policies: Type.Array(Type.String()),
@@ -159,7 +182,9 @@ const Explanation = Type.Object(
     clientIp: Type.String(),
     route: Type.Optional(Type.String({ description: 'Left out: no route matches.' })),
     upstream: Type.Optional(Type.String()),
-    response: Type.Optional(Type.String({ description: 'What Sluice responds itself: status, and target or reason.' })),
+    response: Type.Optional(
+      Type.String({ description: 'What Sluice responds itself: status, and target or reason.' }),
+    ),
     limits: Type.Array(LimitExplanation),
   },
   { description: 'Route, limits and keys.' },
@@ -182,7 +207,11 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ body }) => {
       if (body.clientIp !== undefined && isIP(body.clientIp) === 0) {
-        throw new ProblemError({ status: 400, detail: 'clientIp is not an IP address', hint: 'for example 192.0.2.7' });
+        throw new ProblemError({
+          status: 400,
+          detail: 'clientIp is not an IP address',
+          hint: 'for example 192.0.2.7',
+        });
       }
       if (!/^https?:\/\//i.test(body.url) || !URL.canParse(body.url)) {
         throw new ProblemError({
@@ -192,7 +221,8 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
         });
       }
       const headers: Record<string, string> = {};
-      for (const [name, value] of Object.entries(body.headers ?? {})) headers[name.toLowerCase()] = value;
+      for (const [name, value] of Object.entries(body.headers ?? {}))
+        headers[name.toLowerCase()] = value;
       try {
         return await deps.explain({
           method: (body.method ?? 'GET').toUpperCase(),
@@ -213,7 +243,8 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
 /** The response of `GET /v1/limits` for a configuration. */
 export function summarizeLimits(config: Config): LimitSummary[] {
   const routes = new Map<string, string[]>(Array.from(config.limits.keys(), (name) => [name, []]));
-  for (const route of config.routes) for (const limit of route.limits) routes.get(limit.name)?.push(route.name);
+  for (const route of config.routes)
+    for (const limit of route.limits) routes.get(limit.name)?.push(route.name);
   return [...config.limits.values()].map((limit) => ({
     name: limit.name,
     key: limit.key.map(formatPart),

@@ -23,5 +23,9 @@ export class ProblemError extends Error {
 }
 
 export function problemBody(problem: Problem): string {
-  return JSON.stringify({ type: 'about:blank', title: STATUS_CODES[problem.status] ?? 'Error', ...problem });
+  return JSON.stringify({
+    type: 'about:blank',
+    title: STATUS_CODES[problem.status] ?? 'Error',
+    ...problem,
+  });
 }

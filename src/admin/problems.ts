@@ -53,7 +53,10 @@ export function problems(...codes: readonly (keyof typeof PROBLEMS)[]) {
   return Object.fromEntries(
     [403 as const, 500 as const, ...codes].map((code) => [
       code,
-      { description: PROBLEMS[code], content: { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } } },
+      {
+        description: PROBLEMS[code],
+        content: { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } },
+      },
     ]),
   );
 }
@@ -75,10 +78,18 @@ export const PUBLIC = { security: [] };
 export const PAGE = { security: [{ token: [] }, { page: [] }, {}] };
 
 export const LimitName = Type.String({ description: 'Name of a limit.', maxLength: 512 });
-export const Sharing = Type.Unsafe<SharingName>(Type.Union(SHARING_NAMES.map((name) => Type.Literal(name))));
+export const Sharing = Type.Unsafe<SharingName>(
+  Type.Union(SHARING_NAMES.map((name) => Type.Literal(name))),
+);
 export const Mode = Type.Union([Type.Literal('enforce'), Type.Literal('shadow')]);
-export const OnFailure = Type.Union([Type.Literal('allow'), Type.Literal('deny'), Type.Literal('local')]);
-const Algorithm = Type.Unsafe<AlgorithmName>(Type.Union(ALGORITHM_NAMES.map((name) => Type.Literal(name))));
+export const OnFailure = Type.Union([
+  Type.Literal('allow'),
+  Type.Literal('deny'),
+  Type.Literal('local'),
+]);
+const Algorithm = Type.Unsafe<AlgorithmName>(
+  Type.Union(ALGORITHM_NAMES.map((name) => Type.Literal(name))),
+);
 
 export const Quantiles = Type.Object(
   { p50: Type.Number(), p99: Type.Number() },
@@ -88,8 +99,12 @@ export const Quantiles = Type.Object(
 export const LimitSummarySchema = Type.Object({
   name: LimitName,
   key: Type.Array(Type.String(), { description: 'Parts of the key; a|b: the first one present.' }),
-  rates: Type.Array(Type.String(), { description: 'count/window. All of them apply. Empty for concurrency.' }),
-  max: Type.Optional(Type.Integer({ description: 'concurrency only: maximum number of requests in flight.' })),
+  rates: Type.Array(Type.String(), {
+    description: 'count/window. All of them apply. Empty for concurrency.',
+  }),
+  max: Type.Optional(
+    Type.Integer({ description: 'concurrency only: maximum number of requests in flight.' }),
+  ),
   algorithm: Algorithm,
   sharing: Sharing,
   mode: Mode,

@@ -10,11 +10,14 @@ const MIN_REQUESTS = 10;
 
 /** Per second, unless stated otherwise. Quantiles without observations are undefined. */
 export function ratesBetween(before: Totals, now: Totals, seconds: number) {
-  const per = (then: number, count: number): number => (seconds > 0 ? Math.max(0, count - then) / seconds : 0);
+  const per = (then: number, count: number): number =>
+    seconds > 0 ? Math.max(0, count - then) / seconds : 0;
   return {
     limit(name: string) {
       const [then, count] = [before.limits.get(name), now.limits.get(name)];
-      return eachOf(['allowed', 'denied', 'shadowDenied'], (hits) => per(then?.[hits] ?? 0, count?.[hits] ?? 0));
+      return eachOf(['allowed', 'denied', 'shadowDenied'], (hits) =>
+        per(then?.[hits] ?? 0, count?.[hits] ?? 0),
+      );
     },
     upstream(name: string) {
       const [then, totals] = [before.upstreams.get(name), now.upstreams.get(name)];
@@ -52,7 +55,10 @@ export function quantiles(before: HistogramTotals | undefined, now: HistogramTot
   const counts = now.counts.map((value, i) => value - (before?.counts[i] ?? 0));
   const total = sum(counts);
   if (total <= 0) return undefined;
-  return { p50: quantile(now.bounds, counts, total * 0.5), p99: quantile(now.bounds, counts, total * 0.99) };
+  return {
+    p50: quantile(now.bounds, counts, total * 0.5),
+    p99: quantile(now.bounds, counts, total * 0.99),
+  };
 }
 
 /** Like `histogram_quantile` of Prometheus: interpolates within a bucket, and returns the last bound for the last bucket. */

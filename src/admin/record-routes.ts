@@ -25,8 +25,14 @@ const Rate = Type.Optional(Type.Union([Type.String(), Type.Array(Type.String())]
 const expires = Type.Optional(Type.String({ format: 'date-time' }));
 const closed = { additionalProperties: false };
 const Listed = Type.Object({ reason: Text, expires }, closed);
-const Customer = Type.Object({ plan: Text, label: Text, team: Text, firstDay: Day, expires }, closed);
-const Override = Type.Object({ rate: Rate, burst: Count, max: Count, unlimited: Flag, deny: Flag, expires }, closed);
+const Customer = Type.Object(
+  { plan: Text, label: Text, team: Text, firstDay: Day, expires },
+  closed,
+);
+const Override = Type.Object(
+  { rate: Rate, burst: Count, max: Count, unlimited: Flag, deny: Flag, expires },
+  closed,
+);
 
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
@@ -47,7 +53,10 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
       tags: ['records'],
       operationId: summary.replace(/ ./, (space) => space.slice(1).toUpperCase()),
       summary,
-      response: { 200: { ...result, description: 'Done.' }, ...problems(400, 401, 404, 413, 415, 503) },
+      response: {
+        200: { ...result, description: 'Done.' },
+        ...problems(400, 401, 404, 413, 415, 503),
+      },
       ...more,
     },
   });
@@ -59,11 +68,17 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
   };
 
   /** @param idOf throws a ProblemError if the ID or the new value of the record is invalid */
-  const addRecord = (url: string, name: string, body: TObject, idOf: (params: Params, value?: Value) => string) => {
+  const addRecord = (
+    url: string,
+    name: string,
+    body: TObject,
+    idOf: (params: Params, value?: Value) => string,
+  ) => {
     const existing = (id: string): Value => {
       const value = records.read<Value>(id);
       const hint = 'entries of the configuration file can only be changed there';
-      if (value === undefined) throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
+      if (value === undefined)
+        throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
       return value;
     };
     app.get(url, route(`get ${name}`, body, {}), ({ params }) => existing(idOf(params as Params)));
@@ -79,18 +94,25 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     });
   };
 
-  addRecord('/v1/limits/:limit/overrides/:key', 'override', Override, ({ limit = '', key = '' }, value) => {
-    const id = deps.recordId(limit, key);
-    if (id === undefined) throw new ProblemError(unknownLimit(limit, deps));
-    if (value !== undefined) checkOverride(limit, key, value, deps.config());
-    return id;
-  });
+  addRecord(
+    '/v1/limits/:limit/overrides/:key',
+    'override',
+    Override,
+    ({ limit = '', key = '' }, value) => {
+      const id = deps.recordId(limit, key);
+      if (id === undefined) throw new ProblemError(unknownLimit(limit, deps));
+      if (value !== undefined) checkOverride(limit, key, value, deps.config());
+      return id;
+    },
+  );
   for (const [prefix, path, name, body] of [
     ['c:', 'customers', 'customer', Customer],
     ['b:', 'blocked', 'block', Listed],
     ['e:', 'exempt', 'exemption', Listed],
   ] as const) {
-    addRecord(`/v1/${path}/:client`, name, body, ({ client = '' }, value) => idOfClient(prefix, client, value, deps));
+    addRecord(`/v1/${path}/:client`, name, body, ({ client = '' }, value) =>
+      idOfClient(prefix, client, value, deps),
+    );
     const Client = Type.Object({
       client: Type.String(),
       source: Type.Optional(Type.Literal('file')),
@@ -98,67 +120,113 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     });
     const Page = Type.Object({ clients: Type.Array(Client), next: Text });
     const querystring = Type.Object({ after: Text }, closed);
-    app.get(`/v1/${path}`, route(`list ${path}`, Page, { querystring }), async ({ query: { after = '' } }) => {
-      const page = await records.list(prefix, after && prefix + after, PAGE_SIZE);
-      const { block, exempt } = deps.config();
-      const inFile = after !== '' || prefix === 'c:' ? [] : prefix === 'b:' ? block : exempt;
-      return {
-        clients: [
-          ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
-          ...page.map(([id, , value]) => ({ client: id.slice(2), ...value })),
-        ],
-        ...(page.length === PAGE_SIZE && { next: page.at(-1)?.[0].slice(2) }),
-      };
-    });
+    app.get(
+      `/v1/${path}`,
+      route(`list ${path}`, Page, { querystring }),
+      async ({ query: { after = '' } }) => {
+        const page = await records.list(prefix, after && prefix + after, PAGE_SIZE);
+        const { block, exempt } = deps.config();
+        const inFile = after !== '' || prefix === 'c:' ? [] : prefix === 'b:' ? block : exempt;
+        return {
+          clients: [
+            ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
+            ...page.map(([id, , value]) => ({ client: id.slice(2), ...value })),
+          ],
+          ...(page.length === PAGE_SIZE && { next: page.at(-1)?.[0].slice(2) }),
+        };
+      },
+    );
   }
-  const body = Type.Object({ customers: Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE }) }, closed);
+  const body = Type.Object(
+    { customers: Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE }) },
+    closed,
+  );
   const Imported = Type.Object({ imported: Type.Integer() });
-  app.put('/v1/customers', route('import customers', Imported, { body }), async ({ body: { customers }, by }) => {
-    // All customers are checked before the first is stored.
-    const changes: Change[] = [];
-    for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
-      for (const [client, value] of page) {
-        changes.push([idOfClient('c:', client, value, deps), value]);
+  app.put(
+    '/v1/customers',
+    route('import customers', Imported, { body }),
+    async ({ body: { customers }, by }) => {
+      // All customers are checked before the first is stored.
+      const changes: Change[] = [];
+      for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
+        for (const [client, value] of page) {
+          changes.push([idOfClient('c:', client, value, deps), value]);
+        }
       }
-    }
-    await write(by, changes);
-    return { imported: changes.length };
-  });
+      await write(by, changes);
+      return { imported: changes.length };
+    },
+  );
 }
 
 function invalid(detail: string, hint?: string): ProblemError {
   return new ProblemError({ status: 400, detail, hint });
 }
 
-function idOfClient(prefix: string, text: string, value: Value | undefined, deps: AdminDeps): string {
+function idOfClient(
+  prefix: string,
+  text: string,
+  value: Value | undefined,
+  deps: AdminDeps,
+): string {
   const { customers: [first] = [], trustedProxies, limits } = deps.config();
   const isBare = prefix === 'c:' && first !== undefined && !text.includes('=');
   const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
   const { plan } = value ?? {};
   if (typeof plan === 'string' && ![...limits.values()].some(({ plans }) => plans.has(plan))) {
-    throw invalid(`no limit has the plan ${JSON.stringify(plan)}`, 'add it to plans in the configuration first');
+    throw invalid(
+      `no limit has the plan ${JSON.stringify(plan)}`,
+      'add it to plans in the configuration first',
+    );
   }
   const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
   if (value && prefix === 'b:' && address && new CidrSet(trustedProxies).contains(address)) {
-    throw invalid('this is a trusted proxy, whose health checks would fail', 'block the address of the client instead');
+    throw invalid(
+      'this is a trusted proxy, whose health checks would fail',
+      'block the address of the client instead',
+    );
   }
   return prefix + client.value;
 }
 
 /** Checks an override like those of the configuration file. */
-function checkOverride(name: string, key: string, { expires: _, ...numbers }: Value, { limits }: Config): void {
-  if (key.includes('*')) throw invalid('patterns are not supported here', 'use overrides in the configuration file');
-  const { algorithm, rates = [], max, sharing, calendar, key: parts = [], ipv6Prefix = 0 } = limits.get(name) ?? {};
+function checkOverride(
+  name: string,
+  key: string,
+  { expires: _, ...numbers }: Value,
+  { limits }: Config,
+): void {
+  if (key.includes('*'))
+    throw invalid('patterns are not supported here', 'use overrides in the configuration file');
+  const {
+    algorithm,
+    rates = [],
+    max,
+    sharing,
+    calendar,
+    key: parts = [],
+    ipv6Prefix = 0,
+  } = limits.get(name) ?? {};
   const written = key.replace(/^ip=/, '');
-  const address = parts.flat().some(({ kind }) => kind === 'ip') && canonicalIp(written.replace(/\/\d+$/, ''));
+  const address =
+    parts.flat().some(({ kind }) => kind === 'ip') && canonicalIp(written.replace(/\/\d+$/, ''));
   const counted = address ? countedAddress(address, ipv6Prefix) : written;
-  if (counted !== written) throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
+  if (counted !== written)
+    throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
   const own = rates.length === 0 ? { max } : { rate: rates.map(formatRate) };
-  const limit = { ...own, key: 'path', algorithm, sharing, calendar, overrides: [{ ...numbers, key: '/' }] };
+  const limit = {
+    ...own,
+    key: 'path',
+    algorithm,
+    sharing,
+    calendar,
+    overrides: [{ ...numbers, key: '/' }],
+  };
   const file = { routes: [{ respond: {}, limits: ['limit'] }], limits: { limit } };
   const result = loadConfig(JSON.stringify(file), '', {});
   // Redis and peers are configured elsewhere.
-  const error = 'errors' in result && result.errors.find(({ path }) => path !== 'limits/limit/sharing');
+  const error =
+    'errors' in result && result.errors.find(({ path }) => path !== 'limits/limit/sharing');
   if (error) throw invalid(error.message, error.hint);
 }

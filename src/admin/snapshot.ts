@@ -8,7 +8,14 @@ import type { FleetState } from './fleet-view.ts';
 import { MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
 import { STEP_SECONDS } from './history.ts';
-import { PeersReport, peersReport, ServerReport, serverReport, some, timeText } from './instance-routes.ts';
+import {
+  PeersReport,
+  peersReport,
+  ServerReport,
+  serverReport,
+  some,
+  timeText,
+} from './instance-routes.ts';
 import { LimitSummarySchema, Quantiles } from './problems.ts';
 import type { Rates } from './rates.ts';
 import { TopSchema, topReport } from './top-routes.ts';
@@ -28,7 +35,11 @@ type Peer = Snapshot['peers']['peers'][number];
  *
  * @param fleet if undefined, the snapshot has only the busiest keys of this instance
  */
-export function snapshot(deps: AdminDeps, history: History, fleet: FleetState | undefined): Snapshot {
+export function snapshot(
+  deps: AdminDeps,
+  history: History,
+  fleet: FleetState | undefined,
+): Snapshot {
   const { totals, rates } = history.read();
   const { ready, reasons } = deps.readiness();
   const peers = peersReport(deps);
@@ -121,7 +132,9 @@ function snapshotLimits(
 
   const first = limits.toSorted(
     (a, b) =>
-      Number(b.hasFleetTop) - Number(a.hasFleetTop) || Number(b.denies) - Number(a.denies) || b.decisions - a.decisions,
+      Number(b.hasFleetTop) - Number(a.hasFleetTop) ||
+      Number(b.denies) - Number(a.denies) ||
+      b.decisions - a.decisions,
   );
   const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
   const shown = new Set(first.slice(0, MAX_LIMITS));
@@ -138,7 +151,10 @@ function snapshotLimits(
       ...some({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };
   };
-  return { limits: limits.filter((each) => shown.has(each)).map(report), limitsLeftOut: limits.length - shown.size };
+  return {
+    limits: limits.filter((each) => shown.has(each)).map(report),
+    limitsLeftOut: limits.length - shown.size,
+  };
 }
 
 function lines(texts: readonly string[]): string[] {
@@ -168,7 +184,8 @@ const Upstream = Type.Object({
   requestsPerSecond: PerSecond,
   failedShare: Type.Optional(
     Type.Number({
-      description: 'Fraction of its requests that failed or got a 5xx. Left out below 10 requests per minute.',
+      description:
+        'Fraction of its requests that failed or got a 5xx. Left out below 10 requests per minute.',
     }),
   ),
   latency: Type.Optional(Quantiles),
@@ -208,8 +225,12 @@ export const Snapshot = Type.Object(
     history: Type.Object(
       {
         stepSeconds: Type.Integer(),
-        successful: Type.Array(PerSecond, { description: 'All others, also those with a status 4xx.' }),
-        throttled: Type.Array(PerSecond, { description: 'Denied by a limit, or because the client is blocked.' }),
+        successful: Type.Array(PerSecond, {
+          description: 'All others, also those with a status 4xx.',
+        }),
+        throttled: Type.Array(PerSecond, {
+          description: 'Denied by a limit, or because the client is blocked.',
+        }),
         failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx.' }),
       },
       { description: 'Requests per second in the last 15 minutes, the oldest first.' },
@@ -223,17 +244,31 @@ export const Snapshot = Type.Object(
     }),
     store: Type.Optional(
       Type.Object({
-        kind: Type.Union([Type.Literal('single'), Type.Literal('cluster'), Type.Literal('sentinel')]),
-        circuit: Type.Union([Type.Literal('closed'), Type.Literal('open'), Type.Literal('half_open')]),
+        kind: Type.Union([
+          Type.Literal('single'),
+          Type.Literal('cluster'),
+          Type.Literal('sentinel'),
+        ]),
+        circuit: Type.Union([
+          Type.Literal('closed'),
+          Type.Literal('open'),
+          Type.Literal('half_open'),
+        ]),
         instances: Type.Integer({ description: 'Live instances that share it.' }),
         callsPerSecond: PerSecond,
         errorsPerSecond: PerSecond,
-        errors: Type.Record(Type.String(), Type.Integer(), { description: 'By kind, since the process started.' }),
+        errors: Type.Record(Type.String(), Type.Integer(), {
+          description: 'By kind, since the process started.',
+        }),
         latency: Type.Optional(Quantiles),
       }),
     ),
-    records: Type.Integer({ description: 'Differs after customers, overrides, or blocked or exempt clients change.' }),
-    upstreams: Type.Array(Upstream, { description: 'Those with the most failures, if some are left out.' }),
+    records: Type.Integer({
+      description: 'Differs after customers, overrides, or blocked or exempt clients change.',
+    }),
+    upstreams: Type.Array(Upstream, {
+      description: 'Those with the most failures, if some are left out.',
+    }),
     upstreamsLeftOut: Type.Integer({ description: 'Upstreams beyond those listed.' }),
     limits: Type.Array(Limit),
     fleet: Type.Optional(Fleet),
@@ -245,7 +280,11 @@ export const Snapshot = Type.Object(
       Type.Object(
         {
           at: Type.String({ format: 'date-time' }),
-          result: Type.Union([Type.Literal('success'), Type.Literal('unchanged'), Type.Literal('failure')]),
+          result: Type.Union([
+            Type.Literal('success'),
+            Type.Literal('unchanged'),
+            Type.Literal('failure'),
+          ]),
           changes: Type.Array(Type.String()),
           errors: Type.Array(Type.String()),
         },
@@ -267,7 +306,10 @@ const MAX_UPSTREAMS = 50;
 const MAX_SERVERS = 16;
 
 /** All upstreams, or those with the most failures if there are too many. */
-function snapshotUpstreams(deps: AdminDeps, rates: Rates): Pick<Snapshot, 'upstreams' | 'upstreamsLeftOut'> {
+function snapshotUpstreams(
+  deps: AdminDeps,
+  rates: Rates,
+): Pick<Snapshot, 'upstreams' | 'upstreamsLeftOut'> {
   const upstreams = deps.upstreams();
   const routes = Map.groupBy(deps.config().routes, ({ upstream }) => upstream);
   const worst = ({ name, servers }: UpstreamState): number =>
@@ -291,6 +333,12 @@ function failures(server: ServerState): number {
 }
 
 /** The items with the most failures. If there are at most `max` items, returns all in their order. */
-function mostFailing<T>(all: readonly T[], max: number, failuresOf: (one: T) => number): readonly T[] {
-  return all.length <= max ? all : all.toSorted((a, b) => failuresOf(b) - failuresOf(a)).slice(0, max);
+function mostFailing<T>(
+  all: readonly T[],
+  max: number,
+  failuresOf: (one: T) => number,
+): readonly T[] {
+  return all.length <= max
+    ? all
+    : all.toSorted((a, b) => failuresOf(b) - failuresOf(a)).slice(0, max);
 }

@@ -22,7 +22,9 @@ const Query = Type.Object(
         pattern: '^([1-9][0-9]?|100)$',
       }),
     ),
-    fleet: Type.Optional(Type.String({ description: 'true: sum over all instances.', pattern: '^(true|false)$' })),
+    fleet: Type.Optional(
+      Type.String({ description: 'true: sum over all instances.', pattern: '^(true|false)$' }),
+    ),
   },
   { additionalProperties: false },
 );
@@ -37,9 +39,14 @@ const Key = Type.Object({
 const DeniedKey = Type.Object({
   ...Key.properties,
   since: Type.Optional(
-    Type.String({ format: 'date-time', description: 'Start of its denials, without a pause of two minutes.' }),
+    Type.String({
+      format: 'date-time',
+      description: 'Start of its denials, without a pause of two minutes.',
+    }),
   ),
-  routes: Type.Optional(Type.Array(Type.String(), { description: 'Where it was denied. At most 3.' })),
+  routes: Type.Optional(
+    Type.Array(Type.String(), { description: 'Where it was denied. At most 3.' }),
+  ),
 });
 
 export const TopSchema = Type.Object({
@@ -50,7 +57,12 @@ export const TopSchema = Type.Object({
 });
 
 /** @param count maximum number of keys in each list */
-export function topReport(limit: string, top: TopSummary, count: number, deps: AdminDeps): Static<typeof TopSchema> {
+export function topReport(
+  limit: string,
+  top: TopSummary,
+  count: number,
+  deps: AdminDeps,
+): Static<typeof TopSchema> {
   const { config, records } = deps;
   const settings = config().limits.get(limit);
   const report = ({ keys }: Summary): Static<typeof DeniedKey>[] =>
@@ -67,7 +79,9 @@ const Fleet = Type.Object(
   {
     instances: Type.Array(
       Type.Object({
-        id: Type.String({ description: 'Unique: `sluice-<id>` in Redis’s CLIENT LIST, or the address of a peer.' }),
+        id: Type.String({
+          description: 'Unique: `sluice-<id>` in Redis’s CLIENT LIST, or the address of a peer.',
+        }),
         host: Type.String({ description: 'Name of its machine.' }),
         seconds: Type.Number({ description: 'Time that its counts cover.' }),
       }),
@@ -117,7 +131,12 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
       const { requested, denied, used } = report ?? own;
       return {
         limit,
-        ...topReport(limit, report ?? own, count === undefined ? DEFAULT_KEYS : Number(count), deps),
+        ...topReport(
+          limit,
+          report ?? own,
+          count === undefined ? DEFAULT_KEYS : Number(count),
+          deps,
+        ),
         others: { requested: requested.floor, denied: denied.floor, used: used.floor },
         ...(report && { fleet: { instances: report.instances, missing: report.missing } }),
       };

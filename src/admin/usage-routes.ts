@@ -46,10 +46,15 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         description: 'With `Accept: text/csv`, as CSV.',
         params: Type.Object({ limit: LimitName }),
         querystring: Type.Object({
-          period: Type.Optional(Type.String({ description: 'Default current.', pattern: '^(current|last)$' })),
+          period: Type.Optional(
+            Type.String({ description: 'Default current.', pattern: '^(current|last)$' }),
+          ),
         }),
         response: {
-          200: Type.Object({ usage: Type.Array(Row) }, { description: 'The units of each key in its period.' }),
+          200: Type.Object(
+            { usage: Type.Array(Row) },
+            { description: 'The units of each key in its period.' },
+          ),
           ...problems(400, 401, 404, 409, 503),
         },
       },
@@ -61,7 +66,11 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       const unit = usageUnitOf(limit);
       if (unit === undefined || usage === undefined) {
         const hint = 'it needs redis and a rate that follows the calendar, such as 1000/1mo';
-        throw new ProblemError({ status: 409, detail: 'the usage of this limit is not counted', hint });
+        throw new ProblemError({
+          status: 409,
+          detail: 'the usage of this limit is not counted',
+          hint,
+        });
       }
 
       // All totals are read before the response begins, so a failure of Redis cannot cut the list.
@@ -70,7 +79,8 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       for (let firstDay = 1; firstDay <= LONGEST_MONTH_DAYS; firstDay++) {
         const calendar = { timeZone: 'UTC', ...limit.calendar, firstDay };
         const current = periodAt(clock.now(), unit, calendar);
-        const period = query.period === 'last' ? periodAt(current.start - 1, unit, calendar) : current;
+        const period =
+          query.period === 'last' ? periodAt(current.start - 1, unit, calendar) : current;
         const name = totalName(limit.name, period);
         if (totals.has(name)) continue;
         totals.set(name, { period, unitsByKey: await orUnavailable(usage.read(name)) });
@@ -85,7 +95,11 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
-function* rowsOf(totals: Iterable<Total>, limit: LimitConfig, records: Records): Generator<UsageRow> {
+function* rowsOf(
+  totals: Iterable<Total>,
+  limit: LimitConfig,
+  records: Records,
+): Generator<UsageRow> {
   for (const { period, unitsByKey } of totals) {
     const from = new Date(period.start).toISOString();
     const to = new Date(period.end).toISOString();

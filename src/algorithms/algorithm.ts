@@ -60,7 +60,13 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
    * @param forcedAt allows the units in any case, because a request that was charged at this time has already used them.
    * A sliding window counts them in the bucket of that charge while it counts, so that {@link refund} finds them.
    */
-  decide(policy: P, state: State | undefined, cost: number, now: number, forcedAt?: number): CounterDecision<State>;
+  decide(
+    policy: P,
+    state: State | undefined,
+    cost: number,
+    now: number,
+    forcedAt?: number,
+  ): CounterDecision<State>;
   /**
    * Refunds `cost` units that were charged at `chargedAt`, see {@link CounterDecision.at}. If the state does not contain
    * how many of them still count, refunds fewer rather than more, so that the algorithm's bound holds.

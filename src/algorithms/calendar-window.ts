@@ -37,7 +37,8 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
   summary: 'at most the limit in each day, week or month of the calendar',
   settings: [],
   policies: () => [],
-  describe: ({ limit, windowMs }) => formatRate({ count: limit, windowMs, calendar: calendarUnitOf(windowMs) }),
+  describe: ({ limit, windowMs }) =>
+    formatRate({ count: limit, windowMs, calendar: calendarUnitOf(windowMs) }),
   stateId: ({ windowMs }) => `m.1${calendarUnitOf(windowMs)}`,
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),
@@ -48,7 +49,11 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     const { limit, windowMs } = policy;
     let { end, count } = { end: policy.end, count: 0 };
     // Ignores states from a wrong clock.
-    if (state !== undefined && state.end > Math.min(now, end - 1) && state.end <= now + 2 * windowMs) {
+    if (
+      state !== undefined &&
+      state.end > Math.min(now, end - 1) &&
+      state.end <= now + 2 * windowMs
+    ) {
       ({ end, count } = state);
     }
     // Decides like the fixed window 0, with as much time left.

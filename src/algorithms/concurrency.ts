@@ -24,5 +24,6 @@ export const concurrency: Algorithm<ConcurrencyPolicy> = {
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),
   luaArguments: ({ limit, leaseMs }) => ['c', limit, leaseMs, 0],
-  policyOf: ([code, limit, leaseMs]) => (code === 'c' ? { algorithm: 'concurrency', limit, leaseMs } : undefined),
+  policyOf: ([code, limit, leaseMs]) =>
+    code === 'c' ? { algorithm: 'concurrency', limit, leaseMs } : undefined,
 };

@@ -24,13 +24,15 @@ export interface FixedWindowState {
 export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> = {
   summary: 'at most the limit in each window, aligned to Unix time',
   settings: [],
-  policies: ({ rates }) => rates.map(({ count, windowMs }) => ({ algorithm: 'fixed-window', limit: count, windowMs })),
+  policies: ({ rates }) =>
+    rates.map(({ count, windowMs }) => ({ algorithm: 'fixed-window', limit: count, windowMs })),
   describe: ({ limit, windowMs }) => `${formatRate({ count: limit, windowMs })} fixed-window`,
   stateId: ({ windowMs }) => `f.${formatDuration(windowMs)}`,
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),
   luaArguments: ({ limit, windowMs }) => ['f', limit, windowMs, 0],
-  policyOf: ([code, limit, windowMs]) => (code === 'f' ? { algorithm: 'fixed-window', limit, windowMs } : undefined),
+  policyOf: ([code, limit, windowMs]) =>
+    code === 'f' ? { algorithm: 'fixed-window', limit, windowMs } : undefined,
   decide,
   refund,
   used: ({ windowMs }, { index, count }, now) => {
@@ -45,7 +47,8 @@ export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> 
   luaState: ({ index, count }) => [index, count],
   stateOf: ([index = 0, count = 0]) => ({ index, count }),
   // Multiplies the limit of `strict` by the number of its windows that can overlap one window of `loose`.
-  isRedundant: (loose, strict) => strict.limit * overlappingWindows(loose.windowMs, strict.windowMs) <= loose.limit,
+  isRedundant: (loose, strict) =>
+    strict.limit * overlappingWindows(loose.windowMs, strict.windowMs) <= loose.limit,
   resetsAtOnce: true,
   bucketMs: ({ windowMs }) => windowMs,
   replicaBuckets: ({ windowMs }) => ({ bucketMs: windowMs, bucketCount: 1 }),
@@ -85,7 +88,12 @@ function decide(
 }
 
 /** Has no effect if the window of the charge has ended. */
-function refund(policy: FixedWindowPolicy, state: FixedWindowState, cost: number, chargedAt: number): FixedWindowState {
+function refund(
+  policy: FixedWindowPolicy,
+  state: FixedWindowState,
+  cost: number,
+  chargedAt: number,
+): FixedWindowState {
   if (state.index !== Math.floor(chargedAt / policy.windowMs)) return state;
   return { index: state.index, count: Math.max(0, state.count - cost) };
 }

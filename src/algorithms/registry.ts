@@ -29,7 +29,9 @@ export const ALGORITHM_NAMES = Object.keys(ALGORITHMS) as AlgorithmName[];
 /**
  * The algorithm of `policy`. Call it only with policies of the same `stateId`, and with states that it has returned.
  */
-export function algorithmOf(policy: WindowedPolicy): CounterAlgorithm<WindowedPolicy, WindowedState>;
+export function algorithmOf(
+  policy: WindowedPolicy,
+): CounterAlgorithm<WindowedPolicy, WindowedState>;
 export function algorithmOf(policy: Policy): Algorithm<Policy>;
 export function algorithmOf(policy: Policy): Algorithm<Policy> {
   return ALL_ALGORITHMS[policy.algorithm];
@@ -39,7 +41,8 @@ export function algorithmOf(policy: Policy): Algorithm<Policy> {
 export function policyOf(args: LuaArguments): Policy | undefined {
   const [, limit, periodMs, extra] = args;
   // A window of 0 would divide by zero.
-  if (!(limit > 0 && periodMs > 0) || ![limit, periodMs, extra].every(Number.isSafeInteger)) return undefined;
+  if (!(limit > 0 && periodMs > 0) || ![limit, periodMs, extra].every(Number.isSafeInteger))
+    return undefined;
   for (const algorithm of Object.values(ALL_ALGORITHMS)) {
     const policy = algorithm.policyOf(args);
     if (policy !== undefined) return policy;

@@ -67,20 +67,27 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
   },
   luaArguments: ({ limit, windowMs, buckets }) => ['s', limit, windowMs, buckets],
   policyOf: ([code, limit, windowMs, buckets]) =>
-    code === 's' && buckets > 1 ? { algorithm: 'sliding-window', limit, windowMs, buckets } : undefined,
+    code === 's' && buckets > 1
+      ? { algorithm: 'sliding-window', limit, windowMs, buckets }
+      : undefined,
   decide,
   refund,
   used,
   expiresAt,
   observe,
-  luaState: ({ index, current, entries, first, end }) => [index, current, ...entries.slice(first, end)],
+  luaState: ({ index, current, entries, first, end }) => [
+    index,
+    current,
+    ...entries.slice(first, end),
+  ],
   stateOf: ([index = 0, current = 0, ...entries]) => {
     const older = entries.reduce((sum, units, i) => (i % 2 === 0 ? sum : sum + units), 0);
     return { index, current, older, entries, first: 0, end: entries.length };
   },
   // Multiplies the limit of `strict` by the number of its windows that cover all buckets of `loose`.
   isRedundant: (loose, strict) =>
-    strict.limit * Math.ceil((loose.buckets * bucketLength(loose)) / strict.windowMs) <= loose.limit,
+    strict.limit * Math.ceil((loose.buckets * bucketLength(loose)) / strict.windowMs) <=
+    loose.limit,
   resetsAtOnce: false,
   bucketMs: bucketLength,
   replicaBuckets({ windowMs }, intervalMs) {
@@ -109,7 +116,10 @@ function fewestBuckets(windowMs: number, buckets: number): number {
 }
 
 /** Length of one bucket in milliseconds. */
-function bucketLength({ windowMs, buckets }: Pick<SlidingWindowPolicy, 'windowMs' | 'buckets'>): number {
+function bucketLength({
+  windowMs,
+  buckets,
+}: Pick<SlidingWindowPolicy, 'windowMs' | 'buckets'>): number {
   return Math.ceil(windowMs / (buckets - 1));
 }
 
@@ -157,7 +167,8 @@ function decide(
   const need = Math.max(1, cost);
   if (forcedAt !== undefined || need <= free) {
     const bucket = forcedAt === undefined ? here : Math.floor(forcedAt / length);
-    const isEarlier = bucket < here && bucket <= state.index && bucket > Math.max(here, state.index) - buckets;
+    const isEarlier =
+      bucket < here && bucket <= state.index && bucket > Math.max(here, state.index) - buckets;
     return {
       allowed: true,
       remaining: Math.max(0, free - cost),
@@ -172,7 +183,10 @@ function decide(
   return {
     allowed: false,
     remaining: Math.max(0, free),
-    retryAfterMs: cost > limit ? windowMs : (releasingBucket(state, first, need - free) + buckets) * length - now,
+    retryAfterMs:
+      cost > limit
+        ? windowMs
+        : (releasingBucket(state, first, need - free) + buckets) * length - now,
     resetMs: resetAfter(state, first, policy, length, now),
     at,
     next: state,
@@ -194,14 +208,26 @@ function observe(
   const isHere = isCharged || (resetMs >= windowMs && state?.index === here && state.current > 0);
   const newest = isHere ? here : Math.ceil((now + resetMs) / length) - buckets;
   const used = Math.max(0, limit - remaining);
-  if (state !== undefined && state.index === newest && newest === here && used >= state.older + state.current) {
+  if (
+    state !== undefined &&
+    state.index === newest &&
+    newest === here &&
+    used >= state.older + state.current
+  ) {
     return { ...state, current: used - state.older };
   }
-  const known = state === undefined ? [] : [...state.entries.slice(state.first, state.end), state.index, state.current];
+  const known =
+    state === undefined
+      ? []
+      : [...state.entries.slice(state.first, state.end), state.index, state.current];
   const entries: number[] = [];
   let sum = 0;
   // Newest first: if there are fewer units than known, the oldest are available again.
-  for (let i = known.length - 2; i >= 0 && unitsAt(known, i) > here - buckets && sum < used; i -= 2) {
+  for (
+    let i = known.length - 2;
+    i >= 0 && unitsAt(known, i) > here - buckets && sum < used;
+    i -= 2
+  ) {
     const units = Math.min(unitsAt(known, i + 1), used - sum);
     if (units > 0) entries.unshift(Math.min(unitsAt(known, i), newest), units);
     sum += units;
@@ -222,7 +248,8 @@ function charged(
   cost: number,
 ): SlidingWindowState {
   const { index, current, older, entries, end } = state;
-  if (behind <= 0) return { index, current: current + cost, older, entries, first: state.first, end };
+  if (behind <= 0)
+    return { index, current: current + cost, older, entries, first: state.first, end };
   const here = index + behind;
   if (current === 0) return { index: here, current: cost, older: used, entries, first, end };
   // Another state that started from the same one may already have appended entries.
@@ -235,7 +262,11 @@ function charged(
 }
 
 /** The bucket after whose expiry at least `units` more units are available. */
-function releasingBucket({ index, entries, end }: SlidingWindowState, first: number, units: number): number {
+function releasingBucket(
+  { index, entries, end }: SlidingWindowState,
+  first: number,
+  units: number,
+): number {
   let missing = units;
   for (let i = first; i < end; i += 2) {
     missing -= unitsAt(entries, i + 1);
@@ -270,7 +301,8 @@ function refund(
 /** Adds units to the current or an earlier bucket. Removes them if `change` is negative, as far as the bucket has them. */
 function add(state: SlidingWindowState, bucket: number, change: number): SlidingWindowState {
   const { index, current, older, entries, first, end } = state;
-  if (bucket === index) return { index, current: Math.max(0, current + change), older, entries, first, end };
+  if (bucket === index)
+    return { index, current: Math.max(0, current + change), older, entries, first, end };
   let i = first;
   while (i < end && unitsAt(entries, i) < bucket) i += 2;
   const isFound = i < end && entries[i] === bucket;
@@ -279,7 +311,14 @@ function add(state: SlidingWindowState, bucket: number, change: number): Sliding
   if (left === units) return state;
   const changed = entries.slice(first, end);
   changed.splice(i - first, isFound ? 2 : 0, ...(left > 0 ? [bucket, left] : []));
-  return { index, current, older: older - units + left, entries: changed, first: 0, end: changed.length };
+  return {
+    index,
+    current,
+    older: older - units + left,
+    entries: changed,
+    first: 0,
+    end: changed.length,
+  };
 }
 
 function used(policy: SlidingWindowPolicy, state: SlidingWindowState, now: number): number {
@@ -287,7 +326,11 @@ function used(policy: SlidingWindowPolicy, state: SlidingWindowState, now: numbe
   const here = Math.floor(now / bucketLength(policy));
   if (Math.abs(here - index) >= policy.buckets) return 0;
   let sum = current;
-  for (let i = end - 2; i >= first && (here <= index || unitsAt(entries, i) > here - policy.buckets); i -= 2) {
+  for (
+    let i = end - 2;
+    i >= first && (here <= index || unitsAt(entries, i) > here - policy.buckets);
+    i -= 2
+  ) {
     sum += unitsAt(entries, i + 1);
   }
   return sum;

@@ -33,11 +33,21 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
   summary: 'an average rate with bursts',
   settings: ['burst'],
   policies: ({ rates, burst }) =>
-    rates.map(({ count, windowMs }) => ({ algorithm: 'token-bucket', limit: count, windowMs, burst: burst ?? count })),
-  describe: ({ limit, windowMs, burst }) => `${formatRate({ count: limit, windowMs })} token-bucket, burst ${burst}`,
+    rates.map(({ count, windowMs }) => ({
+      algorithm: 'token-bucket',
+      limit: count,
+      windowMs,
+      burst: burst ?? count,
+    })),
+  describe: ({ limit, windowMs, burst }) =>
+    `${formatRate({ count: limit, windowMs })} token-bucket, burst ${burst}`,
   stateId: ({ windowMs }) => `t.${formatDuration(windowMs)}`,
   capacity: ({ burst }) => burst,
-  scale: (policy, change) => ({ ...policy, limit: change(policy.limit), burst: change(policy.burst) }),
+  scale: (policy, change) => ({
+    ...policy,
+    limit: change(policy.limit),
+    burst: change(policy.burst),
+  }),
   problem({ limit, windowMs, burst }) {
     const max = Math.max(limit, burst);
     if (max * windowMs <= Number.MAX_SAFE_INTEGER) return undefined;
@@ -53,7 +63,9 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
   decide,
   refund,
   used: ({ limit, windowMs, burst }, { level, at }, now) =>
-    at - now > windowMs ? 0 : Math.max(0, burst - (level + Math.max(0, now - at) * limit) / windowMs),
+    at - now > windowMs
+      ? 0
+      : Math.max(0, burst - (level + Math.max(0, now - at) * limit) / windowMs),
   expiresAt,
   // `remaining` is rounded down. The highest possible level is never full later than the counter.
   observe: ({ windowMs, burst }, _state, remaining, _resetMs, now) => ({
@@ -106,14 +118,23 @@ function decide(
   return {
     allowed,
     remaining: Math.max(0, Math.floor(level / windowMs)),
-    retryAfterMs: allowed ? 0 : cost > burst ? windowMs : Math.ceil((need - level) / limit) + at - now,
+    retryAfterMs: allowed
+      ? 0
+      : cost > burst
+        ? windowMs
+        : Math.ceil((need - level) / limit) + at - now,
     resetMs: level === full ? 0 : Math.min(windowMs, Math.ceil((full - level) / limit) + at - now),
     at,
     next: { level, at },
   };
 }
 
-function refund(policy: TokenBucketPolicy, state: TokenBucketState, cost: number, chargedAt: number): TokenBucketState {
+function refund(
+  policy: TokenBucketPolicy,
+  state: TokenBucketState,
+  cost: number,
+  chargedAt: number,
+): TokenBucketState {
   const since = state.at - chargedAt;
   // The state is older than the charge, so it does not contain it.
   if (since < 0) return state;

@@ -36,7 +36,11 @@ export function adminUrl({ host, port }: Address): string {
  * @param change undefined: GET
  */
 export async function callAdmin(url: string, path: string, change?: Change): Promise<unknown> {
-  const { status, body } = await getAdmin(url + path, process.env['SLUICE_ADMIN_TOKEN'] || undefined, change);
+  const { status, body } = await getAdmin(
+    url + path,
+    process.env['SLUICE_ADMIN_TOKEN'] || undefined,
+    change,
+  );
   if (status === 401) throw new Error(`${url} requires a token: set SLUICE_ADMIN_TOKEN`);
   if (status !== 200) throw new Error(`${url} responded with ${status}${problemDetail(body)}`);
   try {
@@ -66,7 +70,9 @@ export async function getAdmin(
     readBody(response).then((body) => resolve({ status: response.statusCode ?? 0, body }), reject);
   });
   sent.on('error', reject);
-  const late = systemClock.after(TIMEOUT_MS, () => sent.destroy(new Error(`no response within ${TIMEOUT_MS} ms`)));
+  const late = systemClock.after(TIMEOUT_MS, () =>
+    sent.destroy(new Error(`no response within ${TIMEOUT_MS} ms`)),
+  );
   sent.on('close', () => late.cancel());
   sent.end(body && JSON.stringify(body));
   try {

@@ -16,7 +16,11 @@ export interface BlockFlags {
  * Returns the exit code: 1 if the instance does not accept the change.
  * @throws SluiceError SLUICE_USAGE if the client or a flag is wrong
  */
-export async function blockCommand(method: 'PUT' | 'DELETE', text: string, flags: BlockFlags): Promise<number> {
+export async function blockCommand(
+  method: 'PUT' | 'DELETE',
+  text: string,
+  flags: BlockFlags,
+): Promise<number> {
   const client = parseClient(text);
   if ('error' in client) throw usageError(`${client.error.message} (${client.error.hint})`);
   const ms = flags.for === undefined ? undefined : parseDuration(flags.for);
@@ -31,6 +35,8 @@ export async function blockCommand(method: 'PUT' | 'DELETE', text: string, flags
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
     return 1;
   }
-  await print(`${client.value} is ${body ? 'blocked' : 'unblocked'}${expires ? ` until ${expires}` : ''}\n`);
+  await print(
+    `${client.value} is ${body ? 'blocked' : 'unblocked'}${expires ? ` until ${expires}` : ''}\n`,
+  );
   return 0;
 }

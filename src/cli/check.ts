@@ -15,7 +15,10 @@ export interface CheckFlags {
  * Prints all errors and warnings, or a summary of a valid file. Returns the exit code.
  * @throws SluiceError SLUICE_USAGE if arguments contradict each other
  */
-export async function checkCommand(argument: string | undefined, flags: CheckFlags): Promise<number> {
+export async function checkCommand(
+  argument: string | undefined,
+  flags: CheckFlags,
+): Promise<number> {
   const file = findConfigFile(argument, flags.config);
   if (file === undefined) {
     const problem = `${DEFAULT_FILE} does not exist in the working directory`;
@@ -39,7 +42,10 @@ export function checkFile(
   const result = loadConfigFile(file, env);
   if ('errors' in result) {
     const { errors } = result;
-    return { lines: [...errors.map(formatConfigError), `${file}: ${count(errors.length, 'error')}`], exitCode: 1 };
+    return {
+      lines: [...errors.map(formatConfigError), `${file}: ${count(errors.length, 'error')}`],
+      exitCode: 1,
+    };
   }
 
   const { config, warnings } = result;
@@ -49,9 +55,16 @@ export function checkFile(
   }
 
   const { upstreams, routes, limits } = config;
-  const parts = [count(routes.length, 'route'), count(limits.size, 'limit'), count(upstreams.size, 'upstream')];
+  const parts = [
+    count(routes.length, 'route'),
+    count(limits.size, 'limit'),
+    count(upstreams.size, 'upstream'),
+  ];
   if (warnings.length > 0) parts.push(count(warnings.length, 'warning'));
-  return { lines: [...warnings.map(formatWarning), `${file}: ok, ${parts.join(', ')}`], exitCode: 0 };
+  return {
+    lines: [...warnings.map(formatWarning), `${file}: ok, ${parts.join(', ')}`],
+    exitCode: 0,
+  };
 }
 
 function count(n: number, noun: string): string {

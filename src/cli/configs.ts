@@ -16,7 +16,9 @@ export function configFromFile(
   return undefined;
 }
 
-export function configFromFlags(flags: QuickFlags): Extract<QuickResult, { config: Config }> | undefined {
+export function configFromFlags(
+  flags: QuickFlags,
+): Extract<QuickResult, { config: Config }> | undefined {
   const result = quickConfig(flags);
   if ('config' in result) return result;
   process.stderr.write(result.errors.map((error) => `sluice: ${error}\n`).join(''));

@@ -16,21 +16,29 @@ export async function startDemoUpstream(): Promise<DemoUpstream> {
     req.resume();
     req.on('end', () => {
       const body = `${JSON.stringify({ message: 'Hello from behind Sluice.', method: req.method, url: req.url, headers: req.headers }, undefined, 2)}\n`;
-      res.writeHead(200, { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) });
+      res.writeHead(200, {
+        'content-type': 'application/json',
+        'content-length': Buffer.byteLength(body),
+      });
       res.end(body);
     });
   });
   server.on('upgrade', async (req, socket, head) => {
     socket.on('error', () => {});
     const { WebSocketServer } = await import('ws');
-    new WebSocketServer({ noServer: true, maxPayload: 65_536 }).handleUpgrade(req, socket, head, (client) => {
-      client.on('error', () => {});
-      client.on('message', (data, binary) => {
-        // Clients that do not read would fill the memory.
-        client.pause();
-        client.send(data, { binary }, () => client.resume());
-      });
-    });
+    new WebSocketServer({ noServer: true, maxPayload: 65_536 }).handleUpgrade(
+      req,
+      socket,
+      head,
+      (client) => {
+        client.on('error', () => {});
+        client.on('message', (data, binary) => {
+          // Clients that do not read would fill the memory.
+          client.pause();
+          client.send(data, { binary }, () => client.resume());
+        });
+      },
+    );
   });
   server.keepAliveTimeout = 120_000;
   await new Promise<void>((resolve, reject) => {

@@ -32,8 +32,13 @@ export async function explainCommand(url: string, flags: ExplainFlags): Promise<
   const loaded = configFromFile(flags.config);
   if (loaded === undefined) return 1;
   const request = { method: methodOf(flags.request), url: absolute(url), clientIp: flags.clientIp };
-  const explanation = explainOffline(loaded.config, { ...request, headers: parseHeaders(flags.header) });
-  await print(flags.json === true ? `${JSON.stringify(explanation, undefined, 2)}\n` : describe(explanation));
+  const explanation = explainOffline(loaded.config, {
+    ...request,
+    headers: parseHeaders(flags.header),
+  });
+  await print(
+    flags.json === true ? `${JSON.stringify(explanation, undefined, 2)}\n` : describe(explanation),
+  );
   return 0;
 }
 
@@ -43,10 +48,18 @@ export async function explainCommand(url: string, flags: ExplainFlags): Promise<
  */
 function explainOffline(config: Config, request: ExplainedRequest): Explanation {
   // An explanation reads no counters.
-  const strategy = new LocalStrategy({ clock: systemClock, maxKeys: 1, telemetry: silentTelemetry });
+  const strategy = new LocalStrategy({
+    clock: systemClock,
+    maxKeys: 1,
+    telemetry: silentTelemetry,
+  });
   const records = new Records(systemClock);
   const callers = new Callers(config, { records, listedKinds: new ListedKinds(records) });
-  const limits = createOfflineLimiter(strategy, systemClock).compile(config.limits.values(), 'none', callers);
+  const limits = createOfflineLimiter(strategy, systemClock).compile(
+    config.limits.values(),
+    'none',
+    callers,
+  );
   const routes = config.routes.map((route) => ({ ...route, limits: limits.set(route.limits) }));
   return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);
 }
@@ -64,7 +77,8 @@ function methodOf(text: string): string {
 function absolute(url: string): string {
   const shown = JSON.stringify(url);
   if (url.startsWith('/')) throw usageError(`${shown} has no host (write http://localhost${url})`);
-  if (/^(?!https?:)[a-z][a-z0-9+.-]*:\/\//i.test(url)) throw usageError(`${shown} is not an http URL`);
+  if (/^(?!https?:)[a-z][a-z0-9+.-]*:\/\//i.test(url))
+    throw usageError(`${shown} is not an http URL`);
   const text = /^https?:\/\//i.test(url) ? url : `http://${url}`;
   if (!URL.canParse(text)) throw usageError(`${shown} is not a URL`);
   return text;
@@ -95,7 +109,10 @@ function describe(explanation: Explanation): string {
   if (route !== undefined && limits.length === 0) lines.push('limits    none');
   for (const limit of limits) {
     const mode = limit.mode === 'shadow' ? ', shadow mode' : '';
-    lines.push('', `limit     ${limit.limit} (${limit.sharing}, on failure ${limit.onFailure}${mode})`);
+    lines.push(
+      '',
+      `limit     ${limit.limit} (${limit.sharing}, on failure ${limit.onFailure}${mode})`,
+    );
     if (!limit.applies) lines.push(`  does not apply: ${limit.reason ?? ''}`);
     if (limit.key !== undefined) lines.push(`  key      ${limit.key}`);
     if (limit.override !== undefined) lines.push(`  override ${limit.override}`);

@@ -9,7 +9,10 @@ export const DEFAULT_FILE = 'sluice.yaml';
  * it exists.
  * @throws SluiceError SLUICE_USAGE if both name a file, or if the name is empty
  */
-export function findConfigFile(argument: string | undefined, configFlag: string | undefined): string | undefined {
+export function findConfigFile(
+  argument: string | undefined,
+  configFlag: string | undefined,
+): string | undefined {
   if (argument !== undefined && configFlag !== undefined) {
     throw usageError(`two configuration files: ${argument} and --config ${configFlag} (give one)`);
   }

@@ -50,7 +50,9 @@ export async function runProgram(program: Command, exit: (code: number) => never
 function checkCommandName(program: Command, word: string | undefined): void {
   const names = program.commands.map((command) => command.name());
   if (word === undefined || word.startsWith('-') || names.includes(word)) return;
-  const hint = word.includes('://') ? 'to protect a service, use --upstream' : didYouMean(word, names);
+  const hint = word.includes('://')
+    ? 'to protect a service, use --upstream'
+    : didYouMean(word, names);
   throw usageError(`unknown command ${JSON.stringify(word)} (${hint})`);
 }
 
@@ -68,7 +70,9 @@ export async function print(text: string): Promise<void> {
     process.stdout.write(text, resolve);
   });
   if (error instanceof Error && !('code' in error && error.code === 'EPIPE')) {
-    throw new SluiceError('SLUICE_OUTPUT', `cannot write to standard output: ${reasonOf(error)}`, { cause: error });
+    throw new SluiceError('SLUICE_OUTPUT', `cannot write to standard output: ${reasonOf(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -99,7 +103,8 @@ export function listenForSignals(clock: Clock, onHangup: () => void) {
   process.on('SIGHUP', onHangup);
   const { ppid } = process;
   // `npx sluice` passes signals only to the shell that it has started, and some shells, such as dash, end without passing them on.
-  if (isNpmShell(ppid)) clock.every(SHELL_CHECK_MS, () => process.ppid === ppid || stop.resolve('SIGTERM'));
+  if (isNpmShell(ppid))
+    clock.every(SHELL_CHECK_MS, () => process.ppid === ppid || stop.resolve('SIGTERM'));
   return { stop: stop.promise, stopNow: stopNow.promise };
 }
 
@@ -107,5 +112,9 @@ export function listenForSignals(clock: Clock, onHangup: () => void) {
 function isNpmShell(pid: number): boolean {
   const script = process.env['npm_lifecycle_script'];
   const file = `/proc/${pid}/cmdline`;
-  return script !== undefined && existsSync(file) && readFileSync(file, 'utf8').startsWith(`sh\0-c\0${script}`);
+  return (
+    script !== undefined &&
+    existsSync(file) &&
+    readFileSync(file, 'utf8').startsWith(`sh\0-c\0${script}`)
+  );
 }

@@ -30,11 +30,13 @@ const MAX_HOSTS = 1_000;
  * @throws SluiceError SLUICE_USAGE if a flag is wrong, a log cannot be read, or no log has a request
  */
 export async function replayCommand(flags: ReplayFlags): Promise<number> {
-  const hosts = flags.hosts === undefined ? undefined : parseWhole('--hosts', flags.hosts, 2, MAX_HOSTS);
+  const hosts =
+    flags.hosts === undefined ? undefined : parseWhole('--hosts', flags.hosts, 2, MAX_HOSTS);
   const seed = parseWhole('--seed', flags.seed, 0, 2 ** 31 - 1);
   const spread = parseSpread(flags.spread);
   const { limit, log: logs } = flags;
-  if (logs.length === 0) throw usageError('no access log: name at least one file, or - for standard input');
+  if (logs.length === 0)
+    throw usageError('no access log: name at least one file, or - for standard input');
   if (logs.filter((file) => file === '-').length > 1) {
     throw usageError('- may be given only once');
   }
@@ -52,14 +54,18 @@ export async function replayCommand(flags: ReplayFlags): Promise<number> {
     fleet: hosts === undefined ? undefined : { hosts, spread },
     progress: progressLines('replay', systemClock, process.stderr),
   });
-  await print(flags.json === true ? `${JSON.stringify(result, undefined, 2)}\n` : replayText(result));
+  await print(
+    flags.json === true ? `${JSON.stringify(result, undefined, 2)}\n` : replayText(result),
+  );
   return 0;
 }
 
 function fromFileOrLimit({ config: file, limit }: ReplayFlags): NamedConfig | undefined {
   if (limit === undefined) {
     if (file !== undefined) return fromFile(file);
-    throw usageError('no limit: add --limit, for example --limit 100/1m, or --config with a configuration file');
+    throw usageError(
+      'no limit: add --limit, for example --limit 100/1m, or --config with a configuration file',
+    );
   }
   if (file !== undefined) {
     throw usageError(`--limit cannot be combined with a configuration file (set it in ${file})`);
@@ -87,6 +93,7 @@ function parseSpread(text: string): Spread {
 
 function parseHost(text: string): string {
   const host = normalizeHost(text);
-  if (host === undefined || host === '') throw usageError(`--host ${JSON.stringify(text)} is not a valid host`);
+  if (host === undefined || host === '')
+    throw usageError(`--host ${JSON.stringify(text)} is not a valid host`);
   return host;
 }

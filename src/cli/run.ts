@@ -54,14 +54,19 @@ const FLAGS_WITH_FILE: readonly string[] = ['config', 'listen', 'admin', 'logLev
  * Runs until SIGTERM or SIGINT. Returns the exit code. Prints errors in the configuration, one per line.
  * @throws SluiceError SLUICE_USAGE if arguments contradict each other
  */
-export async function runCommand(argument: string | undefined, flags: RunFlags, version: string): Promise<number> {
+export async function runCommand(
+  argument: string | undefined,
+  flags: RunFlags,
+  version: string,
+): Promise<number> {
   const usesOnlyFlags = hasPurpose(flags) && (argument ?? flags.config) === undefined;
   const file = usesOnlyFlags ? undefined : findConfigFile(argument, flags.config);
   const demo = file === undefined && !hasPurpose(flags) ? await startDemoUpstream() : undefined;
   const token = flags.ratelimit && { SLUICE_ADMIN_TOKEN: systemRandom.hex(16) };
   const env = { ...token, ...process.env, ...(demo && { SLUICE_DEMO_UPSTREAM: demo.origin }) };
   const loaded = file === undefined ? fromFlags({ ...flags, env }) : fromFile(file, flags);
-  if (loaded !== undefined) return serve(loaded, flags.logLevel ?? loaded.config.log.level, version, demo);
+  if (loaded !== undefined)
+    return serve(loaded, flags.logLevel ?? loaded.config.log.level, version, demo);
   await demo?.close();
   return file === undefined ? 2 : 1;
 }
@@ -102,7 +107,11 @@ function fromFile(file: string, flags: RunFlags): Loaded | undefined {
  * Returns the address of a flag, or undefined if the flag is not given.
  * @throws SluiceError SLUICE_USAGE if the text is not an address
  */
-function parseAddressFlag(flag: string, text: string | undefined, read: typeof readAddress): Address | undefined {
+function parseAddressFlag(
+  flag: string,
+  text: string | undefined,
+  read: typeof readAddress,
+): Address | undefined {
   if (text === undefined) return undefined;
   const reading = read(text);
   if ('value' in reading) return reading.value;
@@ -145,7 +154,9 @@ async function serve(
     if (watcher) await watcher.start();
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);
     // Standard output is for the log only, so that tools such as jq can parse each line.
-    process.stderr.write(`sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`);
+    process.stderr.write(
+      `sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`,
+    );
     if (demo !== undefined) process.stderr.write(`${demoHint(url, config)}\n`);
     const signal = await signals.stop;
     logger.info({ signal }, 'shutting down, finishing requests in flight');
@@ -166,7 +177,9 @@ async function serve(
 }
 
 function urlOf(scheme: 'http' | 'https', address: Address): string {
-  return socketPath(address.host) === undefined ? `${scheme}://${formatAddress(address)}` : address.host;
+  return socketPath(address.host) === undefined
+    ? `${scheme}://${formatAddress(address)}`
+    : address.host;
 }
 
 function demoHint(url: string, { limits }: Config): string {
@@ -174,7 +187,8 @@ function demoHint(url: string, { limits }: Config): string {
   const target = url.replace(/^unix:(.*)/, '--unix-socket $1 http://localhost');
   const count = Math.min(...rates.map((rate) => rate.count));
   const { npm_lifecycle_event: started } = process.env;
-  const command = started === 'npx' ? 'npx sluice-gateway' : started ? `npm run ${started} --` : 'sluice';
+  const command =
+    started === 'npx' ? 'npx sluice-gateway' : started ? `npm run ${started} --` : 'sluice';
   return [
     `demo: an echo service with the limit ${rates.map(formatRate).join(', ')}. Try:`,
     `  for i in $(seq ${count + 2}); do curl ${url.startsWith('https:') ? '-k ' : ''}-s -o /dev/null -w '%{http_code}\\n' ${target}/; done`,

@@ -17,12 +17,25 @@ const MIN_CLIENTS = 20;
  * Prints what each limit would have throttled. Returns the exit code: 2 if `--trusted-proxies` has errors.
  * @throws SluiceError SLUICE_USAGE if a log cannot be read, or the logs are too short or have too few clients
  */
-export async function suggestCommand(logs: readonly string[], trustedProxies: string | undefined): Promise<number> {
-  const loaded = configFromFlags({ limit: '1/1m', upstream: 'http://localhost', trustedProxies, env: {} });
+export async function suggestCommand(
+  logs: readonly string[],
+  trustedProxies: string | undefined,
+): Promise<number> {
+  const loaded = configFromFlags({
+    limit: '1/1m',
+    upstream: 'http://localhost',
+    trustedProxies,
+    env: {},
+  });
   if (loaded === undefined) return 2;
   const tried = [...loaded.config.limits.values()].flatMap((limit) =>
     COUNTS.map((count) => {
-      return { ...limit, name: `${count}/1m`, rates: [{ count, windowMs: 60_000 }], mode: 'shadow' as const };
+      return {
+        ...limit,
+        name: `${count}/1m`,
+        rates: [{ count, windowMs: 60_000 }],
+        mode: 'shadow' as const,
+      };
     }),
   );
   const config = {
@@ -38,14 +51,18 @@ export async function suggestCommand(logs: readonly string[], trustedProxies: st
   });
   const seconds = Math.floor((result.untilMs - result.fromMs) / 1_000);
   if (seconds < 60)
-    throw usageError(`a proposal needs a log of at least a minute, better of a busy day; this one has ${seconds} s`);
+    throw usageError(
+      `a proposal needs a log of at least a minute, better of a busy day; this one has ${seconds} s`,
+    );
   const { limits } = result.result;
   const clients = limits[0]?.keys ?? 0;
   if (clients < MIN_CLIENTS) {
-    const hint = 'behind a load balancer, log X-Forwarded-For, and add --trusted-proxies with its addresses';
+    const hint =
+      'behind a load balancer, log X-Forwarded-For, and add --trusted-proxies with its addresses';
     throw usageError(`a proposal needs ${MIN_CLIENTS} clients, but found ${clients} (${hint})`);
   }
-  const proposal = limits.find(({ deniedKeys }) => deniedKeys <= Math.max(1, clients * PART)) ?? limits.at(-1);
+  const proposal =
+    limits.find(({ deniedKeys }) => deniedKeys <= Math.max(1, clients * PART)) ?? limits.at(-1);
   const proxies = trustedProxies === undefined ? '' : ` --trusted-proxies ${trustedProxies}`;
   // Of those that do not throttle any client, only the first.
   const shown = limits.filter((_, i) => limits[i - 1]?.denied !== 0);

@@ -75,7 +75,9 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   }
   await print(plainText(limits, flags));
   if (flags.once === true) return 0;
-  const outputClosed = new Promise<void>((resolve) => process.stdout.once('error', () => resolve()));
+  const outputClosed = new Promise<void>((resolve) =>
+    process.stdout.once('error', () => resolve()),
+  );
   await repeat(intervalMs, outputClosed, async () => {
     try {
       await print(plainText(await fetchTop(url, flags), flags));
@@ -103,7 +105,9 @@ async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop
   const chosen = limits.filter(({ name }) => flags.limit === undefined || name === flags.limit);
   // For an unknown name, the error of the admin API suggests a similar one.
   if (flags.limit !== undefined && chosen.length === 0) await getTop(flags.limit);
-  return Promise.all(chosen.map(async (limit) => ({ limit, top: (await getTop(limit.name)) as Top })));
+  return Promise.all(
+    chosen.map(async (limit) => ({ limit, top: (await getTop(limit.name)) as Top })),
+  );
 }
 
 function plainText(limits: readonly LimitTop[], { json }: TopFlags): string {
@@ -149,19 +153,34 @@ async function showOnScreen(
   }
 }
 
-function frameLines(url: string, limits: readonly LimitTop[], error: string, columns: number, rows: number): string[] {
+function frameLines(
+  url: string,
+  limits: readonly LimitTop[],
+  error: string,
+  columns: number,
+  rows: number,
+): string[] {
   const time = new Date(systemClock.now()).toISOString().slice(11, 19);
-  const head = [`sluice top  ${url}  ${time} UTC  q: quit`, error].map((line) => line.slice(0, columns));
+  const head = [`sluice top  ${url}  ${time} UTC  q: quit`, error].map((line) =>
+    line.slice(0, columns),
+  );
   if (limits.length === 0) return [...head, 'no limits are configured'];
   // Each limit takes three more lines: its description, the column names, and an empty one.
   const keys = Math.max(1, Math.floor((rows - head.length) / limits.length) - 3);
-  return [...head, ...limits.flatMap(({ limit, top }) => [...topLines(limit, top, keys, columns), ''])];
+  return [
+    ...head,
+    ...limits.flatMap(({ limit, top }) => [...topLines(limit, top, keys, columns), '']),
+  ];
 }
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /** Runs `refresh` every `ms` until a signal or `ended`. Rejects if `refresh` does. */
-async function repeat(ms: number, ended: Promise<void>, refresh: () => Promise<void>): Promise<void> {
+async function repeat(
+  ms: number,
+  ended: Promise<void>,
+  refresh: () => Promise<void>,
+): Promise<void> {
   const signaled = Promise.race(SIGNALS.map((signal) => once(process, signal)));
   let isOver = false;
   const over = Promise.race([signaled, ended]).then(() => {
@@ -205,20 +224,28 @@ const EIGHTHS = ['', '▏', '▎', '▍', '▌', '▋', '▊', '▉'];
  * A line that describes the limit, a line of column names, and one for each key, at most `rows` of these.
  * @param columns width of the terminal; undefined: lines are not cut and have no bars
  */
-export function topLines(limit: ShownLimit, top: Top, rows: number, columns: number | undefined): string[] {
+export function topLines(
+  limit: ShownLimit,
+  top: Top,
+  rows: number,
+  columns: number | undefined,
+): string[] {
   const [unit, busiest] = top.used.length > 0 ? ['units', top.used] : ['requests', top.requested];
   const denied = new Map(top.denied.map(({ key, count }) => [key, count]));
   const checked = new Set(busiest.map(({ key }) => key));
   const keys: { readonly key: string; readonly checked?: number; readonly denied: number }[] = [
     ...busiest.map(({ key, count }) => ({ key, checked: count, denied: denied.get(key) ?? 0 })),
-    ...top.denied.filter(({ key }) => !checked.has(key)).map(({ key, count }) => ({ key, denied: count })),
+    ...top.denied
+      .filter(({ key }) => !checked.has(key))
+      .map(({ key, count }) => ({ key, denied: count })),
   ];
   const most = Math.max(1, busiest[0]?.count ?? 0);
   const bar = (part: number): string => (columns === undefined ? '' : `${barOf(part)} `);
   const lines = keys
     .slice(0, rows)
     .map(
-      (each) => `${cell(each.checked)}${cell(each.denied)}  ${bar((each.checked ?? 0) / most)}${printable(each.key)}`,
+      (each) =>
+        `${cell(each.checked)}${cell(each.denied)}  ${bar((each.checked ?? 0) / most)}${printable(each.key)}`,
     );
   const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;
   const body = lines.length === 0 ? ['  no recent requests'] : [names, ...lines];

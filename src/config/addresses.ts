@@ -13,20 +13,27 @@ const HOST = /^[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_])?$/;
 
 /** Parses `host:port` or `[ipv6]:port`. Port 0 selects a free port. */
 export function readAddress(text: string): Reading<Address> {
-  const hint = 'use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 or "[::]:8080" for all interfaces';
-  const invalid = (message: string): Reading<Address> => ({ error: { code: 'bad-address', message, hint } });
+  const hint =
+    'use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 or "[::]:8080" for all interfaces';
+  const invalid = (message: string): Reading<Address> => ({
+    error: { code: 'bad-address', message, hint },
+  });
   const match = /^(?:\[([^\]]*)\]|([^:[\]]*)):(\d{1,6})$/.exec(text);
   if (match === null) return invalid(`"${text}" is not a valid address`);
   const [, v6, name, digits] = match;
   const port = Number(digits);
   if (port > 65_535) return invalid(`port ${port} is out of range; the maximum is 65535`);
   if (v6 !== undefined) {
-    return ipaddr.IPv6.isValid(v6) ? { value: { host: v6, port } } : invalid(`"${v6}" is not an IPv6 address`);
+    return ipaddr.IPv6.isValid(v6)
+      ? { value: { host: v6, port } }
+      : invalid(`"${v6}" is not an IPv6 address`);
   }
   if (name === undefined || name === '') return invalid(`"${text}" has no host`);
   const numeric = /^[0-9.]+$/.test(name);
   const valid = numeric ? ipaddr.IPv4.isValidFourPartDecimal(name) : HOST.test(name);
-  return valid ? { value: { host: name, port } } : invalid(`"${name}" is not an IP address or host name`);
+  return valid
+    ? { value: { host: name, port } }
+    : invalid(`"${name}" is not an IP address or host name`);
 }
 
 /** `unix:` and an absolute path of at most 103 characters, which is what macOS allows. */
@@ -36,7 +43,8 @@ const UNIX_SOCKET = /^unix:\/[^\0]{1,102}$/;
 function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<string> | undefined {
   if (UNIX_SOCKET.test(text)) return { value: text };
   if (!/^(?:unix:|https?:\/\/unix:\/.)/i.test(text)) return undefined;
-  const hint = 'use unix: and an absolute path of at most 103 characters, such as unix:/run/app.sock';
+  const hint =
+    'use unix: and an absolute path of at most 103 characters, such as unix:/run/app.sock';
   return { error: { code, message: `"${text}" is not the address of a Unix socket`, hint } };
 }
 
@@ -74,10 +82,13 @@ export function cannotListen(address: Address, cause: unknown, setting: string):
   const reasons: Readonly<Record<string, string>> = {
     EADDRINUSE: `address in use (another Sluice${others}? ${fix})`,
     EADDRNOTAVAIL: `not an address of this machine (${fix})`,
-    EACCES: 'not permitted (ports below 1024 need a privilege, and Unix sockets an existing, writable folder)',
+    EACCES:
+      'not permitted (ports below 1024 need a privilege, and Unix sockets an existing, writable folder)',
   };
   const reason = reasons[codeOf(cause) ?? ''] ?? reasonOf(cause);
-  return new SluiceError('SLUICE_LISTEN', `cannot listen on ${formatAddress(address)}: ${reason}`, { cause });
+  return new SluiceError('SLUICE_LISTEN', `cannot listen on ${formatAddress(address)}: ${reason}`, {
+    cause,
+  });
 }
 
 /** Parses the `host:port` of a sentinel. */
@@ -88,7 +99,9 @@ export function readNode(text: string): Reading<Address> {
     'error' in reading
       ? `"${withoutCredentials(text)}" is not the address of a sentinel`
       : 'port 0 is not a valid port';
-  return { error: { code: 'bad-node', message, hint: 'use host:port, for example 10.0.0.1:26379' } };
+  return {
+    error: { code: 'bad-node', message, hint: 'use host:port, for example 10.0.0.1:26379' },
+  };
 }
 
 /** Parses `10.0.0.0/8`, `2001:db8::/32` or a single address. Returns a block, or `unix` unchanged. */
@@ -114,16 +127,24 @@ export function readCidr(text: string): Reading<string> {
   if (address instanceof ipaddr.IPv6 && address.isIPv4MappedAddress()) {
     return invalid(`"${text}" is an IPv4 address written as IPv6`, 'use the IPv4 notation');
   }
-  const network = (v4 ? ipaddr.IPv4 : ipaddr.IPv6).networkAddressFromCIDR(`${base}/${length}`).toString();
+  const network = (v4 ? ipaddr.IPv4 : ipaddr.IPv6)
+    .networkAddressFromCIDR(`${base}/${length}`)
+    .toString();
   if (network !== address.toString()) {
-    return invalid(`"${text}" has host bits set`, `use ${network}/${length} for the block, or ${base} for the address`);
+    return invalid(
+      `"${text}" has host bits set`,
+      `use ${network}/${length} for the block, or ${base} for the address`,
+    );
   }
   return { value: `${network}/${length}` };
 }
 
 /** Parses `http://host:port` or `https://host:port`, without a path, or `unix:/run/app.sock`. */
 export function readServer(text: string): Reading<string> {
-  const invalid = (message: string, hint = 'use http://host:port, https:// or unix:/path'): Reading<string> => ({
+  const invalid = (
+    message: string,
+    hint = 'use http://host:port, https:// or unix:/path',
+  ): Reading<string> => ({
     error: { code: 'bad-server', message, hint },
   });
   const socket = readSocket(text, 'bad-server');
@@ -131,15 +152,25 @@ export function readServer(text: string): Reading<string> {
   const shown = `"${withoutCredentials(text)}"`;
   if (!/^https?:\/\//i.test(text)) {
     const bare = /^[A-Za-z0-9_.-]+(?::\d+)?$/.test(text);
-    return invalid(`${shown} must start with http:// or https://`, bare ? `did you mean http://${text}?` : undefined);
+    return invalid(
+      `${shown} must start with http:// or https://`,
+      bare ? `did you mean http://${text}?` : undefined,
+    );
   }
   const url = URL.parse(text);
-  if (url === null || url.hostname === '' || /\s/.test(text)) return invalid(`${shown} is not a URL`);
+  if (url === null || url.hostname === '' || /\s/.test(text))
+    return invalid(`${shown} is not a URL`);
   if (url.username !== '' || url.password !== '') {
-    return invalid(`${shown} has credentials`, 'remove them; credentials are not supported in upstream URLs');
+    return invalid(
+      `${shown} has credentials`,
+      'remove them; credentials are not supported in upstream URLs',
+    );
   }
   if (url.pathname !== '/' || url.search !== '' || url.hash !== '') {
-    return invalid(`${shown} has a path`, `write ${url.origin}; the path of the request is forwarded`);
+    return invalid(
+      `${shown} has a path`,
+      `write ${url.origin}; the path of the request is forwarded`,
+    );
   }
   if (url.port === '0') return invalid(`${shown} has port 0`);
   return { value: url.origin };
@@ -147,7 +178,10 @@ export function readServer(text: string): Reading<string> {
 
 /** Parses the `http://host[:port]` or `https://host[:port]` of an etcd member. The result has a port. */
 export function readEtcdUrl(text: string): Reading<string> {
-  const invalid = (message: string, hint = 'use http://host:2379, or https://host:2379 for TLS'): Reading<string> => ({
+  const invalid = (
+    message: string,
+    hint = 'use http://host:2379, or https://host:2379 for TLS',
+  ): Reading<string> => ({
     error: { code: 'bad-etcd-url', message, hint },
   });
   const shown = `"${withoutCredentials(text)}"`;
@@ -158,7 +192,8 @@ export function readEtcdUrl(text: string): Reading<string> {
   if (url.username !== '' || url.password !== '') {
     return invalid(`${shown} has credentials`, 'use etcd.username and etcd.password');
   }
-  if (url.pathname !== '/' || url.search !== '' || url.hash !== '') return invalid(`${shown} has a path`);
+  if (url.pathname !== '/' || url.search !== '' || url.hash !== '')
+    return invalid(`${shown} has a path`);
   if (url.port === '0') return invalid(`${shown} has port 0`);
   // URL omits the default port of the scheme, even if it was written.
   const implied = /:(?:80|443)\/?$/.exec(text)?.[0].replace('/', '');
@@ -175,13 +210,20 @@ export function readCollectorUrl(text: string): Reading<string> {
   if (url === null || !/^https?:$/.test(url.protocol) || url.hostname === '' || /\s/.test(text)) {
     return invalid(`${shown} is not the URL of a collector`);
   }
-  if (url.username !== '' || url.password !== '') return invalid(`${shown} has credentials`, 'use tracing.headers');
+  if (url.username !== '' || url.password !== '')
+    return invalid(`${shown} has credentials`, 'use tracing.headers');
   if (url.search !== '' || url.hash !== '')
-    return invalid('the URL of the collector must not have a query or fragment', 'put an API key into tracing.headers');
+    return invalid(
+      'the URL of the collector must not have a query or fragment',
+      'put an API key into tracing.headers',
+    );
   if (url.port === '0') return invalid(`${shown} has port 0`);
   const path = url.pathname.replace(/\/+$/, '');
   if (path.endsWith('/v1/traces'))
-    return invalid(`${shown} must not end in /v1/traces`, 'remove /v1/traces, which is appended automatically');
+    return invalid(
+      `${shown} must not end in /v1/traces`,
+      'remove /v1/traces, which is appended automatically',
+    );
   return { value: url.origin + path };
 }
 
@@ -197,7 +239,8 @@ export function readDnsName(text: string): Reading<DnsName> {
   const [, name = '', digits] = match ?? [];
   const port = digits === undefined ? undefined : Number(digits);
   const valid = HOST.test(name.replace(/\.$/, '')) && !/^[0-9.]+$/.test(name);
-  if (valid && (port === undefined || (port > 0 && port <= 65_535))) return { value: { name, port } };
+  if (valid && (port === undefined || (port > 0 && port <= 65_535)))
+    return { value: { name, port } };
   const hint = 'use a name with the addresses of all instances, or name:port';
   return { error: { code: 'bad-dns-name', message: `"${text}" is not a DNS name`, hint } };
 }
@@ -250,7 +293,8 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
   ): Reading<RedisUrl> => ({
     error: { code: 'bad-redis-url', message, hint },
   });
-  if (!/^rediss?:\/\//i.test(text)) return invalid('the Redis URL must start with redis:// or rediss://');
+  if (!/^rediss?:\/\//i.test(text))
+    return invalid('the Redis URL must start with redis:// or rediss://');
   const url = URL.parse(text);
   if (url === null || /\s/.test(text)) return invalid('the Redis URL is not a URL');
   if (url.hostname === '') return invalid('the Redis URL has no host');
@@ -261,14 +305,23 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
   const username = decoded(url.username);
   const password = decoded(url.password);
   if (username === undefined || password === undefined) {
-    return invalid('the credentials in the Redis URL have an invalid percent-encoding', 'write %25 for a literal %');
+    return invalid(
+      'the credentials in the Redis URL have an invalid percent-encoding',
+      'write %25 for a literal %',
+    );
   }
   if (username !== '' && password === '') {
-    return invalid('the Redis URL has a user, but no password', 'use redis://user:password@host:6379');
+    return invalid(
+      'the Redis URL has a user, but no password',
+      'use redis://user:password@host:6379',
+    );
   }
   return {
     value: {
-      address: { host: url.hostname.replace(/^\[|\]$/g, ''), port: url.port === '' ? 6379 : Number(url.port) },
+      address: {
+        host: url.hostname.replace(/^\[|\]$/g, ''),
+        port: url.port === '' ? 6379 : Number(url.port),
+      },
       tls: url.protocol === 'rediss:',
       username: username || undefined,
       password: password || undefined,
@@ -283,11 +336,14 @@ function readRedisSocket(text: string): Reading<RedisUrl> {
   // Other clients accept credentials and options here, which must not become part of a path.
   if (!UNIX_SOCKET.test(host) || host.startsWith('unix://') || host.includes('?')) {
     const message = 'the Redis URL is not the address of a Unix socket';
-    const hint = 'use unix:/run/redis.sock, at most 103 characters; set credentials in redis.password';
+    const hint =
+      'use unix:/run/redis.sock, at most 103 characters; set credentials in redis.password';
     return { error: { code: 'bad-redis-url', message, hint } };
   }
   const address = { host, port: 0 };
-  return { value: { address, tls: false, username: undefined, password: undefined, database: undefined } };
+  return {
+    value: { address, tls: false, username: undefined, password: undefined, database: undefined },
+  };
 }
 
 function decoded(text: string): string | undefined {

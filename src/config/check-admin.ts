@@ -13,17 +13,35 @@ export function checkAdmin(subject: Subject): void {
   if (admin.token !== undefined || Object.keys(admin.tokens).length > 0) {
     checkPeerSecret(subject);
   } else {
-    requireLoopback(admin.listen, 'admin/listen', 'the admin listener', 'SLUICE_ADMIN_TOKEN', subject);
+    requireLoopback(
+      admin.listen,
+      'admin/listen',
+      'the admin listener',
+      'SLUICE_ADMIN_TOKEN',
+      subject,
+    );
     checkRoutesToAdmin(subject);
   }
 
   if (forwardAuth !== undefined && (forwardAuth.token ?? admin.token) === undefined) {
-    requireLoopback(forwardAuth.listen, 'forwardAuth/listen', 'forward auth', 'SLUICE_FORWARD_AUTH_TOKEN', subject);
+    requireLoopback(
+      forwardAuth.listen,
+      'forwardAuth/listen',
+      'forward auth',
+      'SLUICE_FORWARD_AUTH_TOKEN',
+      subject,
+    );
   }
 }
 
 /** Reports a listener without a token if other machines can reach it. */
-function requireLoopback(listen: Address, path: string, what: string, variable: string, subject: Subject): void {
+function requireLoopback(
+  listen: Address,
+  path: string,
+  what: string,
+  variable: string,
+  subject: Subject,
+): void {
   if (isLoopback(listen.host)) return;
   const message = `${what} is reachable from other machines, but has no token`;
   const hint = `add token: \${${variable}}, or listen on 127.0.0.1`;

@@ -23,7 +23,11 @@ import type { LimitShape } from './schema.ts';
 export function checkSemantics(subject: Subject): void {
   const { file } = subject;
   if (file.routes.length === 0 && file.rateLimitService === undefined) {
-    reporter(subject, 'missing-key').atValue('', 'the configuration has no routes', 'add routes: list of routes');
+    reporter(subject, 'missing-key').atValue(
+      '',
+      'the configuration has no routes',
+      'add routes: list of routes',
+    );
     return;
   }
   checkListeners(subject);
@@ -56,7 +60,9 @@ export function checkSemantics(subject: Subject): void {
 /** Reports settings that only trusted proxies can use. */
 function checkProxies({ file, places, errors }: Subject): void {
   if (file.trustedProxies.length > 0) return;
-  const plans = [...file.limits.values()].filter(({ plan }) => plan?.some(({ kind }) => kind === 'header'));
+  const plans = [...file.limits.values()].filter(({ plan }) =>
+    plan?.some(({ kind }) => kind === 'header'),
+  );
   const uses = [
     ...(file.server.proxyProtocol ? ['server/proxyProtocol'] : []),
     ...(places.written('clientIpHeader') ? ['clientIpHeader'] : []),
@@ -76,7 +82,11 @@ function checkListeners(subject: Subject): void {
   const { file, places } = subject;
   const { admin, peers, tls, forwardAuth, rateLimitService: service, routes } = file;
   const listen = routes.length === 0 ? undefined : file.listen;
-  const listeners: readonly (readonly [name: string, path: string, address: Address | undefined])[] = [
+  const listeners: readonly (readonly [
+    name: string,
+    path: string,
+    address: Address | undefined,
+  ])[] = [
     ['listen', 'listen', listen],
     ['admin', 'admin/listen', admin.listen],
     // It uses TCP, too.
@@ -84,11 +94,14 @@ function checkListeners(subject: Subject): void {
     ['tls.redirect', 'tls/redirect', tls?.redirect],
     ['forwardAuth', 'forwardAuth/listen', forwardAuth?.listen],
     ['rateLimitService', 'rateLimitService/listen', service?.listen],
-    ...(service?.http ?? []).map((address, i) => ['rateLimitService', `rateLimitService/http/${i}`, address] as const),
+    ...(service?.http ?? []).map(
+      (address, i) => ['rateLimitService', `rateLimitService/http/${i}`, address] as const,
+    ),
   ];
   for (const [i, [name, path, address]] of listeners.entries()) {
     for (const [other, otherPath, otherAddress] of listeners.slice(0, i)) {
-      if (address === undefined || otherAddress === undefined || !conflict(address, otherAddress)) continue;
+      if (address === undefined || otherAddress === undefined || !conflict(address, otherAddress))
+        continue;
       const message = `${other} and ${name} both use port ${address.port}`;
       const at = places.written(path) ? path : otherPath;
       reporter(subject, 'same-port').atValue(at, message, 'use another port for one of them');
@@ -110,7 +123,8 @@ function checkRateLimitService(subject: Subject): void {
   const block = 'rateLimitService';
   requireBlock('redis', block, block, subject);
   checkListenerTls(`${block}/tls`, service, subject);
-  if (service.xds?.tls !== undefined) checkTlsFiles(`${block}/xds`, service.xds.tls, 'listener-tls', subject);
+  if (service.xds?.tls !== undefined)
+    checkTlsFiles(`${block}/xds`, service.xds.tls, 'listener-tls', subject);
   if (service.config === undefined) return;
   const path = `${block}/config`;
   try {
@@ -127,7 +141,9 @@ function checkRateLimitService(subject: Subject): void {
 /** Whether two listeners cannot use both addresses. */
 function conflict(a: Address, b: Address): boolean {
   if (a.port === 0 || a.port !== b.port) return false;
-  return isWildcard(a.host) || isWildcard(b.host) || canonicalHost(a.host) === canonicalHost(b.host);
+  return (
+    isWildcard(a.host) || isWildcard(b.host) || canonicalHost(a.host) === canonicalHost(b.host)
+  );
 }
 
 function pointsAt(server: string, listen: Address): boolean {
@@ -136,17 +152,26 @@ function pointsAt(server: string, listen: Address): boolean {
   const port = Number(url.port) || (url.protocol === 'https:' ? 443 : 80);
   if (port !== listen.port) return false;
   const host = canonicalHost(url.hostname);
-  return host === canonicalHost(listen.host) || (isWildcard(listen.host) && (isLoopback(host) || isWildcard(host)));
+  return (
+    host === canonicalHost(listen.host) ||
+    (isWildcard(listen.host) && (isLoopback(host) || isWildcard(host)))
+  );
 }
 
 function checkUpstreams(subject: Subject): void {
   for (const [name, { servers, weights = servers, sticky = [] }] of subject.file.upstreams) {
     const path = `upstreams/${name}`;
     checkPresence(sticky, `${path}/sticky`, subject);
-    const late = sticky.find(({ kind }) => kind === 'body' || kind === 'jwt' || kind === 'customer');
+    const late = sticky.find(
+      ({ kind }) => kind === 'body' || kind === 'jwt' || kind === 'customer',
+    );
     if (late !== undefined) {
       const message = `servers cannot be chosen by ${late.kind === 'body' ? 'a field of the body' : late.kind}`;
-      reporter(subject, 'bad-key-part').atValue(`${path}/sticky`, message, 'use ip, a header or a cookie');
+      reporter(subject, 'bad-key-part').atValue(
+        `${path}/sticky`,
+        message,
+        'use ip, a header or a cookie',
+      );
     }
     if (weights.length === servers.length) continue;
     const message = `the numbers of weights (${weights.length}) and servers (${servers.length}) differ`;
@@ -187,7 +212,11 @@ function checkNames(
   for (const name of defined) {
     if (used.has(name)) continue;
     const message = `${noun} "${name}" is not used by any route`;
-    reporter(subject, `unused-${noun}`).atKey(`${section}/${name}`, message, 'add it to a route, or remove it');
+    reporter(subject, `unused-${noun}`).atKey(
+      `${section}/${name}`,
+      message,
+      'add it to a route, or remove it',
+    );
   }
 }
 
@@ -232,7 +261,9 @@ function checkRoutes({ file, places, errors, warnings }: Subject): void {
     // If routes differ only in spelling, each gets the requests with its exact spelling.
     const loosely = loose.covering(host, loosePattern(pattern)).filter((other) => other !== alike);
     const covered = covering(methods, [...exactly, ...loosely.map(({ first }) => first)]);
-    const respelled = alike.routes.find((other) => isRespelled(other, checked) && shareMethod(other, checked));
+    const respelled = alike.routes.find(
+      (other) => isRespelled(other, checked) && shareMethod(other, checked),
+    );
     if (covered !== undefined) {
       errors.add(at, path, {
         code: 'shadowed-route',
@@ -292,9 +323,12 @@ function covering(
  */
 function checkInventedKeys({ file, places, warnings }: Subject): void {
   for (const { limits } of file.routes) {
-    const enforced = limits.map(({ name }) => name).filter((name) => file.limits.get(name)?.mode === 'enforce');
+    const enforced = limits
+      .map(({ name }) => name)
+      .filter((name) => file.limits.get(name)?.mode === 'enforce');
     const [first] = enforced;
-    if (first === undefined || !enforced.every((name) => isChosenByClient(file.limits.get(name)))) continue;
+    if (first === undefined || !enforced.every((name) => isChosenByClient(file.limits.get(name))))
+      continue;
     const path = `limits/${first}/key`;
     const names = file.limits
       .get(first)
@@ -304,7 +338,9 @@ function checkInventedKeys({ file, places, warnings }: Subject): void {
     warnings.add(places.valueAt(path), path, {
       code: 'made-up-keys',
       message: 'clients can evade this limit: each invented key gets a new quota',
-      hint: address ? `use key: ip, with clientIpHeader: ${address}` : 'add a limit with key: ip to the same route',
+      hint: address
+        ? `use key: ip, with clientIpHeader: ${address}`
+        : 'add a limit with key: ip to the same route',
     });
   }
 }

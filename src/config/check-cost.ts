@@ -7,18 +7,33 @@ import type { LimitShape } from './schema.ts';
 
 export function checkCosts({ file, places, errors, warnings }: Subject): void {
   const { limits, routes, trustedProxies, forwardAuth } = file;
-  const add = (list: ConfigErrorList, at: string, code: string, message: string, hint: string): void =>
-    list.add(places.valueAt(at), at, { code, message, hint });
+  const add = (
+    list: ConfigErrorList,
+    at: string,
+    code: string,
+    message: string,
+    hint: string,
+  ): void => list.add(places.valueAt(at), at, { code, message, hint });
   /** For each limit with a cost of the response, where that is written. */
   const late = new Map<string, string>();
-  const check = (name: string, at: string, { request, response, llmTokens }: LimitShape['cost']): void => {
+  const check = (
+    name: string,
+    at: string,
+    { request, response, llmTokens }: LimitShape['cost'],
+  ): void => {
     const { algorithm, reserve } = limits.get(name) ?? {};
     if ((response ?? llmTokens) !== undefined) late.set(name, at);
     if (algorithm === 'concurrency' && (request ?? 1) !== 1) {
       const hint = 'every request holds one permit; remove cost';
       add(errors, at, 'concurrency-cost', 'a concurrency limit cannot have a cost', hint);
     } else if (llmTokens !== undefined && (request ?? response) !== undefined) {
-      add(errors, at, 'one-of', 'llm-tokens cannot be combined with other costs', 'remove one of them');
+      add(
+        errors,
+        at,
+        'one-of',
+        'llm-tokens cannot be combined with other costs',
+        'remove one of them',
+      );
     } else if (reserve === 'max' && response !== undefined) {
       const hint = 'remove reserve: max; only llm-tokens have a maximum';
       add(errors, at, 'idle-reserve', 'the maximum of this cost is unknown', hint);
@@ -48,7 +63,8 @@ export function checkCosts({ file, places, errors, warnings }: Subject): void {
       const message = `${algorithm} cannot correct a charge after the response`;
       add(errors, lateAt, 'other-algorithm', message, 'use algorithm: sliding-window');
     }
-    const unseenAt = lateAt ?? (key.flat().some(({ kind }) => kind === 'body') ? `${path}/key` : undefined);
+    const unseenAt =
+      lateAt ?? (key.flat().some(({ kind }) => kind === 'body') ? `${path}/key` : undefined);
     if (forwardAuth === undefined || unseenAt === undefined) continue;
     const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
     const hint = 'send these requests through Sluice, or add a limit that it can apply';

@@ -19,7 +19,11 @@ export function checkCustomers(subject: Subject): void {
     checkPresence([source], path, subject);
     const message = `${value} blocks all clients`;
     if (source.kind === 'ip' && value.endsWith('/0'))
-      subject.warnings.add(subject.places.valueAt(path), path, { code: 'blocked-all', message, hint: 'remove it' });
+      subject.warnings.add(subject.places.valueAt(path), path, {
+        code: 'blocked-all',
+        message,
+        hint: 'remove it',
+      });
   }
   for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, subject);
   const isUnclear = customersOf(subject.file) === undefined;
@@ -27,12 +31,20 @@ export function checkCustomers(subject: Subject): void {
     const path = `limits/${name}`;
     if (isUnclear && (plans.size > 0 || key.flat().some(({ kind }) => kind === 'customer'))) {
       const hint = 'set it, for example customers: jwt:sub';
-      reporter(subject, 'no-customers').atKey(path, 'it is unclear what identifies a customer', hint);
+      reporter(subject, 'no-customers').atKey(
+        path,
+        'it is unclear what identifies a customer',
+        hint,
+      );
     }
     checkPresence(plan, `${path}/plan`, subject);
     if (plan.every(({ kind }) => kind === 'jwt' || kind === 'header')) continue;
     const hint = 'use jwt:<claim>, or header:<name> of a trusted proxy';
-    reporter(subject, 'bad-key-part').atValue(`${path}/plan`, 'clients could choose their plan', hint);
+    reporter(subject, 'bad-key-part').atValue(
+      `${path}/plan`,
+      'clients could choose their plan',
+      hint,
+    );
   }
 }
 
@@ -44,7 +56,8 @@ function checkJwksUrl({ file, places, warnings }: Subject): void {
 
   warnings.add(places.valueAt('jwt/jwks'), 'jwt/jwks', {
     code: 'jwks-without-tls',
-    message: 'jwks uses http://, so anyone on the network path can replace the keys and forge tokens',
+    message:
+      'jwks uses http://, so anyone on the network path can replace the keys and forge tokens',
     hint: 'use https://',
   });
 }
@@ -62,7 +75,8 @@ function checkExemption({ source, value }: ClientPattern, path: string, subject:
     warn(`${value} exempts all clients`, 'remove it');
   }
 
-  const isSentByClient = source.kind === 'header' || source.kind === 'query' || source.kind === 'cookie';
+  const isSentByClient =
+    source.kind === 'header' || source.kind === 'query' || source.kind === 'cookie';
   if (!isSentByClient || CREDENTIAL_NAMES.includes(source.name)) return;
 
   const field = `${source.kind}:${source.name}`;
@@ -89,19 +103,26 @@ export function checkLowerLimits({ file, places, warnings }: Subject): void {
       ...[...limit.plans].map(([name, plan]) => [`plans/${name}`, plan] as const),
     ];
     if (numbers.length === 0 || limit.mode === 'shadow') continue;
-    const routes = file.routes.filter(({ limits }) => limits.some(({ name }) => name === limit.name));
+    const routes = file.routes.filter(({ limits }) =>
+      limits.some(({ name }) => name === limit.name),
+    );
     for (const name of new Set(routes.flatMap(({ limits }) => limits.map(({ name }) => name)))) {
       const other = file.limits.get(name);
       if (other === undefined || !appliesToAll(other, limit)) continue;
       for (const [at, { unlimited, rates = [] }] of numbers) {
         const lower = other.rates?.find(
           ({ count, windowMs }) =>
-            unlimited || rates.some((rate) => count * Math.max(1, rate.windowMs / windowMs) < rate.count),
+            unlimited ||
+            rates.some((rate) => count * Math.max(1, rate.windowMs / windowMs) < rate.count),
         );
         if (lower === undefined) continue;
         const path = `limits/${limit.name}/${at}`;
         const message = `limit "${name}" allows these clients only ${formatRate(lower)}`;
-        warnings.add(places.keyAt(path), path, { code: 'lower-limit', message, hint: 'raise it, or add plans to it' });
+        warnings.add(places.keyAt(path), path, {
+          code: 'lower-limit',
+          message,
+          hint: 'raise it, or add plans to it',
+        });
       }
     }
   }
@@ -110,5 +131,8 @@ export function checkLowerLimits({ file, places, warnings }: Subject): void {
 /** Whether the limit has one counter for all requests of a client, and no other rates for some clients. */
 function appliesToAll(other: LimitShape, { key }: LimitShape): boolean {
   if (other.mode === 'shadow' || other.overrides.length > 0 || other.plans.size > 0) return false;
-  return isDeepStrictEqual(other.key, key) || other.key.flat().every(({ kind }) => kind === 'ip' || kind === 'global');
+  return (
+    isDeepStrictEqual(other.key, key) ||
+    other.key.flat().every(({ kind }) => kind === 'ip' || kind === 'global')
+  );
 }

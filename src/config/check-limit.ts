@@ -38,7 +38,8 @@ class LimitCheck {
     this.#checkCalendar();
     if (this.#takes('rate') && rates !== undefined) this.#checkNumbers('', rates, burst);
     for (const [name, plan] of plans) this.#checkOverride(plan, `plans/${name}`);
-    for (const [i, override] of overrides.entries()) this.#checkOverride(override, `overrides/${i}`);
+    for (const [i, override] of overrides.entries())
+      this.#checkOverride(override, `overrides/${i}`);
     this.#checkReach();
     this.#checkAddresses();
     if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
@@ -67,15 +68,22 @@ class LimitCheck {
       const at = this.#written(`key/${i}`) ? `key/${i}` : 'key';
       if (key.length > 1 && part.length === 1 && part[0]?.kind === 'global') {
         const hint = 'remove global, or the other parts';
-        this.#report(at, 'global-joined', 'global has no effect in combination with other parts', hint);
+        this.#report(
+          at,
+          'global-joined',
+          'global has no effect in combination with other parts',
+          hint,
+        );
       }
       this.#checkAlternatives(part, at);
       const spelling = formatPart(part);
-      if (seen.has(spelling)) this.#report(at, 'duplicate-part', `${spelling} is already in the key`, 'remove it');
+      if (seen.has(spelling))
+        this.#report(at, 'duplicate-part', `${spelling} is already in the key`, 'remove it');
       seen.add(spelling);
     }
     if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
-      const hint = 'only headers, cookies, query parameters, fields of the body and certificates can be missing';
+      const hint =
+        'only headers, cookies, query parameters, fields of the body and certificates can be missing';
       const message = 'whenMissing: deny has no effect: this key is always present';
       this.#report('whenMissing', 'never-missing', message, hint);
     }
@@ -112,9 +120,15 @@ class LimitCheck {
     if (this.#takes('rate')) {
       // With max, the algorithm was probably meant to be concurrency, which is already reported.
       if (rates === undefined && max === undefined) {
-        this.#report('', 'missing-rate', `a ${algorithm} limit requires a rate`, 'for example rate: 100/1m');
+        this.#report(
+          '',
+          'missing-rate',
+          `a ${algorithm} limit requires a rate`,
+          'for example rate: 100/1m',
+        );
       }
-      if (this.#takes('burst') && burst !== undefined && (rates?.length ?? 0) > 1) this.#burstWithRates('burst');
+      if (this.#takes('burst') && burst !== undefined && (rates?.length ?? 0) > 1)
+        this.#burstWithRates('burst');
     } else if (rates !== undefined) {
       const hint = 'concurrency counts requests in progress: set max, or use another algorithm';
       this.#report('rate', 'other-algorithm', `rate is not supported by ${algorithm}`, hint);
@@ -126,19 +140,28 @@ class LimitCheck {
   /** Checks the rates that follow the calendar, and whether the limit supports them. */
   #checkCalendar(): void {
     const { algorithm, calendar, plans, overrides } = this.#limit;
-    const all = [this.#limit, ...plans.values(), ...overrides].flatMap((numbers) => numbers.rates ?? []);
+    const all = [this.#limit, ...plans.values(), ...overrides].flatMap(
+      (numbers) => numbers.rates ?? [],
+    );
     const wrong = calendar && all.find((rate) => withCalendar(rate) === undefined);
     const sharing = sharingOf(this.#limit, this.#subject.file);
     const report = (message: string, hint: string): void =>
       this.#report(calendar ? 'calendar' : 'rate', 'bad-calendar', message, hint);
     if (wrong !== undefined) {
-      report(`${formatRate(wrong)} does not fit the calendar`, 'use 1d, 1w or 1mo, or a window below one day');
+      report(
+        `${formatRate(wrong)} does not fit the calendar`,
+        'use 1d, 1w or 1mo, or a window below one day',
+      );
     } else if (all.every((rate) => datedRate(rate, this.#limit).calendar === undefined)) {
-      if (calendar) report('calendar has no effect', 'it applies to rates per 1d, 1w or 1mo; remove it');
+      if (calendar)
+        report('calendar has no effect', 'it applies to rates per 1d, 1w or 1mo; remove it');
     } else if (algorithm === 'token-bucket') {
       report('token-bucket does not support the calendar', 'use algorithm: fixed-window');
     } else if (isReplicated(sharing)) {
-      report(`sharing: ${sharing} does not support the calendar`, 'use sharing: redis or random-leaders');
+      report(
+        `sharing: ${sharing} does not support the calendar`,
+        'use sharing: redis or random-leaders',
+      );
     }
   }
 
@@ -154,7 +177,12 @@ class LimitCheck {
     const leasable = ALGORITHM_NAMES.filter((name) => 'bucketMs' in ALGORITHMS[name]);
     if (!leasable.includes(algorithm)) {
       const hint = `lease: auto belongs to ${leasable.join(' and ')}; remove it`;
-      this.#report('lease', 'other-algorithm', `lease: auto is not supported by ${algorithm}`, hint);
+      this.#report(
+        'lease',
+        'other-algorithm',
+        `lease: auto is not supported by ${algorithm}`,
+        hint,
+      );
     } else if (!SHARINGS[sharingOf(this.#limit, this.#subject.file)].isRemote) {
       const hint = 'remove it, or share the limit through Redis or leaders';
       this.#report(
@@ -178,13 +206,18 @@ class LimitCheck {
   #checkNumbers(override: string, rates: readonly Rate[], burst: number | undefined): void {
     const prefix = override === '' ? '' : `${override}/`;
     const at = (i: number): string =>
-      [`${prefix}rate/${i}`, `${prefix}rate`, `${prefix}burst`].find((key) => this.#written(key)) ?? override;
+      [`${prefix}rate/${i}`, `${prefix}rate`, `${prefix}burst`].find((key) => this.#written(key)) ??
+      override;
     // Several rates with a burst are an error already.
     const numbers = { ...this.#limit, rates, burst: rates.length > 1 ? undefined : burst, max: 1 };
-    const policies = ALGORITHMS[this.#limit.algorithm].policies(numbers).map((policy, i): Policy => {
-      const { count, windowMs, calendar } = datedRate(rates[i] as Rate, this.#limit);
-      return calendar === undefined ? policy : { algorithm: 'calendar-window', limit: count, windowMs, end: 0 };
-    });
+    const policies = ALGORITHMS[this.#limit.algorithm]
+      .policies(numbers)
+      .map((policy, i): Policy => {
+        const { count, windowMs, calendar } = datedRate(rates[i] as Rate, this.#limit);
+        return calendar === undefined
+          ? policy
+          : { algorithm: 'calendar-window', limit: count, windowMs, end: 0 };
+      });
     const counted = policies.filter((policy) => 'windowMs' in policy);
     let costly = false;
     for (const [i, policy] of counted.entries()) {
@@ -205,21 +238,35 @@ class LimitCheck {
     // Reported at the override, unless the limit itself is too low.
     const where = override || (this.#written('cost') ? 'cost' : 'burst');
     const hint = `the cost is ${cost}; lower it, or raise the limit`;
-    this.#report(where, 'cost-too-high', `every request would be denied: its cost exceeds ${setting}`, hint);
+    this.#report(
+      where,
+      'cost-too-high',
+      `every request would be denied: its cost exceeds ${setting}`,
+      hint,
+    );
     return true;
   }
 
   /** Reports only rates that have no effect for any sequence of requests. */
-  #checkRatesAgainstEachOther(policies: readonly WindowedPolicy[], at: (i: number) => string): void {
+  #checkRatesAgainstEachOther(
+    policies: readonly WindowedPolicy[],
+    at: (i: number) => string,
+  ): void {
     for (const [i, policy] of policies.entries()) {
       const rate = rateOf(policy);
       if (policies.slice(0, i).some((other) => other.windowMs === policy.windowMs)) {
         const hint = 'keep the lower one';
-        this.#report(at(i), 'same-window', `there is already a rate with the window of ${rate}`, hint);
+        this.#report(
+          at(i),
+          'same-window',
+          `there is already a rate with the window of ${rate}`,
+          hint,
+        );
         continue;
       }
       const strict = policies.find(
-        (other) => other.windowMs !== policy.windowMs && algorithmOf(policy).isRedundant(policy, other),
+        (other) =>
+          other.windowMs !== policy.windowMs && algorithmOf(policy).isRedundant(policy, other),
       );
       if (strict === undefined) continue;
       const message = `${rate} has no effect: ${rateOf(strict)} always denies first`;
@@ -231,11 +278,23 @@ class LimitCheck {
   #checkOverride(override: PlanShape | OverrideShape, at: string): void {
     const { algorithm, rates: ownRates = [], burst: ownBurst } = this.#limit;
     const { rates, burst, max, unlimited, deny } = override;
-    const number = rates ? 'rate' : burst !== undefined ? 'burst' : max !== undefined ? 'max' : undefined;
-    const foreign = [number, burst !== undefined && 'burst'].find((key) => key && !this.#takes(key)) || undefined;
+    const number = rates
+      ? 'rate'
+      : burst !== undefined
+        ? 'burst'
+        : max !== undefined
+          ? 'max'
+          : undefined;
+    const foreign =
+      [number, burst !== undefined && 'burst'].find((key) => key && !this.#takes(key)) || undefined;
     const whole = deny ? 'deny' : unlimited ? 'unlimited' : undefined;
     if (deny && unlimited) {
-      this.#report(`${at}/deny`, 'unlimited-numbers', 'deny and unlimited contradict each other', 'remove one');
+      this.#report(
+        `${at}/deny`,
+        'unlimited-numbers',
+        'deny and unlimited contradict each other',
+        'remove one',
+      );
     } else if (number === undefined && whole === undefined) {
       // The plan has the numbers of the limit.
       if ('name' in override) return;
@@ -247,7 +306,12 @@ class LimitCheck {
     } else if (foreign !== undefined) {
       const owner = ALGORITHM_NAMES.find((name) => ALGORITHMS[name].settings.includes(foreign));
       const hint = `${foreign} belongs to ${owner ?? 'the other algorithms'}`;
-      this.#report(`${at}/${foreign}`, 'other-algorithm', `${foreign} is not supported by ${algorithm}`, hint);
+      this.#report(
+        `${at}/${foreign}`,
+        'other-algorithm',
+        `${foreign} is not supported by ${algorithm}`,
+        hint,
+      );
     } else if (burst !== undefined && (rates ?? ownRates).length > 1) {
       this.#burstWithRates(`${at}/burst`);
     } else if (number !== undefined && this.#takes('rate')) {
@@ -265,16 +329,27 @@ class LimitCheck {
     const patterns: { readonly key: string; readonly index: number }[] = [];
     for (const [index, { key, unlimited }] of this.#limit.overrides.entries()) {
       const at = `overrides/${index}/key`;
-      const hiding = exact.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
+      const hiding =
+        exact.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
       if (hiding !== undefined) {
         const { line } = errors.position(places.valueAt(this.#pathOf(`overrides/${hiding}/key`)));
         const hint = 'the first matching pattern applies; put the more specific one first';
-        this.#report(at, 'hidden-override', `the override in line ${line} matches these keys first`, hint);
+        this.#report(
+          at,
+          'hidden-override',
+          `the override in line ${line} matches these keys first`,
+          hint,
+        );
       } else if (/^\*+$/.test(key)) {
         const message = unlimited
           ? 'this limit has no effect: the override * exempts every key'
           : 'the numbers of the limit have no effect: the override * matches every key';
-        this.#report(at, 'never-denies', message, 'set the numbers in the limit, or narrow the pattern');
+        this.#report(
+          at,
+          'never-denies',
+          message,
+          'set the numbers in the limit, or narrow the pattern',
+        );
       }
       // Only patterns are compared one by one, because a file may have thousands of keys.
       if (key.includes('*')) patterns.push({ key, index });
@@ -287,7 +362,12 @@ class LimitCheck {
     const { key, overrides } = this.#limit;
     for (const [index, override] of overrides.entries()) {
       const report = (why: string, hint: string): void =>
-        this.#report(`overrides/${index}/key`, 'idle-override', `no key matches this override: ${why}`, hint);
+        this.#report(
+          `overrides/${index}/key`,
+          'idle-override',
+          `no key matches this override: ${why}`,
+          hint,
+        );
       const parts = key.length === 1 ? [override.key] : override.key.split(',');
       if (parts.length !== key.length) {
         if (override.key.includes('*') || override.key.startsWith('sha256=')) continue;
@@ -297,18 +377,31 @@ class LimitCheck {
       }
       for (const [i, part] of parts.entries()) {
         const ipAt = key[i]?.findIndex(({ kind }) => kind === 'ip') ?? -1;
-        if (key[i]?.length === 1 && key[i]?.[0]?.kind === 'global' && !compileGlob(part)('global')) {
-          report('all requests have the key global', 'to block or exempt a client on all limits, use block or exempt');
+        if (
+          key[i]?.length === 1 &&
+          key[i]?.[0]?.kind === 'global' &&
+          !compileGlob(part)('global')
+        ) {
+          report(
+            'all requests have the key global',
+            'to block or exempt a client on all limits, use block or exempt',
+          );
         }
         if (ipAt === -1) continue;
         const tagged = part.startsWith('ip=');
         if (ipAt > 0 && !tagged) {
           if (!('value' in readCidr(part))) continue;
-          report('the address needs the prefix ip=, because ip is not the first alternative', 'add ip=');
+          report(
+            'the address needs the prefix ip=, because ip is not the first alternative',
+            'add ip=',
+          );
         } else if (ipAt === 0 && tagged) {
           report('keys of the first alternative have no prefix ip=', 'remove ip=');
         } else if (!isAddressPattern(tagged ? part.slice(3) : part)) {
-          report('it is not an address', 'write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*');
+          report(
+            'it is not an address',
+            'write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*',
+          );
         } else if (ipAt > 0 && override.deny) {
           const path = this.#pathOf(`overrides/${index}`);
           this.#subject.warnings.add(this.#subject.places.valueAt(path), path, {
@@ -347,13 +440,19 @@ function checkResponse(response: ResponseShape, path: string, subject: Subject):
   for (const name of Object.keys(response.headers)) {
     const lower = name.toLowerCase();
     const at = `${path}/headers/${name}`;
-    if (lower === 'content-type') atKey(at, `${name} cannot be set here`, 'set contentType instead');
-    else if (RESERVED.test(lower)) atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
+    if (lower === 'content-type')
+      atKey(at, `${name} cannot be set here`, 'set contentType instead');
+    else if (RESERVED.test(lower))
+      atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
   }
   checkBody(response, path, subject);
   if (response.body !== undefined || subject.places.written(`${path}/contentType`)) return;
   if (Object.keys(response.headers).length > 0) return;
-  reporter(subject, 'idle-response').atValue(path, 'this response has no effect', 'add body or headers, or remove it');
+  reporter(subject, 'idle-response').atValue(
+    path,
+    'this response has no effect',
+    'add body or headers, or remove it',
+  );
 }
 
 /** Checks a configured body and its type. @param path of the block */
@@ -373,12 +472,20 @@ export function checkBody(
     );
   } else if (!MEDIA_TYPE.test(contentType)) {
     const message = `${places.show(at, contentType)} is not a media type`;
-    reporter(subject, 'bad-media-type').atValue(at, message, 'write application/json or text/plain, for example');
+    reporter(subject, 'bad-media-type').atValue(
+      at,
+      message,
+      'write application/json or text/plain, for example',
+    );
   } else if (/[/+]json\b/i.test(contentType)) {
     const error = jsonError(body);
     const hint = 'fix it, or set contentType: text/plain';
     if (error === undefined) return;
-    reporter(subject, 'bad-json').atValue(`${path}/body`, `the body is not valid JSON${error}`, hint);
+    reporter(subject, 'bad-json').atValue(
+      `${path}/body`,
+      `the body is not valid JSON${error}`,
+      hint,
+    );
   }
 }
 

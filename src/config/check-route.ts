@@ -12,13 +12,18 @@ const WITHOUT_BODY = [204, 205, 304];
 
 /** @param path of the route */
 export function checkRoute(route: RouteShape, path: string, subject: Subject): void {
-  for (const block of ['requestHeaders', 'responseHeaders'] as const) checkHeaders(route, `${path}/${block}`, subject);
+  for (const block of ['requestHeaders', 'responseHeaders'] as const)
+    checkHeaders(route, `${path}/${block}`, subject);
   const { respond, redirect } = route;
   if (respond !== undefined) {
     checkBody(respond, `${path}/respond`, subject);
     if (respond.body !== undefined && WITHOUT_BODY.includes(respond.status)) {
       const message = `body has no effect with status ${respond.status}`;
-      reporter(subject, 'idle-response').atKey(`${path}/respond/body`, message, 'remove it, or use another status');
+      reporter(subject, 'idle-response').atKey(
+        `${path}/respond/body`,
+        message,
+        'remove it, or use another status',
+      );
     }
   }
   const { atKey } = reporter(subject, 'idle-rewrite');
@@ -30,7 +35,8 @@ export function checkRoute(route: RouteShape, path: string, subject: Subject): v
   }
   if (route.replacePrefix === undefined) return;
   if (respond !== undefined) report('replacePrefix', 'this route has no upstream', 'set upstream');
-  else if (redirect?.to.path !== undefined) report('replacePrefix', 'redirect.to has a path', 'the path');
+  else if (redirect?.to.path !== undefined)
+    report('replacePrefix', 'redirect.to has a path', 'the path');
   else if (/[^/]\*$/.test(route.match.path ?? '')) {
     report('replacePrefix', 'match.path ends within a segment', 'end match.path with /*');
   }
@@ -39,7 +45,8 @@ export function checkRoute(route: RouteShape, path: string, subject: Subject): v
 /** @param path of the block */
 function checkHeaders(route: RouteShape, path: string, subject: Subject): void {
   const isRequest = path.endsWith('/requestHeaders');
-  const { set = {}, remove = [] } = (isRequest ? route.requestHeaders : route.responseHeaders) ?? {};
+  const { set = {}, remove = [] } =
+    (isRequest ? route.requestHeaders : route.responseHeaders) ?? {};
   const { atKey } = reporter(subject, 'route-header');
   const names = [
     ...Object.keys(set).map((name) => [name, `${path}/set/${name}`] as const),
@@ -48,12 +55,14 @@ function checkHeaders(route: RouteShape, path: string, subject: Subject): void {
   const seen = new Set<string>();
   for (const [name, at] of names) {
     const lower = name.toLowerCase();
-    if (seen.has(lower)) reporter(subject, 'duplicate-entry').atKey(at, 'this entry is a duplicate', 'remove it');
+    if (seen.has(lower))
+      reporter(subject, 'duplicate-entry').atKey(at, 'this entry is a duplicate', 'remove it');
     seen.add(lower);
     if (FRAMING.test(lower) || (!isRequest && (lower === 'date' || lower === 'host'))) {
       atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
     } else if (!isRequest && lower === 'content-type') {
-      const hint = route.respond === undefined ? 'set it in the application' : 'set respond.contentType';
+      const hint =
+        route.respond === undefined ? 'set it in the application' : 'set respond.contentType';
       atKey(at, `${name} depends on the response and cannot be configured`, hint);
     } else if (isRequest && lower === 'host' && at.includes('/remove/')) {
       atKey(at, 'requests need a Host', 'set it to another value instead');

@@ -22,22 +22,32 @@ export function checkRedis(subject: Subject): void {
     if (socketPath(url.address.host) !== undefined) {
       atValue(path, 'Redis Cluster does not support Unix sockets', 'use redis://host:6379');
     }
-    if (url.database) atValue(path, 'Redis Cluster does not support databases', 'remove the database number');
+    if (url.database)
+      atValue(path, 'Redis Cluster does not support databases', 'remove the database number');
     if (url.tls !== isTls) {
       const hint = 'use rediss:// for all nodes, or for none';
       atValue(path, 'some nodes use TLS and others do not', hint);
     }
-    if (url.password !== undefined && (url.username !== named?.username || url.password !== named?.password)) {
+    if (
+      url.password !== undefined &&
+      (url.username !== named?.username || url.password !== named?.password)
+    ) {
       const hint = 'use the same credentials for all nodes';
       atValue(path, 'the credentials differ from those of another node', hint);
     }
   }
   checkUser('redis', redis, 'redis-credentials', subject);
   checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', subject);
-  for (const key of (redis.url?.password ?? named) === undefined ? [] : (['username', 'password'] as const)) {
+  for (const key of (redis.url?.password ?? named) === undefined
+    ? []
+    : (['username', 'password'] as const)) {
     if (redis[key] === undefined) continue;
     const message = `the URL has credentials, but redis.${key} is set, too`;
-    reporter(subject, 'redis-credentials').atKey(`redis/${key}`, message, 'set the credentials in one place');
+    reporter(subject, 'redis-credentials').atKey(
+      `redis/${key}`,
+      message,
+      'set the credentials in one place',
+    );
   }
   if (redis.tls === undefined) return;
   if ((redis.url?.tls ?? isTls) === false) {
@@ -53,7 +63,11 @@ export function checkEtcd(subject: Subject): void {
   checkUser('etcd', etcd, 'etcd-credentials', subject);
   if (etcd.password !== undefined && etcd.username === undefined) {
     const hint = 'etcd has no default user; set both';
-    reporter(subject, 'etcd-credentials').atKey('etcd/password', 'password is set, but username is missing', hint);
+    reporter(subject, 'etcd-credentials').atKey(
+      'etcd/password',
+      'password is set, but username is missing',
+      hint,
+    );
   }
   const { atKey, atValue } = reporter(subject, 'etcd-tls');
   const [isTls, ...others] = etcd.endpoints.map((endpoint) => endpoint.startsWith('https:'));
@@ -63,7 +77,8 @@ export function checkEtcd(subject: Subject): void {
     atValue(`etcd/endpoints/${i + 1}`, 'some endpoints use TLS and others do not', hint);
   }
   if (etcd.tls === undefined) return;
-  if (!isTls) atKey('etcd/tls', 'the tls block has no effect: the endpoints do not use TLS', 'use https://');
+  if (!isTls)
+    atKey('etcd/tls', 'the tls block has no effect: the endpoints do not use TLS', 'use https://');
   checkTlsFiles('etcd', etcd.tls, 'etcd-tls', subject);
 }
 
@@ -87,16 +102,33 @@ function checkReach({ listen, advertise, secret }: PeersShape, { places, errors 
     );
   }
   if (listen.port === 0) {
-    report('listen', 'bad-advertise', 'peers.listen has port 0, but peers must know the port', 'for example 7946');
+    report(
+      'listen',
+      'bad-advertise',
+      'peers.listen has port 0, but peers must know the port',
+      'for example 7946',
+    );
   }
   if (advertise === undefined) return;
   if (isWildcard(advertise.host) || advertise.port === 0) {
     const what =
-      advertise.port === 0 ? 'port 0 is not a valid port' : 'peers cannot reach this instance at a wildcard address';
-    report('advertise', 'bad-advertise', what, 'use the address at which peers reach this instance');
+      advertise.port === 0
+        ? 'port 0 is not a valid port'
+        : 'peers cannot reach this instance at a wildcard address';
+    report(
+      'advertise',
+      'bad-advertise',
+      what,
+      'use the address at which peers reach this instance',
+    );
   } else if (isLoopback(advertise.host) && !isLoopback(listen.host) && !isWildcard(listen.host)) {
     const hint = 'use the address at which peers reach this instance';
-    report('advertise', 'bad-advertise', 'this loopback address is not the one in peers.listen', hint);
+    report(
+      'advertise',
+      'bad-advertise',
+      'this loopback address is not the one in peers.listen',
+      hint,
+    );
   }
 }
 
@@ -105,9 +137,14 @@ function checkDiscovery({ discovery: { file, registry } }: PeersShape, subject: 
   const unreadable = file && subject.pem.unreadable(file);
   if (file !== undefined && unreadable !== undefined) {
     const hint = 'use a file with one host:port per line';
-    reporter(subject, 'bad-file').atValue(path, `${subject.places.show(path, file)} ${unreadable}`, hint);
+    reporter(subject, 'bad-file').atValue(
+      path,
+      `${subject.places.show(path, file)} ${unreadable}`,
+      hint,
+    );
   }
-  if (registry !== undefined) requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, subject);
+  if (registry !== undefined)
+    requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, subject);
 }
 
 const ADD = {
@@ -117,7 +154,12 @@ const ADD = {
 } as const;
 
 /** Reports a missing block. @param path of the setting that requires it @param what that setting, for the message */
-export function requireBlock(block: keyof typeof ADD, path: string, what: string, subject: Subject): void {
+export function requireBlock(
+  block: keyof typeof ADD,
+  path: string,
+  what: string,
+  subject: Subject,
+): void {
   if (subject.file[block] !== undefined) return;
   const message = `${what} requires ${block === 'etcd' ? 'an' : 'a'} ${block} block, which is missing`;
   const hint = what.startsWith('sharing') ? `${ADD[block]}, or set sharing: local` : ADD[block];
@@ -141,7 +183,11 @@ export function checkSharing(limit: LimitShape, path: string, subject: Subject):
     checkShares(limit, path, subject);
   } else if (usesPeers(sharing) && subject.file.peers?.transport === 'udp') {
     const message = `${path.replace('limits/', 'limit ')} uses sharing: ${sharing}, which requires TCP`;
-    reporter(subject, 'udp-leaders').atValue('peers/transport', message, 'set transport: tcp, or remove it');
+    reporter(subject, 'udp-leaders').atValue(
+      'peers/transport',
+      message,
+      'set transport: tcp, or remove it',
+    );
   }
 }
 
@@ -166,7 +212,11 @@ const MIN_SHARE = 10;
 const INSTANCES = 5;
 
 /** Warns of limits that are too small for replicas. */
-function checkShares({ rates = [], sharing }: LimitShape, path: string, { file, places, warnings }: Subject): void {
+function checkShares(
+  { rates = [], sharing }: LimitShape,
+  path: string,
+  { file, places, warnings }: Subject,
+): void {
   const instances = file.peers?.discovery.hosts?.length ?? INSTANCES;
   const small = rates.find(({ count }) => count < MIN_SHARE * instances);
   if (small === undefined) return;

@@ -35,14 +35,22 @@ export function checkListenerTls(block: string, { tls, listen }: Listener, subje
   if (tls === undefined) return;
   const { atKey } = reporter(subject, 'listener-tls');
   if (socketPath(listen.host) !== undefined)
-    atKey(block, 'a Unix socket does not support TLS', 'remove tls; the proxy in front of the socket has certificates');
+    atKey(
+      block,
+      'a Unix socket does not support TLS',
+      'remove tls; the proxy in front of the socket has certificates',
+    );
   checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', subject);
   for (const [setting, needed] of [
     ['clientAuth', 'clientCa'],
     ['publicPort', 'redirect'],
   ] as const) {
     if (!places.written(`${block}/${setting}`) || places.written(`${block}/${needed}`)) continue;
-    atKey(`${block}/${setting}`, `${setting} has no effect without ${needed}`, `set ${needed}, or remove ${setting}`);
+    atKey(
+      `${block}/${setting}`,
+      `${setting} has no effect without ${needed}`,
+      `set ${needed}, or remove ${setting}`,
+    );
   }
   for (const [i, files] of tls.certificates.entries()) {
     const path = `${block}/certificates/${i}`;
@@ -63,7 +71,8 @@ export function checkPresence(key: readonly KeySource[], path: string, subject: 
     const hint = 'add jwt: { jwks: https://…, issuer: https://…, audience: … }';
     reporter(subject, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
   }
-  if (subject.file.tls?.clientCa !== undefined || !key.some(({ kind }) => kind === 'certificate')) return;
+  if (subject.file.tls?.clientCa !== undefined || !key.some(({ kind }) => kind === 'certificate'))
+    return;
   const message = 'this key requires client certificates, which tls.clientCa enables';
   const hint = 'set tls.clientCa to a file with the authorities that issue them';
   reporter(subject, 'no-client-ca').atValue(path, message, hint);
@@ -80,7 +89,11 @@ function checkFile(
   if (file === undefined) return undefined;
   const reading = pem.read(file, holds);
   if ('text' in reading) return reading.text;
-  reporter(subject, 'bad-file').atValue(path, `${places.show(path, file)} ${reading.error}`, reading.hint);
+  reporter(subject, 'bad-file').atValue(
+    path,
+    `${places.show(path, file)} ${reading.error}`,
+    reading.hint,
+  );
   return undefined;
 }
 
@@ -112,8 +125,17 @@ export function checkUpstreamTls(subject: Subject): void {
 }
 
 /** Reports a user without a password. @param path of the block */
-export function checkUser(path: string, block: Credentials | undefined, code: string, subject: Subject): void {
+export function checkUser(
+  path: string,
+  block: Credentials | undefined,
+  code: string,
+  subject: Subject,
+): void {
   if (block?.username === undefined || block.password !== undefined) return;
   const hint = 'set password; if the user has none, use any value';
-  reporter(subject, code).atKey(`${path}/username`, 'username is set, but password is missing', hint);
+  reporter(subject, code).atKey(
+    `${path}/username`,
+    'username is set, but password is missing',
+    hint,
+  );
 }

@@ -52,7 +52,8 @@ export class ConfigErrorList {
   constructor(file: string, text: string) {
     this.#file = file;
     this.#length = text.length;
-    for (let i = text.indexOf('\n'); i >= 0; i = text.indexOf('\n', i + 1)) this.#lineStarts.push(i + 1);
+    for (let i = text.indexOf('\n'); i >= 0; i = text.indexOf('\n', i + 1))
+      this.#lineStarts.push(i + 1);
   }
 
   get empty(): boolean {
@@ -68,7 +69,10 @@ export class ConfigErrorList {
     const { code } = error;
     const message = printable(error.message);
     const hint = error.hint && printable(error.hint);
-    this.#errors.set(id, { offset: at, error: { code, file: this.#file, line, column, message, hint, path } });
+    this.#errors.set(id, {
+      offset: at,
+      error: { code, file: this.#file, line, column, message, hint, path },
+    });
   }
 
   position(offset: number): { readonly line: number; readonly column: number } {
@@ -84,6 +88,8 @@ export class ConfigErrorList {
 
   /** All errors, in the order of the file. */
   sorted(): ConfigError[] {
-    return [...this.#errors.values()].sort((a, b) => a.offset - b.offset).map((entry) => entry.error);
+    return [...this.#errors.values()]
+      .sort((a, b) => a.offset - b.offset)
+      .map((entry) => entry.error);
   }
 }

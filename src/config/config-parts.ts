@@ -15,5 +15,9 @@ export function* partsOf({ routes, limits, ...others }: Config): Generator<Parti
 
 export function joinParts([others, ...parts]: readonly Partial<Config>[]): Config {
   const routes = parts.flatMap((part) => part.routes ?? []);
-  return { ...others, routes, limits: new Map(parts.flatMap((part) => [...(part.limits ?? [])])) } as Config;
+  return {
+    ...others,
+    routes,
+    limits: new Map(parts.flatMap((part) => [...(part.limits ?? [])])),
+  } as Config;
 }

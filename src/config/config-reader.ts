@@ -46,12 +46,20 @@ class Reader {
   readonly #ignoredPaths: readonly string[];
   #reported = 0;
 
-  constructor(source: YamlSource, mask: EnvMask, env: Env, errors: ConfigErrorList, ignoredPaths: readonly string[]) {
+  constructor(
+    source: YamlSource,
+    mask: EnvMask,
+    env: Env,
+    errors: ConfigErrorList,
+    ignoredPaths: readonly string[],
+  ) {
     this.#ignoredPaths = ignoredPaths;
     this.#mask = mask;
     this.#env = env;
     this.#errors = errors;
-    this.#maps = new YamlMaps(source, mask, (offset, path, error) => this.#report(offset, path, error));
+    this.#maps = new YamlMaps(source, mask, (offset, path, error) =>
+      this.#report(offset, path, error),
+    );
   }
 
   #report(offset: number, path: string, error: ErrorDescription): undefined {
@@ -92,15 +100,32 @@ class Reader {
   }
 
   /** Reads a single value that stands for a map. */
-  #short(node: Scalar, { settings }: { readonly settings: Settings }, short: string, path: string): unknown {
+  #short(
+    node: Scalar,
+    { settings }: { readonly settings: Settings },
+    short: string,
+    path: string,
+  ): unknown {
     const isNamed = ([key, one]: [string, Setting]): boolean =>
       key === node.value && one.kind === 'section' && one.short === undefined;
-    const [key, setting] = Object.entries(settings).find(isNamed) ?? [short, settings[short] as Setting];
-    const value = setting.kind === 'section' ? defaultsOf(setting.settings) : this.read(node, setting, join(path, key));
-    return value === undefined ? undefined : { ...defaultsOf(settings), [fieldOf(key, setting)]: value };
+    const [key, setting] = Object.entries(settings).find(isNamed) ?? [
+      short,
+      settings[short] as Setting,
+    ];
+    const value =
+      setting.kind === 'section'
+        ? defaultsOf(setting.settings)
+        : this.read(node, setting, join(path, key));
+    return value === undefined
+      ? undefined
+      : { ...defaultsOf(settings), [fieldOf(key, setting)]: value };
   }
 
-  #section(node: YAMLMap, { settings, oneOf }: Setting & { readonly kind: 'section' }, path: string): unknown {
+  #section(
+    node: YAMLMap,
+    { settings, oneOf }: Setting & { readonly kind: 'section' },
+    path: string,
+  ): unknown {
     const before = this.#reported;
     const entries = this.#maps.entries(node, path);
     const read = new Map<string, unknown>();
@@ -158,7 +183,11 @@ class Reader {
     const unused = known.filter((k) => !entries.has(k));
     const near = suggest(key, unused) ?? suggest(key, known);
     const hint = near === undefined ? `known here: ${known.join(', ')}` : `did you mean "${near}"?`;
-    this.#report(keyAt, path, { code: 'unknown-key', message: `unknown key "${shorten(key)}"`, hint });
+    this.#report(keyAt, path, {
+      code: 'unknown-key',
+      message: `unknown key "${shorten(key)}"`,
+      hint,
+    });
     return near;
   }
 
@@ -177,7 +206,11 @@ class Reader {
     return byName(values, setting);
   }
 
-  #list(node: YAMLSeq, { entry, default: written }: Setting & { readonly kind: 'list' }, path: string): unknown {
+  #list(
+    node: YAMLSeq,
+    { entry, default: written }: Setting & { readonly kind: 'list' },
+    path: string,
+  ): unknown {
     if (node.items.length === 0 && written === undefined) {
       return this.#report(offsetOf(node), path, {
         code: 'empty-list',
@@ -191,7 +224,9 @@ class Reader {
       const value = this.read(item as Node | null, entry, inner);
       if (value === undefined || !hasUniqueEntries(entry)) return value;
       // A limit may not be listed twice, even with different costs.
-      const id = JSON.stringify(entry.kind === 'section' ? (value as { readonly name: string }).name : value);
+      const id = JSON.stringify(
+        entry.kind === 'section' ? (value as { readonly name: string }).name : value,
+      );
       if (seen.has(id)) {
         this.#report(this.places.valueAt(inner), inner, {
           code: 'duplicate-entry',
@@ -279,7 +314,10 @@ function byName(entries: readonly [string, unknown][], { kind }: Setting): unkno
 
 /** The defaults of a section. Required fields are undefined. */
 export function defaultsOf<P extends Settings>(settings: P): ValuesOf<P> {
-  const fields = Object.entries(settings).map(([key, setting]) => [fieldOf(key, setting), defaultOf(setting)]);
+  const fields = Object.entries(settings).map(([key, setting]) => [
+    fieldOf(key, setting),
+    defaultOf(setting),
+  ]);
   return Object.fromEntries(fields);
 }
 
@@ -306,7 +344,8 @@ function defaultOf(setting: Setting): unknown {
 function nameOf(path: string): string {
   if (path === '') return 'the configuration';
   const [parent = '', last = ''] = ['', ...path.split('/')].slice(-2);
-  const singular = parent.endsWith('s') && parent !== 'redis' && parent !== 'peers' ? parent.slice(0, -1) : '';
+  const singular =
+    parent.endsWith('s') && parent !== 'redis' && parent !== 'peers' ? parent.slice(0, -1) : '';
   return `${singular} ${/^\d+$/.test(last) ? Number(last) + 1 : last}`.trim();
 }
 
@@ -342,7 +381,11 @@ function describe(node: Node | null | undefined): string {
   if (!isScalar(node) || node.value === null || node.value === undefined) return 'nothing';
   const { value } = node;
   if (typeof value === 'boolean') return String(value);
-  return typeof value === 'string' ? 'a string' : typeof value === 'number' ? 'a number' : 'something else';
+  return typeof value === 'string'
+    ? 'a string'
+    : typeof value === 'number'
+      ? 'a number'
+      : 'something else';
 }
 
 /** Describes the type of a setting for `expected …`. */

@@ -21,7 +21,8 @@ import type {
   TlsShape,
 } from './schema.ts';
 
-export interface Config extends Omit<FileShape, 'tls' | 'server' | 'peers' | 'rateLimitService' | 'routes' | 'limits'> {
+export interface Config
+  extends Omit<FileShape, 'tls' | 'server' | 'peers' | 'rateLimitService' | 'routes' | 'limits'> {
   readonly tls: ListenerTls | undefined;
   readonly server: ServerConfig;
   readonly peers: PeersConfig | undefined;
@@ -60,11 +61,14 @@ export interface ListenerCertificate {
 export type PeersConfig = PeersShape & {
   readonly discovery: { readonly dns: { readonly port: number } | undefined };
 };
-export type RateLimitSettings = Omit<RateLimitServiceShape, 'tls'> & { readonly tls: ListenerTls | undefined };
+export type RateLimitSettings = Omit<RateLimitServiceShape, 'tls'> & {
+  readonly tls: ListenerTls | undefined;
+};
 export type XdsSettings = NonNullable<RateLimitSettings['xds']>;
 export type JwtConfig = NonNullable<FileShape['jwt']>;
 export type TracingConfig = NonNullable<FileShape['tracing']>;
-export type UpstreamConfig = FileShape['upstreams'] extends ReadonlyMap<string, infer T> ? T : never;
+export type UpstreamConfig =
+  FileShape['upstreams'] extends ReadonlyMap<string, infer T> ? T : never;
 export type RouteConfig = Omit<RouteShape, 'requestHeaders' | 'responseHeaders' | 'limits'> & {
   readonly name: string;
   /** `paths` is the setting of the upstream. */
@@ -136,14 +140,18 @@ export function buildConfig(file: FileShape, pem: PemFiles): Config {
     tls: tls && buildListenerTls(tls, pem),
     server: {
       ...server,
-      maxConnectionsPerClient: server.maxConnectionsPerClient ?? Math.ceil(server.maxConnections / 4),
+      maxConnectionsPerClient:
+        server.maxConnectionsPerClient ?? Math.ceil(server.maxConnections / 4),
     },
     redis: redis && buildRedis(redis, pem),
     peers: peers && buildPeers(peers, pem),
     data: file.data && pem.resolve(file.data),
     customers: customersOf(file),
     clientIpHeader: file.clientIpHeader.toLowerCase(),
-    etcd: etcd && { ...etcd, tls: etcd.endpoints[0]?.startsWith('https:') ? readTls(etcd.tls, pem) : undefined },
+    etcd: etcd && {
+      ...etcd,
+      tls: etcd.endpoints[0]?.startsWith('https:') ? readTls(etcd.tls, pem) : undefined,
+    },
     upstreams: new Map(
       [...file.upstreams].map(([name, upstream]) => {
         const { tls } = upstream;
@@ -160,7 +168,9 @@ export function buildConfig(file: FileShape, pem: PemFiles): Config {
     })),
     limits: new Map(
       [...file.limits].map(([name, limit]) => {
-        const dated = <T extends { readonly rates: readonly Rate[] | undefined }>(numbers: T): T => ({
+        const dated = <T extends { readonly rates: readonly Rate[] | undefined }>(
+          numbers: T,
+        ): T => ({
           ...numbers,
           rates: numbers.rates?.map((rate) => datedRate(rate, limit)),
         });
@@ -221,7 +231,8 @@ function buildListenerTls(tls: ListenerTlsShape, pem: PemFiles): ListenerTls {
 function buildRedis(redis: RedisShape, pem: PemFiles): RedisConfig {
   const urls = redis.url === undefined ? (redis.cluster ?? []) : [redis.url];
   const { username, password } = urls.find((url) => url.password !== undefined) ?? redis;
-  const tls = redis.tls === undefined && urls[0]?.tls !== true ? undefined : readTls(redis.tls, pem);
+  const tls =
+    redis.tls === undefined && urls[0]?.tls !== true ? undefined : readTls(redis.tls, pem);
   return { ...redis, username, password, tls };
 }
 
@@ -241,8 +252,14 @@ function buildPeers(peers: PeersShape, pem: PemFiles): PeersConfig {
 
 /** Replaces the paths of files by their content. */
 function readTls(tls: TlsShape | undefined, pem: PemFiles): ClientTls {
-  const text = (path: string | undefined): string | undefined => (path === undefined ? undefined : pem.text(path));
-  return { ca: text(tls?.ca), cert: text(tls?.cert), key: text(tls?.key), servername: tls?.servername };
+  const text = (path: string | undefined): string | undefined =>
+    path === undefined ? undefined : pem.text(path);
+  return {
+    ca: text(tls?.ca),
+    cert: text(tls?.cert),
+    key: text(tls?.key),
+    servername: tls?.servername,
+  };
 }
 
 /** The name of the route at `index`, from 0. */
@@ -251,8 +268,13 @@ export function routeName(route: Pick<RouteShape, 'name'>, index: number): strin
 }
 
 /** The sharing strategy of a limit, or its default. */
-export function sharingOf({ sharing }: LimitShape, { redis, peers }: Pick<FileShape, 'redis' | 'peers'>): SharingName {
-  return sharing ?? (redis !== undefined ? 'redis' : peers !== undefined ? 'random-leaders' : 'local');
+export function sharingOf(
+  { sharing }: LimitShape,
+  { redis, peers }: Pick<FileShape, 'redis' | 'peers'>,
+): SharingName {
+  return (
+    sharing ?? (redis !== undefined ? 'redis' : peers !== undefined ? 'random-leaders' : 'local')
+  );
 }
 
 /** A rate of the limit. Days and weeks follow its calendar. */
@@ -263,15 +285,26 @@ export function datedRate(rate: Rate, { calendar }: Pick<LimitShape, 'calendar'>
 type Limits = Pick<FileShape, 'limits'>;
 
 /** What identifies a customer: by default, the key that all limits with plans have, apart from addresses and teams. */
-export function customersOf(file: Limits & Pick<FileShape, 'customers'>): readonly KeySource[] | undefined {
-  const keys = [...file.limits.values()].filter(({ plans }) => plans.size > 0).map(({ key }) => key);
-  const key = common(keys.filter(([part]) => part?.[0]?.kind !== 'ip' && part?.[0]?.kind !== 'customer'));
+export function customersOf(
+  file: Limits & Pick<FileShape, 'customers'>,
+): readonly KeySource[] | undefined {
+  const keys = [...file.limits.values()]
+    .filter(({ plans }) => plans.size > 0)
+    .map(({ key }) => key);
+  const key = common(
+    keys.filter(([part]) => part?.[0]?.kind !== 'ip' && part?.[0]?.kind !== 'customer'),
+  );
   return file.customers ?? (key?.length === 1 ? key[0] : undefined);
 }
 
 /** Where the name of the plan is: by default, where all other limits have it. */
 function planOf({ plan, plans }: LimitShape, { limits }: Limits): readonly KeySource[] | undefined {
-  return plan ?? (plans.size > 0 ? common([...limits.values()].flatMap(({ plan }) => (plan ? [plan] : []))) : plan);
+  return (
+    plan ??
+    (plans.size > 0
+      ? common([...limits.values()].flatMap(({ plan }) => (plan ? [plan] : [])))
+      : plan)
+  );
 }
 
 /** The value of all entries; undefined if they differ. */

@@ -75,7 +75,12 @@ function firstLineNotUtf8(bytes: Buffer): number {
  * Loads a configuration from YAML. Never throws. Synchronous, and reads the files that the configuration refers to.
  * @param fileName for error messages; paths in the configuration are relative to its directory
  */
-export function loadConfig(text: string, fileName: string, env: Env, flags: ListenerFlags = {}): LoadResult {
+export function loadConfig(
+  text: string,
+  fileName: string,
+  env: Env,
+  flags: ListenerFlags = {},
+): LoadResult {
   const plain = text.startsWith('\uFEFF') ? text.slice(1) : text;
   const errors = new ConfigErrorList(fileName, plain);
   if (plain.length > MAX_CONFIG_BYTES) {

@@ -6,7 +6,9 @@ import { describeFolder } from '../core/file-watcher.ts';
 import type { DomainConfig } from '../envoy/limit-tree.ts';
 import { readDomains } from '../envoy/rate-limit-domains.ts';
 
-export type PemReading = { readonly text: string } | { readonly error: string; readonly hint?: string };
+export type PemReading =
+  | { readonly text: string }
+  | { readonly error: string; readonly hint?: string };
 
 /** Bundles of all public certificate authorities have a few hundred KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
@@ -70,7 +72,9 @@ export class PemFiles {
 
   /** The content of all files after {@link read}, by absolute path. */
   get texts(): ReadonlyMap<string, string> {
-    return new Map(Array.from(this.#read.keys(), (path) => [this.resolve(path), this.text(path) ?? '']));
+    return new Map(
+      Array.from(this.#read.keys(), (path) => [this.resolve(path), this.text(path) ?? '']),
+    );
   }
 }
 

@@ -27,16 +27,24 @@ export interface ConfigChange {
  * values. `changes` are those since the last loaded configuration, so that changes that require a restart are reported
  * only once. Fails if the sharing strategy of a limit requires a block that did not exist at the start.
  */
-export function planReload(running: Config, loaded: Config, changes = diffConfigs(running, loaded)): ReloadPlan {
+export function planReload(
+  running: Config,
+  loaded: Config,
+  changes = diffConfigs(running, loaded),
+): ReloadPlan {
   for (const { name, sharing } of loaded.limits.values()) {
     const missing = SHARINGS[sharing].needs.find((block) => running[block] === undefined);
     if (missing === undefined) continue;
-    return { error: `limit ${name} is shared through ${BLOCKS[missing]}, which requires a restart` };
+    return {
+      error: `limit ${name} is shared through ${BLOCKS[missing]}, which requires a restart`,
+    };
   }
-  if (loaded.jwt !== undefined && running.jwt === undefined) return { error: 'the jwt block requires a restart' };
+  if (loaded.jwt !== undefined && running.jwt === undefined)
+    return { error: 'the jwt block requires a restart' };
   if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined))
     return { error: 'adding or removing rateLimitService requires a restart' };
-  if (loaded.routes.length > 0 && running.routes.length === 0) return { error: 'the first route requires a restart' };
+  if (loaded.routes.length > 0 && running.routes.length === 0)
+    return { error: 'the first route requires a restart' };
   // Those of an xDS server are not part of the file.
   const domains = loaded.domains ?? running.domains;
   return { config: { ...loaded, ...keptUntilRestart(running, loaded), domains }, changes };
@@ -82,7 +90,11 @@ export function diffConfigs(before: Config, after: Config): readonly ConfigChang
  * @param started the configuration at the start of the process
  * @param running the configuration that {@link planReload} has made of `loaded`
  */
-export function pendingChanges(started: Config, running: Config, loaded: Config): readonly ConfigChange[] {
+export function pendingChanges(
+  started: Config,
+  running: Config,
+  loaded: Config,
+): readonly ConfigChange[] {
   // A reload replaces this section as a whole, although some of its settings are read only once.
   const effective = { ...running, rateLimitService: started.rateLimitService };
   return diffConfigs(effective, loaded).filter(({ needsRestart }) => needsRestart);
@@ -116,7 +128,8 @@ function* changesOf(
   if (old === now) return;
   if (setting.secret) {
     const what = old === undefined ? 'set' : now === undefined ? 'removed' : 'changed';
-    if (JSON.stringify(old) !== JSON.stringify(now)) yield { text: `${name} ${what}`, needsRestart };
+    if (JSON.stringify(old) !== JSON.stringify(now))
+      yield { text: `${name} ${what}`, needsRestart };
   } else if (setting.kind === 'section' && old !== undefined && now !== undefined) {
     yield* changesIn(setting.settings, old as object, now as object, `${name}.`, needsRestart);
   } else if ('entry' in setting && setting.entry.kind === 'section') {
@@ -130,7 +143,9 @@ function* changesOf(
 type Named = ReadonlyMap<string, { readonly name: string }>;
 
 const byName = (sections: unknown): Named =>
-  sections instanceof Map ? sections : new Map((sections as { name: string }[]).map((one) => [one.name, one]));
+  sections instanceof Map
+    ? sections
+    : new Map((sections as { name: string }[]).map((one) => [one.name, one]));
 
 /** @param name of the list or map, such as `routes` */
 function* changesByName(
@@ -146,8 +161,10 @@ function* changesByName(
     if (old === undefined) yield { text: `${noun} ${key} added`, needsRestart };
     else yield* changesIn(settings, old, now, `${noun} ${key}: `, needsRestart);
   }
-  for (const key of before.keys()) if (!after.has(key)) yield { text: `${noun} ${key} removed`, needsRestart };
-  const kept = (from: Named, other: Named): string => [...from.keys()].filter((key) => other.has(key)).join(' ');
+  for (const key of before.keys())
+    if (!after.has(key)) yield { text: `${noun} ${key} removed`, needsRestart };
+  const kept = (from: Named, other: Named): string =>
+    [...from.keys()].filter((key) => other.has(key)).join(' ');
   if (name === 'routes' && kept(before, after) !== kept(after, before)) {
     yield { text: 'order of routes changed', needsRestart };
   }

@@ -52,7 +52,8 @@ const HTTPS_NAME = /^https:\/\/(?![\d.]+(?:[:/]|$)|\[)/i;
 /** Replace hints that apply only to files. */
 const FLAG_HINTS: Readonly<Record<string, string>> = {
   'open-admin': 'set SLUICE_ADMIN_TOKEN, or listen on 127.0.0.1',
-  'open-peers': 'set SLUICE_PEER_SECRET, the same on all instances, or use addresses such as 127.0.0.1:7946',
+  'open-peers':
+    'set SLUICE_PEER_SECRET, the same on all instances, or use addresses such as 127.0.0.1:7946',
   'unsigned-peers': 'set SLUICE_PEER_SECRET, the same on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
   'forgotten-quota': 'use --redis, or a configuration file with data: <directory>',
@@ -72,8 +73,10 @@ export function quickConfig(flags: QuickFlags): QuickResult {
     missing.push('--upstream: missing (for example --upstream http://localhost:3000)');
   if (isProxy && rates.length === 0) missing.push('--limit: missing (for example --limit 100/1m)');
   const { tlsCert: cert, tlsKey: key } = flags;
-  if (cert === undefined && key !== undefined) missing.push('--tls-cert: missing (the certificate of --tls-key)');
-  if (key === undefined && cert !== undefined) missing.push('--tls-key: missing (the private key of --tls-cert)');
+  if (cert === undefined && key !== undefined)
+    missing.push('--tls-cert: missing (the certificate of --tls-key)');
+  if (key === undefined && cert !== undefined)
+    missing.push('--tls-key: missing (the private key of --tls-cert)');
   if (missing.length > 0) return { errors: missing };
 
   const redis = flags.redis ?? (env['SLUICE_REDIS_URL'] || undefined);
@@ -95,10 +98,15 @@ export function quickConfig(flags: QuickFlags): QuickResult {
       ...(isName ? { discovery: { dns: first } } : { listen: first, discovery: { hosts } }),
     },
     log: { access: accessLog && /^[\d.]+$/.test(accessLog) ? Number(accessLog) : accessLog },
-    rateLimitService: (envoyConfig ?? flags.rlsListen) && { listen: flags.rlsListen, config: envoyConfig },
+    rateLimitService: (envoyConfig ?? flags.rlsListen) && {
+      listen: flags.rlsListen,
+      config: envoyConfig,
+    },
     ...(isProxy && {
       upstreams: { [QUICK_NAMES.upstream]: { servers, preserveHost } },
-      routes: [{ name: QUICK_NAMES.route, upstream: QUICK_NAMES.upstream, limits: [QUICK_NAMES.limit] }],
+      routes: [
+        { name: QUICK_NAMES.route, upstream: QUICK_NAMES.upstream, limits: [QUICK_NAMES.limit] },
+      ],
       limits: { [QUICK_NAMES.limit]: { key: entries(flags.key ?? 'ip'), rate: rates } },
     }),
   };
@@ -108,7 +116,8 @@ export function quickConfig(flags: QuickFlags): QuickResult {
     typeof value === 'string' ? value.replaceAll('${', () => '$${') : value,
   );
   const result = loadConfig(text, 'flags', env);
-  const lines = (found: readonly ConfigError[]): string[] => found.map((error) => line(error, flags));
+  const lines = (found: readonly ConfigError[]): string[] =>
+    found.map((error) => line(error, flags));
   if ('errors' in result) return { errors: lines(result.errors) };
   return { config: result.config, warnings: lines(result.warnings) };
 }
@@ -118,7 +127,8 @@ function configFromEnv(given: Env): QuickResult {
   const { file, env, errors, warnings } = readRateLimitEnv(given);
   if (errors.length > 0) return { errors };
   const result = loadConfig(JSON.stringify(file), 'environment', env);
-  const text = ({ message, hint }: ConfigError): string => (hint === undefined ? message : `${message} (${hint})`);
+  const text = ({ message, hint }: ConfigError): string =>
+    hint === undefined ? message : `${message} (${hint})`;
   if ('errors' in result) return { errors: result.errors.map(text) };
   return { config: result.config, warnings: [...warnings, ...result.warnings.map(text)] };
 }
@@ -135,8 +145,10 @@ function line(error: ConfigError, flags: QuickFlags): string {
 
 /** The flag or variable of a setting. */
 function sourceOf(path: string, flags: QuickFlags): string {
-  if (path.startsWith('upstreams')) return flags.upstream === undefined ? 'SLUICE_DEMO_UPSTREAM' : '--upstream';
-  if (path.startsWith('rateLimitService')) return path.endsWith('/listen') ? '--rls-listen' : '--envoy-config';
+  if (path.startsWith('upstreams'))
+    return flags.upstream === undefined ? 'SLUICE_DEMO_UPSTREAM' : '--upstream';
+  if (path.startsWith('rateLimitService'))
+    return path.endsWith('/listen') ? '--rls-listen' : '--envoy-config';
   if (path.startsWith('redis')) return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
   if (path === 'peers/secret') return 'SLUICE_PEER_SECRET';
   if (path.startsWith('peers')) return '--peers';

@@ -58,7 +58,12 @@ export async function planInThread(
     thread.once('message', resolve);
     thread.once('error', reject);
     thread.once('exit', (code) =>
-      reject(new SluiceError('SLUICE_WORKER', `the thread that loads the configuration exited with code ${code}`)),
+      reject(
+        new SluiceError(
+          'SLUICE_WORKER',
+          `the thread that loads the configuration exited with code ${code}`,
+        ),
+      ),
     );
     // It must not delay a shutdown.
     thread.unref();

@@ -55,7 +55,12 @@ const forwardAuthSettings = section(
     ),
     token: value(
       'token',
-      { unset: 'admin.token', secret: true, reload: 'immediate', examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'] },
+      {
+        unset: 'admin.token',
+        secret: true,
+        reload: 'immediate',
+        examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'],
+      },
       'Token that proxies send in X-Sluice-Token. If unset: admin.token.',
     ),
   },
@@ -103,46 +108,53 @@ export const listenerTlsSettings = section(
   },
 );
 
-export const serverSettings = section({ default: {}, reload: 'restart' }, 'Limits for client connections.', {
-  headersTimeout: duration({ min: 1, default: '10s' }, 'Time to receive the header of a request. 408 if exceeded.'),
-  requestTimeout: duration(
-    { min: 0, default: 0, examples: ['10m'] },
-    'Time to receive a whole request. 408 if exceeded. 0: unlimited, as long as minBodyRate is met.',
-  ),
-  keepAliveTimeout: duration(
-    { min: 1, default: '65s' },
-    'Time until an idle connection is closed. Must exceed that of a load balancer in front.',
-  ),
-  streamIdleTimeout: duration(
-    { min: 0, default: '300s' },
-    'Maximum pause while a request or a response is transferred, or of a WebSocket. 0: unlimited.',
-  ),
-  maxHeaderBytes: size(
-    { min: 1024, max: 1_048_576, default: '16KiB' },
-    'Maximum size of a request header. 431 if exceeded.',
-  ),
-  maxHeaderCount: integer(
-    { min: 1, max: 10_000, default: 100 },
-    'Maximum number of headers in a request. 431 if exceeded.',
-  ),
-  maxBodyBytes: size(
-    { min: 1, unset: 'none', examples: ['1MiB', '10MiB'] },
-    'Maximum size of a request body. 413 if exceeded. If unset: unlimited.',
-  ),
-  minBodyRate: size(
-    { min: 0, default: 500 },
-    'Minimum upload speed in bytes per second: 408 when 30 seconds behind, or 5 minutes behind ten times as much. 0: no minimum.',
-  ),
-  maxConnections: integer({ min: 1, default: 10_000 }, 'Maximum number of client connections.'),
-  maxConnectionsPerClient: integer(
-    { min: 1, unset: 'default', examples: [100] },
-    'Maximum number of connections from one client address. If unset: a quarter of maxConnections.',
-  ),
-  proxyProtocol: flag(
-    { default: false },
-    'Read client addresses from the PROXY protocol, version 1 or 2. All trustedProxies must use it.',
-  ),
-});
+export const serverSettings = section(
+  { default: {}, reload: 'restart' },
+  'Limits for client connections.',
+  {
+    headersTimeout: duration(
+      { min: 1, default: '10s' },
+      'Time to receive the header of a request. 408 if exceeded.',
+    ),
+    requestTimeout: duration(
+      { min: 0, default: 0, examples: ['10m'] },
+      'Time to receive a whole request. 408 if exceeded. 0: unlimited, as long as minBodyRate is met.',
+    ),
+    keepAliveTimeout: duration(
+      { min: 1, default: '65s' },
+      'Time until an idle connection is closed. Must exceed that of a load balancer in front.',
+    ),
+    streamIdleTimeout: duration(
+      { min: 0, default: '300s' },
+      'Maximum pause while a request or a response is transferred, or of a WebSocket. 0: unlimited.',
+    ),
+    maxHeaderBytes: size(
+      { min: 1024, max: 1_048_576, default: '16KiB' },
+      'Maximum size of a request header. 431 if exceeded.',
+    ),
+    maxHeaderCount: integer(
+      { min: 1, max: 10_000, default: 100 },
+      'Maximum number of headers in a request. 431 if exceeded.',
+    ),
+    maxBodyBytes: size(
+      { min: 1, unset: 'none', examples: ['1MiB', '10MiB'] },
+      'Maximum size of a request body. 413 if exceeded. If unset: unlimited.',
+    ),
+    minBodyRate: size(
+      { min: 0, default: 500 },
+      'Minimum upload speed in bytes per second: 408 when 30 seconds behind, or 5 minutes behind ten times as much. 0: no minimum.',
+    ),
+    maxConnections: integer({ min: 1, default: 10_000 }, 'Maximum number of client connections.'),
+    maxConnectionsPerClient: integer(
+      { min: 1, unset: 'default', examples: [100] },
+      'Maximum number of connections from one client address. If unset: a quarter of maxConnections.',
+    ),
+    proxyProtocol: flag(
+      { default: false },
+      'Read client addresses from the PROXY protocol, version 1 or 2. All trustedProxies must use it.',
+    ),
+  },
+);
 
 const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access log.', {
   level: word(
@@ -198,13 +210,21 @@ const tlsSettings = (kind: string, activation: string) =>
   section({ unset: 'off' }, `TLS settings. ${activation}`, tlsFiles(kind));
 
 const sentinelSettings = section({ unset: 'none' }, 'Redis Sentinel. Instead of url and cluster.', {
-  name: value('sentinelName', { examples: ['mymaster'] }, 'Name of the primary, as configured in the sentinels.'),
+  name: value(
+    'sentinelName',
+    { examples: ['mymaster'] },
+    'Name of the primary, as configured in the sentinels.',
+  ),
   nodes: list(
     value('node', {}, 'host:port of a sentinel.'),
     { examples: [['10.0.0.1:26379', '10.0.0.2:26379', '10.0.0.3:26379']] },
     'Some or all sentinels, as host:port.',
   ),
-  username: value('username', { unset: 'none' }, 'ACL user for the sentinels. If unset: the default user.'),
+  username: value(
+    'username',
+    { unset: 'none' },
+    'ACL user for the sentinels. If unset: the default user.',
+  ),
   password: value(
     'password',
     { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
@@ -237,8 +257,15 @@ const redisSettings = section(
       { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
       'Password of that user.',
     ),
-    tls: tlsSettings('redis', 'With sentinel, this block enables TLS. URLs enable it with rediss://.'),
-    keyPrefix: value('keyPrefix', { default: 'sluice' }, 'Prefix of all keys, so that teams can share one Redis.'),
+    tls: tlsSettings(
+      'redis',
+      'With sentinel, this block enables TLS. URLs enable it with rediss://.',
+    ),
+    keyPrefix: value(
+      'keyPrefix',
+      { default: 'sluice' },
+      'Prefix of all keys, so that teams can share one Redis.',
+    ),
     timeout: duration(
       { min: 1, max: 60_000, default: '50ms' },
       'Maximum time that a decision waits for Redis. onFailure applies if exceeded.',
@@ -305,7 +332,10 @@ const peersSettings = section(
       { min: 10, max: 10_000, default: '100ms' },
       'Interval between broadcasts. Windows must be at least twice as long.',
     ),
-    fanout: integer({ min: 1, max: 16, default: 3 }, 'gossip: number of peers that receive each broadcast.'),
+    fanout: integer(
+      { min: 1, max: 16, default: 3 },
+      'gossip: number of peers that receive each broadcast.',
+    ),
     timeout: duration(
       { min: 1, max: 60_000, default: '50ms' },
       'leader, random-leaders: maximum time that a decision waits for a peer. onFailure applies if exceeded.',
@@ -334,7 +364,11 @@ const etcdSettings = section(
       'Password for etcd.',
     ),
     tls: tlsSettings('etcd', 'https:// endpoints enable TLS.'),
-    prefix: value('keyPrefix', { default: 'sluice' }, 'Prefix of all keys, so that teams can share one etcd.'),
+    prefix: value(
+      'keyPrefix',
+      { default: 'sluice' },
+      'Prefix of all keys, so that teams can share one etcd.',
+    ),
   },
 );
 
@@ -365,7 +399,10 @@ const tracingSettings = section(
       { min: 1, max: 1_000_000, default: 4096 },
       'Maximum number of spans waiting for export. Beyond it, new ones are dropped.',
     ),
-    timeout: duration({ min: 100, max: 60_000, default: '10s' }, 'Time to export a batch, including retries.'),
+    timeout: duration(
+      { min: 100, max: 60_000, default: '10s' },
+      'Time to export a batch, including retries.',
+    ),
   },
 );
 
@@ -414,20 +451,33 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
     'Maximum number of retries on another server, for requests that are safe to repeat.',
   ),
   ejectAfter: integer({ min: 1, default: 5 }, 'Consecutive failures until a server is ejected.'),
-  ejectFor: duration({ min: 1, default: '10s' }, 'Duration of the ejection. The last server is never ejected.'),
+  ejectFor: duration(
+    { min: 1, default: '10s' },
+    'Duration of the ejection. The last server is never ejected.',
+  ),
   healthCheck: section(
     { unset: 'off' },
     'Regular requests to each server. After a failed one, the server gets no others until one succeeds.',
     {
-      path: value('requestPath', { examples: ['/healthz'] }, 'Path of the requests. 2xx and 3xx are healthy.'),
+      path: value(
+        'requestPath',
+        { examples: ['/healthz'] },
+        'Path of the requests. 2xx and 3xx are healthy.',
+      ),
       interval: duration({ min: 100, default: '10s' }, 'Time from one check to the next.'),
       timeout: duration({ min: 1, default: '2s' }, 'Time until the response is complete.'),
     },
   ),
-  preserveHost: flag({ default: true }, 'Forward the client’s Host. false: send the server’s address.'),
+  preserveHost: flag(
+    { default: true },
+    'Forward the client’s Host. false: send the server’s address.',
+  ),
   tls: section({ unset: 'off' }, 'TLS settings for https:// servers.', {
     ...tlsFiles('shop'),
-    verify: flag({ default: true }, 'Verify the server certificate. false is for development only.'),
+    verify: flag(
+      { default: true },
+      'Verify the server certificate. false is for development only.',
+    ),
   }),
   paths: word(
     ['loose', 'exact'],
@@ -436,31 +486,39 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
 });
 
-const matchSettings = section({ default: {} }, 'Conditions for a request. If unset: every request matches.', {
-  host: value(
-    'host',
-    { unset: 'any', examples: ['api.example.com', '*.example.com'] },
-    'api.example.com, or *.example.com for all its subdomains. If unset: any host.',
-  ),
-  path: value(
-    'path',
-    { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
-    '/login for one path, /v1/* for /v1 and everything below, /login* also for /login-api, /users/{id} for any segment. If unset: any path.',
-  ),
-  method: readAs(
-    'methods',
-    listOrOne(
-      value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
-      { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
-      'Request method, or several. GET includes HEAD. If unset: any method.',
+const matchSettings = section(
+  { default: {} },
+  'Conditions for a request. If unset: every request matches.',
+  {
+    host: value(
+      'host',
+      { unset: 'any', examples: ['api.example.com', '*.example.com'] },
+      'api.example.com, or *.example.com for all its subdomains. If unset: any host.',
     ),
-  ),
-});
+    path: value(
+      'path',
+      { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
+      '/login for one path, /v1/* for /v1 and everything below, /login* also for /login-api, /users/{id} for any segment. If unset: any path.',
+    ),
+    method: readAs(
+      'methods',
+      listOrOne(
+        value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
+        { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
+        'Request method, or several. GET includes HEAD. If unset: any method.',
+      ),
+    ),
+  },
+);
 
 const headerChanges = (entry: Setting<string>, whose: string) =>
   section({ unset: 'none', secret: true }, `Changes to the headers of ${whose}.`, {
     set: record(entry, { default: {} }, 'Headers to add, or to replace if they exist.'),
-    remove: list(value('name', {}, 'Name of a header.'), { default: [] }, 'Names of headers to remove.'),
+    remove: list(
+      value('name', {}, 'Name of a header.'),
+      { default: [] },
+      'Names of headers to remove.',
+    ),
   });
 
 const jwtSettings = section(
@@ -472,22 +530,36 @@ const jwtSettings = section(
       { examples: ['https://id.example.com/jwks.json'] },
       'URL of the public keys of the issuer (JWKS).',
     ),
-    issuer: value('sentence', { examples: ['https://id.example.com/'] }, 'Required value of the claim iss.'),
+    issuer: value(
+      'sentence',
+      { examples: ['https://id.example.com/'] },
+      'Required value of the claim iss.',
+    ),
     audience: value('sentence', { examples: ['api'] }, 'Required value of the claim aud.'),
   },
 );
 
 const costSettings = <U extends string = never>(options: Options<U>, description: string) =>
   section({ ...options, short: 'request' }, description, {
-    request: value('amount', { unset: '1' }, 'A number, bytes, header:<name> or body:<field> of the request.'),
+    request: value(
+      'amount',
+      { unset: '1' },
+      'A number, bytes, header:<name> or body:<field> of the request.',
+    ),
     response: value('amount', { unset: 'none' }, 'The same of the response, in addition.'),
     'llm-tokens': readAs(
       'llmTokens',
       section({ unset: 'none' }, 'Tokens that an LLM API reports, with the price of each.', {
         input: decimal({ min: 0, max: 1000, default: 1 }, 'Units per input token.'),
-        cachedInput: decimal({ min: 0, max: 1000, unset: 'as input' }, 'The same, if the token is from the cache.'),
+        cachedInput: decimal(
+          { min: 0, max: 1000, unset: 'as input' },
+          'The same, if the token is from the cache.',
+        ),
         output: decimal({ min: 0, max: 1000, default: 1 }, 'Units per output token.'),
-        maxOutput: integer({ min: 1, default: 4096 }, 'reserve: max: maximum output tokens of requests that set none.'),
+        maxOutput: integer(
+          { min: 1, default: 4096 },
+          'reserve: max: maximum output tokens of requests that set none.',
+        ),
       }),
     ),
   });
@@ -496,7 +568,11 @@ const routeSettings = section(
   { oneOf: ['upstream', 'redirect', 'respond', 'usage'] },
   'Upstream and limits for some requests. The first matching route applies.',
   {
-    name: value('name', { unset: 'default' }, 'Name in metrics and logs. If unset: route-1, route-2, … by position.'),
+    name: value(
+      'name',
+      { unset: 'default' },
+      'Name in metrics and logs. If unset: route-1, route-2, … by position.',
+    ),
     match: matchSettings,
     upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
     redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
@@ -513,7 +589,11 @@ const routeSettings = section(
     }),
     respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
       status: integer({ min: 200, max: 599, default: 200 }, 'Status of the response.'),
-      body: value('body', { unset: 'empty', examples: ['Back in an hour.'] }, 'Body of the response. If unset: empty.'),
+      body: value(
+        'body',
+        { unset: 'empty', examples: ['Back in an hour.'] },
+        'Body of the response. If unset: empty.',
+      ),
       contentType: value(
         'fieldValue',
         { default: 'text/plain', examples: ['text/html', 'application/json'] },
@@ -559,31 +639,61 @@ const rateLimitServiceSettings = section(
   {
     listen: value(
       'listener',
-      { default: '127.0.0.1:8081', reload: 'restart', examples: ['0.0.0.0:8081', 'unix:/run/ratelimit.sock'] },
+      {
+        default: '127.0.0.1:8081',
+        reload: 'restart',
+        examples: ['0.0.0.0:8081', 'unix:/run/ratelimit.sock'],
+      },
       'Address for gRPC, /json, /healthcheck and /rlconfig.',
     ),
-    http: list(value('address', {}, 'host:port'), { default: [], reload: 'restart' }, 'More addresses, without TLS.'),
+    http: list(
+      value('address', {}, 'host:port'),
+      { default: [], reload: 'restart' },
+      'More addresses, without TLS.',
+    ),
     tls: section({ unset: 'off' }, 'TLS for listen.', {
       certificates: listenerTlsSettings.settings.certificates,
       clientCa: listenerTlsSettings.settings.clientCa,
     }),
-    config: value('file', { unset: 'none' }, 'Directory with the limits, in files of envoyproxy/ratelimit.'),
+    config: value(
+      'file',
+      { unset: 'none' },
+      'Directory with the limits, in files of envoyproxy/ratelimit.',
+    ),
     xds: section({ unset: 'none' }, 'Gets the limits from an xDS server. Instead of config.', {
-      server: value('address', { reload: 'restart', examples: ['envoy-gateway:18001'] }, 'host:port of the server.'),
+      server: value(
+        'address',
+        { reload: 'restart', examples: ['envoy-gateway:18001'] },
+        'host:port of the server.',
+      ),
       node: value('sentence', { default: 'default', reload: 'restart' }, 'ID of this node.'),
       tls: tlsSettings('xds', 'If this block exists, the connection uses TLS.'),
     }),
-    requireConfig: flag({ default: false }, '/healthcheck fails until the xDS server has sent limits.'),
+    requireConfig: flag(
+      { default: false },
+      '/healthcheck fails until the xDS server has sent limits.',
+    ),
     mergeDomains: flag({ default: false }, 'Several files may have limits of the same domain.'),
     counting: word(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
       'compatible: the counters of envoyproxy/ratelimit. exact: sliding windows up to a day, without charges for denials.',
     ),
-    onFailure: word(['local', 'allow', 'deny'], { default: 'local', reload: 'restart' }, 'Decision without Redis.'),
-    mode: word(['enforce', 'shadow', 'quota'], { default: 'enforce' }, 'shadow: never deny. quota: all are quotas.'),
+    onFailure: word(
+      ['local', 'allow', 'deny'],
+      { default: 'local', reload: 'restart' },
+      'Decision without Redis.',
+    ),
+    mode: word(
+      ['enforce', 'shadow', 'quota'],
+      { default: 'enforce' },
+      'shadow: never deny. quota: all are quotas.',
+    ),
     keyPrefix: value('sentence', { unset: 'none', reload: 'restart' }, 'Prefix of the counters.'),
-    headers: flag({ default: false }, 'Envoy adds RateLimit-Limit, -Remaining and -Reset to responses.'),
+    headers: flag(
+      { default: false },
+      'Envoy adds RateLimit-Limit, -Remaining and -Reset to responses.',
+    ),
     metricsPath: value(
       'metricsPath',
       { unset: 'none', reload: 'restart', examples: ['/stats/prometheus'] },
@@ -609,7 +719,11 @@ const numberSettings = {
 };
 
 const overrideSettings = section({}, 'Replaces the numbers of the limit for some keys.', {
-  key: value('glob', { examples: ['partner-*', '10.0.0.0/8'] }, 'Key, pattern with *, or address block.'),
+  key: value(
+    'glob',
+    { examples: ['partner-*', '10.0.0.0/8'] },
+    'Key, pattern with *, or address block.',
+  ),
   ...numberSettings,
 });
 
@@ -627,7 +741,11 @@ const responseSettings = section(
       { unset: 'default', examples: ['{"error": "rate_limited", "retry_after": {retryAfter}}'] },
       'Body of 429 responses. {retryAfter} is replaced by the seconds to wait. If unset: problem details, or an HTML page for browsers.',
     ),
-    headers: record(value('fieldValue', {}, 'Value of the header.'), { default: {} }, 'Additional headers.'),
+    headers: record(
+      value('fieldValue', {}, 'Value of the header.'),
+      { default: {} },
+      'Additional headers.',
+    ),
   },
 );
 
@@ -668,7 +786,10 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   leaseTime: readAs(
     'leaseMs',
-    duration({ min: 100, default: '30s' }, 'concurrency: time until the permits of a crashed instance expire.'),
+    duration(
+      { min: 100, default: '30s' },
+      'concurrency: time until the permits of a crashed instance expire.',
+    ),
   ),
   sharing: word(
     SHARING_NAMES,
@@ -721,13 +842,21 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { default: {} },
     'Numbers by plan. Without one of these plans, those of the limit apply.',
   ),
-  calendar: section({ unset: 'off' }, 'Windows of 1d, 1w and 1mo follow the calendar. If unset: only 1mo does.', {
-    timeZone: value('timeZone', { default: 'UTC', examples: ['Europe/Berlin'] }, 'Time zone of the calendar.'),
-    firstDay: integer(
-      { min: 1, max: 31, default: 1 },
-      '1mo: day on which the month begins. In shorter months, the last one.',
-    ),
-  }),
+  calendar: section(
+    { unset: 'off' },
+    'Windows of 1d, 1w and 1mo follow the calendar. If unset: only 1mo does.',
+    {
+      timeZone: value(
+        'timeZone',
+        { default: 'UTC', examples: ['Europe/Berlin'] },
+        'Time zone of the calendar.',
+      ),
+      firstDay: integer(
+        { min: 1, max: 31, default: 1 },
+        '1mo: day on which the month begins. In shorter months, the last one.',
+      ),
+    },
+  ),
   overrides: list(
     overrideSettings,
     { default: [], secret: true },
@@ -740,7 +869,11 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
 export const fileSettings = section({}, 'Configuration of the Sluice gateway.', {
   listen: value(
     'listener',
-    { default: '127.0.0.1:8080', reload: 'restart', examples: ['0.0.0.0:8080', '[::]:8080', 'unix:/run/sluice.sock'] },
+    {
+      default: '127.0.0.1:8080',
+      reload: 'restart',
+      examples: ['0.0.0.0:8080', '[::]:8080', 'unix:/run/sluice.sock'],
+    },
     'Address for clients, or a Unix socket. Port 0 selects a free port.',
   ),
   workers: value(
@@ -776,7 +909,10 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     { min: 0, default: 0 },
     'Time to keep accepting requests after SIGTERM while readyz responds with 503, until the load balancer has noticed.',
   ),
-  shutdownTimeout: duration({ min: 0, default: '25s' }, 'Time for requests in progress to finish after SIGTERM.'),
+  shutdownTimeout: duration(
+    { min: 0, default: '25s' },
+    'Time for requests in progress to finish after SIGTERM.',
+  ),
   log: logSettings,
   memory: memorySettings,
   data: value(
@@ -796,7 +932,11 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   ),
   block: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),
-    { default: [], secret: true, examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']] },
+    {
+      default: [],
+      secret: true,
+      examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
+    },
     'Clients that get a 403 on all routes: addresses, address blocks, or a value such as jwt:sub=42.',
   ),
   exempt: list(
@@ -810,7 +950,11 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     { default: [] },
     'List of routes. The first matching route applies. Requests without a match get a 404. Required without rateLimitService.',
   ),
-  limits: named(limitSettings, { default: {} }, 'Limits, by name. The name appears in 429 responses.'),
+  limits: named(
+    limitSettings,
+    { default: {} },
+    'Limits, by name. The name appears in 429 responses.',
+  ),
 });
 
 /**
@@ -836,7 +980,10 @@ export function configJsonSchema(): Readonly<Record<string, unknown>> {
     $id: 'urn:sluice:config',
     title: 'Sluice configuration',
     ...fileSettings.schema,
-    anyOf: ['routes', 'rateLimitService'].map((key) => ({ properties: { [key]: {} }, required: [key] })),
+    anyOf: ['routes', 'rateLimitService'].map((key) => ({
+      properties: { [key]: {} },
+      required: [key],
+    })),
   };
 }
 

@@ -62,14 +62,18 @@ type FieldOf<K extends string, S> =
   S extends Setting<unknown, infer F> ? (F extends '' ? K : F extends 'Ms' ? `${K}Ms` : F) : never;
 
 /** `V` with exactly one of the fields `K`. */
-type Choice<V, K extends string> = [K] extends [never] ? V : Omit<V, K> & OneOf<Pick<V, K & keyof V>>;
+type Choice<V, K extends string> = [K] extends [never]
+  ? V
+  : Omit<V, K> & OneOf<Pick<V, K & keyof V>>;
 type OneOf<V> = {
   [C in keyof V]: { readonly [P in keyof V]: P extends C ? Exclude<V[P], undefined> : undefined };
 }[keyof V];
 
 /** The name of the field after reading. Durations get their unit: `timeout` becomes `timeoutMs`. */
 export function fieldOf(key: string, setting: Setting): string {
-  return setting.field ?? (setting.kind === 'value' && setting.type === 'duration' ? `${key}Ms` : key);
+  return (
+    setting.field ?? (setting.kind === 'value' && setting.type === 'duration' ? `${key}Ms` : key)
+  );
 }
 
 /** Sets the name of the field: `rate` may be a list, and becomes `rates`. */
@@ -84,7 +88,11 @@ function declare<T, F extends string = ''>(
   schema: object,
 ): Setting<T, F> {
   const { default: written, examples } = options;
-  const about = { description, ...(examples && { examples }), ...(written !== undefined && { default: written }) };
+  const about = {
+    description,
+    ...(examples && { examples }),
+    ...(written !== undefined && { default: written }),
+  };
   return { ...shape, ...options, description, schema: { ...about, ...schema } };
 }
 
@@ -131,7 +139,12 @@ export function list<T, U extends string = never>(
   options: Options<U>,
   description: string,
 ): Setting<readonly T[] | Absent<U>, ''> {
-  return declare({ kind: 'list', entry, orOne: false }, options, description, listSchema(entry, options));
+  return declare(
+    { kind: 'list', entry, orOne: false },
+    options,
+    description,
+    listSchema(entry, options),
+  );
 }
 
 /** One value, or a list of them. */
@@ -146,7 +159,12 @@ export function listOrOne<T, U extends string = never>(
 
 function listSchema(entry: Setting, options: Options): object {
   const unique = hasUniqueEntries(entry) ? { uniqueItems: true } : {};
-  return { type: 'array', items: entry.schema, minItems: options.default === undefined ? 1 : 0, ...unique };
+  return {
+    type: 'array',
+    items: entry.schema,
+    minItems: options.default === undefined ? 1 : 0,
+    ...unique,
+  };
 }
 
 /** Values by name. */
@@ -168,7 +186,9 @@ export function named<T extends object>(
 }
 
 export function hasUniqueEntries(entry: Setting): boolean {
-  return entry.kind === 'value' ? entry.type !== 'integer' : entry.kind === 'section' && entry.short !== undefined;
+  return entry.kind === 'value'
+    ? entry.type !== 'integer'
+    : entry.kind === 'section' && entry.short !== undefined;
 }
 
 function mapSchema(entry: Setting): object {
@@ -177,8 +197,16 @@ function mapSchema(entry: Setting): object {
 }
 
 /** A group of settings. A setting is required unless it has `default` or `unset`. */
-export function section<P extends Settings, U extends string = never, K extends keyof P & string = never>(
-  { oneOf, short, ...options }: Options<U> & { readonly oneOf?: readonly K[]; readonly short?: keyof P & string },
+export function section<
+  P extends Settings,
+  U extends string = never,
+  K extends keyof P & string = never,
+>(
+  {
+    oneOf,
+    short,
+    ...options
+  }: Options<U> & { readonly oneOf?: readonly K[]; readonly short?: keyof P & string },
   description: string,
   settings: P,
 ): Setting<Choice<ValuesOf<P>, K> | Absent<U>, ''> & { readonly settings: P } {
@@ -191,7 +219,10 @@ export function section<P extends Settings, U extends string = never, K extends 
     additionalProperties: false,
   };
   const schema = short === undefined ? map : { anyOf: [settings[short]?.schema, map] };
-  return { ...declare({ kind: 'section', settings, oneOf, short }, options, description, schema), settings };
+  return {
+    ...declare({ kind: 'section', settings, oneOf, short }, options, description, schema),
+    settings,
+  };
 }
 
 export function isRequired(setting: Setting | undefined): boolean {

@@ -76,9 +76,14 @@ const definitionOf = (type: ValueType): TypeDefinition<unknown> => TYPES[type];
 export function readValue(type: ValueType, given: Given, rule: ValueRule): Reading<unknown> {
   const { noun, hint, read } = definitionOf(type);
   const reading = read(given, rule);
-  if (!('error' in reading) || !given.fromEnv || reading.error.code === 'out-of-range') return reading;
+  if (!('error' in reading) || !given.fromEnv || reading.error.code === 'out-of-range')
+    return reading;
   const words = rule.words && `use one of ${rule.words.join(', ')}`;
-  return invalid(reading.error.code, `${given.shown} has an invalid value, expected ${noun}`, hint ?? words);
+  return invalid(
+    reading.error.code,
+    `${given.shown} has an invalid value, expected ${noun}`,
+    hint ?? words,
+  );
 }
 
 /** The name of the type with its article, for messages. */
@@ -146,7 +151,8 @@ const TYPES = {
       const found = words.find((word) => String(word) === String(value));
       if (found !== undefined) return { value: found };
       const near = suggest(String(value), words.map(String));
-      const hint = near === undefined ? `use one of ${words.join(', ')}` : `did you mean "${near}"?`;
+      const hint =
+        near === undefined ? `use one of ${words.join(', ')}` : `did you mean "${near}"?`;
       return invalid('wrong-word', `${shown} is not a valid value here`, hint);
     },
   } satisfies TypeDefinition<string | number>,
@@ -159,8 +165,14 @@ const TYPES = {
       return min === 0 ? { anyOf: [text, { const: 0 }] } : text;
     },
     read: ({ value, shown }, rule) => {
-      const ms = value === 0 && rule.min === 0 ? 0 : typeof value === 'string' ? parseDuration(value) : undefined;
-      if (ms === undefined) return invalid('bad-duration', `${shown} is not a duration`, DURATION_HINT);
+      const ms =
+        value === 0 && rule.min === 0
+          ? 0
+          : typeof value === 'string'
+            ? parseDuration(value)
+            : undefined;
+      if (ms === undefined)
+        return invalid('bad-duration', `${shown} is not a duration`, DURATION_HINT);
       return bounded(ms, { max: MAX_TIMER_MS, ...rule }, formatDuration);
     },
     format: formatDuration,
@@ -169,7 +181,9 @@ const TYPES = {
   size: {
     noun: 'a size',
     hint: SIZE_HINT,
-    schema: ({ min }) => ({ anyOf: [{ type: 'integer', minimum: min }, written('\\d+ ?(?:B|KiB|MiB|GiB)?')] }),
+    schema: ({ min }) => ({
+      anyOf: [{ type: 'integer', minimum: min }, written('\\d+ ?(?:B|KiB|MiB|GiB)?')],
+    }),
     read: ({ value, shown }, rule) => {
       const bytes = parseSize(String(value));
       return bytes === undefined
@@ -238,14 +252,21 @@ const TYPES = {
     read: readNode,
     format: formatAddress,
   }),
-  sentinelName: matching('the name of a primary', VISIBLE, (shown) => `${shown} is not a valid name of a primary`),
+  sentinelName: matching(
+    'the name of a primary',
+    VISIBLE,
+    (shown) => `${shown} is not a valid name of a primary`,
+  ),
   username: matching('the name of a user', VISIBLE, (shown) => `${shown} is not a valid user name`),
   /** Redis allows almost any character. */
   password: text('a string', {
     hint: 'put it in quotes',
     read: (value) => {
       if (value !== '' && !/\p{Cc}/u.test(value)) return { value };
-      return invalid('bad-text', value === '' ? 'the password is empty' : 'the password has a control character');
+      return invalid(
+        'bad-text',
+        value === '' ? 'the password is empty' : 'the password has a control character',
+      );
     },
   }),
   /** Signs messages between instances. */
@@ -285,7 +306,11 @@ const TYPES = {
     format: formatPart,
   }),
   client: text('a client', { pattern: '[^=]+|[a-z]+(?::[^=]+)?=.+', read: readClient }),
-  headerName: matching('the name of a header', TOKEN, (shown) => `${shown} is not the name of a header`),
+  headerName: matching(
+    'the name of a header',
+    TOKEN,
+    (shown) => `${shown} is not the name of a header`,
+  ),
   timeZone: matching(
     'a time zone',
     { test: isTimeZone },
@@ -301,10 +326,12 @@ const TYPES = {
   host: text('a host', {
     read: (value, shown) => {
       const error = hostPatternError(value);
-      if (error !== undefined) return invalid('bad-host', `the host ${shown} ${error.message}`, error.hint);
+      if (error !== undefined)
+        return invalid('bad-host', `the host ${shown} ${error.message}`, error.hint);
       if (!value.startsWith('[')) return { value: value.toLowerCase() };
       const address = value.slice(1, -1);
-      if (!ipaddr.IPv6.isValid(address)) return invalid('bad-host', `${shown} is not an IPv6 address in brackets`);
+      if (!ipaddr.IPv6.isValid(address))
+        return invalid('bad-host', `${shown} is not an IPv6 address in brackets`);
       return { value: `[${ipaddr.IPv6.parse(address).toRFC5952String()}]` };
     },
   }),
@@ -312,7 +339,9 @@ const TYPES = {
     pattern: '/.*',
     read: (value, shown) => {
       const error = pathPatternError(value);
-      return error === undefined ? { value } : invalid('bad-path', `the path ${shown} ${error.message}`, error.hint);
+      return error === undefined
+        ? { value }
+        : invalid('bad-path', `the path ${shown} ${error.message}`, error.hint);
     },
   }),
   requestPath: matching(
@@ -335,9 +364,14 @@ const TYPES = {
       const error = !value.startsWith('/')
         ? { message: 'must start with /', hint: `use /${value}` }
         : /[*{]/.test(value)
-          ? { message: 'must not have a * or {', hint: 'remove it; the rest of the path is appended' }
+          ? {
+              message: 'must not have a * or {',
+              hint: 'remove it; the rest of the path is appended',
+            }
           : pathPatternError(value);
-      return error === undefined ? { value } : invalid('bad-path', `the path ${shown} ${error.message}`, error.hint);
+      return error === undefined
+        ? { value }
+        : invalid('bad-path', `the path ${shown} ${error.message}`, error.hint);
     },
   }),
   /** Where a redirect leads. */
@@ -348,7 +382,11 @@ const TYPES = {
       if (origin === undefined ? path !== undefined : URL.canParse(origin)) {
         return { value: { origin, path, query, fragment } };
       }
-      return invalid('bad-location', `${shown} is not a URL or a path`, 'use https://example.com, or /path');
+      return invalid(
+        'bad-location',
+        `${shown} is not a URL or a path`,
+        'use https://example.com, or /path',
+      );
     },
     format: ({ origin = '', path = '', query = '', fragment }) => origin + path + query + fragment,
   }),
@@ -359,36 +397,47 @@ const TYPES = {
       const near = suggest(method, KNOWN_METHODS);
       if (near === undefined && isForwardable(method)) return { value: method };
       const hint =
-        near === undefined ? 'use GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS, …' : `did you mean "${near}"?`;
+        near === undefined
+          ? 'use GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS, …'
+          : `did you mean "${near}"?`;
       return invalid('bad-method', `${shown} is not a request method`, hint);
     },
   }),
   /** Where a part of the cost comes from. */
   amount: {
     noun: 'a cost',
-    schema: () => ({ anyOf: [{ type: 'integer', minimum: 1 }, written('bytes|llm-tokens|header:[^|\\s]+|body:.+')] }),
+    schema: () => ({
+      anyOf: [{ type: 'integer', minimum: 1 }, written('bytes|llm-tokens|header:[^|\\s]+|body:.+')],
+    }),
     read: ({ value, shown, fromEnv }) => {
       const given = fromEnv && /^\d+$/.test(String(value)) ? Number(value) : value;
-      if (typeof given === 'number' && Number.isSafeInteger(given) && given >= 1) return { value: given };
+      if (typeof given === 'number' && Number.isSafeInteger(given) && given >= 1)
+        return { value: given };
       if (given === 'bytes') return { value: given };
       const source = readSource(String(given));
-      if (typeof source === 'object' && source.kind === 'header') return { value: { header: source.name } };
-      if (typeof source === 'object' && source.kind === 'body') return { value: { body: source.name } };
+      if (typeof source === 'object' && source.kind === 'header')
+        return { value: { header: source.name } };
+      if (typeof source === 'object' && source.kind === 'body')
+        return { value: { body: source.name } };
       const hint =
         given === 'llm-tokens'
           ? 'write cost: llm-tokens, without request and response'
           : 'use a positive integer, bytes, header:<name>, body:<field>, or cost: llm-tokens';
       return invalid('bad-cost', `${shown} is not a cost`, hint);
     },
-    format: (cost) => (typeof cost === 'object' ? Object.entries(cost).flat().join(':') : String(cost)),
+    format: (cost) =>
+      typeof cost === 'object' ? Object.entries(cost).flat().join(':') : String(cost),
   } satisfies TypeDefinition<Amount>,
   /** A status of responses, or a class of them: the first and the last one. */
   statusRange: {
     noun: 'a status',
-    schema: () => ({ anyOf: [{ type: 'integer', minimum: 200, maximum: 599 }, written('[2-5]xx')] }),
+    schema: () => ({
+      anyOf: [{ type: 'integer', minimum: 200, maximum: 599 }, written('[2-5]xx')],
+    }),
     read: ({ value, shown }) => {
       const [, first = '', isClass] = /^([2-5])(?:(xx)|\d\d)$/.exec(String(value)) ?? [];
-      if (first === '') return invalid('wrong-word', `${shown} is not a status`, 'use 200 to 599, or a class: 5xx');
+      if (first === '')
+        return invalid('wrong-word', `${shown} is not a status`, 'use 200 to 599, or a class: 5xx');
       const from = isClass ? Number(first) * 100 : Number(value);
       return { value: { from, to: isClass ? from + 99 : from } };
     },
@@ -401,14 +450,17 @@ const TYPES = {
     read: ({ value, shown, fromEnv }) => {
       const given = fromEnv && /^\d+(\.\d+)?$/.test(String(value)) ? Number(value) : value;
       if (given === 'off') return { value: 'off' };
-      if (typeof given === 'number' && !Number.isNaN(given)) return bounded(given, { min: 0, max: 1 }, String);
+      if (typeof given === 'number' && !Number.isNaN(given))
+        return bounded(given, { min: 0, max: 1 }, String);
       const hint = '1 logs every request, 0.01 one in a hundred';
       return invalid('wrong-type', `expected off or a number from 0 to 1, found ${shown}`, hint);
     },
   } satisfies TypeDefinition<number | 'off'>,
   workers: {
     noun: 'auto, or a whole number',
-    schema: ({ min = 1, max = 1 }) => ({ anyOf: [{ type: 'integer', minimum: min, maximum: max }, written('auto')] }),
+    schema: ({ min = 1, max = 1 }) => ({
+      anyOf: [{ type: 'integer', minimum: min, maximum: max }, written('auto')],
+    }),
     read: (given, rule) => {
       if (given.value === 'auto') return { value: 'auto' };
       const reading = number('a whole number', 'integer').read(given, rule);
@@ -429,7 +481,8 @@ const TYPES = {
       const unknown = names.find((name) => !PLACEHOLDERS.includes(name));
       if (unknown === undefined) return FIELD_VALUE.read(given, rule);
       const near = suggest(unknown, PLACEHOLDERS);
-      const hint = near === undefined ? `use {${PLACEHOLDERS.join('}, {')}}` : `did you mean {${near}}?`;
+      const hint =
+        near === undefined ? `use {${PLACEHOLDERS.join('}, {')}}` : `did you mean {${near}}?`;
       return invalid('bad-placeholder', `unknown placeholder {${unknown}}`, hint);
     },
   } satisfies TypeDefinition<string>,
@@ -445,14 +498,22 @@ const TYPES = {
     read: (value, shown) =>
       new RegExp(`^${KEY_PREFIX}$`).test(value)
         ? { value }
-        : invalid('bad-text', `${shown} is not a valid key prefix`, 'use up to 64 letters, digits, : . _ -'),
+        : invalid(
+            'bad-text',
+            `${shown} is not a valid key prefix`,
+            'use up to 64 letters, digits, : . _ -',
+          ),
   }),
   glob: text('a key, or a pattern with *', {
     pattern: '.+',
     read: (value) =>
       value !== ''
         ? { value }
-        : invalid('bad-text', 'the key of an override must not be empty', 'use a key, or a pattern with *'),
+        : invalid(
+            'bad-text',
+            'the key of an override must not be empty',
+            'use a key, or a pattern with *',
+          ),
   }),
 };
 
@@ -469,12 +530,19 @@ function text<T>(noun: string, { pattern, read, ...more }: TextType<T>): TypeDef
     ...more,
     schema: () => (pattern === undefined ? { type: 'string' } : written(pattern)),
     read: ({ value, shown }) =>
-      typeof value === 'string' ? read(value, shown) : wrongType(noun, value, more.hint ?? 'put it in quotes'),
+      typeof value === 'string'
+        ? read(value, shown)
+        : wrongType(noun, value, more.hint ?? 'put it in quotes'),
   };
 }
 
 /** A string that passes `valid.test`. */
-function matching(noun: string, valid: Pick<RegExp, 'test'>, message: (shown: string) => string, hint?: string) {
+function matching(
+  noun: string,
+  valid: Pick<RegExp, 'test'>,
+  message: (shown: string) => string,
+  hint?: string,
+) {
   const read = (value: string, shown: string): Reading<string> =>
     valid.test(value) ? { value } : invalid('bad-text', message(shown), hint);
   return text(noun, { read });
@@ -502,13 +570,20 @@ function number(noun: string, type: 'integer' | 'number'): TypeDefinition<number
 }
 
 function wrongType(noun: string, value: string | number | boolean, hint: string | undefined) {
-  const found = typeof value === 'string' ? 'a string' : typeof value === 'number' ? 'a number' : `${value}`;
+  const found =
+    typeof value === 'string' ? 'a string' : typeof value === 'number' ? 'a number' : `${value}`;
   return invalid('wrong-type', `expected ${noun}, found ${found}`, hint);
 }
 
-function bounded(value: number, { min, max }: ValueRule, show: (value: number) => string): Reading<number> {
-  if (min !== undefined && value < min) return invalid('out-of-range', `must be at least ${show(min)}`);
-  if (max !== undefined && value > max) return invalid('out-of-range', `must be at most ${show(max)}`);
+function bounded(
+  value: number,
+  { min, max }: ValueRule,
+  show: (value: number) => string,
+): Reading<number> {
+  if (min !== undefined && value < min)
+    return invalid('out-of-range', `must be at least ${show(min)}`);
+  if (max !== undefined && value > max)
+    return invalid('out-of-range', `must be at most ${show(max)}`);
   return { value };
 }
 
@@ -517,7 +592,11 @@ function written(pattern: string): object {
   return { type: 'string', pattern: `^(?:${pattern})$|${REFERENCE}` };
 }
 
-function invalid(code: string, message: string, hint?: string): { readonly error: ErrorDescription } {
+function invalid(
+  code: string,
+  message: string,
+  hint?: string,
+): { readonly error: ErrorDescription } {
   return { error: { code, message, hint } };
 }
 
@@ -551,7 +630,9 @@ export function readKeyPart(text: string): Reading<readonly KeySource[]> {
     const source = readSource(alternative);
     if (typeof source === 'string') {
       const message =
-        alternative === '' ? `"${text}" has an empty alternative` : `"${alternative}" is not a part of a key`;
+        alternative === ''
+          ? `"${text}" has an empty alternative`
+          : `"${alternative}" is not a part of a key`;
       return { error: { code: 'bad-key-part', message, hint: source } };
     }
     sources.push(source);
@@ -568,7 +649,8 @@ export function readClient(text: string): Reading<ClientPattern> {
   }
   const source = readSource(text.slice(0, equals));
   const value = text.slice(equals + 1);
-  const isKnown = typeof source === 'object' && /^(?:header|cookie|query|jwt|certificate)$/.test(source.kind);
+  const isKnown =
+    typeof source === 'object' && /^(?:header|cookie|query|jwt|certificate)$/.test(source.kind);
   // IDs of records contain the name.
   if (isKnown && value !== '' && (!('name' in source) || /^[!-{}~]+$/.test(source.name))) {
     return { value: { source, value } };
@@ -579,7 +661,10 @@ export function readClient(text: string): Reading<ClientPattern> {
 
 function readToken(value: string): Reading<string> {
   if (VISIBLE.test(value)) return { value };
-  const message = value === '' ? 'the token is empty' : 'the token must not contain spaces or non-ASCII characters';
+  const message =
+    value === ''
+      ? 'the token is empty'
+      : 'the token must not contain spaces or non-ASCII characters';
   return invalid('bad-text', message, 'use visible ASCII characters');
 }
 
@@ -598,7 +683,8 @@ function readSource(text: string): KeySource | string {
   for (const named of NAMED) {
     if (named !== kind) continue;
     if (name === '') return `use ${kind}:<name>`;
-    if (kind === 'body' && name.split('.').includes('')) return 'use body:<field>, or body:<object>.<field>';
+    if (kind === 'body' && name.split('.').includes(''))
+      return 'use body:<field>, or body:<object>.<field>';
     if (named === 'customer') return name === 'team' ? { kind: named, name } : 'use customer:team';
     if (named === 'query' || named === 'body' || named === 'jwt') return { kind: named, name };
     if (!TOKEN.test(name)) return `"${name}" is not a valid name of a ${kind}`;

@@ -13,11 +13,20 @@ export interface YamlSource {
 /** Messages for the error codes of the parser. Its own messages quote the text, which may contain secrets. */
 const SYNTAX: Readonly<Record<string, Omit<ErrorDescription, 'code'>>> = {
   BAD_COLLECTION_TYPE: { message: 'this YAML tag does not fit its value' },
-  BAD_DIRECTIVE: { message: 'this YAML directive is not known', hint: 'a line that starts with % is a directive' },
-  BAD_DQ_ESCAPE: { message: 'this escape sequence does not exist', hint: "write \\\\ for a backslash, or use '…'" },
+  BAD_DIRECTIVE: {
+    message: 'this YAML directive is not known',
+    hint: 'a line that starts with % is a directive',
+  },
+  BAD_DQ_ESCAPE: {
+    message: 'this escape sequence does not exist',
+    hint: "write \\\\ for a backslash, or use '…'",
+  },
   BAD_INDENT: { message: 'the indentation is wrong here', hint: 'align the keys of a map' },
   BAD_PROP_ORDER: { message: 'an anchor or tag is in the wrong place' },
-  BAD_SCALAR_START: { message: 'a plain value cannot start with this character', hint: 'put the value in quotes' },
+  BAD_SCALAR_START: {
+    message: 'a plain value cannot start with this character',
+    hint: 'put the value in quotes',
+  },
   BLOCK_AS_IMPLICIT_KEY: {
     message: 'a map or list cannot start here',
     hint: 'check the indentation, and quote a value that holds ": "',
@@ -29,7 +38,10 @@ const SYNTAX: Readonly<Record<string, Omit<ErrorDescription, 'code'>>> = {
     hint: 'a key is followed by ": ", an entry of [ ] or { } by ","',
   },
   MULTILINE_IMPLICIT_KEY: { message: 'a key must be on one line', hint: 'is a ":" missing?' },
-  UNEXPECTED_TOKEN: { message: 'this is not expected here', hint: 'check quotes, brackets and indentation' },
+  UNEXPECTED_TOKEN: {
+    message: 'this is not expected here',
+    hint: 'check quotes, brackets and indentation',
+  },
 };
 
 /** Usually caused by an unquoted pattern such as *.example.com. */
@@ -45,7 +57,12 @@ export function parseYaml(text: string, errors: ConfigErrorList): YamlSource {
   let documents: readonly Document.Parsed<ParsedNode>[];
   try {
     // Duplicate keys are found by our own reader, with better messages.
-    const parsed = parseAllDocuments(text, { prettyErrors: false, uniqueKeys: false, version: '1.2', strict: true });
+    const parsed = parseAllDocuments(text, {
+      prettyErrors: false,
+      uniqueKeys: false,
+      version: '1.2',
+      strict: true,
+    });
     documents = Array.isArray(parsed) ? parsed : [];
   } catch {
     errors.add(0, '', { code: 'syntax', message: 'this is not YAML' });
@@ -62,7 +79,9 @@ export function parseYaml(text: string, errors: ConfigErrorList): YamlSource {
     });
     return nothing;
   }
-  const first = documents.flatMap((d) => [...d.errors, ...d.warnings]).sort((a, b) => a.pos[0] - b.pos[0])[0];
+  const first = documents
+    .flatMap((d) => [...d.errors, ...d.warnings])
+    .sort((a, b) => a.pos[0] - b.pos[0])[0];
   if (first !== undefined) reportSyntax(first, text, root, errors);
   else if (second !== undefined) {
     const at = text.lastIndexOf('---', second.contents?.range[0] ?? text.length);
@@ -83,11 +102,20 @@ export function parseYaml(text: string, errors: ConfigErrorList): YamlSource {
   return { root, aliases: document === undefined ? new Map() : resolveAliases(document) };
 }
 
-function reportSyntax(error: YAMLError, text: string, root: Node | undefined, errors: ConfigErrorList): void {
+function reportSyntax(
+  error: YAMLError,
+  text: string,
+  root: Node | undefined,
+  errors: ConfigErrorList,
+): void {
   const at = error.pos[0];
   switch (error.code) {
     case 'TAB_AS_INDENT':
-      errors.add(at, '', { code: 'tab', message: 'this line is indented with a tab', hint: 'use spaces' });
+      errors.add(at, '', {
+        code: 'tab',
+        message: 'this line is indented with a tab',
+        hint: 'use spaces',
+      });
       return;
     case 'BAD_ALIAS':
       errors.add(at, '', BAD_ALIAS);
@@ -103,7 +131,11 @@ function reportSyntax(error: YAMLError, text: string, root: Node | undefined, er
       const open = unclosed(text, root, at);
       if (open !== undefined) {
         errors.add(open, '', { code: 'syntax', message: `this ${text[open]} is never closed` });
-      } else errors.add(at, '', { code: 'syntax', ...(SYNTAX[error.code] ?? { message: 'this is not YAML' }) });
+      } else
+        errors.add(at, '', {
+          code: 'syntax',
+          ...(SYNTAX[error.code] ?? { message: 'this is not YAML' }),
+        });
     }
   }
 }
@@ -132,11 +164,14 @@ function unclosed(text: string, root: Node | undefined, at: number): number | un
   visit(root, {
     Node(_key, node) {
       const range = node.range;
-      if (range === null || range === undefined || range[0] >= at || range[1] < at) return undefined;
+      if (range === null || range === undefined || range[0] >= at || range[1] < at)
+        return undefined;
       const first = text[range[0]];
       const last = text[range[1] - 1];
       const quoted =
-        isScalar(node) && (first === '"' || first === "'") && (last !== first || range[1] - range[0] === 1);
+        isScalar(node) &&
+        (first === '"' || first === "'") &&
+        (last !== first || range[1] - range[0] === 1);
       const flow = isCollection(node) && node.flow === true;
       const open = flow && last !== (first === '{' ? '}' : ']');
       if (quoted || open) found = range[0];
@@ -235,7 +270,10 @@ export class YamlMaps {
         merged.push(value);
         continue;
       }
-      const name = isScalar(key) && key.value !== null ? this.#mask.unmask(String(key.source ?? key.value)) : undefined;
+      const name =
+        isScalar(key) && key.value !== null
+          ? this.#mask.unmask(String(key.source ?? key.value))
+          : undefined;
       if (name === undefined) {
         this.#report(keyAt, path, { code: 'bad-key', message: 'a key must be plain text' });
       } else if (own.has(name)) {
@@ -254,14 +292,19 @@ export class YamlMaps {
   #merge(written: Node, into: Map<string, Entry>, path: string): void {
     this.resolve(written, path, (node) => {
       if (isSeq(node)) {
-        for (const item of node.items as (Node | null)[]) if (item !== null) this.#merge(item, into, path);
+        for (const item of node.items as (Node | null)[])
+          if (item !== null) this.#merge(item, into, path);
       } else if (isMap(node)) {
         const entries = this.entries(node, path);
         this.#expanded += entries.size;
         for (const [key, entry] of entries) if (!into.has(key)) into.set(key, entry);
       } else {
         const hint = 'use <<: *name, where &name marks a map';
-        this.#report(node.range?.[0] ?? 0, path, { code: 'bad-merge', message: '<< can only merge maps', hint });
+        this.#report(node.range?.[0] ?? 0, path, {
+          code: 'bad-merge',
+          message: '<< can only merge maps',
+          hint,
+        });
       }
     });
   }

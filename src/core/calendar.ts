@@ -23,7 +23,11 @@ const formats = new Map<string, Intl.DateTimeFormat>();
  * The period that contains `now`. Weeks begin on Monday. If a clock change skips midnight, the period begins with the
  * first instant after the change.
  */
-export function periodAt(now: number, unit: CalendarUnit, { timeZone, firstDay }: Calendar): Period {
+export function periodAt(
+  now: number,
+  unit: CalendarUnit,
+  { timeZone, firstDay }: Calendar,
+): Period {
   // Dates are the Unix time at which they begin in UTC.
   const today = Math.floor(wallClock(now, timeZone) / DAY_MS) * DAY_MS;
   const date = new Date(today);
@@ -33,7 +37,8 @@ export function periodAt(now: number, unit: CalendarUnit, { timeZone, firstDay }
     to = from + 7 * DAY_MS;
   } else if (unit === 'mo') {
     const year = date.getUTCFullYear();
-    const firstOf = (month: number): number => Math.min(Date.UTC(year, month, firstDay), Date.UTC(year, month + 1, 0));
+    const firstOf = (month: number): number =>
+      Math.min(Date.UTC(year, month, firstDay), Date.UTC(year, month + 1, 0));
     const month = date.getUTCMonth() - (firstOf(date.getUTCMonth()) > today ? 1 : 0);
     [from, to] = [firstOf(month), firstOf(month + 1)];
   }
@@ -42,7 +47,9 @@ export function periodAt(now: number, unit: CalendarUnit, { timeZone, firstDay }
 
 /** The first instant of a date, which has one of two offsets if the clocks change around it. */
 function startOf(date: number, timeZone: string): number {
-  const offsets = [date - MAX_OFFSET_MS, date + MAX_OFFSET_MS].map((at) => wallClock(at, timeZone) - at);
+  const offsets = [date - MAX_OFFSET_MS, date + MAX_OFFSET_MS].map(
+    (at) => wallClock(at, timeZone) - at,
+  );
   const first = date - Math.max(...offsets);
   return wallClock(first, timeZone) >= date ? first : date - Math.min(...offsets);
 }
@@ -51,7 +58,8 @@ function startOf(date: number, timeZone: string): number {
 function wallClock(now: number, timeZone: string): number {
   // The Swedish format is that of ISO 8601.
   const format =
-    formats.get(timeZone) ?? new Intl.DateTimeFormat('sv', { timeZone, dateStyle: 'short', timeStyle: 'medium' });
+    formats.get(timeZone) ??
+    new Intl.DateTimeFormat('sv', { timeZone, dateStyle: 'short', timeStyle: 'medium' });
   formats.set(timeZone, format);
   return Date.parse(`${format.format(now).replace(' ', 'T')}Z`);
 }

@@ -32,7 +32,11 @@ export function repeating(clock: Pick<Clock, 'after'>, ms: number, fn: () => voi
 const PAUSE_MS = 10;
 
 /** Maps each item in a step of its own, so that requests are not delayed for longer than one. */
-export async function mapInSteps<T, R>(clock: Clock, items: Iterable<T>, map: (item: T) => R): Promise<readonly R[]> {
+export async function mapInSteps<T, R>(
+  clock: Clock,
+  items: Iterable<T>,
+  map: (item: T) => R,
+): Promise<readonly R[]> {
   const results: R[] = [];
   for (const item of items) {
     results.push(map(item));
@@ -69,7 +73,12 @@ export const systemClock: Clock = new SystemClock();
  * Settles like `work`, or rejects with `late()` after `ms` milliseconds. Does not stop the work; its later result is
  * dropped.
  */
-export function withDeadline<T>(clock: Clock, ms: number, work: Promise<T>, late: () => Error): Promise<T> {
+export function withDeadline<T>(
+  clock: Clock,
+  ms: number,
+  work: Promise<T>,
+  late: () => Error,
+): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = clock.after(ms, () => reject(late()));
     void work.then(resolve, reject).finally(() => timer.cancel());

@@ -28,7 +28,12 @@ export function followName<Address>(
   found: (addresses: readonly Address[]) => void,
 ) {
   const failing = `${user}: DNS lookup of ${name} failed, keeping the last known addresses`;
-  const log = new OutageLog({ clock, logger, failing, working: `${user}: DNS lookup of ${name} succeeded` });
+  const log = new OutageLog({
+    clock,
+    logger,
+    failing,
+    working: `${user}: DNS lookup of ${name} succeeded`,
+  });
   let isStopped = false;
   let timer: Timer | undefined;
   const run = async (): Promise<void> => {

@@ -12,7 +12,10 @@ const ERROR_CATALOG = {
   SLUICE_STORE_TIMEOUT: { exit: 2, text: 'the store did not respond in time' },
   SLUICE_STORE_CONNECTION: { exit: 2, text: 'the store is unreachable' },
   SLUICE_STORE_REPLY: { exit: 2, text: 'the store replied with an error or an unexpected value' },
-  SLUICE_STORE_REFUSED: { exit: 2, text: 'the store rejects this instance: password, permissions or database' },
+  SLUICE_STORE_REFUSED: {
+    exit: 2,
+    text: 'the store rejects this instance: password, permissions or database',
+  },
   SLUICE_STORE_CIRCUIT_OPEN: { exit: 2, text: 'the circuit breaker of the store is open' },
   SLUICE_STORE_OVERLOADED: { exit: 2, text: 'too many checks are waiting for the store' },
   SLUICE_PEER_UNREACHABLE: { exit: 2, text: 'a peer did not respond' },
@@ -79,7 +82,9 @@ export function codeOf(error: unknown): string | undefined {
     const codes = new Set(error.errors.map(codeOf));
     return codes.size === 1 ? [...codes][0] : undefined;
   }
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined;
+  return error instanceof Error && 'code' in error && typeof error.code === 'string'
+    ? error.code
+    : undefined;
 }
 
 /** The exit code after a bug: EX_SOFTWARE of sysexits.h. */

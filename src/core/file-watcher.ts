@@ -99,7 +99,10 @@ export class FileWatcher {
       text = this.#isFolder ? describeFolder(this.#file) : await readFile(this.#file, 'utf8');
     } catch (error) {
       if (!this.#missing && !this.#closed) {
-        logger.warn({ file: this.#file, reason: reasonOf(error) }, `${subject} not found, keeping the loaded content`);
+        logger.warn(
+          { file: this.#file, reason: reasonOf(error) },
+          `${subject} not found, keeping the loaded content`,
+        );
       }
       this.#missing = true;
       return;
@@ -115,7 +118,11 @@ export class FileWatcher {
     } catch (error) {
       const file = this.#file;
       if (isBug(error)) this.#errors.report(subject, error, { file });
-      else logger.error({ file, reason: reasonOf(error) }, `failed to apply a change of the ${subject}`);
+      else
+        logger.error(
+          { file, reason: reasonOf(error) },
+          `failed to apply a change of the ${subject}`,
+        );
     }
   }
 
@@ -129,7 +136,9 @@ export class FileWatcher {
     this.#unwatch();
     if (inode === undefined) return;
     try {
-      const watcher = watch(this.#directory, { persistent: false }, (_event, name) => this.#noticed(name));
+      const watcher = watch(this.#directory, { persistent: false }, (_event, name) =>
+        this.#noticed(name),
+      );
       watcher.on('error', () => this.#unwatch());
       this.#watcher = watcher;
       this.#watched = inode;
@@ -154,7 +163,8 @@ export class FileWatcher {
 
   #noticed(name: string | null): void {
     // Kubernetes replaces a whole volume by changing `..data`.
-    if (name !== null && !this.#isFolder && name !== basename(this.#file) && !name.startsWith('..')) return;
+    if (name !== null && !this.#isFolder && name !== basename(this.#file) && !name.startsWith('..'))
+      return;
     if (this.#closed || this.#pending !== undefined) return;
     this.#pending = this.#options.clock.after(this.#options.debounceMs ?? 100, () => {
       this.#pending = undefined;
@@ -165,8 +175,11 @@ export class FileWatcher {
 
 /** Text that changes with the files in a folder. Empty if it does not exist. */
 export function describeFolder(folder: string): string {
-  const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: 'utf8' }) : [];
-  const changedAt = (name: string) => statSync(join(folder, name), { throwIfNoEntry: false })?.ctimeMs;
+  const names = existsSync(folder)
+    ? readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    : [];
+  const changedAt = (name: string) =>
+    statSync(join(folder, name), { throwIfNoEntry: false })?.ctimeMs;
   return names.map((name) => `${name} ${changedAt(name)}`).join();
 }
 

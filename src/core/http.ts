@@ -2,7 +2,8 @@
  * Constants and functions of `node:http`. An import by name would read all exports of that module, including WebSocket,
  * and therefore load fetch: 35 ms of CPU time at each start.
  */
-export const { Agent, METHODS, request, createServer, STATUS_CODES } = process.getBuiltinModule('node:http');
+export const { Agent, METHODS, request, createServer, STATUS_CODES } =
+  process.getBuiltinModule('node:http');
 
 /** The methods that limits count separately. Those of Node.js lack LIST, which Vault uses. */
 export const KNOWN_METHODS: ReadonlySet<string> = new Set([...METHODS, 'QUERY', 'LIST']);

@@ -13,7 +13,9 @@ export function canonicalIp(text: string): string | undefined {
   const plain = zone === -1 ? text : text.slice(0, zone);
   if (!ipaddr.IPv6.isValid(plain)) return undefined;
   const address = ipaddr.IPv6.parse(plain);
-  return address.isIPv4MappedAddress() ? address.toIPv4Address().toString() : address.toRFC5952String();
+  return address.isIPv4MappedAddress()
+    ? address.toIPv4Address().toString()
+    : address.toRFC5952String();
 }
 
 /**
@@ -74,7 +76,10 @@ export class CidrSet {
     const length = slash === -1 ? size : Number(digits) - (mapped ? 96 : 0);
     const valid = slash === -1 || /^\d{1,3}$/.test(digits);
     if (base === undefined || !valid || length < 0 || length > size) {
-      throw new SluiceError('SLUICE_CONFIG_INVALID', `"${text}" is not an address block such as 10.0.0.0/8`);
+      throw new SluiceError(
+        'SLUICE_CONFIG_INVALID',
+        `"${text}" is not an address block such as 10.0.0.0/8`,
+      );
     }
     if (size === 32) {
       const span = 2 ** (32 - length);

@@ -42,7 +42,8 @@ export class OutageLog {
     this.#errors.reportIfBug(this.#options.failing, failure);
 
     const reason = reasonOf(failure);
-    if (reason === this.#reason || this.#options.clock.monotonic() - this.#loggedAt < INTERVAL_MS) return;
+    if (reason === this.#reason || this.#options.clock.monotonic() - this.#loggedAt < INTERVAL_MS)
+      return;
     this.known(reason);
     this.#options.logger.warn({ ...this.#options.fields, reason }, this.#options.failing);
   }

@@ -11,7 +11,10 @@ const OWN_BYTES = 96 * 1024 ** 2;
  * with their buffers. The rest is for upstream connections, socket buffers of the kernel, and garbage. Both shares may be
  * in the heap, so a small heap limits them to a quarter and a half of it.
  */
-export function memoryBudget(total = availableMemory(), heap = getHeapStatistics().heap_size_limit) {
+export function memoryBudget(
+  total = availableMemory(),
+  heap = getHeapStatistics().heap_size_limit,
+) {
   const left = Math.max(total - OWN_BYTES, total / 8);
   const sixth = Math.floor(Math.min(left / 6, heap / 4));
   return { counters: sixth, connections: 2 * sixth };

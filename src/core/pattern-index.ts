@@ -84,11 +84,20 @@ export class PatternIndex<T> {
 const SLASH = 47;
 
 /** Follows the path down the tree. A prefix matches at the end of a segment; the empty one matches `*` too. */
-function collect<T>(root: PathNode<T>, path: string, isPrefix: boolean, found: T[], start: number): number {
+function collect<T>(
+  root: PathNode<T>,
+  path: string,
+  isPrefix: boolean,
+  found: T[],
+  start: number,
+): number {
   let count = start;
   for (let node: PathNode<T> | undefined = root; node !== undefined; node = node.next(path)) {
     const { end, below, starting, exact, afterAny } = node;
-    if (below !== undefined && (end === 0 || end === path.length || path.charCodeAt(end) === SLASH)) {
+    if (
+      below !== undefined &&
+      (end === 0 || end === path.length || path.charCodeAt(end) === SLASH)
+    ) {
       found[count++] = below;
     }
     if (starting !== undefined) found[count++] = starting;
@@ -144,7 +153,11 @@ class PathNode<T> {
     let end = path.length;
     if (sibling !== undefined) {
       end = this.end + 1;
-      while (end < path.length && path.charCodeAt(end) === sibling.#label.charCodeAt(end - this.end)) end++;
+      while (
+        end < path.length &&
+        path.charCodeAt(end) === sibling.#label.charCodeAt(end - this.end)
+      )
+        end++;
     }
     const node = new PathNode<T>(path.slice(this.end, end), end);
     this.#children.set(first, node);

@@ -20,7 +20,8 @@ const LABEL = /^[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?$/;
 export function hostPatternError(pattern: string): PatternError | undefined {
   const hint = 'use api.example.com, or *.example.com for all its subdomains';
   const text = pattern.toLowerCase();
-  if (text === '*' || text === '*.') return { message: 'matches any host', hint: 'remove host to match any host' };
+  if (text === '*' || text === '*.')
+    return { message: 'matches any host', hint: 'remove host to match any host' };
   if (/^\[[0-9a-f:.]+\]$/.test(text)) return undefined;
   if (text.includes('://')) return { message: 'has a scheme', hint };
   if (text.includes('/')) return { message: 'has a path', hint: 'set path instead' };
@@ -56,10 +57,14 @@ export function pathPatternError(pattern: string): PatternError | undefined {
   if (FOREIGN.test(pattern.replace(ANY_SEGMENT, '').replace(/(?<!\.)\*$/, '')))
     return { message: 'has an unsupported pattern', hint: hintFor(pattern) };
   const path = pattern.replace(/\*$/, '');
-  if (/[?#]/.test(path)) return { message: 'has a query or fragment', hint: 'remove it; only the path is compared' };
+  if (/[?#]/.test(path))
+    return { message: 'has a query or fragment', hint: 'remove it; only the path is compared' };
   // biome-ignore lint/suspicious/noControlCharactersInRegex: these are the characters that no request target can hold
   if (/[\u0000-\u0020"`\u007f-\u{10ffff}]/u.test(path)) {
-    return { message: 'has a character that must be percent-encoded', hint: `use ${percentEncode(path)}` };
+    return {
+      message: 'has a character that must be percent-encoded',
+      hint: `use ${percentEncode(path)}`,
+    };
   }
   if (/%(?![0-9A-Fa-f]{2})/.test(path))
     return { message: 'has a % without two hexadecimal digits', hint: 'use %25 for a %' };
@@ -73,7 +78,8 @@ function hintFor(pattern: string): string {
   const segments = path.replace(/^\//, '').split('/');
   const translated = segments.map((segment, i) => {
     if (!FOREIGN.test(`/${segment}`) || /^\{[\w-]+\}$/.test(segment)) return segment;
-    if (i === segments.length - 1 && /\*|\.{3}/.test(segment)) return segment.replace(/^([\w-]+)\.?\*$|.+/, '$1*');
+    if (i === segments.length - 1 && /\*|\.{3}/.test(segment))
+      return segment.replace(/^([\w-]+)\.?\*$|.+/, '$1*');
     return `{${/^(?::|\{|<(?:\w+:)?|\[(?=\w+\]))([a-z][\w-]*)/i.exec(segment)?.[1] ?? 'id'}}`;
   });
   const meant = `/${translated.join('/')}`;

@@ -1,7 +1,13 @@
 import type { CalendarUnit, Rate } from './types.ts';
 
 export const DAY_MS = 86_400_000;
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
+const UNIT_MS: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+  d: DAY_MS,
+};
 const DURATION_PATTERN = /^(\d+)(ms|s|m|h|d)$/;
 
 /** Describes the format of durations, for messages. */
@@ -33,7 +39,8 @@ export function parseRate(text: string): Rate | undefined {
   const count = Number(digits);
   if (!(count > 0 && Number.isSafeInteger(count))) return undefined;
   const units = length === '' ? 1 : Number(length);
-  if (unit === 'mo') return units === 1 ? { count, windowMs: 31 * DAY_MS, calendar: 'mo' } : undefined;
+  if (unit === 'mo')
+    return units === 1 ? { count, windowMs: 31 * DAY_MS, calendar: 'mo' } : undefined;
   const windowMs = units * (unit === 'w' ? 7 * DAY_MS : (UNIT_MS[unit] ?? Number.NaN));
   return windowMs > 0 && Number.isSafeInteger(windowMs) ? { count, windowMs } : undefined;
 }

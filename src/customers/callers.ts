@@ -67,10 +67,15 @@ export class Callers {
   /** The readers, and the IDs of the records for which they were created. */
   #cached: { readonly examples: readonly string[]; readonly readers: ListReaders } | undefined;
 
-  constructor({ block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>, deps: CallersDeps) {
+  constructor(
+    { block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>,
+    deps: CallersDeps,
+  ) {
     this.#deps = deps;
     const readers = customers.map((source) => clientReader('c:', source));
-    this.#hasCustomersInAuthorization = customers.some((source) => source.kind === 'jwt' || isAuthorization(source));
+    this.#hasCustomersInAuthorization = customers.some(
+      (source) => source.kind === 'jwt' || isAuthorization(source),
+    );
     this.#customer = (request) => {
       for (const read of readers) {
         const ids = read(request);
@@ -78,7 +83,10 @@ export class Callers {
       }
       return [];
     };
-    const ids = [...block.map((client) => `b:${clientId(client)}`), ...exempt.map((client) => `e:${clientId(client)}`)];
+    const ids = [
+      ...block.map((client) => `b:${clientId(client)}`),
+      ...exempt.map((client) => `e:${clientId(client)}`),
+    ];
     this.#listed = new Map(ids.map((id) => [id, {}]));
     this.#hasCustomersInToken = customers.some(({ kind }) => kind === 'jwt');
   }
@@ -109,7 +117,9 @@ export class Callers {
     try {
       const token = this.#readToken(request, needs);
       if (!(token instanceof Promise)) return this.#identify(request, token, needs);
-      return token.then((read) => this.#identify(request, read, needs)).catch((error) => denyAmbiguous(request, error));
+      return token
+        .then((read) => this.#identify(request, read, needs))
+        .catch((error) => denyAmbiguous(request, error));
     } catch (error) {
       // Shadow limits never deny requests.
       const isShadow = needs.readsToken && !needs.enforcesToken;
@@ -140,7 +150,13 @@ export class Callers {
     const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
     const invalid = typeof token === 'object' && 'problem' in token ? token : undefined;
     const isUnverified = token === 'unavailable';
-    const caller: Caller = { claims, isUnverified, customer: undefined, isExempt: false, denial: undefined };
+    const caller: Caller = {
+      claims,
+      isUnverified,
+      customer: undefined,
+      isExempt: false,
+      denial: undefined,
+    };
     // Keys by `jwt` and `customer` read it there.
     request.caller = caller;
 
@@ -154,7 +170,9 @@ export class Callers {
 
     caller.isExempt = this.#find(exempt, request) !== undefined;
     // A misspelled token could be that of a blocked user, and the application could accept it.
-    const isEnforced = invalid?.isMisspelled ? this.#dependsOnAuthorization(needs) : needs.enforcesToken;
+    const isEnforced = invalid?.isMisspelled
+      ? this.#dependsOnAuthorization(needs)
+      : needs.enforcesToken;
     if (invalid !== undefined && isEnforced) {
       caller.denial = invalidToken(invalid.problem);
       caller.hasInvalidToken = true;
@@ -177,7 +195,11 @@ export class Callers {
 }
 
 /** The record of the customer with this key of a limit. */
-export function customerWith(key: string, limit: LimitConfig, records: Records): Customer | undefined {
+export function customerWith(
+  key: string,
+  limit: LimitConfig,
+  records: Records,
+): Customer | undefined {
   if (records.size === 0) return undefined;
   const client = parseClient(`${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
   return 'value' in client ? records.read<Customer>(`c:${client.value}`) : undefined;

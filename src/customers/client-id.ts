@@ -115,7 +115,8 @@ function blockedKeyReader(list: string): ClientReader {
       return value ? idsOf(value) : NO_IDS;
     };
   });
-  const inQuery: ClientReader = (request) => request.queryValues(KEY_PARAMETERS).flatMap((value) => idsOf(value));
+  const inQuery: ClientReader = (request) =>
+    request.queryValues(KEY_PARAMETERS).flatMap((value) => idsOf(value));
   return combined([...readers, inQuery]);
 }
 

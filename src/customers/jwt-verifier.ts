@@ -60,7 +60,10 @@ export class Tokens {
   readonly #errors: ErrorLog;
   readonly #checks = new Turns({ maxRunning: MAX_RUNNING_CHECKS, maxWaiting: MAX_WAITING_CHECKS });
   /** By hash. */
-  readonly #verified = new Map<string, { readonly claims: ReadonlyMap<string, string>; readonly until: number }>();
+  readonly #verified = new Map<
+    string,
+    { readonly claims: ReadonlyMap<string, string>; readonly until: number }
+  >();
   /** When the last download ended, in monotonic milliseconds. */
   #downloadedAt = Number.NEGATIVE_INFINITY;
   #download: Promise<void> | undefined;
@@ -94,7 +97,10 @@ export class Tokens {
 
   /** Loads the keys, for at most two seconds. Does not fail: they are loaded again later. */
   async start(): Promise<void> {
-    this.#timer = this.#clock.after(this.#keys.fresh ? RELOAD_MS : RETRY_MS, () => void this.start());
+    this.#timer = this.#clock.after(
+      this.#keys.fresh ? RELOAD_MS : RETRY_MS,
+      () => void this.start(),
+    );
     this.#download ??= this.#downloadKeys();
     await this.#download;
   }

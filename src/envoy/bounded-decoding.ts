@@ -26,7 +26,10 @@ export class TooLargeError extends Error {}
  * @throws GrpcError if the message is malformed
  * @throws TooLargeError
  */
-export function decodeBinary<Schema extends DescMessage>(schema: Schema, bytes: Buffer): MessageShape<Schema> {
+export function decodeBinary<Schema extends DescMessage>(
+  schema: Schema,
+  bytes: Buffer,
+): MessageShape<Schema> {
   try {
     new FieldCounter(bytes).countMessage(schema, bytes.length);
     return fromBinary(schema, bytes, { readUnknownFields: false });
@@ -89,7 +92,10 @@ function isExpected(wireType: WireType, field: DescField | undefined): boolean {
  * @throws GrpcError if the message is invalid
  * @throws TooLargeError
  */
-export function decodeJson<Schema extends DescMessage>(schema: Schema, json: Buffer): MessageShape<Schema> {
+export function decodeJson<Schema extends DescMessage>(
+  schema: Schema,
+  json: Buffer,
+): MessageShape<Schema> {
   if (countJsonValues(json) > MAX_FIELDS) throw new TooLargeError(TOO_MANY_FIELDS);
 
   try {

@@ -30,9 +30,13 @@ export class ExactCounters extends HitCounters {
     ]);
 
     const results = inOrderOf(hits, reservation?.decisions ?? [], counted);
-    const isDenied = hits.some((hit, i) => !hit.shadow && !hit.isRefund && (results[i]?.count ?? 0) > hit.limit);
+    const isDenied = hits.some(
+      (hit, i) => !hit.shadow && !hit.isRefund && (results[i]?.count ?? 0) > hit.limit,
+    );
     if (reservation !== undefined) this.#settle(sliding, checks, reservation, isDenied);
-    const refunds = isDenied ? fixed.filter(({ isForced, isRefund }) => !isForced && !isRefund) : [];
+    const refunds = isDenied
+      ? fixed.filter(({ isForced, isRefund }) => !isForced && !isRefund)
+      : [];
     void super.add(refunds.map((hit) => ({ ...hit, isRefund: true })));
     return results;
   }
@@ -40,7 +44,12 @@ export class ExactCounters extends HitCounters {
   /**
    * Applies the refunds and own costs of descriptors, and refunds the units of a denied request.
    */
-  #settle(sliding: readonly Hits[], checks: readonly Check[], reservation: Reservation, isDenied: boolean): void {
+  #settle(
+    sliding: readonly Hits[],
+    checks: readonly Check[],
+    reservation: Reservation,
+    isDenied: boolean,
+  ): void {
     const { strategy, clock } = this.options;
     for (const [i, { isRefund, isForced, units }] of sliding.entries()) {
       const check = checks[i];

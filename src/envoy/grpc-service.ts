@@ -21,7 +21,10 @@ export class GrpcError extends Error {
 }
 
 /** @param timeoutMs how long the client waits @returns a message as Latin-1 text @throws GrpcError */
-export type UnaryMethod = (message: Buffer, timeoutMs: number | undefined) => string | Promise<string>;
+export type UnaryMethod = (
+  message: Buffer,
+  timeoutMs: number | undefined,
+) => string | Promise<string>;
 
 export type HttpEndpoint = (method: string, body: Buffer) => HttpReply | Promise<HttpReply>;
 

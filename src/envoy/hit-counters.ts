@@ -35,7 +35,10 @@ export interface Counted {
 export type HitCounter = Pick<HitCounters, 'add'>;
 
 interface HitCounterOptions
-  extends Pick<RedisSharingOptions, 'clock' | 'logger' | 'telemetry' | 'liveInstances' | 'maxKeys' | 'memory'> {
+  extends Pick<
+    RedisSharingOptions,
+    'clock' | 'logger' | 'telemetry' | 'liveInstances' | 'maxKeys' | 'memory'
+  > {
   readonly runner: ScriptRunner;
   readonly strategy: RedisStrategy;
   readonly timeoutMs: number;
@@ -89,7 +92,11 @@ export class HitCounters {
     this.settings = settings;
     this.options = options;
     const { clock, maxKeys, memory } = options;
-    this.#log = new OutageLog({ ...options, failing: 'redis: counting failed', working: 'redis: counting works' });
+    this.#log = new OutageLog({
+      ...options,
+      failing: 'redis: counting failed',
+      working: 'redis: counting works',
+    });
     this.#deadlines = new Deadlines(clock);
     const onGone = (counter: Counter): void => {
       counter.isGone = true;
@@ -98,7 +105,8 @@ export class HitCounters {
     this.#counters = new CounterMap(maxKeys, () => {}, onGone, memory);
     const sweeper = clock.every(SWEEP_MS, () => {
       this.#counters.dropExpired(clock.now(), SWEEP_STEPS);
-      for (const counter of [...this.#unsent.values().take(SWEEP_STEPS)]) void this.#add(counter, 0);
+      for (const counter of [...this.#unsent.values().take(SWEEP_STEPS)])
+        void this.#add(counter, 0);
     });
     this.close = () => sweeper.cancel();
   }
@@ -131,13 +139,25 @@ export class HitCounters {
   #createCounter(key: string, expiresAt: number): Counter {
     // The map counts one byte for each character of the key, but V8 may need two.
     const bytes = COUNTER_BYTES + key.length;
-    const counter = { key, count: 0, unsent: 0, isGone: false, expiresAt, used: true, pinned: false, bytes };
+    const counter = {
+      key,
+      count: 0,
+      unsent: 0,
+      isGone: false,
+      expiresAt,
+      used: true,
+      pinned: false,
+      bytes,
+    };
     this.#counters.add(key, counter);
     return counter;
   }
 
   /** Adds units and what Redis has not received before. Without a reply in time, estimates the count. */
-  async #add(counter: Counter, units: number): Promise<{ readonly count: number; readonly isCounted: boolean }> {
+  async #add(
+    counter: Counter,
+    units: number,
+  ): Promise<{ readonly count: number; readonly isCounted: boolean }> {
     const sent = units + counter.unsent;
     counter.unsent = 0;
     this.#unsent.delete(counter);
@@ -200,7 +220,10 @@ export class HitCounters {
       resolve(counts as readonly number[]);
     };
     runner.run(this.#script, keys, args).then(replied, (error: StoreError) => {
-      const reason = error.message.replace(/(grant ~.*)?see docs.redis/, 'see docs/envoy-rate-limit');
+      const reason = error.message.replace(
+        /(grant ~.*)?see docs.redis/,
+        'see docs/envoy-rate-limit',
+      );
       if (kindOf(error) === 'reply') this.#log.failed(reason);
       if (this.#deadlines.remove(late)) failed(kindOf(error));
     });

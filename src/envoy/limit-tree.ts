@@ -64,12 +64,20 @@ export class LimitTree {
       throw new SluiceError('SLUICE_CONFIG_INVALID', `duplicate domain ${domain}`);
     }
 
-    const level = this.#domains.get(domain) ?? { config: undefined, children: new Map(), patterns: [] };
+    const level = this.#domains.get(domain) ?? {
+      config: undefined,
+      children: new Map(),
+      patterns: [],
+    };
     this.#domains.set(domain, level);
     this.#addTo(level, descriptors, domain);
   }
 
-  #addTo({ children, patterns }: Level, configs: readonly DescriptorConfig[], parent: string): void {
+  #addTo(
+    { children, patterns }: Level,
+    configs: readonly DescriptorConfig[],
+    parent: string,
+  ): void {
     for (const config of configs) {
       const { value, limit, shadow, quota, descriptors } = config;
       const name = nameOf(config);
@@ -101,7 +109,12 @@ export class LimitTree {
       if (level === undefined) return undefined;
       steps.push({ entry, config: level.config });
     }
-    const { limit = sent, shadow = false, quota = false, detailedMetric = true } = level.config ?? {};
+    const {
+      limit = sent,
+      shadow = false,
+      quota = false,
+      detailedMetric = true,
+    } = level.config ?? {};
     if (limit === undefined) return undefined;
 
     const windowMs = (SECONDS[limit.unit] ?? 0) * limit.multiplier * 1_000;
@@ -153,7 +166,9 @@ interface Level {
 /** Tries the value, then the patterns in the order of the file, then the key alone. */
 function childFor({ key, value }: Entry, { children, patterns }: Level): Level | undefined {
   const name = `${key}_${value}`;
-  return children.get(name) ?? patterns.find(({ matches }) => matches(name))?.level ?? children.get(key);
+  return (
+    children.get(name) ?? patterns.find(({ matches }) => matches(name))?.level ?? children.get(key)
+  );
 }
 
 function nameOf({ key, value }: Entry): string {
@@ -166,8 +181,13 @@ function errorOf({ key, value, limit, shareThreshold }: DescriptorConfig): strin
   if (limit === undefined) return undefined;
   const { units, unit, multiplier, isUnlimited, name, replaces } = limit;
   const hasUnit = unit > 0 && unit < UNITS.length;
-  if (hasUnit === isUnlimited) return 'set a valid unit (second, minute, hour, day, week, month, year) or unlimited';
-  const isNumber = [units, multiplier - 1].every((value) => value >= 0 && value < 2 ** 32 && value % 1 === 0);
+  if (hasUnit === isUnlimited)
+    return 'set a valid unit (second, minute, hour, day, week, month, year) or unlimited';
+  const isNumber = [units, multiplier - 1].every(
+    (value) => value >= 0 && value < 2 ** 32 && value % 1 === 0,
+  );
   if (!isNumber) return 'requests_per_unit and unit_multiplier must be whole numbers below 2^32';
-  return replaces.some((other) => other === '' || other === name) ? 'replaces must name other limits' : undefined;
+  return replaces.some((other) => other === '' || other === name)
+    ? 'replaces must name other limits'
+    : undefined;
 }

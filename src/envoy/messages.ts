@@ -16,7 +16,12 @@ import type {
   RateLimitRequest,
   RateLimitResponse_Code,
 } from './generated/rls_pb.ts';
-import { RateLimitRequestSchema, RateLimitResponseSchema, Unit, UnitSchema } from './generated/rls_pb.ts';
+import {
+  RateLimitRequestSchema,
+  RateLimitResponseSchema,
+  Unit,
+  UnitSchema,
+} from './generated/rls_pb.ts';
 import { GrpcError, INTERNAL } from './grpc-service.ts';
 import type { RateLimit } from './limit-tree.ts';
 
@@ -141,7 +146,10 @@ export function writeHealthResponse(isHealthy: boolean): string {
 }
 
 /** Connections send Latin-1 text, in which each character stands for one byte. */
-function encode<Schema extends DescMessage>(schema: Schema, fields: MessageInitShape<Schema>): string {
+function encode<Schema extends DescMessage>(
+  schema: Schema,
+  fields: MessageInitShape<Schema>,
+): string {
   const bytes = toBinary(schema, create(schema, fields));
   return Buffer.from(bytes).toString('latin1');
 }

@@ -6,7 +6,8 @@ import type { DescriptorConfig, DomainConfig, RateLimit } from './limit-tree.ts'
 import { LimitTree, UNITS } from './limit-tree.ts';
 
 /** As in the reference, they may be anywhere. */
-const KEYS = `domain descriptors key value rate_limit unit unit_multiplier requests_per_unit unlimited name replaces
+const KEYS =
+  `domain descriptors key value rate_limit unit unit_multiplier requests_per_unit unlimited name replaces
   shadow_mode quota_mode detailed_metric value_to_metric share_threshold metadata`.split(/\s+/);
 
 /** An alias can nest descriptors without end. Real files have only a few levels. */
@@ -48,7 +49,12 @@ function readDomain(text: string): DomainConfig {
 
 function parseYaml(text: string): unknown {
   // Values stay as written, such as 010 and yes.
-  const document = parseDocument(text, { schema: 'failsafe', customTags: ['null'], merge: true, uniqueKeys: false });
+  const document = parseDocument(text, {
+    schema: 'failsafe',
+    customTags: ['null'],
+    merge: true,
+    uniqueKeys: false,
+  });
   if (document.errors[0] !== undefined) throw invalid(reasonOf(document.errors[0]));
 
   try {
@@ -73,10 +79,17 @@ function readDescriptors(parent: YamlMap, depth: number): readonly DescriptorCon
 function readDescriptor(map: YamlMap, depth: number): DescriptorConfig {
   const limit = map['rate_limit'];
   return {
-    ...{ key: textOf(map, 'key'), value: textOf(map, 'value'), limit: limit ? readLimit(mapOf(limit)) : undefined },
+    ...{
+      key: textOf(map, 'key'),
+      value: textOf(map, 'value'),
+      limit: limit ? readLimit(mapOf(limit)) : undefined,
+    },
     descriptors: readDescriptors(map, depth + 1),
     ...{ shadow: isOn(map, 'shadow_mode'), quota: isOn(map, 'quota_mode') },
-    ...{ detailedMetric: isOn(map, 'detailed_metric'), valueToMetric: isOn(map, 'value_to_metric') },
+    ...{
+      detailedMetric: isOn(map, 'detailed_metric'),
+      valueToMetric: isOn(map, 'value_to_metric'),
+    },
     shareThreshold: isOn(map, 'share_threshold'),
   };
 }
@@ -92,7 +105,8 @@ function readLimit(map: YamlMap): RateLimit {
 }
 
 function mapOf(value: unknown): YamlMap {
-  if (!(value instanceof Object) || Array.isArray(value)) throw invalid('expected keys with values');
+  if (!(value instanceof Object) || Array.isArray(value))
+    throw invalid('expected keys with values');
   const unknown = Object.keys(value).find((key) => !KEYS.includes(key));
   if (unknown !== undefined) throw invalid(`unknown key ${unknown}`);
   return value as YamlMap;

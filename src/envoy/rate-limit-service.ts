@@ -103,7 +103,8 @@ export class RateLimitService {
   }
 
   #checkHealth(service: string): string {
-    if (service !== '' && service !== 'ratelimit') throw new GrpcError(NOT_FOUND, 'unknown service');
+    if (service !== '' && service !== 'ratelimit')
+      throw new GrpcError(NOT_FOUND, 'unknown service');
     return writeHealthResponse(this.#isHealthy);
   }
 
@@ -205,10 +206,16 @@ type Check = PreparedCall['checks'][number];
  * Finds the limits of a request. The result contains no long values.
  * @throws GrpcError
  */
-function prepare(request: Request, tree: LimitTree | undefined, mode: string | undefined, metrics: Metrics) {
+function prepare(
+  request: Request,
+  tree: LimitTree | undefined,
+  mode: string | undefined,
+  metrics: Metrics,
+) {
   const { domain, descriptors, hits } = request;
   if (domain === '') throw new GrpcError(UNKNOWN, 'rate limit domain must not be empty');
-  if (descriptors.length === 0) throw new GrpcError(UNKNOWN, 'rate limit descriptor list must not be empty');
+  if (descriptors.length === 0)
+    throw new GrpcError(UNKNOWN, 'rate limit descriptor list must not be empty');
   if (tree === undefined) throw new GrpcError(UNKNOWN, 'no rate limit configuration loaded');
 
   const matches = descriptors.map(({ entries, limit }) => tree.find(domain, entries, limit));
@@ -261,7 +268,9 @@ function uncheckedStatusOf(limit: RateLimit | undefined): Status {
  * if no model is left that could serve it.
  */
 function quotaOf(entries: Descriptor['entries']): string {
-  const ofModel = entries.filter(({ key }) => key === 'backend_name' || key === 'model_name_override');
+  const ofModel = entries.filter(
+    ({ key }) => key === 'backend_name' || key === 'model_name_override',
+  );
   const naming = ofModel.length > 0 ? ofModel : entries;
   const name = JSON.stringify(naming.map(({ key, value }) => [key, value]));
   return hashIfLong(name, MAX_QUOTA_BYTES);

@@ -6,7 +6,8 @@ import { resolve } from 'node:path';
 import type { Env } from '../config/yaml-source.ts';
 
 /** Without their effect, limits or access would differ. */
-const UNSUPPORTED = `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPONSE_DYNAMIC_METADATA GRPC_CLIENT_TLS_SAN
+const UNSUPPORTED =
+  `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPONSE_DYNAMIC_METADATA GRPC_CLIENT_TLS_SAN
   LIMIT_PER_UNIT_HEADERS_ENABLED LIMIT_REQUEST_HEADERS_ENABLED USE_CALENDAR_MONTH_RATE_LIMIT USE_CALENDAR_YEAR_RATE_LIMIT
   WEEK_RATE_LIMIT_RESET_DAY REDIS_AUTH_FILE REDIS_AWS_IAM_AUTH REDIS_TLS_SKIP_HOSTNAME_VERIFICATION
   CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS CONFIG_GRPC_XDS_NODE_METADATA LIMIT_LIMIT_HEADER LIMIT_REMAINING_HEADER
@@ -14,7 +15,12 @@ const UNSUPPORTED = `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPON
 const DEFAULT_REDIS_SOCKET = '/var/run/nutcracker/ratelimit.sock';
 /** Values that change nothing. */
 const DEFAULTS = /^(?:|0|f|false|redis|thursday|0\.8)$/i;
-const LEVELS: Readonly<Record<string, string>> = { trace: 'debug', warning: 'warn', fatal: 'error', panic: 'error' };
+const LEVELS: Readonly<Record<string, string>> = {
+  trace: 'debug',
+  warning: 'warn',
+  fatal: 'error',
+  panic: 'error',
+};
 
 /** The file refers to variables in the returned `env`, so errors name them. */
 export function readRateLimitEnv(given: Env) {
@@ -43,9 +49,14 @@ export function readRateLimitEnv(given: Env) {
   const servers = {
     single: { url: urls[0] },
     cluster: { cluster: urls },
-    sentinel: { sentinel: { name: nodes[0], nodes: nodes.slice(1), ...user('REDIS_SENTINEL_AUTH') } },
+    sentinel: {
+      sentinel: { name: nodes[0], nodes: nodes.slice(1), ...user('REDIS_SENTINEL_AUTH') },
+    },
   }[given['REDIS_TYPE']?.toLowerCase() || 'single'];
-  const folders = [given['RUNTIME_ROOT'] || '/srv/runtime_data/current', given['RUNTIME_SUBDIRECTORY'] || '.'];
+  const folders = [
+    given['RUNTIME_ROOT'] || '/srv/runtime_data/current',
+    given['RUNTIME_SUBDIRECTORY'] || '.',
+  ];
   const config = [...folders, given['RUNTIME_APPDIRECTORY'] || 'config'].join('/');
   const isXds = given['CONFIG_TYPE'] === 'GRPC_XDS_SOTW';
   const xds = {
@@ -77,7 +88,8 @@ export function readRateLimitEnv(given: Env) {
       tls: ifOn('GRPC_SERVER_USE_TLS', { certificates: [pair('GRPC_SERVER_TLS')], clientCa }),
       ...(isXds ? { xds } : { config: refer('RUNTIME_ROOT', config) }),
       requireConfig:
-        isOn('HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED') || (isXds && !isOn('FORCE_START_WITHOUT_INITIAL_CONFIG')),
+        isOn('HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED') ||
+        (isXds && !isOn('FORCE_START_WITHOUT_INITIAL_CONFIG')),
       mergeDomains: isOn('MERGE_DOMAIN_CONFIG'),
       counting: refer('SLUICE_COUNTING'),
       onFailure: refer('SLUICE_ON_FAILURE'),
@@ -90,7 +102,9 @@ export function readRateLimitEnv(given: Env) {
   return {
     file,
     env,
-    errors: UNSUPPORTED.filter(isUsed).map((name) => `${name}: not supported (see docs/envoy-rate-limit.md)`),
+    errors: UNSUPPORTED.filter(isUsed).map(
+      (name) => `${name}: not supported (see docs/envoy-rate-limit.md)`,
+    ),
     warnings: telemetryWarnings(given),
   };
 }
@@ -125,7 +139,9 @@ function telemetryWarnings(given: Env): readonly string[] {
 
   const hasChosenMetrics = ['USE_PROMETHEUS', 'USE_DOG_STATSD', 'DISABLE_STATS'].some(isOn);
   if (!given['USE_STATSD'] && !hasChosenMetrics) {
-    warnings.push(`USE_STATSD: true by default, but has no effect (${hint}; otherwise USE_STATSD=false)`);
+    warnings.push(
+      `USE_STATSD: true by default, but has no effect (${hint}; otherwise USE_STATSD=false)`,
+    );
   }
   return warnings;
 }

@@ -16,7 +16,12 @@ import { ErrorLog } from '../core/logger.ts';
 import type { DiscoveryResponse } from './generated/xds_pb.ts';
 import { PREFIX_BYTES } from './grpc-service.ts';
 import type { DomainConfig } from './limit-tree.ts';
-import { MalformedMessageError, readDiscoveryResponse, readDomains, writeDiscoveryRequest } from './xds-messages.ts';
+import {
+  MalformedMessageError,
+  readDiscoveryResponse,
+  readDomains,
+  writeDiscoveryRequest,
+} from './xds-messages.ts';
 
 const HEADER = {
   ':method': 'POST',

@@ -23,7 +23,9 @@ const field = (description: string) => Type.Optional(Type.String({ description }
 const Headers = Type.Object({
   'x-forwarded-method': field('Required, or X-Original-Method instead.'),
   'x-forwarded-host': field('Required, or X-Original-URL instead.'),
-  'x-forwarded-uri': field('Path and query. Required, or X-Original-URI or X-Original-URL instead.'),
+  'x-forwarded-uri': field(
+    'Path and query. Required, or X-Original-URI or X-Original-URL instead.',
+  ),
   'x-forwarded-for': field('Required. The last address is the client.'),
   'x-sluice-token': field('The admin token, if one is configured.'),
 });
@@ -80,11 +82,22 @@ export async function checkRoutes(parent: AdminApp, check: Check): Promise<void>
       done(null);
     });
     const common = { config: { access: 'proxy' as const }, handler: decide };
-    app.route({ ...common, url: '/v1/check', method: 'GET', schema: { ...schema, operationId: 'check' } });
-    app.route({ ...common, url: '/v1/check', method: 'POST', schema: { ...schema, operationId: 'checkPost' } });
+    app.route({
+      ...common,
+      url: '/v1/check',
+      method: 'GET',
+      schema: { ...schema, operationId: 'check' },
+    });
+    app.route({
+      ...common,
+      url: '/v1/check',
+      method: 'POST',
+      schema: { ...schema, operationId: 'checkPost' },
+    });
     // Traefik can be configured to keep the original method.
     const others = METHODS.filter((method) => !['GET', 'HEAD', 'POST', 'CONNECT'].includes(method));
-    for (const method of others) if (!app.supportedMethods.includes(method)) app.addHttpMethod(method);
+    for (const method of others)
+      if (!app.supportedMethods.includes(method)) app.addHttpMethod(method);
     app.route({ ...common, url: '/v1/check', method: others, schema: { ...schema, hide: true } });
     registered();
   });

@@ -30,8 +30,17 @@ export function checkService(
   });
   return ({ target, head }, client, respond) => {
     const is403 = target.endsWith('?deniedStatus=403');
-    const send = (status: number, headers: readonly string[], type = PROBLEM_TYPE, text = ''): void =>
-      respond(status, text === '' ? headers : [...headers, 'Content-Type', type], Buffer.from(text).toString('latin1'));
+    const send = (
+      status: number,
+      headers: readonly string[],
+      type = PROBLEM_TYPE,
+      text = '',
+    ): void =>
+      respond(
+        status,
+        text === '' ? headers : [...headers, 'Content-Type', type],
+        Buffer.from(text).toString('latin1'),
+      );
     const decided = ({ response: denial, headers, charges }: RequestDecision): void => {
       charges?.settle();
       if (denial === undefined) send(200, headers);

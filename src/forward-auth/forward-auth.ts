@@ -66,7 +66,10 @@ const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
  * @param caller address of the proxy that sends the check. It is trusted, and has added the last X-Forwarded-For
  * @throws ProblemError 400 if the fields do not identify the request
  */
-export function originalRequest({ raw, forwardedFor = '' }: RequestHead, caller: string): DescribedRequest {
+export function originalRequest(
+  { raw, forwardedFor = '' }: RequestHead,
+  caller: string,
+): DescribedRequest {
   const single = new Map<string, string>();
   const fields: string[] = [];
   for (let i = 0; i < raw.length; i += 2) {
@@ -105,7 +108,10 @@ export function originalRequest({ raw, forwardedFor = '' }: RequestHead, caller:
 }
 
 /** The value that all fields have in common; undefined if all are missing. */
-function sameValue(part: string, ...candidates: readonly (string | undefined)[]): string | undefined {
+function sameValue(
+  part: string,
+  ...candidates: readonly (string | undefined)[]
+): string | undefined {
   const common = candidates.find((value) => value !== undefined);
   if (candidates.every((value) => value === undefined || value === common)) return common;
   throw ambiguous(`X-Forwarded-* and X-Original-* have different values for the ${part}`);
@@ -153,7 +159,8 @@ export function decideForProxy(
     return withOwnResponse({ ...UNLIMITED, response: badRequest('bad_request', problem) }, fields);
   }
   const decision = applied?.decide(request) ?? UNLIMITED;
-  if (decision instanceof Promise) return decision.then((decided) => withOwnResponse(decided, fields));
+  if (decision instanceof Promise)
+    return decision.then((decided) => withOwnResponse(decided, fields));
   return withOwnResponse(decision, fields);
 }
 
@@ -190,11 +197,18 @@ function withOwnResponse(decision: RequestDecision, received: readonly string[])
   const { response, headers } = decision;
   if (response === undefined) return decision;
   const { contentType, body, fields } = ownResponse(response, headers, received);
-  return { ...decision, headers: [...headers, ...fields], response: { ...response, contentType, body } };
+  return {
+    ...decision,
+    headers: [...headers, ...fields],
+    response: { ...response, contentType, body },
+  };
 }
 
 /** The reason for a 400 if the application could read the target as one with another route. */
-function targetProblem({ method, target }: DescribedRequest, request: NormalizedRequest): string | undefined {
+function targetProblem(
+  { method, target }: DescribedRequest,
+  request: NormalizedRequest,
+): string | undefined {
   const parsed = parseTarget(method, target);
   // The normalized request has the error for an invalid target.
   if (parsed === undefined) return undefined;
@@ -221,7 +235,8 @@ function problemOf(request: NormalizedRequest, limits: LimitSet | undefined): st
     return 'The path starts with several slashes, which some servers read as a host. Remove them.';
   }
   const credentials = limits?.credentials;
-  const other = credentials === undefined ? undefined : otherSpelling(head.raw, credentials.headers);
+  const other =
+    credentials === undefined ? undefined : otherSpelling(head.raw, credentials.headers);
   if (other === undefined) return undefined;
   return `The header ${other} could be read as one that a rate limit depends on. Remove it.`;
 }

@@ -118,7 +118,11 @@ export class ChunkDecoder {
   /** Reads the trailer section up to its empty line. @returns the index after it; -1 if it is invalid */
   #readTrailers(bytes: Buffer, at: number, end: number): number {
     const before = this.#trailerText.length;
-    this.#trailerText += bytes.toString('latin1', at, Math.min(end, at + MAX_TRAILERS + 4 - before));
+    this.#trailerText += bytes.toString(
+      'latin1',
+      at,
+      Math.min(end, at + MAX_TRAILERS + 4 - before),
+    );
     const text = this.#trailerText;
     if (text.startsWith('\r\n')) {
       this.#state = DONE;
@@ -135,6 +139,7 @@ export class ChunkDecoder {
 /** The end of a chunked body. @param trailers flat */
 export function lastChunkText(trailers: readonly string[]): string {
   let text = '0\r\n';
-  for (let i = 0; i < trailers.length; i += 2) text += `${trailers[i] ?? ''}: ${trailers[i + 1] ?? ''}\r\n`;
+  for (let i = 0; i < trailers.length; i += 2)
+    text += `${trailers[i] ?? ''}: ${trailers[i + 1] ?? ''}\r\n`;
   return `${text}\r\n`;
 }

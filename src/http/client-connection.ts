@@ -36,7 +36,9 @@ export class ClientConnection {
   constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>) {
     this.socket = socket;
     // A connection that is already closed has no address. Its requests end before they are counted.
-    this.peer = canonicalIp(socket.remoteAddress ?? '') ?? (socket.localAddress === undefined ? UNIX_PEER : '0.0.0.0');
+    this.peer =
+      canonicalIp(socket.remoteAddress ?? '') ??
+      (socket.localAddress === undefined ? UNIX_PEER : '0.0.0.0');
     this.registration = owner.register(this);
     // Every error is followed by `close`.
     socket.on('error', () => {});

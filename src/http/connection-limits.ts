@@ -85,8 +85,10 @@ export class ConnectionLimits {
     const { maxConnections, maxConnectionsPerClient } = this.#options;
     const connection = new OpenConnection(this, client, close);
     const own = client === undefined ? 0 : (this.#clients.get(client) ?? 0);
-    if (own >= maxConnectionsPerClient) connection.isOverLimit = !this.#makeRoom('client_limit', client);
-    else if (this.#size >= maxConnections) connection.isOverLimit = !this.#makeRoom('total_limit', undefined);
+    if (own >= maxConnectionsPerClient)
+      connection.isOverLimit = !this.#makeRoom('client_limit', client);
+    else if (this.#size >= maxConnections)
+      connection.isOverLimit = !this.#makeRoom('total_limit', undefined);
     this.#size++;
     if (client !== undefined) this.#clients.set(client, (this.#clients.get(client) ?? 0) + 1);
     this.append(connection);
@@ -146,7 +148,10 @@ export class ConnectionLimits {
     const hint = limit === 'client_limit' ? this.#options.clientHint : undefined;
     const who = limit === 'client_limit' ? 'a client has' : 'clients have';
     const action = hasRoom ? 'closing idle connections' : 'rejecting new connections';
-    logger.warn({ listener, limit: max, client, hint }, `${who} reached the connection limit: ${action}`);
+    logger.warn(
+      { listener, limit: max, client, hint },
+      `${who} reached the connection limit: ${action}`,
+    );
   }
 }
 
@@ -207,7 +212,8 @@ export class ConnectionMemory {
       all.push({ connection, bytes: held });
       clients.set(connection.peer, (clients.get(connection.peer) ?? 0) + held);
     }
-    const ofClient = (each: { connection: Connection }): number => clients.get(each.connection.peer) ?? 0;
+    const ofClient = (each: { connection: Connection }): number =>
+      clients.get(each.connection.peer) ?? 0;
     all.sort((a, b) => ofClient(b) - ofClient(a) || b.bytes - a.bytes);
     let left = bytes;
     for (const each of all) {

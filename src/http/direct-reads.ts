@@ -18,7 +18,12 @@ const callbackKey = keys.find(({ description }) => description === 'kBufferCb');
 export function readDirectly(socket: Socket, received: (chunk: Buffer) => void): () => void {
   const handle: { useUserBuffer?(buffer: Buffer): void } | null = Reflect.get(socket, '_handle');
   const isUnread = !('encrypted' in socket) && socket.readableFlowing === null;
-  if (!isUnread || bufferKey === undefined || callbackKey === undefined || handle?.useUserBuffer === undefined) {
+  if (
+    !isUnread ||
+    bufferKey === undefined ||
+    callbackKey === undefined ||
+    handle?.useUserBuffer === undefined
+  ) {
     socket.on('data', received);
     return () => socket.off('data', received);
   }

@@ -56,7 +56,12 @@ export function grpcResponse(
   const contentType = grpcType(raw);
   if (contentType === undefined) return undefined;
   const fields = grpcStatus(error, fieldValue(added, 'retry-after'));
-  return { status: 200, contentType, body: '', fields: [...fields, ...corsFields(raw, [...added, ...fields])] };
+  return {
+    status: 200,
+    contentType,
+    body: '',
+    fields: [...fields, ...corsFields(raw, [...added, ...fields])],
+  };
 }
 
 /**
@@ -65,7 +70,9 @@ export function grpcResponse(
  */
 export function grpcTrailers(error: GrpcError, raw: readonly string[]): string[] | undefined {
   const type = grpcType(raw);
-  return type === undefined || /^application\/grpc-/i.test(type) ? undefined : grpcStatus(error, undefined);
+  return type === undefined || /^application\/grpc-/i.test(type)
+    ? undefined
+    : grpcStatus(error, undefined);
 }
 
 function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefined): string[] {
@@ -85,13 +92,26 @@ function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefine
 
 /** The end of a call. @param code of gRPC */
 export function statusFields(code: number, message: string): string[] {
-  return ['grpc-status', String(code), 'grpc-message', message.replace(/[^ -$&-~]+/g, encodeURIComponent)];
+  return [
+    'grpc-status',
+    String(code),
+    'grpc-message',
+    message.replace(/[^ -$&-~]+/g, encodeURIComponent),
+  ];
 }
 
-const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 };
+const UNIT_MS: Readonly<Record<string, number>> = {
+  H: 3_600_000,
+  M: 60_000,
+  S: 1_000,
+  m: 1,
+  u: 1e-3,
+  n: 1e-6,
+};
 
 /** Milliseconds that the client waits for the end of the call; undefined if it sets no deadline. */
 export function grpcTimeout(raw: readonly string[]): number | undefined {
-  const [, digits, unit = ''] = /^(\d{1,8})([HMSmun])$/.exec(fieldValue(raw, 'grpc-timeout') ?? '') ?? [];
+  const [, digits, unit = ''] =
+    /^(\d{1,8})([HMSmun])$/.exec(fieldValue(raw, 'grpc-timeout') ?? '') ?? [];
   return digits === undefined ? undefined : Number(digits) * (UNIT_MS[unit] ?? 0);
 }

@@ -13,7 +13,13 @@ export interface HttpError {
 }
 
 function httpError(code: string, status: number, detail: string): HttpError {
-  const body = JSON.stringify({ type: 'about:blank', title: STATUS_CODES[status], status, detail, code });
+  const body = JSON.stringify({
+    type: 'about:blank',
+    title: STATUS_CODES[status],
+    status,
+    detail,
+    code,
+  });
   return { code, status, detail, body };
 }
 
@@ -21,29 +27,53 @@ function httpError(code: string, status: number, detail: string): HttpError {
 export const HTTP_ERRORS = {
   malformed: httpError('malformed_request', 400, 'The request is not valid HTTP.'),
   plainHttp: httpError('plain_http', 400, 'This port requires HTTPS. Use https:// in the URL.'),
-  unexpectedTls: httpError('unexpected_tls', 400, 'This port does not support HTTPS. Use http:// in the URL.'),
+  unexpectedTls: httpError(
+    'unexpected_tls',
+    400,
+    'This port does not support HTTPS. Use http:// in the URL.',
+  ),
   target: httpError('bad_target', 400, 'The request target is neither a path nor an http(s) URL.'),
-  path: httpError('bad_path', 400, 'The path has a control character, a broken percent-escape or a fragment.'),
+  path: httpError(
+    'bad_path',
+    400,
+    'The path has a control character, a broken percent-escape or a fragment.',
+  ),
   ambiguousPath: httpError(
     'ambiguous_path',
     400,
     'The path has a backslash, an encoded slash or a dot segment with parameters, which servers read differently.',
   ),
-  body: httpError('bad_body', 400, 'The request body is not valid: it must be what Content-Type says.'),
+  body: httpError(
+    'bad_body',
+    400,
+    'The request body is not valid: it must be what Content-Type says.',
+  ),
   host: httpError('bad_host', 400, 'The request needs exactly one valid Host field.'),
   framing: httpError(
     'bad_framing',
     400,
     'Content-Length and Transfer-Encoding do not define the end of the body unambiguously.',
   ),
-  proxyHeader: httpError('bad_proxy_header', 400, 'The connection does not start with a valid PROXY protocol header.'),
+  proxyHeader: httpError(
+    'bad_proxy_header',
+    400,
+    'The connection does not start with a valid PROXY protocol header.',
+  ),
   untrustedProxyHeader: httpError(
     'untrusted_proxy_header',
     400,
     'PROXY protocol headers are accepted only from trusted proxies.',
   ),
-  pipelining: httpError('pipelining', 400, 'More than 64 KiB were pipelined behind a pending request.'),
-  clientCertificate: httpError('client_certificate', 403, 'This server requires a valid client certificate.'),
+  pipelining: httpError(
+    'pipelining',
+    400,
+    'More than 64 KiB were pipelined behind a pending request.',
+  ),
+  clientCertificate: httpError(
+    'client_certificate',
+    403,
+    'This server requires a valid client certificate.',
+  ),
   noRoute: httpError('no_route', 404, 'No route matches the request.'),
   requestTimeout: httpError('request_timeout', 408, 'The request did not arrive in time.'),
   bodyTooLarge: httpError('body_too_large', 413, 'The request body is too large.'),
@@ -52,17 +82,41 @@ export const HTTP_ERRORS = {
     415,
     'The request body must be JSON or a form, in UTF-8 and not compressed: a rate limit depends on it.',
   ),
-  expectation: httpError('expectation_failed', 417, 'The only supported expectation is 100-continue.'),
-  headersTooLarge: httpError('headers_too_large', 431, 'The header fields are too large or too many.'),
+  expectation: httpError(
+    'expectation_failed',
+    417,
+    'The only supported expectation is 100-continue.',
+  ),
+  headersTooLarge: httpError(
+    'headers_too_large',
+    431,
+    'The header fields are too large or too many.',
+  ),
   clientDisconnected: httpError('client_aborted', 499, 'The client disconnected.'),
   internal: httpError('internal', 500, 'The gateway encountered an internal error.'),
-  method: httpError('method_not_supported', 501, 'The method is not supported. Names of methods are in upper case.'),
-  coding: httpError('unsupported_transfer_coding', 501, 'The only supported transfer coding is chunked.'),
+  method: httpError(
+    'method_not_supported',
+    501,
+    'The method is not supported. Names of methods are in upper case.',
+  ),
+  coding: httpError(
+    'unsupported_transfer_coding',
+    501,
+    'The only supported transfer coding is chunked.',
+  ),
   unreachable: httpError('upstream_unreachable', 502, 'The upstream is unreachable.'),
   lost: httpError('upstream_lost', 502, 'The upstream closed the connection without a response.'),
   protocol: httpError('upstream_protocol', 502, 'The upstream sent an invalid response.'),
-  connections: httpError('too_many_connections', 503, 'The gateway has reached its connection limit.'),
-  memory: httpError('out_of_memory', 503, 'The gateway has reached its memory limit for connections.'),
+  connections: httpError(
+    'too_many_connections',
+    503,
+    'The gateway has reached its connection limit.',
+  ),
+  memory: httpError(
+    'out_of_memory',
+    503,
+    'The gateway has reached its memory limit for connections.',
+  ),
   overloaded: httpError('upstream_overloaded', 503, 'All connections to the upstream are in use.'),
   clientLimit: httpError(
     'upstream_client_limit',
@@ -73,13 +127,21 @@ export const HTTP_ERRORS = {
   deadline: httpError('deadline_exceeded', 504, 'The deadline of the call has passed.'),
   version: httpError('bad_version', 505, 'The HTTP version is not supported.'),
   /** After the response header, no other status can be sent: these errors only appear in telemetry. */
-  truncated: httpError('upstream_truncated', 502, 'The upstream closed the connection before the end of the response.'),
+  truncated: httpError(
+    'upstream_truncated',
+    502,
+    'The upstream closed the connection before the end of the response.',
+  ),
   streamIdle: httpError('stream_idle', 408, 'No data was transferred for too long.'),
   drained: httpError('drained', 503, 'The gateway is shutting down.'),
 } as const satisfies Record<string, HttpError>;
 
 /** For requests that are evaluated without a connection, such as those of `sluice explain`. */
-export const CLIENT_ERROR = httpError('bad_client', 400, 'The client address is not an IP address.');
+export const CLIENT_ERROR = httpError(
+  'bad_client',
+  400,
+  'The client address is not an IP address.',
+);
 
 /** A complete HTTP/1.1 response to input that could not be parsed. The connection must be closed afterwards. */
 export function rawErrorResponse(error: HttpError, date: string): string {
@@ -114,7 +176,8 @@ export function ownResponse(
   const fields = corsFields(raw, added);
   if (page !== undefined) fields.push('Vary', fields.length === 0 ? 'Accept' : 'Accept, Origin');
   else if (fields.length > 0) fields.push('Vary', 'Origin');
-  if (page === undefined || !prefersHtml(raw)) return { status, contentType, body: content.body, fields };
+  if (page === undefined || !prefersHtml(raw))
+    return { status, contentType, body: content.body, fields };
   return { status, contentType: 'text/html; charset=utf-8', body: page(), fields };
 }
 
@@ -130,9 +193,12 @@ function prefersHtml(raw: readonly string[]): boolean {
   let json = 0;
   for (const range of accept.split(',')) {
     const [type = '', ...parameters] = range.split(';').map((part) => part.trim().toLowerCase());
-    const weight = Number(parameters.find((parameter) => parameter.startsWith('q='))?.slice(2) ?? 1);
+    const weight = Number(
+      parameters.find((parameter) => parameter.startsWith('q='))?.slice(2) ?? 1,
+    );
     if (type === 'text/html') html = weight;
-    else if (type === 'application/json' || type === 'application/problem+json') json = Math.max(json, weight);
+    else if (type === 'application/json' || type === 'application/problem+json')
+      json = Math.max(json, weight);
   }
   return html > json;
 }
@@ -162,7 +228,8 @@ export function corsFields(raw: readonly string[], added: readonly string[]): st
     if (!hasField(added, name)) fields.push(name, value);
   };
   add('Access-Control-Allow-Origin', origin);
-  if (fieldValue(raw, 'sec-fetch-site') === 'same-site') add('Access-Control-Allow-Credentials', 'true');
+  if (fieldValue(raw, 'sec-fetch-site') === 'same-site')
+    add('Access-Control-Allow-Credentials', 'true');
   if (added.length > 0) add('Access-Control-Expose-Headers', fieldNames(added));
   return fields;
 }

@@ -69,7 +69,8 @@ export class ClientRequest {
   data(chunk: Buffer): void {
     this.received += chunk.length;
     // A small part would keep the whole read buffer in memory.
-    const copies = chunk.length < chunk.buffer.byteLength / 2 || chunk.buffer === SHARED_READ_BUFFER.buffer;
+    const copies =
+      chunk.length < chunk.buffer.byteLength / 2 || chunk.buffer === SHARED_READ_BUFFER.buffer;
     this.#consumer?.bodyData(copies ? Buffer.from(chunk) : chunk);
   }
 
@@ -137,9 +138,11 @@ export class RequestHead {
     } else if (kind === CONTENT_LENGTH) {
       this.contentLength = this.contentLength === undefined ? decimal(value) : -1;
     } else if (kind === TRANSFER_ENCODING) {
-      this.transferEncoding = this.transferEncoding === undefined ? value : `${this.transferEncoding}, ${value}`;
+      this.transferEncoding =
+        this.transferEncoding === undefined ? value : `${this.transferEncoding}, ${value}`;
     } else if (kind === FORWARDED_FOR) {
-      this.forwardedFor = this.forwardedFor === undefined ? value : `${this.forwardedFor}, ${value}`;
+      this.forwardedFor =
+        this.forwardedFor === undefined ? value : `${this.forwardedFor}, ${value}`;
     } else if (kind === TE) {
       this.te = this.te === '' ? value : `${this.te}, ${value}`;
     } else if (kind === UPGRADE) {

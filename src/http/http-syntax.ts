@@ -66,7 +66,14 @@ register(MAX_FORWARDS, 'Max-Forwards');
 register(DATE, 'Date');
 register(ALLOW_ORIGIN, 'Access-Control-Allow-Origin');
 register(TRACE_CONTEXT, 'traceparent', 'tracestate');
-register(HOP_BY_HOP, 'Keep-Alive', 'HTTP2-Settings', 'Proxy-Connection', 'Proxy-Authenticate', 'Proxy-Authorization');
+register(
+  HOP_BY_HOP,
+  'Keep-Alive',
+  'HTTP2-Settings',
+  'Proxy-Connection',
+  'Proxy-Authenticate',
+  'Proxy-Authorization',
+);
 // CGI passes a field called Proxy to the application as HTTP_PROXY, the proxy for its own requests (httpoxy.org).
 register(HOP_BY_HOP, 'Proxy-Authentication-Info', 'Proxy');
 // The address of the client, for frameworks, middleware and CDNs.
@@ -79,12 +86,45 @@ register(
   'X-Cluster-Client-IP',
   'Forwarded-For',
 );
-register(CLIENT_INFO, 'CF-Connecting-IP', 'CF-Connecting-IPv6', 'CF-Pseudo-IPv4', 'Fastly-Client-IP', 'Fly-Client-IP');
-register(CLIENT_INFO, 'DO-Connecting-IP', 'X-AppEngine-User-IP', 'X-Azure-ClientIP', 'X-Azure-SocketIP');
-register(CLIENT_INFO, 'X-Envoy-External-Address', 'WL-Proxy-Client-IP', 'X-Original-For', 'X-Original-Forwarded-For');
+register(
+  CLIENT_INFO,
+  'CF-Connecting-IP',
+  'CF-Connecting-IPv6',
+  'CF-Pseudo-IPv4',
+  'Fastly-Client-IP',
+  'Fly-Client-IP',
+);
+register(
+  CLIENT_INFO,
+  'DO-Connecting-IP',
+  'X-AppEngine-User-IP',
+  'X-Azure-ClientIP',
+  'X-Azure-SocketIP',
+);
+register(
+  CLIENT_INFO,
+  'X-Envoy-External-Address',
+  'WL-Proxy-Client-IP',
+  'X-Original-For',
+  'X-Original-Forwarded-For',
+);
 // The original URL. IIS, Laminas and older versions of Symfony use it for routing instead of the request line.
-register(CLIENT_INFO, 'X-Original-URL', 'X-Original-URI', 'X-Rewrite-URL', 'X-Original-Host', 'X-Original-Proto');
-register(CLIENT_INFO, 'X-Original-Method', 'X-Original-Prefix', 'Front-End-Https', 'X-Url-Scheme', 'X-Forwarded');
+register(
+  CLIENT_INFO,
+  'X-Original-URL',
+  'X-Original-URI',
+  'X-Rewrite-URL',
+  'X-Original-Host',
+  'X-Original-Proto',
+);
+register(
+  CLIENT_INFO,
+  'X-Original-Method',
+  'X-Original-Prefix',
+  'Front-End-Https',
+  'X-Url-Scheme',
+  'X-Forwarded',
+);
 register(CLIENT_CERTIFICATE, 'Client-Cert', 'Client-Cert-Chain');
 
 function shapeOf(name: string): number {
@@ -103,7 +143,8 @@ export function fieldKind(name: string): number {
       const one = known[i];
       if (one === undefined) continue;
       if (one.name === name || one.lower === name) return one.kind;
-      if (isReadAs(name, one.lower)) return name.toLowerCase() === one.lower ? one.kind : HOP_BY_HOP;
+      if (isReadAs(name, one.lower))
+        return name.toLowerCase() === one.lower ? one.kind : HOP_BY_HOP;
     }
   }
   const first = name.charCodeAt(0) | 32;
@@ -120,8 +161,12 @@ export function fieldKind(name: string): number {
  *
  * @param kept fields that limits count by, which must reach the upstream
  */
-export function connectionOptions(value: string, kept?: CredentialNames): ReadonlySet<string> | undefined {
-  if (value === 'keep-alive' || value === 'close' || value === 'Upgrade' || value === 'Keep-Alive') return undefined;
+export function connectionOptions(
+  value: string,
+  kept?: CredentialNames,
+): ReadonlySet<string> | undefined {
+  if (value === 'keep-alive' || value === 'close' || value === 'Upgrade' || value === 'Keep-Alive')
+    return undefined;
   const options = new Set<string>();
   for (const part of value.split(',')) {
     const option = part.trim().toLowerCase();
@@ -198,7 +243,10 @@ function allowedInTrailer(name: string): boolean {
 const HEADER_ONLY = ['authorization', 'cookie', 'set-cookie', 'content-encoding'];
 
 /** The trailer fields that may be forwarded. @param removed other fields to remove, in every spelling of their names */
-export function forwardableTrailers(raw: readonly string[], removed: readonly string[] = []): string[] {
+export function forwardableTrailers(
+  raw: readonly string[],
+  removed: readonly string[] = [],
+): string[] {
   const out: string[] = [];
   for (let i = 0; i + 1 < raw.length; i += 2) {
     const name = raw[i] ?? '';
@@ -275,4 +323,12 @@ export function escapeByte(byte: number): string {
 }
 
 /** Idempotent methods (RFC 9110, 9.2.2). */
-export const IDEMPOTENT: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE', 'PUT', 'DELETE', 'QUERY']);
+export const IDEMPOTENT: ReadonlySet<string> = new Set([
+  'GET',
+  'HEAD',
+  'OPTIONS',
+  'TRACE',
+  'PUT',
+  'DELETE',
+  'QUERY',
+]);

@@ -29,7 +29,8 @@ export async function removeUnusedSocket(address: Address | undefined): Promise<
     const socket = connect(path, () => socket.destroy());
     // The system also refuses connections to other files.
     socket.on('error', (error) => {
-      if ('code' in error && error.code === 'ECONNREFUSED' && statSync(path).isSocket()) rmSync(path);
+      if ('code' in error && error.code === 'ECONNREFUSED' && statSync(path).isSocket())
+        rmSync(path);
     });
     socket.on('close', () => resolve());
   });

@@ -1,5 +1,10 @@
 import type { Buffer } from 'node:buffer';
-import type { FailureKind, UpstreamCall, UpstreamHandler, UpstreamRequest } from './upstream-client.ts';
+import type {
+  FailureKind,
+  UpstreamCall,
+  UpstreamHandler,
+  UpstreamRequest,
+} from './upstream-client.ts';
 
 /** The slots of a server that one client uses: connections, or streams of HTTP/2. */
 export interface ClientShare {

@@ -19,7 +19,11 @@ export class ProxyProtocol implements ConnectionProtocol {
   #input: Buffer = Buffer.alloc(0);
 
   /** @param next starts the next protocol */
-  constructor(client: ClientConnection, owner: ConnectionOwner, next: (client: ClientConnection) => void) {
+  constructor(
+    client: ClientConnection,
+    owner: ConnectionOwner,
+    next: (client: ClientConnection) => void,
+  ) {
     this.#client = client;
     this.#owner = owner;
     this.#next = next;
@@ -113,9 +117,13 @@ function parseText(text: string): ProxyHeader | 'incomplete' | 'invalid' {
   const length = end + 2;
   if (/^PROXY UNKNOWN( |$)/.test(line)) return { length, client: undefined };
   const [, family, source = '', destination = ''] = ADDRESSES.exec(line) ?? [];
-  const isValid = [source, destination].every((address) => address.includes(':') === (family === '6'));
+  const isValid = [source, destination].every(
+    (address) => address.includes(':') === (family === '6'),
+  );
   const client = canonicalIp(source);
-  return isValid && client !== undefined && canonicalIp(destination) !== undefined ? { length, client } : 'invalid';
+  return isValid && client !== undefined && canonicalIp(destination) !== undefined
+    ? { length, client }
+    : 'invalid';
 }
 
 function parseBinary(input: Buffer): ProxyHeader | 'incomplete' | 'invalid' {
@@ -133,6 +141,9 @@ function parseBinary(input: Buffer): ProxyHeader | 'incomplete' | 'invalid' {
   if (addressBytes > 0 && length < end + addressBytes + 4) return 'invalid';
   if (input.length < length) return 'incomplete';
   const address = input.subarray(BINARY_START_BYTES, end);
-  const text = addressBytes === 4 ? address.join('.') : (address.toString('hex').match(/.{4}/g) ?? []).join(':');
+  const text =
+    addressBytes === 4
+      ? address.join('.')
+      : (address.toString('hex').match(/.{4}/g) ?? []).join(':');
   return { length, client: canonicalIp(text) };
 }

@@ -5,7 +5,12 @@ import { createSecureContext, createServer } from 'node:tls';
 import type { ListenerTls } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { ArrivalTimer } from './arrival-timer.ts';
-import type { ClientCertificate, ClientConnection, ConnectionOwner, ConnectionProtocol } from './client-connection.ts';
+import type {
+  ClientCertificate,
+  ClientConnection,
+  ConnectionOwner,
+  ConnectionProtocol,
+} from './client-connection.ts';
 import { HTTP_ERRORS } from './http-errors.ts';
 import { HeldBytes } from './http2/held-bytes.ts';
 
@@ -48,12 +53,18 @@ export class TlsAcceptor {
     server.on('secureConnection', (socket) =>
       this.#handshakes.get(addressesOf(socket))?.succeeded(socket, requiresCertificate),
     );
-    server.on('tlsClientError', (error, socket) => this.#handshakes.get(addressesOf(socket))?.failed(error));
+    server.on('tlsClientError', (error, socket) =>
+      this.#handshakes.get(addressesOf(socket))?.failed(error),
+    );
     this.#server = server;
   }
 
   /** Begins a handshake. @param startHttp1 called after the handshake, unless the client chose HTTP/2 */
-  accept(client: ClientConnection, owner: ConnectionOwner, startHttp1: (client: ClientConnection) => void): void {
+  accept(
+    client: ClientConnection,
+    owner: ConnectionOwner,
+    startHttp1: (client: ClientConnection) => void,
+  ): void {
     const { socket } = client;
     const addresses = addressesOf(socket);
     const handshake = new TlsHandshake(client, owner, startHttp1, () => {
@@ -95,7 +106,10 @@ function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
   if (certificate === undefined) return undefined;
   const { subject, subjectAltName = '', raw } = certificate;
   // Node.js has one line for each part, in the order of the certificate. Certificates of workloads may have no subject.
-  const names = subject === undefined || subject === '' ? subjectAltName : subject.split('\n').reverse().join(',');
+  const names =
+    subject === undefined || subject === ''
+      ? subjectAltName
+      : subject.split('\n').reverse().join(',');
   return { subject: names, field: `:${raw.toString('base64')}:` };
 }
 
@@ -106,7 +120,10 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
     for (const host of certificate.hosts) if (!byHost.has(host)) byHost.set(host, certificate);
   }
   const contexts = new Map<Certificate, SecureContext>();
-  return (servername: string, choose: (error: Error | null, context?: SecureContext) => void): void => {
+  return (
+    servername: string,
+    choose: (error: Error | null, context?: SecureContext) => void,
+  ): void => {
     const host = servername.toLowerCase();
     // A wildcard stands for exactly one label.
     const certificate = byHost.get(host) ?? byHost.get(`*${host.slice(host.indexOf('.'))}`);
@@ -124,7 +141,10 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
 }
 
 /** The first bytes are an HTTP/1.x request, or anything else that is not TLS, such as a PROXY header. */
-const WITHOUT_TLS: ReadonlySet<string | undefined> = new Set(['ERR_SSL_HTTP_REQUEST', 'ERR_SSL_WRONG_VERSION_NUMBER']);
+const WITHOUT_TLS: ReadonlySet<string | undefined> = new Set([
+  'ERR_SSL_HTTP_REQUEST',
+  'ERR_SSL_WRONG_VERSION_NUMBER',
+]);
 
 /** The stage of a connection before it speaks HTTP. */
 class TlsHandshake implements ConnectionProtocol {
@@ -157,7 +177,8 @@ class TlsHandshake implements ConnectionProtocol {
     joinRecords(socket, this.#owner.clock);
     client.encrypt(socket);
     client.certificate = certificateOf(socket);
-    if (requiresCertificate && client.certificate === undefined) client.refusal = HTTP_ERRORS.clientCertificate;
+    if (requiresCertificate && client.certificate === undefined)
+      client.refusal = HTTP_ERRORS.clientCertificate;
     if (socket.alpnProtocol === 'h2') this.#owner.startHttp2(client, undefined);
     else this.#startHttp1(client);
   }
@@ -200,7 +221,8 @@ function joinRecords(socket: TLSSocket, clock: Clock): void {
   const held = new HeldBytes();
   let count = 0;
   const release = (): void => {
-    for (let chunk = held.shift(); chunk !== undefined; chunk = held.shift()) if (!socket.destroyed) push(chunk);
+    for (let chunk = held.shift(); chunk !== undefined; chunk = held.shift())
+      if (!socket.destroyed) push(chunk);
   };
   const turnEnded = (): void => {
     count = 0;

@@ -17,7 +17,12 @@ export interface SocketError {
 }
 
 /** Where to connect to, and how. The certificates are parsed only once. */
-export function originOf({ origin, address, tls, connectTimeoutMs: timeoutMs }: UpstreamClientOptions) {
+export function originOf({
+  origin,
+  address,
+  tls,
+  connectTimeoutMs: timeoutMs,
+}: UpstreamClientOptions) {
   const url = new URL(origin);
   const isSecure = url.protocol === 'https:';
   const host = url.hostname.replace(/^\[|\]$/g, '');
@@ -75,11 +80,13 @@ export function openSocket(
 
 export function socketError(error: Error): SocketError {
   // A host name with several addresses: one error for each of them, and no message.
-  const [first, ...others]: readonly Error[] = error instanceof AggregateError ? error.errors : [error];
+  const [first, ...others]: readonly Error[] =
+    error instanceof AggregateError ? error.errors : [error];
   if (first === undefined) return { cause: error.message, code: '' };
   const code = 'code' in first ? String(first.code) : '';
   // OpenSSL: use the reason, because the message contains file names and memory addresses.
-  const openssl = code.startsWith('ERR_SSL_') && 'reason' in first ? String(first.reason) : undefined;
+  const openssl =
+    code.startsWith('ERR_SSL_') && 'reason' in first ? String(first.reason) : undefined;
   // For unknown certificate authorities, Node.js appends a hint about its own flags. Remove it.
   const text = openssl ?? first.message.replace(/; if the root CA .*$/, '');
   return { cause: [text, ...others.map(({ message }) => message)].join('; ').trim(), code };

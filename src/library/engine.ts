@@ -48,7 +48,9 @@ function createInstance({ config, logger }: LibraryConfig) {
     return created;
   };
   const started = limiter.then(start);
-  const ready = withDeadline(systemClock, START_MS, started, () => new Error('late')).catch(() => limiter);
+  const ready = withDeadline(systemClock, START_MS, started, () => new Error('late')).catch(
+    () => limiter,
+  );
   return { users: new Set<LibraryConfig>(), started, ready };
 }
 
@@ -79,7 +81,11 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
    * @param limits the same array for each request, because it is prepared once
    * @param keys replace the keys in the request. For a limit without one, `whenMissing` applies
    */
-  async decide(request: LimitedRequest, limits: readonly string[], keys?: KeyTexts): Promise<RequestDecision> {
+  async decide(
+    request: LimitedRequest,
+    limits: readonly string[],
+    keys?: KeyTexts,
+  ): Promise<RequestDecision> {
     if (keys !== undefined) request.keys = keys;
 
     let set = this.#sets.get(limits);
@@ -94,7 +100,8 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     const call: Call = { cost: whole(cost), isEstimate: false };
     const decision = await this.#decideCall(call, key);
     decision.charges?.settle();
-    if (call.evaluation?.hasPermits) throw new TypeError('take: a concurrency limit needs reserve and settle');
+    if (call.evaluation?.hasPermits)
+      throw new TypeError('take: a concurrency limit needs reserve and settle');
     return describe(decision, call);
   };
 
@@ -129,7 +136,11 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
 
   /** @throws TypeError for an invalid key */
   #decideCall(call: Call, key: Key): Promise<RequestDecision> {
-    return this.decide({ call } as LimitedRequest, this.#names, this.keyTexts.read(key, this.#names));
+    return this.decide(
+      { call } as LimitedRequest,
+      this.#names,
+      this.keyTexts.read(key, this.#names),
+    );
   }
 }
 
@@ -151,7 +162,10 @@ function whole(units = 0): number {
   throw new TypeError(`cost: must be a whole number from 0 to ${MAX_COST}`);
 }
 
-function describe({ response, denied, shadowDenied }: RequestDecision, { evaluation }: Call): Decision {
+function describe(
+  { response, denied, shadowDenied }: RequestDecision,
+  { evaluation }: Call,
+): Decision {
   const allowed = response === undefined;
   let [remaining, retryAfterMs] = [Number.POSITIVE_INFINITY, 0];
   for (const { decision, shadow, planned, cost } of evaluation?.rates ?? []) {
@@ -161,7 +175,10 @@ function describe({ response, denied, shadowDenied }: RequestDecision, { evaluat
     if (decision.allowed) continue;
     // For `concurrency`, the time until lost permits expire. Most calls end much earlier.
     const waitMs = planned.item.timed ? decision.retryAfterMs : 1_000;
-    retryAfterMs = Math.max(retryAfterMs, cost > planned.capacity ? Number.POSITIVE_INFINITY : waitMs);
+    retryAfterMs = Math.max(
+      retryAfterMs,
+      cost > planned.capacity ? Number.POSITIVE_INFINITY : waitMs,
+    );
   }
   // A blocked key has no counter.
   if (!allowed) retryAfterMs ||= 60_000;

@@ -22,7 +22,9 @@ export interface LibraryConfig {
 
 /** The settings of a configuration file that applications use. The others belong to the gateway. */
 const FILE_SETTINGS =
-  'limits redis peers etcd trustedProxies clientIpHeader ipv6Prefix headers jwt customers block exempt'.split(' ');
+  'limits redis peers etcd trustedProxies clientIpHeader ipv6Prefix headers jwt customers block exempt'.split(
+    ' ',
+  );
 
 /** Stands in for a client of Redis while the options are checked. The client's address follows. */
 const CLIENT_PLACEHOLDER = { url: 'redis://client' };
@@ -44,7 +46,10 @@ export function readOptions(options: LimiterOptions | string, env: Env): Library
     logger.warn({ limits: Object.keys(written) }, 'redis is not set: this process counts alone');
   }
 
-  const withCommon = Object.entries(written).map(([limit, own]) => [limit, { key: 'ip', ...common, ...own }]);
+  const withCommon = Object.entries(written).map(([limit, own]) => [
+    limit,
+    { key: 'ip', ...common, ...own },
+  ]);
   const access = accessOfClient(redis);
   const settings = {
     redis: access === undefined ? redisBlockOf(redis) : CLIENT_PLACEHOLDER,
@@ -67,7 +72,9 @@ function checkCombinations({ name, limits, redis, peers }: LimiterOptions): void
     throw new TypeError(`name: missing (${hint})`);
   }
   if (limits !== undefined && name !== undefined) {
-    throw new TypeError('name: has no effect beside limits, which have names of their own (remove it)');
+    throw new TypeError(
+      'name: has no effect beside limits, which have names of their own (remove it)',
+    );
   }
   if (peers !== undefined && cluster.isWorker) {
     throw new TypeError('peers: the workers of a cluster share their ports (use redis)');
@@ -85,7 +92,9 @@ function escapeVariables(text: string): string {
 
 function readFile(path: string, env: Env): LibraryConfig {
   const mask = new EnvMask(readFileSync(path, 'utf8'));
-  const settings = Object.entries(parse(mask.masked, { merge: true, prettyErrors: false }) as object);
+  const settings = Object.entries(
+    parse(mask.masked, { merge: true, prettyErrors: false }) as object,
+  );
   const used = Object.fromEntries(settings.filter(([name]) => FILE_SETTINGS.includes(name)));
   const config = load(used, (value) => mask.unmask(value), path, env);
   const read = complete(config, processWarnings);
@@ -102,14 +111,19 @@ function load(
   const names = Object.keys(settings.limits ?? {});
   // The default of gateways, 50 ms, is too short for processes whose event loop is also busy with other work.
   const redis = settings.redis && { timeout: '500ms', ...settings.redis };
-  const text = JSON.stringify({ ...settings, redis, routes: [{ respond: {}, limits: names }] }, (_, value: unknown) =>
-    // Functions are written, so that they are reported as unknown settings.
-    typeof value === 'string' ? textOf(value) : typeof value === 'function' ? 'function' : value,
+  const text = JSON.stringify(
+    { ...settings, redis, routes: [{ respond: {}, limits: names }] },
+    (_, value: unknown) =>
+      // Functions are written, so that they are reported as unknown settings.
+      typeof value === 'string' ? textOf(value) : typeof value === 'function' ? 'function' : value,
   );
   const result = loadConfig(text, path, env);
   if ('config' in result) return result.config;
   const lines = result.errors.map(({ path, message, hint }) => {
-    const place = (names.length === 1 ? path.replace(/^limits\/[^/]+\/?/, '') : path).replaceAll('/', '.');
+    const place = (names.length === 1 ? path.replace(/^limits\/[^/]+\/?/, '') : path).replaceAll(
+      '/',
+      '.',
+    );
     return `${place && `${place}: `}${message}${hint === undefined ? '' : ` (${hint})`}`;
   });
   throw new TypeError(lines.join('\n'));

@@ -9,7 +9,11 @@ import { findPlan } from './limit.ts';
  * for an invalid token. Its sender is unknown, so it must not use up a quota that others share, or
  * one that measures work of the upstream. Do not settle the evaluation: that would count usage.
  */
-export function addAddressCharges(evaluation: Evaluation, limits: readonly Limit[], request: LimitedRequest): void {
+export function addAddressCharges(
+  evaluation: Evaluation,
+  limits: readonly Limit[],
+  request: LimitedRequest,
+): void {
   for (const limit of limits) {
     if (limit.isMetered || limit.bodyKeys.length > 0) continue;
 

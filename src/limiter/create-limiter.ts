@@ -100,7 +100,12 @@ export class InstanceLimiter {
       const { port } = config.listen;
       const common = { directory, clock, logger };
       const read = (): Iterable<SavedCounter> => this.#local.read();
-      this.#localFile = new DataFile({ ...common, content: 'counters', name: `local-${port}`, read });
+      this.#localFile = new DataFile({
+        ...common,
+        content: 'counters',
+        name: `local-${port}`,
+        read,
+      });
       this.#recordsFile = new DataFile({
         ...common,
         content: 'records',
@@ -129,7 +134,10 @@ export class InstanceLimiter {
         address: peers.address,
         data: directory,
         records: redis === undefined ? records : undefined,
-        etcd: etcd && { client: new etcd.EtcdClient({ access: etcd.config, clock }), prefix: etcd.config.prefix },
+        etcd: etcd && {
+          client: new etcd.EtcdClient({ access: etcd.config, clock }),
+          prefix: etcd.config.prefix,
+        },
         redisRegistry: this.redis?.registry,
         maxKeys,
         memory,
@@ -227,7 +235,10 @@ export class InstanceLimiter {
     // Until the full sync of a newly used strategy ends, it decides by the counts of this instance.
     void this.peers?.use(sharingsOf(config)).catch((error: unknown) => {
       this.#errors.reportIfBug('peers', error);
-      this.#logger.error({ reason: reasonOf(error) }, 'peers: a sharing strategy could not be started');
+      this.#logger.error(
+        { reason: reasonOf(error) },
+        'peers: a sharing strategy could not be started',
+      );
     });
     this.#config = config;
     this.#limits = limits;

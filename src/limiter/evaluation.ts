@@ -37,14 +37,24 @@ export class Evaluation implements Charges {
   readonly #trace: DecisionTrace | undefined;
   #next = 0;
 
-  constructor(strategies: readonly Strategy[], context: EvaluationContext, trace: DecisionTrace | undefined) {
+  constructor(
+    strategies: readonly Strategy[],
+    context: EvaluationContext,
+    trace: DecisionTrace | undefined,
+  ) {
     this.#strategies = strategies;
     this.#context = context;
     this.#trace = trace;
   }
 
   /** Adds a limit that applies to the request. @param planned empty: the units only count as usage */
-  add(limit: Limit, plan: Plan, planned: readonly PlannedRate[], key: string, cost: number): AppliedLimit {
+  add(
+    limit: Limit,
+    plan: Plan,
+    planned: readonly PlannedRate[],
+    key: string,
+    cost: number,
+  ): AppliedLimit {
     const keyId = limit.key.idOf(key);
     const rates: AppliedRate[] = [];
     for (const rate of planned) {
@@ -123,7 +133,12 @@ export class Evaluation implements Charges {
       return undefined;
     }
     const decided = (reservation: Reservation): Promise<void> | undefined => {
-      this.#trace?.roundTrip(strategy.sharing, sentAt, clock.monotonic(), codeOf(reservation.failure));
+      this.#trace?.roundTrip(
+        strategy.sharing,
+        sentAt,
+        clock.monotonic(),
+        codeOf(reservation.failure),
+      );
       this.#reserved(strategy, rates, sentAt, reservation);
       return this.#reserveNext();
     };
@@ -153,7 +168,12 @@ export class Evaluation implements Charges {
     }
   }
 
-  #reserved(strategy: Strategy, rates: readonly AppliedRate[], sentAt: number, reservation: Reservation): void {
+  #reserved(
+    strategy: Strategy,
+    rates: readonly AppliedRate[],
+    sentAt: number,
+    reservation: Reservation,
+  ): void {
     const { allowed, decisions, failure } = reservation;
     const { clock, telemetry, errors } = this.#context;
     let isKnown = false;
@@ -170,7 +190,11 @@ export class Evaluation implements Charges {
     if (!allowed) this.isDenied = true;
     // If one rate of a shadow limit denies, refund its other rates, as for an enforced limit.
     for (const { limit, rates } of this.limits) {
-      if (limit.shadow && rates.length > 1 && rates.some(({ decision }) => decision?.allowed === false))
+      if (
+        limit.shadow &&
+        rates.length > 1 &&
+        rates.some(({ decision }) => decision?.allowed === false)
+      )
         this.refund(rates);
     }
   }

@@ -46,7 +46,8 @@ function explainReadable(limit: Limit, request: LimitedRequest): LimitExplanatio
     sharing: limit.sharing,
     mode: limit.shadow ? 'shadow' : 'enforce',
     onFailure: limit.onFailure,
-    counters: key === undefined ? [] : rates.map((rate) => rate.counterPrefix + limit.key.idOf(key)),
+    counters:
+      key === undefined ? [] : rates.map((rate) => rate.counterPrefix + limit.key.idOf(key)),
   };
 }
 
@@ -61,7 +62,9 @@ function reason(
   const missing = limit.key.missing(request);
   if (missing !== undefined) {
     const what = `the request has no ${missing}`;
-    return limit.whenMissing === undefined || limit.shadow ? what : `${what}: denied (whenMissing: deny)`;
+    return limit.whenMissing === undefined || limit.shadow
+      ? what
+      : `${what}: denied (whenMissing: deny)`;
   }
   const by = plan?.name?.startsWith('plan ') ? `the ${plan.name}` : 'an override';
   if (plan?.block !== undefined) return `${by} blocks this key: 403`;

@@ -59,7 +59,8 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     bodyKeys: namesIn(config, 'body'),
     plans: new Plans(config, key, deps),
     needsToken: [...config.key.flat(), ...(config.plan ?? [])].some(({ kind }) => kind === 'jwt'),
-    needsCustomer: config.plans.size > 0 || config.key.flat().some(({ kind }) => kind === 'customer'),
+    needsCustomer:
+      config.plans.size > 0 || config.key.flat().some(({ kind }) => kind === 'customer'),
     ipv6Prefix: config.ipv6Prefix,
   };
   return withCost(limit, config.cost);
@@ -81,7 +82,9 @@ function denyMissing(limit: string, { headers }: ThrottledResponse): (missing: s
 }
 
 function namesIn({ key }: LimitConfig, kind: KeySource['kind']): string[] {
-  return key.flat().flatMap((source) => (source.kind === kind && 'name' in source ? [source.name] : []));
+  return key
+    .flat()
+    .flatMap((source) => (source.kind === kind && 'name' in source ? [source.name] : []));
 }
 
 /** The maximum cost of a request. */
@@ -124,7 +127,8 @@ export function findPlan(
 ): { readonly key: string; readonly plan: Plan } | undefined {
   const { keys, call } = request;
   const key = keys === undefined ? limit.key.read(request) : keys.get(limit.name);
-  if (key !== undefined) return { key, plan: limit.plans.find(key, call === undefined ? request : undefined) };
+  if (key !== undefined)
+    return { key, plan: limit.plans.find(key, call === undefined ? request : undefined) };
   const isUnverified = limit.needsToken && request.caller?.isUnverified === true;
   if (!isUnverified && (!preflight || limit.whenMissing === undefined)) return undefined;
   const plan = limit.plans.own();

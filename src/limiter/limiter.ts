@@ -24,9 +24,23 @@ import { explainLimit } from './explain.ts';
 import type { KeyAdmin } from './key-admin.ts';
 import { checkOf, LimitKeys } from './key-admin.ts';
 import type { Limit } from './limit.ts';
-import { compileLimit, findPlan, isPreflight, MAX_COST, readCost, sourceOf, withCost } from './limit.ts';
+import {
+  compileLimit,
+  findPlan,
+  isPreflight,
+  MAX_COST,
+  readCost,
+  sourceOf,
+  withCost,
+} from './limit.ts';
 import { MissingKeyLog } from './missing-key-log.ts';
-import { badRequest, costTooHigh, INTERNAL_ERROR, quotaExceeded, reducedCapacity } from './problem.ts';
+import {
+  badRequest,
+  costTooHigh,
+  INTERNAL_ERROR,
+  quotaExceeded,
+  reducedCapacity,
+} from './problem.ts';
 import { RateLimitFields, withCostField } from './rate-limit-headers.ts';
 import type {
   CredentialNames,
@@ -97,18 +111,21 @@ export function createLimiter(deps: LimiterDeps): Limiter {
       for (const config of configs) {
         const { name, sharing } = config;
         const strategy = deps.strategies.get(sharing);
-        if (strategy === undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `sharing ${sharing} is not running`);
+        if (strategy === undefined)
+          throw new SluiceError('SLUICE_CONFIG_INVALID', `sharing ${sharing} is not running`);
         let limit: Limit | undefined;
         limits.set(name, () => (limit ??= compileLimit(config, strategy, { ...deps, plans })));
         for (const plan of config.plans.keys()) plans.add(plan);
       }
       const limitNamed = (name: string): Limit => {
         const limit = limits.get(name)?.();
-        if (limit === undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `no limit is called ${name}`);
+        if (limit === undefined)
+          throw new SluiceError('SLUICE_CONFIG_INVALID', `no limit is called ${name}`);
         return limit;
       };
       context.top.keepOnly(limits);
-      for (const name of context.estimates.keys()) if (!limits.has(name)) context.estimates.delete(name);
+      for (const name of context.estimates.keys())
+        if (!limits.has(name)) context.estimates.delete(name);
       return {
         set(used, usage = []) {
           const chosen = new Map<string, Limit>();
@@ -119,7 +136,12 @@ export function createLimiter(deps: LimiterDeps): Limiter {
             if (priced.isMetered || priced.cost.request !== 1) context.top.inUnits.add(name);
             chosen.set(name, priced);
           }
-          return new RouteLimits([...chosen.values()], headers, { ...context, callers }, usage.map(limitNamed));
+          return new RouteLimits(
+            [...chosen.values()],
+            headers,
+            { ...context, callers },
+            usage.map(limitNamed),
+          );
         },
         keys: new LimitKeys(limits),
         recordId(name, key) {
@@ -163,7 +185,10 @@ class RouteLimits implements LimitSet {
   ) {
     this.names = limits.map((limit) => limit.name);
     this.#credentials = credentialsOf([...limits, ...reported], { headers: [], cookies: [] });
-    this.#withApiKeys = credentialsOf([...limits, ...reported], { headers: ['x-api-key'], cookies: CREDENTIAL_NAMES });
+    this.#withApiKeys = credentialsOf([...limits, ...reported], {
+      headers: ['x-api-key'],
+      cookies: CREDENTIAL_NAMES,
+    });
     this.body = neededBodyOf(limits);
     this.#limits = limits;
     this.#strategies = strategiesOf(limits);
@@ -171,7 +196,9 @@ class RouteLimits implements LimitSet {
     this.#context = context;
     this.#reported = reported;
     this.#callerNeeds = callerNeedsOf([...limits, ...reported]);
-    const bounded = limits.find(({ cost, reserve, shadow }) => cost.llmTokens && reserve === 'max' && !shadow);
+    const bounded = limits.find(
+      ({ cost, reserve, shadow }) => cost.llmTokens && reserve === 'max' && !shadow,
+    );
     this.#maxOutput = bounded?.cost.llmTokens?.maxOutput;
   }
 
@@ -182,15 +209,20 @@ class RouteLimits implements LimitSet {
   and(other: LimitSet, skipsMissing: boolean): LimitSet {
     if (!(other instanceof RouteLimits)) return this;
     const added = other.#limits.filter(({ name }) => !this.names.includes(name));
-    const limits = skipsMissing ? added.map((limit) => ({ ...limit, whenMissing: undefined })) : added;
+    const limits = skipsMissing
+      ? added.map((limit) => ({ ...limit, whenMissing: undefined }))
+      : added;
     return new RouteLimits([...this.#limits, ...limits], this.#headers, this.#context);
   }
 
-  denies(request: LimitedRequest): RequestDecision | undefined | Promise<RequestDecision | undefined> {
+  denies(
+    request: LimitedRequest,
+  ): RequestDecision | undefined | Promise<RequestDecision | undefined> {
     const { callers } = this.#context;
     if (callers === undefined || request.call !== undefined) return undefined;
     if (!callers.isNeeded(this.#callerNeeds)) return undefined;
-    const known = ({ denial }: Caller): RequestDecision | undefined => denial && { ...UNLIMITED, ...denial };
+    const known = ({ denial }: Caller): RequestDecision | undefined =>
+      denial && { ...UNLIMITED, ...denial };
     try {
       const caller = request.caller ?? callers.find(request, this.#callerNeeds);
       if (!(caller instanceof Promise)) return known(caller);
@@ -229,7 +261,10 @@ class RouteLimits implements LimitSet {
     return undefined;
   }
 
-  decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision> {
+  decide(
+    request: LimitedRequest,
+    trace?: DecisionTrace,
+  ): RequestDecision | Promise<RequestDecision> {
     const denial = this.denies(request);
     if (denial instanceof Promise) {
       return denial.then((denied) => this.#decideAfter(denied, request, trace));
@@ -270,7 +305,10 @@ class RouteLimits implements LimitSet {
     }
   }
 
-  #decide(request: LimitedRequest, trace: DecisionTrace | undefined): RequestDecision | Promise<RequestDecision> {
+  #decide(
+    request: LimitedRequest,
+    trace: DecisionTrace | undefined,
+  ): RequestDecision | Promise<RequestDecision> {
     const evaluation = new Evaluation(this.#strategies, this.#context, trace);
     if (request.call !== undefined) request.call.evaluation = evaluation;
     try {
@@ -304,11 +342,18 @@ class RouteLimits implements LimitSet {
           const { remaining, resetMs } = await limit.strategy.peek(checkOf(limit, rate, key));
           const { policy, capacity: quota, description } = rate;
           // An unused counter has no time of its reset.
-          const at = 'end' in policy && resetMs === 0 ? policy.end : this.#context.clock.now() + resetMs;
+          const at =
+            'end' in policy && resetMs === 0 ? policy.end : this.#context.clock.now() + resetMs;
           // To the second, because the clock of Redis differs a little.
           const resetsAt = new Date(Math.round(at / 1_000) * 1_000).toISOString();
           // `20/1m`, without the algorithm.
-          return { limit: limit.name, rate: description.replace(/ .*/, ''), quota, remaining, resetsAt };
+          return {
+            limit: limit.name,
+            rate: description.replace(/ .*/, ''),
+            quota,
+            remaining,
+            resetsAt,
+          };
         });
       });
       const body = JSON.stringify({ limits: await Promise.all(limits) });
@@ -321,7 +366,12 @@ class RouteLimits implements LimitSet {
   }
 
   /** Adds the limit to the evaluation if it applies. Returns a decision if the request is denied without a check. */
-  #apply(limit: Limit, request: LimitedRequest, subject: Subject, evaluation: Evaluation): RequestDecision | undefined {
+  #apply(
+    limit: Limit,
+    request: LimitedRequest,
+    subject: Subject,
+    evaluation: Evaluation,
+  ): RequestDecision | undefined {
     const preflight = subject === 'preflight';
     if (request.isCheck && (limit.isMetered || limit.bodyKeys.length > 0)) return undefined;
     const isExempt = request.caller?.isExempt === true;
@@ -335,14 +385,19 @@ class RouteLimits implements LimitSet {
       const { key, plan } = found;
       if (plan.block !== undefined && !isExempt) return deny(limit, plan.block, key, evaluation);
       const planned = preflight ? plan.preflightRates : plan.rates;
-      if ((isExempt || planned === undefined) && (preflight || plan.total === undefined)) return undefined;
+      if ((isExempt || planned === undefined) && (preflight || plan.total === undefined))
+        return undefined;
       // Without rates, the units only count as usage.
       const rates = (isExempt ? undefined : planned) ?? [];
       if (subject === 'before-body' && hasCostInBody(limit)) {
         this.#meterOf(request, evaluation).addUnread(limit, plan, rates, key);
         return undefined;
       }
-      const cost = preflight ? 1 : call === undefined ? readCost(limit.cost.request, request) : call.cost;
+      const cost = preflight
+        ? 1
+        : call === undefined
+          ? readCost(limit.cost.request, request)
+          : call.cost;
       if (cost === undefined) {
         if (limit.shadow) return undefined;
         const detail = `The ${sourceOf(limit.cost.request)} must be a whole number from 1 to ${MAX_COST}.`;
@@ -371,7 +426,11 @@ class RouteLimits implements LimitSet {
   }
 
   /** Returns the denial of a request without the key, if the limit has `whenMissing: deny`. */
-  #applyWithoutKey(limit: Limit, request: LimitedRequest, evaluation: Evaluation): RequestDecision | undefined {
+  #applyWithoutKey(
+    limit: Limit,
+    request: LimitedRequest,
+    evaluation: Evaluation,
+  ): RequestDecision | undefined {
     if (limit.whenMissing === undefined) return undefined;
 
     // The keys that an application passes replace the parts in the configuration.
@@ -428,28 +487,48 @@ class RouteLimits implements LimitSet {
       }
       if (denies) denied.push(limit.name);
       if (isThrottled) throttling ??= limit;
-      if (rates.length === 0 || rates.some(({ decision }) => decision !== undefined && !isCounted(decision))) continue;
+      if (
+        rates.length === 0 ||
+        rates.some(({ decision }) => decision !== undefined && !isCounted(decision))
+      )
+        continue;
       fields.addPolicies(plan.policyField);
       for (const { planned, decision, cost } of rates) {
-        const item = cost === 1 || limit.isMetered ? planned.item : withCostField(planned.item, cost);
+        const item =
+          cost === 1 || limit.isMetered ? planned.item : withCostField(planned.item, cost);
         if (decision === undefined) continue;
         fields.addDecision(item, decision, cost);
         if (!decision.allowed && cost > planned.capacity) fields.canRetry = false;
       }
     }
     const list = fields.list();
-    if (!isDenied) return { response: undefined, headers: list, denied, shadowDenied, keys, charges: evaluation };
+    if (!isDenied)
+      return {
+        response: undefined,
+        headers: list,
+        denied,
+        shadowDenied,
+        keys,
+        charges: evaluation,
+      };
     const { headers: own = [], problem } = throttling?.response ?? {};
     list.push(...own);
     const response =
       throttling === undefined
         ? reducedCapacity(denied)
         : (problem?.(fields.retryAfter) ??
-          (fields.canRetry ? quotaExceeded(fields.denied, fields.retryAfter) : costTooHigh(fields.denied)));
+          (fields.canRetry
+            ? quotaExceeded(fields.denied, fields.retryAfter)
+            : costTooHigh(fields.denied)));
     return { response, headers: list, denied, shadowDenied, keys, charges: undefined };
   }
 
-  #report(limit: Limit, rates: readonly AppliedRate[], result: LimitResult | undefined, evaluation: Evaluation): void {
+  #report(
+    limit: Limit,
+    rates: readonly AppliedRate[],
+    result: LimitResult | undefined,
+    evaluation: Evaluation,
+  ): void {
     const { telemetry } = this.#context;
     const used = usedRatio(rates);
     if (used !== undefined) telemetry.limitUsed(limit.name, used);
@@ -518,7 +597,8 @@ function resultOf(rates: readonly AppliedRate[]): LimitResult | undefined {
 
 /** The failure policy that has decided on a limit; undefined: its counters have. */
 function failurePolicyOf(rates: readonly AppliedRate[]): FailurePolicy | undefined {
-  for (const { decision } of rates) if (decision?.by !== undefined && decision.by !== 'memory') return decision.by;
+  for (const { decision } of rates)
+    if (decision?.by !== undefined && decision.by !== 'memory') return decision.by;
   return undefined;
 }
 
@@ -552,15 +632,24 @@ function callerNeedsOf(limits: readonly Limit[]): CallerNeeds {
 }
 
 /** The headers and cookies that enforced limits use as keys or costs, and others. */
-function credentialsOf(limits: readonly Limit[], others: CredentialNames): CredentialNames | undefined {
+function credentialsOf(
+  limits: readonly Limit[],
+  others: CredentialNames,
+): CredentialNames | undefined {
   const enforced = limits.filter((limit) => !limit.shadow);
   const costs = enforced.flatMap(({ cost: { request } }) =>
     typeof request === 'object' && 'header' in request ? [request.header] : [],
   );
   const headers = [
-    ...new Set([...enforced.flatMap((limit) => limit.credentials.headers), ...costs, ...others.headers]),
+    ...new Set([
+      ...enforced.flatMap((limit) => limit.credentials.headers),
+      ...costs,
+      ...others.headers,
+    ]),
   ];
-  const cookies = [...new Set([...enforced.flatMap((limit) => limit.credentials.cookies), ...others.cookies])];
+  const cookies = [
+    ...new Set([...enforced.flatMap((limit) => limit.credentials.cookies), ...others.cookies]),
+  ];
   return headers.length + cookies.length === 0 ? undefined : { headers, cookies };
 }
 
@@ -569,9 +658,12 @@ function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
   let isRequired = false;
   for (const { bodyKeys, cost, reserve, shadow } of limits) {
     const { request, llmTokens } = cost;
-    const own = typeof request === 'object' && 'body' in request ? [...bodyKeys, request.body] : bodyKeys;
-    for (const path of [...own, ...(llmTokens === undefined ? [] : LLM_REQUEST_PATHS)]) paths.add(path);
-    if (!shadow && (own.length > 0 || (llmTokens !== undefined && reserve === 'max'))) isRequired = true;
+    const own =
+      typeof request === 'object' && 'body' in request ? [...bodyKeys, request.body] : bodyKeys;
+    for (const path of [...own, ...(llmTokens === undefined ? [] : LLM_REQUEST_PATHS)])
+      paths.add(path);
+    if (!shadow && (own.length > 0 || (llmTokens !== undefined && reserve === 'max')))
+      isRequired = true;
   }
   const keyPaths = limits.flatMap(({ bodyKeys }) => bodyKeys);
   return paths.size === 0 ? undefined : { isRequired, paths: [...paths], keyPaths };

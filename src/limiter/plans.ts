@@ -38,7 +38,8 @@ export class Plans {
   readonly #recorded = new WeakMap<OverrideRecord, PlanAt>();
 
   constructor(config: LimitConfig, key: KeyReader, deps: PlanDeps) {
-    const planAt = (numbers: Numbers | undefined, name?: string): PlanAt => plansOf(config, numbers, name, deps.clock);
+    const planAt = (numbers: Numbers | undefined, name?: string): PlanAt =>
+      plansOf(config, numbers, name, deps.clock);
     const overrides = config.overrides.map((override) => ({
       pattern: key.normalize(override.key),
       value: planAt(override, override.key),
@@ -48,7 +49,9 @@ export class Plans {
     this.#key = key;
     this.#deps = deps;
     this.own = planAt(undefined);
-    this.#named = new Map([...config.plans].map(([name, numbers]) => [name, planAt(numbers, `plan ${name}`)]));
+    this.#named = new Map(
+      [...config.plans].map(([name, numbers]) => [name, planAt(numbers, `plan ${name}`)]),
+    );
     this.#overrides = overrideLookup<PlanAt | undefined>(overrides, undefined, key);
     this.#all = [this.own, ...this.#named.values(), ...overrides.map(({ value }) => value)];
   }
@@ -56,7 +59,9 @@ export class Plans {
   /** @param request undefined: only the key is known */
   find(key: string, request?: LimitedRequest): Plan {
     const { records } = this.#deps;
-    const customer = request ? request.caller?.customer : records && customerWith(key, this.#config, records);
+    const customer = request
+      ? request.caller?.customer
+      : records && customerWith(key, this.#config, records);
     const specific = this.#recordOf(key) ?? this.#overrides(key, request?.clientIp);
     const plan = specific ?? (this.#named.size > 0 ? this.#planOf(customer, request) : this.own);
     return plan(this.#isTeam ? undefined : customer?.firstDay);
@@ -65,7 +70,10 @@ export class Plans {
   /** One rate for each counter that the key may have. */
   ratesOf(key: string): readonly PlannedRate[] {
     const plans = [this.#recordOf(key), ...this.#all].map((planAt) => planAt?.());
-    const rates = plans.flatMap((plan) => [...(plan?.rates ?? []), ...(plan?.preflightRates ?? [])]);
+    const rates = plans.flatMap((plan) => [
+      ...(plan?.rates ?? []),
+      ...(plan?.preflightRates ?? []),
+    ]);
     return [...new Map(rates.map((rate) => [rate.counterPrefix, rate])).values()];
   }
 
@@ -92,7 +100,8 @@ export class Plans {
     const known = record && this.#recorded.get(record);
     if (record === undefined || known !== undefined) return known;
     const rates = [record.rate ?? []].flat().flatMap((text) => parseRate(text) ?? []);
-    const dated = rates.length === 0 ? undefined : rates.map((rate) => datedRate(rate, this.#config));
+    const dated =
+      rates.length === 0 ? undefined : rates.map((rate) => datedRate(rate, this.#config));
     const plan = plansOf(this.#config, { ...record, rates: dated }, 'record', clock);
     this.#recorded.set(record, plan);
     return plan;
@@ -127,7 +136,9 @@ function nameIn(request: LimitedRequest, sources: readonly KeySource[] = []): st
 /** The period in which the usage of a limit is counted: the longest one; undefined if no rate follows a calendar. */
 export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {
   const units = [...plans.values()].flatMap((plan) => plan.rates ?? []).concat(rates);
-  return units.sort((a, b) => b.windowMs - a.windowMs).find(({ calendar }) => calendar !== undefined)?.calendar;
+  return units
+    .sort((a, b) => b.windowMs - a.windowMs)
+    .find(({ calendar }) => calendar !== undefined)?.calendar;
 }
 
 /** The name of the usage of a limit in one period. */
@@ -138,7 +149,12 @@ export function totalName(limit: string, { start, end }: Period): string {
 /** Returns the plan at this time for a customer whose months begin on `firstDay`. */
 type PlanAt = (firstDay?: number) => Plan;
 
-function plansOf(config: LimitConfig, numbers: Numbers | undefined, name: string | undefined, clock: Clock): PlanAt {
+function plansOf(
+  config: LimitConfig,
+  numbers: Numbers | undefined,
+  name: string | undefined,
+  clock: Clock,
+): PlanAt {
   const units = (numbers?.rates ?? config.rates).flatMap((rate) => rate.calendar ?? []);
   const usage = usageUnitOf(config) ?? units[0];
   if (usage === undefined) {
@@ -199,7 +215,8 @@ function planOf(
   [usage, ...periods]: readonly Period[],
 ): Plan {
   const total = usage && totalName(config.name, usage);
-  const block = numbers?.deny === true ? { response: keyBlocked(config.name), headers: [] } : undefined;
+  const block =
+    numbers?.deny === true ? { response: keyBlocked(config.name), headers: [] } : undefined;
   if (block !== undefined || numbers?.unlimited === true) {
     return { name, block, rates: undefined, preflightRates: undefined, policyField: '', total };
   }
@@ -221,7 +238,9 @@ function planOf(
   const rates = policies.map((policy) =>
     plannedRate(config, policy, policyItem(config.name, policy, policies.length > 1), false),
   );
-  const preflightRates = rates.map(({ policy, item }) => plannedRate(config, preflightPolicy(policy), item, true));
+  const preflightRates = rates.map(({ policy, item }) =>
+    plannedRate(config, preflightPolicy(policy), item, true),
+  );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
   return { name, block, rates, preflightRates, policyField, total };
 }
@@ -259,7 +278,9 @@ export function preflightPolicy(policy: Policy): Policy {
   const scaled = algorithm.scale(policy, (units) => units * PREFLIGHT_FACTOR);
   if (!('windowMs' in scaled)) return scaled;
   const most = Math.max(scaled.limit, algorithm.capacity(scaled));
-  return most > MAX_PREFLIGHTS || most * scaled.windowMs > Number.MAX_SAFE_INTEGER ? policy : scaled;
+  return most > MAX_PREFLIGHTS || most * scaled.windowMs > Number.MAX_SAFE_INTEGER
+    ? policy
+    : scaled;
 }
 
 /** Finds the value of the first override whose pattern matches a key, or the default. */
@@ -326,16 +347,21 @@ function globMatcher(pattern: string, reader: KeyReader): Matcher | undefined {
  * Matches a pattern that contains an address or address block, such as `10.0.0.0/8` or `ip=2001:db8::1,orders`;
  * undefined for others. Compares the complete client address, because a key contains only a prefix of an IPv6 address.
  */
-function blockMatcher(pattern: string, addressTags: readonly (string | undefined)[]): Matcher | undefined {
+function blockMatcher(
+  pattern: string,
+  addressTags: readonly (string | undefined)[],
+): Matcher | undefined {
   const parts = addressTags.length === 1 ? [pattern] : pattern.split(',');
   let hasBlock = false;
   const matchers = parts.map((part, i): Matcher => {
     const tag = addressTags[i];
     const address = tag !== undefined && part.startsWith(tag) ? part.slice(tag.length) : '';
-    if (tag === undefined || !/[/:]/.test(address) || address.includes('*')) return compileGlob(part);
+    if (tag === undefined || !/[/:]/.test(address) || address.includes('*'))
+      return compileGlob(part);
     hasBlock = true;
     const block = new CidrSet([address]);
-    return (text, ip) => text.startsWith(tag) && block.contains(ip ?? text.slice(tag.length).replace(/\/.*/, ''));
+    return (text, ip) =>
+      text.startsWith(tag) && block.contains(ip ?? text.slice(tag.length).replace(/\/.*/, ''));
   });
   if (!hasBlock) return undefined;
   if (matchers.length === 1) return matchers[0];

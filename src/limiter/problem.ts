@@ -30,7 +30,9 @@ function quotaBody(policies: readonly string[]): readonly [string, string] {
   const key = policies.length === 1 ? (policies[0] ?? '') : policies.join('\n');
   const cached = quotaBodies.get(key);
   if (cached !== undefined) return cached;
-  const { body } = problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}.`, { 'violated-policies': policies });
+  const { body } = problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}.`, {
+    'violated-policies': policies,
+  });
   const end = body.indexOf(QUOTA_EXCEEDED) + QUOTA_EXCEEDED.length;
   const parts = [body.slice(0, end), body.slice(end)] as const;
   if (quotaBodies.size < MAX_QUOTA_BODIES) quotaBodies.set(key, parts);
@@ -48,13 +50,25 @@ function formatWait(seconds: number): string {
 /** The 429 response to a request whose cost is above a limit, so that no retry can succeed. */
 export function costTooHigh(policies: readonly string[]): ProblemResponse {
   const detail = 'This request costs more than its rate limit allows.';
-  return problem(429, PROBLEMS.quotaExceeded, detail, { 'violated-policies': policies }, 'Rate limit exceeded');
+  return problem(
+    429,
+    PROBLEMS.quotaExceeded,
+    detail,
+    { 'violated-policies': policies },
+    'Rate limit exceeded',
+  );
 }
 
 /** The 503 response when the store is unavailable and `onFailure` is `deny`. */
 export function reducedCapacity(limits: readonly string[]): ProblemResponse {
   const detail = 'Rate limiting is temporarily unavailable. Retry later.';
-  return problem(503, PROBLEMS.reducedCapacity, detail, { 'violated-policies': limits }, 'Service unavailable');
+  return problem(
+    503,
+    PROBLEMS.reducedCapacity,
+    detail,
+    { 'violated-policies': limits },
+    'Service unavailable',
+  );
 }
 
 /** The 429 response to a request without the key of a limit with `whenMissing: deny`. */
@@ -68,7 +82,12 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
 /** The 403 response to a blocked client. @param limit the one with an override that blocks the key */
 export function keyBlocked(limit?: string): ProblemResponse {
   const type = { type: 'about:blank', title: 'Forbidden' };
-  return problem(403, type, 'This client is blocked.', limit === undefined ? {} : { 'violated-policies': [limit] });
+  return problem(
+    403,
+    type,
+    'This client is blocked.',
+    limit === undefined ? {} : { 'violated-policies': [limit] },
+  );
 }
 
 /** The 401 response to a request with an invalid token. @param reason a sentence without quotation marks */
@@ -109,7 +128,12 @@ export const INTERNAL_ERROR: RequestDecision = {
 };
 
 /** The 400 response to a request that could exceed a limit on its own. @param input the part of its input */
-export function costAboveLimit(limit: string, capacity: number, input: number, units: number): ProblemResponse {
+export function costAboveLimit(
+  limit: string,
+  capacity: number,
+  input: number,
+  units: number,
+): ProblemResponse {
   const detail = `This request could use ${Math.ceil(units)} units, ${Math.ceil(input)} of them for its input. The limit ${limit} allows ${capacity}. Set a lower maximum for the output.`;
   return badRequest('cost_above_limit', detail);
 }
@@ -186,7 +210,12 @@ h1 { margin: 0; font-size: 1.75rem; line-height: 1.25 }
 `;
 }
 
-const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
+const ESCAPES: Readonly<Record<string, string>> = {
+  '&': '&amp;',
+  '<': '&lt;',
+  '>': '&gt;',
+  '"': '&quot;',
+};
 
 function escapeHtml(text: string): string {
   return text.replace(/[&<>"]/g, (character) => ESCAPES[character] ?? character);

@@ -44,7 +44,10 @@ export type PolicyItem = Readonly<ReturnType<typeof policyItem>>;
 /** @param several whether the limit has several rates, so that their names include the window */
 export function policyItem(limit: string, policy: Policy, several: boolean) {
   const windowed = policy.algorithm !== 'concurrency';
-  const window = 'end' in policy ? `1${calendarUnitOf(policy.windowMs)}` : windowed && formatDuration(policy.windowMs);
+  const window =
+    'end' in policy
+      ? `1${calendarUnitOf(policy.windowMs)}`
+      : windowed && formatDuration(policy.windowMs);
   const name = several && windowed ? `${limit}/${window}` : limit;
   const quoted = sfString(name);
   const span = windowed ? `;w=${Math.ceil(policy.windowMs / 1_000)}` : ';qu="concurrent-requests"';
@@ -112,10 +115,19 @@ export class RateLimitFields {
   }
 
   /** Adds the decision of a policy. @param cost cost of the request */
-  addDecision(item: PolicyItem, { allowed, remaining, retryAfterMs, resetMs }: Decision, cost: number): void {
+  addDecision(
+    item: PolicyItem,
+    { allowed, remaining, retryAfterMs, resetMs }: Decision,
+    cost: number,
+  ): void {
     if (allowed) {
       // `remaining` is without the cost of this request. If another policy has denied it, the cost is refunded.
-      this.#add(item, this.#isDenied ? remaining + cost : remaining, item.timed ? wholeSeconds(resetMs) : 0, true);
+      this.#add(
+        item,
+        this.#isDenied ? remaining + cost : remaining,
+        item.timed ? wholeSeconds(resetMs) : 0,
+        true,
+      );
       return;
     }
     // For `concurrency`, `retryAfterMs` is the time until lost permits expire. Most requests end much earlier.

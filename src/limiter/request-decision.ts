@@ -10,7 +10,10 @@ export interface LimitSet {
   /** What limits read of the request body; undefined: they do not need it, so `decide` before it arrives. */
   readonly body?: NeededBody | undefined;
   /** Checks and charges one request. Returns a promise only if a limit needs I/O. Never throws or rejects. */
-  decide(request: LimitedRequest, trace?: DecisionTrace): RequestDecision | Promise<RequestDecision>;
+  decide(
+    request: LimitedRequest,
+    trace?: DecisionTrace,
+  ): RequestDecision | Promise<RequestDecision>;
   /**
    * Finds a denial that no body can change, without asking Redis or a leader. Call it after
    * `denies`. Charges nothing, and never rejects.
@@ -29,7 +32,9 @@ export interface LimitSet {
    * Identifies the caller, and sets it on the request. Never throws or rejects. `decide` does this itself.
    * @returns the denial of a blocked client or an invalid token
    */
-  denies(request: LimitedRequest): RequestDecision | undefined | Promise<RequestDecision | undefined>;
+  denies(
+    request: LimitedRequest,
+  ): RequestDecision | undefined | Promise<RequestDecision | undefined>;
   /**
    * The response of a route with `usage`: what is left to the caller that `decide` has identified. Charges nothing. Never
    * rejects.

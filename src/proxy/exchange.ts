@@ -114,7 +114,8 @@ export class Exchange implements CarrierUser {
     let bytes = EXCHANGE_BYTES + this.received.target.length + this.response.bufferBytes;
     bytes += (forwarding ?? this.body)?.buffered ?? 0;
     // The read buffer of the upstream connection, as far as the response has filled it.
-    if (forwarding?.endedAt === 0 && forwarding.status !== 101) bytes += Math.min(forwarding.bytesOut, READ_BYTES);
+    if (forwarding?.endedAt === 0 && forwarding.status !== 101)
+      bytes += Math.min(forwarding.bytesOut, READ_BYTES);
     for (const text of this.received.head.raw) bytes += text.length;
     return bytes;
   }
@@ -265,7 +266,8 @@ export class Exchange implements CarrierUser {
     const { registration, refusal } = this.client;
     if (registration.isOverLimit) return HTTP_ERRORS.connections;
     if (refusal !== undefined) return refusal;
-    if (head.raw.length > this.#context.server.maxHeaderCount * 2) return HTTP_ERRORS.headersTooLarge;
+    if (head.raw.length > this.#context.server.maxHeaderCount * 2)
+      return HTTP_ERRORS.headersTooLarge;
     if (framing === 'malformed') return HTTP_ERRORS.framing;
     return framing === 'unsupported' ? HTTP_ERRORS.coding : undefined;
   }
@@ -281,7 +283,8 @@ export class Exchange implements CarrierUser {
     this.#forwarding?.tick(now);
     const idleMs = this.#context.server.streamIdleTimeoutMs;
     const isReceiving = this.#pendingBody !== undefined && !this.received.complete;
-    const isIdle = isReceiving && idleMs > 0 && now - this.#bodyMovedAt - this.#context.tickMs > idleMs;
+    const isIdle =
+      isReceiving && idleMs > 0 && now - this.#bodyMovedAt - this.#context.tickMs > idleMs;
     if (isIdle && !this.response.started) this.respondWithError(HTTP_ERRORS.streamIdle);
     if (this.#unflushed === undefined) return;
     const left = this.response.unflushed;
@@ -314,7 +317,8 @@ export class Exchange implements CarrierUser {
     this.#forwarding?.abort(error);
     // Keeps the earlier error if the client disconnects before it receives the response.
     this.#error ??= error;
-    if (this.#status === 0) this.#status = this.#forwarding?.status || HTTP_ERRORS.clientDisconnected.status;
+    if (this.#status === 0)
+      this.#status = this.#forwarding?.status || HTTP_ERRORS.clientDisconnected.status;
     this.#finish();
   }
 
@@ -416,7 +420,9 @@ export class Exchange implements CarrierUser {
       const detail = STATUS_CODES[status] ?? '';
       this.#respond(
         status,
-        hasBody ? { status, detail, body, contentType: withCharset(respond.contentType) } : undefined,
+        hasBody
+          ? { status, detail, body, contentType: withCharset(respond.contentType) }
+          : undefined,
       );
     } else if (usage !== undefined) {
       void route.limits.quota(this.request).then((content) => {
@@ -426,16 +432,26 @@ export class Exchange implements CarrierUser {
   }
 
   /** Sends a response that Sluice generates. @param status as reported @param fields flat */
-  #respond(status: number, content: HttpError | ProblemResponse | undefined, fields: string[] = []): void {
+  #respond(
+    status: number,
+    content: HttpError | ProblemResponse | undefined,
+    fields: string[] = [],
+  ): void {
     const res = this.response;
     if (res.started || res.destroyed) return;
     const added = this.#decision?.headers ?? NOTHING;
     const { raw } = this.received.head;
     const response =
-      (content && grpcResponse(content, added, raw)) ?? ownResponse(content ?? { status, body: '' }, added, raw);
+      (content && grpcResponse(content, added, raw)) ??
+      ownResponse(content ?? { status, body: '' }, added, raw);
     const { body } = response;
     if (content !== undefined) {
-      fields.push('Content-Type', response.contentType, 'Content-Length', String(Buffer.byteLength(body)));
+      fields.push(
+        'Content-Type',
+        response.contentType,
+        'Content-Length',
+        String(Buffer.byteLength(body)),
+      );
     }
     fields.push(...response.fields);
     this.#status = status;
@@ -502,7 +518,10 @@ export class Exchange implements CarrierUser {
       decisionMs: this.#decisionMs,
       upstreamMs: forwarding?.durationMs,
       bytesIn: forwarding?.bytesIn ?? 0,
-      bytesOut: forwarding === undefined || forwarding.status === 0 ? this.#responseBytes : forwarding.bytesOut,
+      bytesOut:
+        forwarding === undefined || forwarding.status === 0
+          ? this.#responseBytes
+          : forwarding.bytesOut,
       error: this.#error?.code ?? decision?.response?.code,
       upstreamError: forwarding?.attempts.error,
       traceId: this.trace?.traceId,
@@ -513,7 +532,8 @@ export class Exchange implements CarrierUser {
     if (this.#error !== undefined) return 'error';
     const decision = this.#decision;
     // Those with a code are not decisions of a limit: the key or the cost of the request could not be read.
-    if (decision?.response !== undefined) return decision.response.code !== undefined ? 'error' : 'denied';
+    if (decision?.response !== undefined)
+      return decision.response.code !== undefined ? 'error' : 'denied';
     return decision !== undefined && decision.shadowDenied.length > 0 ? 'shadow_denied' : 'allowed';
   }
 }

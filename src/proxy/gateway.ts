@@ -97,7 +97,8 @@ export class Gateway {
       listener: 'gateway',
       maxConnections,
       maxConnectionsPerClient,
-      clientHint: 'if this is a proxy, add it to trustedProxies; otherwise see server.maxConnectionsPerClient',
+      clientHint:
+        'if this is a proxy, add it to trustedProxies; otherwise see server.maxConnectionsPerClient',
       clock,
       logger,
       closed: (reason) => telemetry.connectionClosed(reason),
@@ -139,7 +140,12 @@ export class Gateway {
    * @param setting where the address is set
    * @throws SluiceError with code SLUICE_LISTEN
    */
-  serveAt(address: Address, service: Service, setting: string, { tls, headerBytes = 0 }: ServiceOptions = {}) {
+  serveAt(
+    address: Address,
+    service: Service,
+    setting: string,
+    { tls, headerBytes = 0 }: ServiceOptions = {},
+  ) {
     const { limits } = this.#context;
     const context = this.#makeContext({
       serve: serveWith(service, this.#memory),
@@ -300,13 +306,17 @@ export class Gateway {
       start(client);
     });
     server.maxConnections = options.maxConnections + OVER_LIMIT_CONNECTIONS;
-    server.on('drop', () => logger.warn({}, 'connection limit far exceeded, closing new connections immediately'));
+    server.on('drop', () =>
+      logger.warn({}, 'connection limit far exceeded, closing new connections immediately'),
+    );
     return server;
   }
 
   async #open(server: Server, address: Address, setting: string): Promise<Address> {
     const bound = await listen(server, address, setting);
-    server.on('error', (error) => this.#deps.logger.error({ reason: error.message }, 'listener failed'));
+    server.on('error', (error) =>
+      this.#deps.logger.error({ reason: error.message }, 'listener failed'),
+    );
     if (this.#timer === undefined) this.#startTimer(this.#periodMs);
     return bound;
   }
@@ -316,8 +326,10 @@ export class Gateway {
   }
 
   readonly #accept = (client: ClientConnection): void => {
-    const next = (): void => startTls(client, this.#context, client.isRedirected ? undefined : this.#tls);
-    const hasProxyHeader = this.#deps.server.proxyProtocol && client.trustedBy(this.router.trustedProxies);
+    const next = (): void =>
+      startTls(client, this.#context, client.isRedirected ? undefined : this.#tls);
+    const hasProxyHeader =
+      this.#deps.server.proxyProtocol && client.trustedBy(this.router.trustedProxies);
     if (hasProxyHeader) client.protocol = new ProxyProtocol(client, this.#context, next);
     else next();
   };
@@ -335,7 +347,8 @@ export class Gateway {
     const exchange = new Exchange(this.#context, this.#active, carrier, request, response);
     const { clientIp } = exchange.request;
     const { trustedProxies } = this.#snapshot.router;
-    if (trustedProxies.contains(clientIp)) this.#untrustedProxies.observeUnnamed(clientIp, trustedProxies.header);
+    if (trustedProxies.contains(clientIp))
+      this.#untrustedProxies.observeUnnamed(clientIp, trustedProxies.header);
     else this.#untrustedProxies.observe(clientIp, request.head.forwardedFor);
     exchange.start();
   }
@@ -366,7 +379,11 @@ export class Gateway {
 }
 
 /** @param acceptor undefined: the client uses plain HTTP */
-function startTls(client: ClientConnection, owner: ConnectionOwner, acceptor: TlsAcceptor | undefined): void {
+function startTls(
+  client: ClientConnection,
+  owner: ConnectionOwner,
+  acceptor: TlsAcceptor | undefined,
+): void {
   const startHttp = (): void => {
     client.protocol = new Http1ServerConnection(client, owner);
   };
@@ -425,7 +442,10 @@ const MAX_PERIOD_MS = 500;
 
 /** The period for the configured timeouts. */
 function tickPeriod(server: ServerConfig, snapshot: ProxySnapshot): number {
-  const timeouts = Array.from(snapshot.upstreams, ({ timeoutMs, bodyTimeoutMs }) => [timeoutMs, bodyTimeoutMs]).flat();
+  const timeouts = Array.from(snapshot.upstreams, ({ timeoutMs, bodyTimeoutMs }) => [
+    timeoutMs,
+    bodyTimeoutMs,
+  ]).flat();
   const shortest = Math.min(...[server.streamIdleTimeoutMs, ...timeouts].filter((ms) => ms > 0));
   const period = Math.min(MAX_PERIOD_MS, Math.max(MIN_PERIOD_MS, Math.floor(shortest / 8)));
   return Math.min(period, timeoutCheckIntervalMs(readingLimits(server)));

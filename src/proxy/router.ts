@@ -49,7 +49,11 @@ export class Router {
   readonly trustedProxies: TrustedProxies;
 
   /** @param trustedProxies CIDR blocks */
-  constructor(routes: readonly Route[], trustedProxies: readonly string[], clientIpHeader = 'x-forwarded-for') {
+  constructor(
+    routes: readonly Route[],
+    trustedProxies: readonly string[],
+    clientIpHeader = 'x-forwarded-for',
+  ) {
     this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader);
     for (const [order, route] of routes.entries()) this.#add(route, order);
   }
@@ -61,7 +65,8 @@ export class Router {
     if (typeof route === 'object') {
       request.routeTo(route.name, route.match.paths);
       const isCovered = route.match.paths === 'loose' && route.upstream !== undefined;
-      if (isCovered && request.spellings.match.includes('.')) route = this.#withCovering(route, request);
+      if (isCovered && request.spellings.match.includes('.'))
+        route = this.#withCovering(route, request);
     }
     if (typeof route === 'object') return route;
     request.error = route === 'ambiguous' ? HTTP_ERRORS.ambiguousPath : HTTP_ERRORS.noRoute;
@@ -73,7 +78,8 @@ export class Router {
     const { match, decoded, loose } = path;
     if (loose === undefined) return this.#first(method, host, match, match);
     const route = this.#first(method, host, match, loose.match);
-    if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route) return 'ambiguous';
+    if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route)
+      return 'ambiguous';
     if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
     return loose.ambiguous && route?.match.paths !== 'exact' ? 'ambiguous' : route;
   }
@@ -105,7 +111,12 @@ export class Router {
     if (covering.length === 1) return route;
     // Pages load assets without the headers that a limit may require.
     const isAsset = (method === 'GET' || method === 'HEAD') && ASSET.test(received);
-    return { ...route, limits: covering.slice(1).reduce((all, other) => all.and(other.limits, isAsset), route.limits) };
+    return {
+      ...route,
+      limits: covering
+        .slice(1)
+        .reduce((all, other) => all.and(other.limits, isAsset), route.limits),
+    };
   }
 
   #add(route: Route, order: number): void {

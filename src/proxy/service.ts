@@ -1,5 +1,10 @@
 import type { ListenerTls } from '../config/config.ts';
-import type { CarrierUser, ClientConnection, ConnectionOwner, RequestCarrier } from '../http/client-connection.ts';
+import type {
+  CarrierUser,
+  ClientConnection,
+  ConnectionOwner,
+  RequestCarrier,
+} from '../http/client-connection.ts';
 import type { HttpError } from '../http/http-errors.ts';
 import type { ClientRequest } from '../http/http-message.ts';
 
@@ -7,8 +12,12 @@ import type { ClientRequest } from '../http/http-message.ts';
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of
  * `respond` has an effect. A service that collects the body returns a {@link PendingRequest}.
  */
-// biome-ignore lint/suspicious/noConfusingVoidType: services that read no body return nothing
-export type Service = (request: ClientRequest, client: ClientConnection, respond: Respond) => PendingRequest | void;
+export type Service = (
+  request: ClientRequest,
+  client: ClientConnection,
+  respond: Respond,
+  // biome-ignore lint/suspicious/noConfusingVoidType: services that read no body return nothing
+) => PendingRequest | void;
 
 /** Counts toward the memory of connections, and responds if the request cannot be read. */
 export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
@@ -17,7 +26,12 @@ export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
 const PENDING_BYTES = 3_000;
 
 /** @param fields flat, without Content-Length @param body Latin-1 @param trailers flat; only HTTP/2 has them */
-export type Respond = (status: number, fields: readonly string[], body: string, trailers?: readonly string[]) => void;
+export type Respond = (
+  status: number,
+  fields: readonly string[],
+  body: string,
+  trailers?: readonly string[],
+) => void;
 
 /** How the listener of a service differs from that of the proxy. */
 export interface ServiceOptions {
@@ -29,7 +43,10 @@ export interface ServiceOptions {
   readonly headerBytes?: number;
 }
 
-export function serveWith(service: Service, memory: ConnectionOwner['memory']): ConnectionOwner['serve'] {
+export function serveWith(
+  service: Service,
+  memory: ConnectionOwner['memory'],
+): ConnectionOwner['serve'] {
   return (carrier, request, response) => {
     const respond: Respond = (status, fields, body, trailers) => {
       const all = [...fields, 'Content-Length', String(body.length)];

@@ -50,7 +50,8 @@ export class Snapshot {
   /** Closes the connections to servers that `next` does not contain. */
   close(next: Snapshot | undefined): void {
     const kept = new Set<unknown>();
-    for (const upstream of next?.upstreams.values() ?? []) for (const entry of upstream.entries) kept.add(entry);
+    for (const upstream of next?.upstreams.values() ?? [])
+      for (const entry of upstream.entries) kept.add(entry);
     for (const upstream of this.upstreams.values()) {
       for (const entry of upstream.entries) if (!kept.has(entry)) entry.close();
     }

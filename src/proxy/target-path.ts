@@ -8,7 +8,10 @@ const FIRST_SEGMENT = { loose: /^\/+(?:;[^/]*\/+)*[^/]+/, exact: /^\/+[^/]+/ };
  * The path that the upstream receives, or to which a redirect leads. With `replacePrefix`, drops as many segments as
  * the pattern of the route has. Comparing them would not work, because patterns match several spellings.
  */
-export function targetPath({ forwardedPath }: NormalizedRequest, { match, replacePrefix }: Route): string {
+export function targetPath(
+  { forwardedPath }: NormalizedRequest,
+  { match, replacePrefix }: Route,
+): string {
   if (replacePrefix === undefined || forwardedPath === '*') return forwardedPath;
   const { path: pattern = '/*', paths } = match;
   let rest = forwardedPath;

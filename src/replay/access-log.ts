@@ -87,10 +87,14 @@ export class AccessLog {
     for (const file of this.#files) {
       const splitter = new LineSplitter();
       let number = 0;
-      const parse = (lines: readonly string[]) => lines.flatMap((line) => this.#parse(line, file, ++number));
+      const parse = (lines: readonly string[]) =>
+        lines.flatMap((line) => this.#parse(line, file, ++number));
       for await (const piece of this.#unzip(file)) {
         yield this.#timed(parse(splitter.push(piece)));
-        progress(size && Math.min(1, this.#bytesRead / size), `${showCount(this.report.lines.read)} lines`);
+        progress(
+          size && Math.min(1, this.#bytesRead / size),
+          `${showCount(this.report.lines.read)} lines`,
+        );
       }
       yield this.#timed(parse(splitter.end()));
     }
@@ -121,10 +125,14 @@ export class AccessLog {
     };
     try {
       // The error reaches the loop, too.
-      for await (const piece of pipeline(compressed(head), createGunzip(), () => {})) yield piece as Buffer;
+      for await (const piece of pipeline(compressed(head), createGunzip(), () => {}))
+        yield piece as Buffer;
     } catch (error) {
       if (error instanceof SluiceError) throw error;
-      this.report.lines.broken.push({ file, reason: `truncated or damaged gzip: ${unreadableReason(error)}` });
+      this.report.lines.broken.push({
+        file,
+        reason: `truncated or damaged gzip: ${unreadableReason(error)}`,
+      });
     }
   }
 
@@ -144,7 +152,8 @@ export class AccessLog {
     const { report } = this;
     const { lines } = report;
     lines.read += 1;
-    const parsed = text.length > MAX_LINE ? { error: `longer than ${MAX_LINE / 1024} KiB` } : parseLogLine(text);
+    const parsed =
+      text.length > MAX_LINE ? { error: `longer than ${MAX_LINE / 1024} KiB` } : parseLogLine(text);
     if (parsed === 'other') {
       lines.other += 1;
       return NONE;
@@ -183,7 +192,8 @@ export class AccessLog {
     const { read, firstBad } = this.report.lines;
     const names = this.#files.map((file) => (file === '-' ? 'standard input' : file)).join(', ');
     const [bad] = firstBad;
-    if (bad === undefined) return `${names}: no request in ${read === 1 ? '1 line' : `${read} lines`}`;
+    if (bad === undefined)
+      return `${names}: no request in ${read === 1 ? '1 line' : `${read} lines`}`;
     return `${names}: no line is a valid request (line ${bad.line}: ${bad.reason})`;
   }
 }
@@ -213,7 +223,9 @@ function statOf(file: string): Stats {
 
 function unreadable(file: string, error: unknown): SluiceError {
   const name = file === '-' ? 'standard input' : file;
-  return new SluiceError('SLUICE_USAGE', `${name} cannot be read: ${unreadableReason(error)}`, { cause: error });
+  return new SluiceError('SLUICE_USAGE', `${name} cannot be read: ${unreadableReason(error)}`, {
+    cause: error,
+  });
 }
 
 /** Longest line that is parsed, in characters. The rest of a longer one is dropped. */
@@ -291,7 +303,9 @@ export class RequestSorter {
     else this.#latest = atMs;
     this.#waiting.push(request);
     // A quarter more is held, because sorting for each request would be slow.
-    return this.#waiting.length > this.#held * 1.25 ? this.#release(this.#waiting.length - this.#held) : NONE;
+    return this.#waiting.length > this.#held * 1.25
+      ? this.#release(this.#waiting.length - this.#held)
+      : NONE;
   }
 
   /** Returns the remaining requests. */
@@ -310,7 +324,8 @@ export class RequestSorter {
       this.disorder.late += 1;
       this.disorder.latestMs = Math.max(this.disorder.latestMs, this.#released - atMs);
     } else this.#released = atMs;
-    const isSameSecond = wholeSecond && atMs === this.#second[0]?.entry.atMs && this.#second.length < SECOND;
+    const isSameSecond =
+      wholeSecond && atMs === this.#second[0]?.entry.atMs && this.#second.length < SECOND;
     const before = isSameSecond ? NONE : this.#spreadSecond();
     if (!wholeSecond) return [...before, this.#timed(request, atMs)];
     this.#second.push(request);
@@ -320,7 +335,9 @@ export class RequestSorter {
   #spreadSecond(): readonly TimedRequest[] {
     const requests = this.#second;
     this.#second = [];
-    return requests.map((request, i) => this.#timed(request, request.entry.atMs + (i * 1_000) / requests.length));
+    return requests.map((request, i) =>
+      this.#timed(request, request.entry.atMs + (i * 1_000) / requests.length),
+    );
   }
 
   #timed(request: LoggedRequest, at: number): TimedRequest {

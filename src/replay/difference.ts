@@ -52,14 +52,25 @@ class Side {
   readonly #examples: Example[] = [];
   #denied = 0;
 
-  add({ entry, file, line, at }: TimedRequest, { denied, route = '', client }: ReplayDecision): void {
+  add(
+    { entry, file, line, at }: TimedRequest,
+    { denied, route = '', client }: ReplayDecision,
+  ): void {
     this.#denied += 1;
     for (const limit of denied) increment(this.#limits, limit);
     increment(this.#routes, route);
     this.#clients.add(client);
     if (this.#examples.length >= EXAMPLES) return;
     const { method, target } = entry;
-    this.#examples.push({ file, line, atMs: at, method, target: target.slice(0, 200), client, limits: denied });
+    this.#examples.push({
+      file,
+      line,
+      atMs: at,
+      method,
+      target: target.slice(0, 200),
+      client,
+      limits: denied,
+    });
   }
 
   report() {

@@ -30,7 +30,10 @@ export class Fleet {
   constructor(options: FleetOptions) {
     this.#options = options;
     this.#none = new UnsharedInstances(options);
-    this.#split = new UnsharedInstances({ ...options, config: splitLimits(options.config, options.hosts) });
+    this.#split = new UnsharedInstances({
+      ...options,
+      config: splitLimits(options.config, options.hosts),
+    });
   }
 
   /** @param shared the decision with a shared count */

@@ -68,7 +68,8 @@ function parseCombinedLine(line: string): ParsedLine {
   const client = address ?? canonicalIp(second);
   if (client === undefined) return { error: 'no client address at the start' };
   const time = parseLogTime(line.slice(open + 2, close));
-  if (time === undefined) return { error: `invalid time: [${line.slice(open + 2, close).slice(0, 40)}]` };
+  if (time === undefined)
+    return { error: `invalid time: [${line.slice(open + 2, close).slice(0, 40)}]` };
   const request = quoted(line, close + 2);
   if (request === undefined) return { error: 'unterminated "request"' };
   const [, method, target] = REQUEST_LINE.exec(request.text) ?? [];
@@ -96,7 +97,9 @@ function parseCombinedLine(line: string): ParsedLine {
       target,
       host: address === undefined ? first : undefined,
       status: status === undefined ? undefined : Number(status),
-      headers: Object.fromEntries(Array.from(known, (name, i) => [name, values[i] ?? '']).filter(hasValue)),
+      headers: Object.fromEntries(
+        Array.from(known, (name, i) => [name, values[i] ?? '']).filter(hasValue),
+      ),
       known,
       masked: NO_NAMES,
       hasQuery: true,
@@ -122,8 +125,10 @@ function quoted(line: string, start: number): { text: string; end: number } | un
 /** `\xHH` of nginx and Apache, and C's escapes of Apache. */
 function unescaped(text: string): string {
   if (!text.includes('\\')) return text;
-  return text.replace(/\\(?:x([0-9A-Fa-f]{2})|(.))/g, (_, hex: string | undefined, character: string | undefined) =>
-    hex === undefined ? (character ?? '') : String.fromCharCode(Number.parseInt(hex, 16)),
+  return text.replace(
+    /\\(?:x([0-9A-Fa-f]{2})|(.))/g,
+    (_, hex: string | undefined, character: string | undefined) =>
+      hex === undefined ? (character ?? '') : String.fromCharCode(Number.parseInt(hex, 16)),
   );
 }
 
@@ -132,14 +137,32 @@ type Fields = Readonly<Record<string, unknown>>;
 /** Fields with the time at which the request began. The others have the time at which it was logged. */
 const STARTED = ['StartUTC', 'StartLocal', 'start_time'];
 /** The most precise first. */
-const LOGGED = ['msec', 'ts', 'time_iso8601', 'time_local', 'timestamp', '@timestamp', 'time', 'datetime', 'date'];
+const LOGGED = [
+  'msec',
+  'ts',
+  'time_iso8601',
+  'time_local',
+  'timestamp',
+  '@timestamp',
+  'time',
+  'datetime',
+  'date',
+];
 const CLIENT = [
   ...['remote_addr', 'remote_ip', 'client_ip', 'client', 'ClientHost', 'ClientAddr', 'clientip'],
   ...['downstream_remote_address', 'remote_address', 'remote', 'ip'],
 ];
 const METHOD = ['request_method', 'method', 'RequestMethod', 'http_method', 'verb'];
 const TARGET = ['request_uri', 'RequestPath', 'uri', 'path', 'url'];
-const HOST = ['http_host', 'RequestHost', 'authority', ':authority', 'vhost', 'server_name', 'host'];
+const HOST = [
+  'http_host',
+  'RequestHost',
+  'authority',
+  ':authority',
+  'vhost',
+  'server_name',
+  'host',
+];
 const STATUS = ['status', 'DownstreamStatus', 'response_code', 'status_code', 'statusCode'];
 const HEADERS = ['request_headers', 'req_headers', 'headers'];
 const USUAL: Readonly<Record<string, string>> = {
@@ -164,7 +187,8 @@ function parseJsonLine(line: string): ParsedLine {
   if (!isFields(parsed)) return { error: 'not a JSON object' };
   const inner = parsed['request'];
   const fields = isFields(inner) ? { ...parsed, ...inner, logged: parsed } : parsed;
-  const [, lineMethod, lineTarget] = typeof inner === 'string' ? (JSON_REQUEST_LINE.exec(inner) ?? []) : [];
+  const [, lineMethod, lineTarget] =
+    typeof inner === 'string' ? (JSON_REQUEST_LINE.exec(inner) ?? []) : [];
   const method = lineMethod ?? textOf(fields, METHOD);
   if (method === undefined && typeof inner !== 'string') return 'other';
   // Sluice rejected the request before any limit. With another configuration, there may be a route.
@@ -174,13 +198,17 @@ function parseJsonLine(line: string): ParsedLine {
   if (method === undefined || target === undefined) return { error: 'method or path is missing' };
   const client = clientOf(fields);
   if (client === undefined)
-    return { error: `client address is missing (known fields: ${CLIENT.slice(0, 5).join(', ')}, …)` };
+    return {
+      error: `client address is missing (known fields: ${CLIENT.slice(0, 5).join(', ')}, …)`,
+    };
   const started = timeOf(fields, STARTED);
   const time = started ?? timeOf(fields, LOGGED);
-  if (time === undefined) return { error: 'time is missing (known fields: time, ts, msec, timestamp, StartUTC, …)' };
+  if (time === undefined)
+    return { error: 'time is missing (known fields: time, ts, msec, timestamp, StartUTC, …)' };
   const durationMs = durationOf(fields, parsed !== fields);
   const { headers, known, masked } = headersOf(fields);
-  const isSluiceLog = typeof parsed['outcome'] === 'string' && typeof parsed['durationMs'] === 'number';
+  const isSluiceLog =
+    typeof parsed['outcome'] === 'string' && typeof parsed['durationMs'] === 'number';
   // A time in whole seconds is not precise enough to subtract milliseconds from it.
   const back = started === undefined && !time.wholeSecond ? (durationMs ?? 0) : 0;
   return {
@@ -221,7 +249,11 @@ function timeOf(fields: Fields, names: readonly string[]): LogTime | undefined {
   for (const name of names) {
     const value = fields[name];
     const time =
-      typeof value === 'number' ? logTimeOf(value) : typeof value === 'string' ? parseLogTime(value) : undefined;
+      typeof value === 'number'
+        ? logTimeOf(value)
+        : typeof value === 'string'
+          ? parseLogTime(value)
+          : undefined;
     if (time !== undefined) return time;
   }
   return undefined;
@@ -232,7 +264,9 @@ function targetOf(fields: Fields): string | undefined {
   const target = textOf(fields, TARGET);
   if (target === undefined) return undefined;
   if (!target.startsWith('/') && target !== '*' && !/^https?:\/\//i.test(target)) return undefined;
-  const query = target.includes('?') ? undefined : textOf(fields, ['args', 'query_string', 'query']);
+  const query = target.includes('?')
+    ? undefined
+    : textOf(fields, ['args', 'query_string', 'query']);
   return query === undefined ? target : `${target}?${query.replace(/^\?/, '')}`;
 }
 
@@ -242,7 +276,8 @@ function clientOf(fields: Fields): string | undefined {
     if (text === undefined) continue;
     // `1.2.3.4:5678`, `[::1]:5678`
     const bare =
-      /^\[(.+)\](?::\d+)?$/.exec(text)?.[1] ?? (/^[\d.]+:\d+$/.test(text) ? text.slice(0, text.indexOf(':')) : text);
+      /^\[(.+)\](?::\d+)?$/.exec(text)?.[1] ??
+      (/^[\d.]+:\d+$/.test(text) ? text.slice(0, text.indexOf(':')) : text);
     const address = canonicalIp(bare);
     if (address !== undefined) return address;
   }
@@ -260,7 +295,9 @@ function durationOf(fields: Fields, isCaddy: boolean): number | undefined {
   const read = (name: string, unitMs: number): number | undefined => {
     const value = fields[name];
     const number = typeof value === 'string' && /^\d+(\.\d+)?$/.test(value) ? Number(value) : value;
-    return typeof number === 'number' && Number.isFinite(number) && number >= 0 ? number * unitMs : undefined;
+    return typeof number === 'number' && Number.isFinite(number) && number >= 0
+      ? number * unitMs
+      : undefined;
   };
   return (
     read('durationMs', 1) ??
@@ -268,7 +305,11 @@ function durationOf(fields: Fields, isCaddy: boolean): number | undefined {
     read('request_time', 1_000) ??
     read('Duration', 1e-6) ??
     // Caddy writes seconds, Envoy (which has a start_time) milliseconds. Of other servers, the unit is unknown.
-    (isCaddy ? read('duration', 1_000) : Object.hasOwn(fields, 'start_time') ? read('duration', 1) : undefined)
+    (isCaddy
+      ? read('duration', 1_000)
+      : Object.hasOwn(fields, 'start_time')
+        ? read('duration', 1)
+        : undefined)
   );
 }
 
@@ -278,7 +319,9 @@ function headersOf(fields: Fields): Pick<LogEntry, 'headers' | 'known' | 'masked
   const masked = new Set<string>();
   const put = (name: string, value: unknown): void => {
     known.add(name);
-    const text = Array.isArray(value) ? value.filter((each) => typeof each === 'string').join(', ') : value;
+    const text = Array.isArray(value)
+      ? value.filter((each) => typeof each === 'string').join(', ')
+      : value;
     if (typeof text !== 'string' || text === '' || text === '-') return;
     if (MASK.test(text)) masked.add(name);
     else headers[name] = text;
@@ -303,18 +346,24 @@ export interface LogTime {
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
 /** `10/Oct/2000:13:55:36 -0700`, as `%t` of Apache and `$time_local` of nginx; some add a fraction of the second. */
-const CLF = /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2})(\.\d{1,9})? ([+-])(\d{2})(\d{2})$/;
-const ISO = /^(\d{4}-\d{2}-\d{2})[T ](\d{2}:\d{2}(?::\d{2})?)([.,]\d{1,9})?\s*(Z|[+-]\d{2}:?\d{2})?$/i;
+const CLF =
+  /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2})(\.\d{1,9})? ([+-])(\d{2})(\d{2})$/;
+const ISO =
+  /^(\d{4}-\d{2}-\d{2})[T ](\d{2}:\d{2}(?::\d{2})?)([.,]\d{1,9})?\s*(Z|[+-]\d{2}:?\d{2})?$/i;
 const NUMBER = /^\d{9,20}(?:\.\d{1,9})?$/;
 /** Smaller numbers are seconds, then milliseconds, microseconds and nanoseconds: right for 1973 to 5138. */
 const SECONDS_BELOW = 1e11;
 
 /** The last result, because many lines have the same time. */
-let last: { readonly text: string; readonly time: LogTime | undefined } = { text: '', time: undefined };
+let last: { readonly text: string; readonly time: LogTime | undefined } = {
+  text: '',
+  time: undefined,
+};
 
 /** Parses a time in any of the formats; without a zone, it is UTC. undefined: it is invalid. */
 export function parseLogTime(text: string): LogTime | undefined {
-  if (text !== last.text) last = { text, time: NUMBER.test(text) ? logTimeOf(Number(text)) : (clf(text) ?? iso(text)) };
+  if (text !== last.text)
+    last = { text, time: NUMBER.test(text) ? logTimeOf(Number(text)) : (clf(text) ?? iso(text)) };
   return last.time;
 }
 
@@ -329,10 +378,18 @@ export function logTimeOf(value: number): LogTime | undefined {
 function clf(text: string): LogTime | undefined {
   const match = CLF.exec(text);
   if (match === null) return undefined;
-  const [, day, name = '', year, hour, minute, second, fraction, sign, zoneHours, zoneMinutes] = match;
+  const [, day, name = '', year, hour, minute, second, fraction, sign, zoneHours, zoneMinutes] =
+    match;
   const month = MONTHS.indexOf(name);
   if (month === -1) return undefined;
-  const local = Date.UTC(Number(year), month, Number(day), Number(hour), Number(minute), Number(second));
+  const local = Date.UTC(
+    Number(year),
+    month,
+    Number(day),
+    Number(hour),
+    Number(minute),
+    Number(second),
+  );
   const zone = (Number(zoneHours) * 60 + Number(zoneMinutes)) * 60_000 * (sign === '-' ? -1 : 1);
   const ms = local - zone + (fraction === undefined ? 0 : Number(fraction) * 1_000);
   return Number.isFinite(ms) ? { ms, wholeSecond: fraction === undefined } : undefined;

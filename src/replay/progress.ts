@@ -6,7 +6,11 @@ export type Progress = (part: number | undefined, text: string) => void;
 const EVERY_MS = 3_000;
 
 /** Shows the progress of a long command: a line every few seconds. A short command shows nothing. */
-export function progressLines(title: string, clock: Clock, output: { write(line: string): unknown }): Progress {
+export function progressLines(
+  title: string,
+  clock: Clock,
+  output: { write(line: string): unknown },
+): Progress {
   let shownAt = clock.monotonic();
   return (part, text) => {
     const now = clock.monotonic();

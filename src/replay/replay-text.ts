@@ -27,14 +27,24 @@ export function replayText(result: ReplayResult): string {
   return `${texts.join('\n\n')}\n`;
 }
 
-export function logLines({ logs, lines, fromMs, untilMs, order, wholeSeconds, loggedDenials }: ReplayResult): string[] {
+export function logLines({
+  logs,
+  lines,
+  fromMs,
+  untilMs,
+  order,
+  wholeSeconds,
+  loggedDenials,
+}: ReplayResult): string[] {
   const span = (untilMs - fromMs) / 1_000;
   const names = logs.map((file) => (file === '-' ? 'standard input' : file)).join(', ');
   return withoutFalse([
     `${names}: ${showWhole(lines.requests)} requests from ${when(fromMs)} to ${when(untilMs)} UTC (${spanText(span)})`,
     lines.other > 0 && `  ${counted(lines.other, 'line')} ignored: not a request`,
     lines.bad > 0 && `  ${counted(lines.bad, 'invalid line')} skipped`,
-    ...lines.firstBad.map(({ file, line, reason, text }) => `    ${file}:${line}: ${reason}: ${text}`),
+    ...lines.firstBad.map(
+      ({ file, line, reason, text }) => `    ${file}:${line}: ${reason}: ${text}`,
+    ),
     ...lines.broken.map(({ file, reason }) => `  ${file}: ${reason}; the part before is included`),
     order.outOfOrder > 0 && `  ${disorderText(order)}`,
     wholeSeconds > 0 &&
@@ -51,7 +61,17 @@ function disorderText({ outOfOrder, late, latestMs }: ReplayResult['order']): st
 }
 
 function configLines(result: ConfigResult, isFirst: boolean): string[] {
-  const { config, requests, denied, unrouted, malformed, busiestSecond, busiestMinute, routes, limits } = result;
+  const {
+    config,
+    requests,
+    denied,
+    unrouted,
+    malformed,
+    busiestSecond,
+    busiestMinute,
+    routes,
+    limits,
+  } = result;
   const busiest =
     isFirst &&
     busiestSecond !== undefined &&
@@ -81,17 +101,31 @@ function routeLines(routes: ConfigResult['routes']): string[] {
 }
 
 function limitLines(limit: LimitReport): string[] {
-  const { requests, denied, shadow, worstMinute, firstDenialMs, lastDenialMs, deniedKeys, keysAtLeast } = limit;
+  const {
+    requests,
+    denied,
+    shadow,
+    worstMinute,
+    firstDenialMs,
+    lastDenialMs,
+    deniedKeys,
+    keysAtLeast,
+  } = limit;
   if (requests === 0) return [`  limit ${cut(limit.limit)}: no requests`];
   const verb = shadow ? 'would be throttled' : 'throttled';
   const head = `  limit ${cut(limit.limit)}${shadow ? ' (shadow)' : ''}: ${showWhole(denied)} of ${counted(requests, 'request')} ${verb}`;
   if (denied === 0) return [head];
   const keys = limit.topDenied.slice(0, MAX_SHOWN).map(({ key, count, error }) => {
-    return [`      ${cut(key)}`, showWhole(count), error > 0 ? `at least ${showWhole(count - error)}` : ''];
+    return [
+      `      ${cut(key)}`,
+      showWhole(count),
+      error > 0 ? `at least ${showWhole(count - error)}` : '',
+    ];
   });
   return withoutFalse([
     `${head} (${showPart(denied / requests)})`,
-    deniedKeys > 0 && `    ${keysAtLeast ? 'at least ' : ''}${counted(deniedKeys, 'throttled key')}:`,
+    deniedKeys > 0 &&
+      `    ${keysAtLeast ? 'at least ' : ''}${counted(deniedKeys, 'throttled key')}:`,
     ...aligned(keys),
     worstMinute !== undefined &&
       `    worst minute: ${minute(worstMinute.fromMs)} with ${showWhole(worstMinute.count)} throttled`,
@@ -119,10 +153,17 @@ function timelineLines({ bucketSeconds, requests, denied }: TimelineReport): str
     return `  ${name.padEnd(9)}  ${bars.padEnd(counts.length)}  up to ${showWhole(most)} in ${per}`;
   };
   const all = folded(denied);
-  return [line('requests', folded(requests)), ...(all.some((count) => count > 0) ? [line('throttled', all)] : [])];
+  return [
+    line('requests', folded(requests)),
+    ...(all.some((count) => count > 0) ? [line('throttled', all)] : []),
+  ];
 }
 
-function differenceLines(difference: DifferenceReport, first: ConfigResult, second: ConfigResult): string[] {
+function differenceLines(
+  difference: DifferenceReport,
+  first: ConfigResult,
+  second: ConfigResult,
+): string[] {
   const { bothDeny, bothAllow, onlyFirst, onlySecond } = difference;
   return [
     'comparison',
@@ -137,7 +178,10 @@ function differenceLines(difference: DifferenceReport, first: ConfigResult, seco
   ];
 }
 
-function sideLines(config: string, { denied, byLimit, byRoute, topClients, examples }: SideReport): string[] {
+function sideLines(
+  config: string,
+  { denied, byLimit, byRoute, topClients, examples }: SideReport,
+): string[] {
   if (denied === 0) return [];
   const list = (items: readonly (readonly [string, number])[]): string =>
     items
@@ -157,9 +201,18 @@ function sideLines(config: string, { denied, byLimit, byRoute, topClients, examp
   ];
 }
 
-function fleetLines({ hosts, spread, shared, none, split }: FleetReport, requests: number): string[] {
-  const how = spread === 'clients' ? 'all requests of a client to the same one' : 'each request to a random one';
-  const row = (name: string, { denied, wronglyAllowed, wronglyDenied }: WithoutSharing): string[] => [
+function fleetLines(
+  { hosts, spread, shared, none, split }: FleetReport,
+  requests: number,
+): string[] {
+  const how =
+    spread === 'clients'
+      ? 'all requests of a client to the same one'
+      : 'each request to a random one';
+  const row = (
+    name: string,
+    { denied, wronglyAllowed, wronglyDenied }: WithoutSharing,
+  ): string[] => [
     `  ${name}`,
     showWhole(denied),
     showWhole(wronglyAllowed),
@@ -200,7 +253,8 @@ function noteLines(result: ReplayResult): string[] {
 function gapText({ limit, unjudged, byAlternative, costUnknown, missing }: GapReport): string {
   const parts = withoutFalse([
     unjudged > 0 && `was skipped for ${counted(unjudged, 'request')}`,
-    byAlternative > 0 && `counted ${counted(byAlternative, 'request')} by a later alternative of its key`,
+    byAlternative > 0 &&
+      `counted ${counted(byAlternative, 'request')} by a later alternative of its key`,
     costUnknown > 0 && `counted ${counted(costUnknown, 'request')} with cost 1`,
   ]);
   return `limit ${cut(limit)} ${parts.join(', ')}: the log does not contain ${missing.join(', ')}`;
@@ -244,7 +298,8 @@ function spanText(seconds: number): string {
     [3_600, 'h'],
     [60, 'min'],
   ] as const;
-  for (const [size, name] of units) if (seconds >= size) return `${Number((seconds / size).toPrecision(3))} ${name}`;
+  for (const [size, name] of units)
+    if (seconds >= size) return `${Number((seconds / size).toPrecision(3))} ${name}`;
   return showSeconds(seconds);
 }
 

@@ -109,7 +109,9 @@ class ConfigReplay {
       ...this.#tally.report(),
       gaps,
       /** Routes that match by host. */
-      routesByHost: this.#config.routes.filter(({ match }) => match.host !== undefined).map(({ name }) => name),
+      routesByHost: this.#config.routes
+        .filter(({ match }) => match.host !== undefined)
+        .map(({ name }) => name),
       /** Counters evicted because of `memory.maxKeys`. Their keys got a new quota. */
       evicted,
     };

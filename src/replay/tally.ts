@@ -25,7 +25,9 @@ export class Tally {
 
   constructor({ routes, limits }: Config) {
     this.#routes = new Map(routes.map(({ name }) => [name, { requests: 0, denied: 0 }]));
-    this.#limits = new Map(Array.from(limits.values(), ({ name, mode }) => [name, new LimitTally(name, mode)]));
+    this.#limits = new Map(
+      Array.from(limits.values(), ({ name, mode }) => [name, new LimitTally(name, mode)]),
+    );
   }
 
   /** @param at Unix milliseconds; never goes back */
@@ -151,7 +153,8 @@ export class Peak {
     const index = Math.floor(at / this.#spanMs);
     if (index !== this.#index) [this.#index, this.#count] = [index, 0];
     this.#count += 1;
-    if (this.#count > (this.#highest?.count ?? 0)) this.#highest = { count: this.#count, fromMs: index * this.#spanMs };
+    if (this.#count > (this.#highest?.count ?? 0))
+      this.#highest = { count: this.#count, fromMs: index * this.#spanMs };
   }
 
   /** undefined: there was no event. */
@@ -163,7 +166,9 @@ export class Peak {
 export type TimelineReport = ReturnType<Timeline['report']>;
 
 const MAX_BUCKETS = 120;
-const BUCKET_SIZES_MS = [1_000, 5_000, 15_000, 60_000, 300_000, 900_000, 3_600_000, 21_600_000, 86_400_000] as const;
+const BUCKET_SIZES_MS = [
+  1_000, 5_000, 15_000, 60_000, 300_000, 900_000, 3_600_000, 21_600_000, 86_400_000,
+] as const;
 
 /**
  * Counts requests over a time of unknown length. If there are more than {@link MAX_BUCKETS} buckets, they become
@@ -210,6 +215,7 @@ export class Timeline {
     this.#bucketMs = BUCKET_SIZES_MS.find((size) => size > bucketMs) ?? bucketMs * 2;
     this.#first = Number.POSITIVE_INFINITY;
     this.#last = Number.NEGATIVE_INFINITY;
-    for (const [index, { requests, denied }] of buckets) this.#count(index * bucketMs, requests, denied);
+    for (const [index, { requests, denied }] of buckets)
+      this.#count(index * bucketMs, requests, denied);
   }
 }

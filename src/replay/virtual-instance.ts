@@ -68,14 +68,18 @@ export class VirtualInstance {
     );
     const compiled = limiter.compile(limits);
     const routes = config.routes.map((route) => ({ ...route, limits: compiled.set(route.limits) }));
-    this.#gaps = new Map(limits.map((limit) => [limit.name, new LimitGaps(limit, host !== undefined)]));
+    this.#gaps = new Map(
+      limits.map((limit) => [limit.name, new LimitGaps(limit, host !== undefined)]),
+    );
     this.#noLimits = compiled.set([]);
     this.#router = new Router(routes, config.trustedProxies, config.clientIpHeader);
   }
 
   /** Limits that depend on data that is not in the log. */
   get gaps(): readonly GapReport[] {
-    return Array.from(this.#gaps.values(), (gaps) => gaps.report()).filter((report) => report !== undefined);
+    return Array.from(this.#gaps.values(), (gaps) => gaps.report()).filter(
+      (report) => report !== undefined,
+    );
   }
 
   /** Counters evicted because of `memory.maxKeys`. */
@@ -87,7 +91,10 @@ export class VirtualInstance {
     const { method, target, headers, client } = entry;
     const host = entry.host ?? this.#host;
     const fields = fieldsOf({ ...headers, host });
-    const request = normalizeDescribed({ method, target, fields, peer: client }, this.#router.trustedProxies);
+    const request = normalizeDescribed(
+      { method, target, fields, peer: client },
+      this.#router.trustedProxies,
+    );
     const route = this.#router.find(request);
     if (route === undefined) {
       const isMalformed = request.error !== HTTP_ERRORS.noRoute;

@@ -47,8 +47,10 @@ export function cookieValue(value: string): string {
   if (text.length > 1 && text.startsWith('"') && text.endsWith('"')) {
     text = text
       .slice(1, -1)
-      .replace(/\\(?:([0-3][0-7]{2})|(.))/g, (_all, octal: string | undefined, character: string) =>
-        octal === undefined ? character : String.fromCharCode(Number.parseInt(octal, 8)),
+      .replace(
+        /\\(?:([0-3][0-7]{2})|(.))/g,
+        (_all, octal: string | undefined, character: string) =>
+          octal === undefined ? character : String.fromCharCode(Number.parseInt(octal, 8)),
       );
   }
   return trimmed(percentDecoded(text));
@@ -88,12 +90,17 @@ function percentDecoded(encoded: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text.replace(/%([0-9a-f]{2})/gi, (_all, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+    return text.replace(/%([0-9a-f]{2})/gi, (_all, hex: string) =>
+      String.fromCharCode(Number.parseInt(hex, 16)),
+    );
   }
 }
 
 /** The first header field that a server could read as one of `names` (lower case), although it has another name. */
-export function otherSpelling(fields: readonly string[], names: readonly string[]): string | undefined {
+export function otherSpelling(
+  fields: readonly string[],
+  names: readonly string[],
+): string | undefined {
   for (let i = 0; i < fields.length; i += 2) {
     const field = fields[i] ?? '';
     for (let n = 0; n < names.length; n++) {

@@ -129,7 +129,11 @@ const parameterPattern = remembered((name) => {
  *
  * @param value what the JSON has at the path
  */
-export function* hasOtherValueAsForm(content: Buffer, path: string, value: unknown): Steps<boolean> {
+export function* hasOtherValueAsForm(
+  content: Buffer,
+  path: string,
+  value: unknown,
+): Steps<boolean> {
   // A step also reads the beginning of the next step, because a parameter may lie in both.
   const windowBytes = STEP_BYTES + MAX_ENCODED_BYTES;
   let count = 0;

@@ -80,7 +80,8 @@ export class JsonFields {
     const tokens = (this.#rest + chunk.toString('latin1')).match(TOKENS) ?? [];
     const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];
     if (rest !== '') tokens.pop();
-    this.#rest = rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
+    this.#rest =
+      rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
     for (const token of tokens) this.#read(token);
     if (rest !== '' && this.#open.length === 0) this.#read(rest);
   }
@@ -88,13 +89,15 @@ export class JsonFields {
   #read(token: string): void {
     const { state } = this;
     const parent = this.#open.at(-1);
-    if (state === 'invalid' || (state === 'start' && token !== '{' && this.#onObject !== undefined)) return;
+    if (state === 'invalid' || (state === 'start' && token !== '{' && this.#onObject !== undefined))
+      return;
     if (token === parent?.end) {
       this.#open.pop();
       this.state = this.#open.length === 0 ? 'complete' : 'separator';
       if (this.state === 'complete' && this.#onObject !== undefined) this.#finish(this.#onObject);
     } else if (state === 'separator') {
-      this.state = token === ',' && parent?.end === '}' ? 'name' : ',:'.includes(token) ? 'value' : 'invalid';
+      this.state =
+        token === ',' && parent?.end === '}' ? 'name' : ',:'.includes(token) ? 'value' : 'invalid';
       if (token === ',') this.#place = parent?.place;
     } else if (state === 'complete' || (state === 'start' && token !== '{')) this.state = 'invalid';
     else if (state === 'name') this.#readName(token, parent?.place);

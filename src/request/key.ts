@@ -32,7 +32,9 @@ export class KeyReader {
   constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number, isRequired = false) {
     this.#parts = parts.map((sources) => {
       const tags = sources.map((source, i) =>
-        i === 0 ? '' : `${'name' in source ? `${source.kind}:${escapeValue(source.name)}` : source.kind}=`,
+        i === 0
+          ? ''
+          : `${'name' in source ? `${source.kind}:${escapeValue(source.name)}` : source.kind}=`,
       );
       const hasSeveral = sources.filter(isCredential).length > 1;
       return sources.map((source, i) => {
@@ -64,15 +66,20 @@ export class KeyReader {
    */
   textOf(given: readonly unknown[]): string {
     const all = given.map((value) =>
-      typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : '',
+      typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value)
+        ? String(value)
+        : '',
     );
-    const values = this.#parts.length === 1 && all.length > 1 ? [all.map(escapeValue).join(',')] : all;
+    const values =
+      this.#parts.length === 1 && all.length > 1 ? [all.map(escapeValue).join(',')] : all;
     if (values.length !== this.#parts.length || all.includes('')) {
       const parts = this.#parts.length === 1 ? '' : ` for each of the ${this.#parts.length} parts`;
       throw new TypeError(`key: must be a text or whole number${parts}, and not empty`);
     }
     const texts = values.map((value, i) => {
-      const { source, isShared, read } = (this.#parts[i] as readonly Alternative[])[0] as Alternative;
+      const { source, isShared, read } = (
+        this.#parts[i] as readonly Alternative[]
+      )[0] as Alternative;
       if (source.kind === 'global') return source.kind;
       if (source.kind !== 'ip') {
         const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
@@ -108,7 +115,9 @@ export class KeyReader {
   /** Replaces each part that may be a credential by its hash. */
   hashCredentials(key: string): string {
     if (!this.#hasCredentials) return key;
-    return this.#mapParts(key, (part, used) => (used !== undefined && isSecret(used.source) ? hashText(part) : part));
+    return this.#mapParts(key, (part, used) =>
+      used !== undefined && isSecret(used.source) ? hashText(part) : part,
+    );
   }
 
   /**
@@ -134,7 +143,8 @@ export class KeyReader {
       const plain = alternative?.isShared ? withoutBearer(value) : value;
       const isFolded = used?.source.kind === 'body';
       return (
-        (used?.tag ?? '') + (isFolded ? plain.replace(/(?<!%|%.)[A-Z]/g, (letter) => letter.toLowerCase()) : plain)
+        (used?.tag ?? '') +
+        (isFolded ? plain.replace(/(?<!%|%.)[A-Z]/g, (letter) => letter.toLowerCase()) : plain)
       );
     });
   }
@@ -185,7 +195,9 @@ export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kin
 );
 
 export function isCredential(source: KeySource): boolean {
-  return CREDENTIALS.some(({ kind, name }) => kind === source.kind && 'name' in source && name === source.name);
+  return CREDENTIALS.some(
+    ({ kind, name }) => kind === source.kind && 'name' in source && name === source.name,
+  );
 }
 
 const BEARER = /^Bearer(?: |%20)+/i;
@@ -390,7 +402,9 @@ const MAX_RECENT = 4_096;
 const MAX_RECENT_LENGTH = 256;
 
 /** Keeps recent results of `compute`, because finding one takes a tenth of the time of hashing a credential. */
-export function remembered<T extends object | string>(compute: (text: string) => T): (text: string) => T {
+export function remembered<T extends object | string>(
+  compute: (text: string) => T,
+): (text: string) => T {
   let recent = new Map<string, T>();
   let older = new Map<string, T>();
   return (text) => {
@@ -410,7 +424,11 @@ export function remembered<T extends object | string>(compute: (text: string) =>
 export const hashText = remembered((text) => {
   // Four times as fast as slicing a buffer. 16 bytes are 21 characters and two bits of the next one.
   const digest = hash('sha256', text, 'base64url');
-  return HASH_TAG + digest.slice(0, 21) + BASE64URL.charAt(BASE64URL.indexOf(digest.charAt(21)) & 0b110000);
+  return (
+    HASH_TAG +
+    digest.slice(0, 21) +
+    BASE64URL.charAt(BASE64URL.indexOf(digest.charAt(21)) & 0b110000)
+  );
 });
 
 /** Longer texts are hashed as a whole. */

@@ -13,7 +13,8 @@ const HEADER_END = CRLF + CRLF;
 const ENDINGS = ['--', `--${CRLF}`];
 
 /** Captures the name with quotation marks, the name without them, and the file parameters. */
-const DISPOSITION = /^content-disposition: ?form-data; ?name=(?:"([^";\\\r\n]*)"|([^\s";\\,=]*))(; ?filename.*)?$/i;
+const DISPOSITION =
+  /^content-disposition: ?form-data; ?name=(?:"([^";\\\r\n]*)"|([^\s";\\,=]*))(; ?filename.*)?$/i;
 /** A second name behind the name of a file, also in the pieces of RFC 2231: `name*0=`. */
 const SECOND_NAME = /\bname(?:\*\d*\*?)?\s*=/i;
 const LENGTH = /^content-length: (\d+)$/i;
@@ -36,7 +37,11 @@ export interface Boundary {
  *
  * @returns false if the body is invalid or ambiguous, or has too many parts
  */
-export function* readMultipart(content: Buffer, boundary: Boundary, fields: FormFields): Steps<boolean> {
+export function* readMultipart(
+  content: Buffer,
+  boundary: Boundary,
+  fields: FormFields,
+): Steps<boolean> {
   const delimiter = `--${boundary.text}`;
   if (content.toString('latin1', 0, delimiter.length) !== delimiter) return false;
   if (yield* hasShorterBoundary(content, boundary)) return false;

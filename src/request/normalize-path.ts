@@ -65,7 +65,10 @@ export function normalizePath(path: string): NormalPath | undefined {
 }
 
 /** The spellings for an upstream in this mode. */
-export function pathFor(mode: PathMode, path: NormalPath): Pick<NormalPath, 'forward' | 'match' | 'decoded'> {
+export function pathFor(
+  mode: PathMode,
+  path: NormalPath,
+): Pick<NormalPath, 'forward' | 'match' | 'decoded'> {
   if (mode === 'exact' || path.loose === undefined) return path;
   return { forward: path.loose.forward, match: path.match, decoded: path.loose.decoded };
 }
@@ -76,7 +79,8 @@ function withLoose(forward: string, match: string, decoded: string): NormalPath 
     forward: forward.startsWith('//') ? forward.replace(/^\/+/, '/') : forward,
     match: looseMatch,
     decoded: decoded === match ? looseMatch : loosePath(decoded),
-    ambiguous: forward.includes('\\') || hasAmbiguousParameters(match) || hasAmbiguousParameters(decoded),
+    ambiguous:
+      forward.includes('\\') || hasAmbiguousParameters(match) || hasAmbiguousParameters(decoded),
   };
   return { forward, match, decoded, loose };
 }
@@ -192,10 +196,13 @@ function decodeHiddenSlashes(path: string): string | undefined {
   const decoded = mergeSlashes(removeDotSegments(plain));
   if (decoded === mergeSlashes(plain)) return decoded;
   const bothKinds = path.includes('%2F') && path.includes('%5C');
-  const readings = bothKinds ? [plain, path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')] : [plain];
+  const readings = bothKinds
+    ? [plain, path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')]
+    : [plain];
   for (const reading of readings) {
     for (const order of [reading, mergeSlashes(reading)]) {
-      if (mergeSlashes(removeDotSegments(order).replace(HIDDEN_SLASH, '/')) !== decoded) return undefined;
+      if (mergeSlashes(removeDotSegments(order).replace(HIDDEN_SLASH, '/')) !== decoded)
+        return undefined;
     }
   }
   return decoded;

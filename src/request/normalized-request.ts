@@ -119,9 +119,12 @@ export class NormalizedRequest implements LimitedRequest {
     let found: string | undefined;
     for (let i = 0; i < raw.length; i += 2) {
       const given = raw[i] ?? '';
-      if (given.length !== name.length || (given !== name && given.toLowerCase() !== name)) continue;
+      if (given.length !== name.length || (given !== name && given.toLowerCase() !== name))
+        continue;
       if (found !== undefined) {
-        throw new AmbiguousField(`The request has several ${name} headers. Send one: a rate limit depends on it.`);
+        throw new AmbiguousField(
+          `The request has several ${name} headers. Send one: a rate limit depends on it.`,
+        );
       }
       found = raw[i + 1] ?? '';
     }
@@ -166,7 +169,10 @@ export class NormalizedRequest implements LimitedRequest {
   }
 
   /** @param isSpelling whether a server could read the given name as `name` */
-  #parameter(name: string, isSpelling: (given: string, name: string) => boolean): string | undefined {
+  #parameter(
+    name: string,
+    isSpelling: (given: string, name: string) => boolean,
+  ): string | undefined {
     const text = this.search;
     let found: string | undefined;
     let end = 0;
@@ -201,7 +207,10 @@ export interface DescribedRequest {
   readonly peer: string;
 }
 
-export function normalizeDescribed(described: DescribedRequest, trustedProxies: TrustedProxies): NormalizedRequest {
+export function normalizeDescribed(
+  described: DescribedRequest,
+  trustedProxies: TrustedProxies,
+): NormalizedRequest {
   const { method, target } = described;
   const head = new RequestHead(described.fields);
   const peer = canonicalIp(described.peer);
@@ -216,7 +225,9 @@ export function normalizeDescribed(described: DescribedRequest, trustedProxies: 
 }
 
 /** The flat list of some headers. */
-export function fieldsOf(headers: Readonly<Record<string, string | readonly string[] | undefined>>): string[] {
+export function fieldsOf(
+  headers: Readonly<Record<string, string | readonly string[] | undefined>>,
+): string[] {
   return Object.entries(headers).flatMap(([name, value = []]) =>
     typeof value === 'string' ? [name, value] : value.flatMap((one) => [name, one]),
   );
@@ -236,7 +247,11 @@ function isSeparator(code: number): boolean {
  * The host of a request (RFC 9112, 3.2). HTTP/1.1 requires exactly one valid Host field, HTTP/1.0 allows at most one.
  * The authority of an absolute-form target takes precedence.
  */
-function readHost(head: RequestHead, version: HttpVersion, authority: string | undefined): string | undefined {
+function readHost(
+  head: RequestHead,
+  version: HttpVersion,
+  authority: string | undefined,
+): string | undefined {
   if (head.hostCount > 1 || (head.hostCount === 0 && version !== '1.0')) return undefined;
   const named = head.hostCount === 0 ? '' : normalizeHost(head.host);
   if (named === undefined) return undefined;
@@ -256,7 +271,8 @@ export interface Target {
 /** Accepts the origin-form, the absolute-form with http or https, and `*` for OPTIONS. @returns undefined for others */
 export function parseTarget(method: string, text: string): Target | undefined {
   if (text.charCodeAt(0) === 47) return split(undefined, text);
-  if (text === '*') return method === 'OPTIONS' ? { authority: undefined, path: '*', query: '' } : undefined;
+  if (text === '*')
+    return method === 'OPTIONS' ? { authority: undefined, path: '*', query: '' } : undefined;
   const start = schemeEnd(text);
   if (start === -1) return undefined;
   let end = text.length;

@@ -54,11 +54,18 @@ function joinedValues(header: readonly string[], name: string): string {
 }
 
 /** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */
-export function readFields(format: BodyFormat, content: Buffer, needed: NeededBody): Steps<RequestFields | undefined> {
+export function readFields(
+  format: BodyFormat,
+  content: Buffer,
+  needed: NeededBody,
+): Steps<RequestFields | undefined> {
   return format.kind === 'json' ? readJson(content, needed) : readForm(format, content, needed);
 }
 
-function* readJson(content: Buffer, { paths, keyPaths }: NeededBody): Steps<RequestFields | undefined> {
+function* readJson(
+  content: Buffer,
+  { paths, keyPaths }: NeededBody,
+): Steps<RequestFields | undefined> {
   const json = new JsonFields(paths);
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
     json.write(content.subarray(at, at + STEP_BYTES));
@@ -80,7 +87,11 @@ function* readJson(content: Buffer, { paths, keyPaths }: NeededBody): Steps<Requ
   return { content, textBytes, json, field };
 }
 
-function* readForm(format: BodyFormat, content: Buffer, { paths }: NeededBody): Steps<RequestFields | undefined> {
+function* readForm(
+  format: BodyFormat,
+  content: Buffer,
+  { paths }: NeededBody,
+): Steps<RequestFields | undefined> {
   const form = new FormFields(paths);
   const isValid =
     format.kind === 'multipart'
@@ -93,7 +104,10 @@ function* readForm(format: BodyFormat, content: Buffer, { paths }: NeededBody): 
 }
 
 /** @throws AmbiguousField if the field is repeated, an object, or too long */
-function singleValue(fields: JsonFields | FormFields, path: string): ReturnType<RequestFields['field']> {
+function singleValue(
+  fields: JsonFields | FormFields,
+  path: string,
+): ReturnType<RequestFields['field']> {
   const { names, values, value } = fields.field(path);
   const isSingle = names < 2 && values < 2;
   if (isSingle && (values === 0 || value !== undefined)) return value ?? undefined;

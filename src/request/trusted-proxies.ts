@@ -20,7 +20,8 @@ export class TrustedProxies extends CidrSet {
    * @param peer address of the connection, in canonical form. It is a trusted proxy
    */
   clientOf(peer: string, head: RequestHead): string {
-    const hops = this.header === 'x-forwarded-for' ? (head.forwardedFor ?? '') : this.#hopsIn(head.raw);
+    const hops =
+      this.header === 'x-forwarded-for' ? (head.forwardedFor ?? '') : this.#hopsIn(head.raw);
     let client = peer;
     let end = hops.length;
     while (end >= 0) {
@@ -37,11 +38,15 @@ export class TrustedProxies extends CidrSet {
 
   /** The addresses in another header, in the form of X-Forwarded-For. */
   #hopsIn(raw: readonly string[]): string {
-    const text = raw.filter((_, i) => i % 2 === 1 && raw[i - 1]?.toLowerCase() === this.header).join(',');
+    const text = raw
+      .filter((_, i) => i % 2 === 1 && raw[i - 1]?.toLowerCase() === this.header)
+      .join(',');
     if (this.header !== 'forwarded') return text;
     // RFC 7239. Clients can forge the left side, so what is in quotation marks is determined from the right.
     const parts = text.replace(/\\[\\"]/g, '').split('"');
-    const plain = parts.map((part, i) => ((parts.length - i) % 2 === 0 ? part.replace(/[,;]/g, ' ') : part)).join('');
+    const plain = parts
+      .map((part, i) => ((parts.length - i) % 2 === 0 ? part.replace(/[,;]/g, ' ') : part))
+      .join('');
     return plain.replace(/[^,]+/g, (hop) => /(?:^|;)\s*for=([^;]*)/i.exec(hop)?.[1] ?? 'unknown');
   }
 }
@@ -55,5 +60,7 @@ export function forwardedAddress(entry: string): string | undefined {
 function withoutPort(text: string): string {
   if (text.startsWith('[')) return text.slice(1, text.indexOf(']'));
   const colon = text.indexOf(':');
-  return colon !== -1 && text.includes('.') && text.indexOf(':', colon + 1) === -1 ? text.slice(0, colon) : text;
+  return colon !== -1 && text.includes('.') && text.indexOf(':', colon + 1) === -1
+    ? text.slice(0, colon)
+    : text;
 }

@@ -68,7 +68,10 @@ export class UntrustedProxies {
         ? ' (nginx: proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; HAProxy: option forwardfor)'
         : '';
     const hint = `Let it send the client address in ${header}${lines}. If it is a client, exclude it from trustedProxies.`;
-    this.#logger.warn({ source, hint }, 'all clients behind a trusted proxy share their rate limits');
+    this.#logger.warn(
+      { source, hint },
+      'all clients behind a trusted proxy share their rate limits',
+    );
   }
 
   /** Reports that a Unix socket is not trusted. */
@@ -108,7 +111,10 @@ export class UntrustedProxies {
     const hint =
       `If ${source} is your load balancer or CDN, add it to the configuration: trustedProxies: [${quoted(source)}] ` +
       `(or --trusted-proxies ${source}). Otherwise, a client sends forged X-Forwarded-For headers. Sluice ignores them.`;
-    this.#logger.warn({ source, hint }, 'many clients behind one untrusted address share its rate limits');
+    this.#logger.warn(
+      { source, hint },
+      'many clients behind one untrusted address share its rate limits',
+    );
   }
 }
 

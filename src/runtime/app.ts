@@ -20,7 +20,8 @@ import { Reloader } from './reloader.ts';
 import { warmUp } from './warm-up.ts';
 import type { WorkerPool } from './workers/worker-pool.ts';
 
-export interface AppOptions extends Pick<DataPlaneOptions, 'config' | 'version' | 'clock' | 'random' | 'logs'> {
+export interface AppOptions
+  extends Pick<DataPlaneOptions, 'config' | 'version' | 'clock' | 'random' | 'logs'> {
   /** Read again at each reload. */
   readonly source: ConfigSource;
 }
@@ -45,7 +46,11 @@ export class App {
     const { config } = options;
     const count = config.workers === 'auto' ? availableParallelism() : config.workers;
     if (count === 1) return new App(options, await DataPlane.create(options), undefined);
-    const dataPlane = await DataPlane.create({ ...options, processes: count + 1, isSupervisor: true });
+    const dataPlane = await DataPlane.create({
+      ...options,
+      processes: count + 1,
+      isSupervisor: true,
+    });
     const { WorkerPool } = await import('./workers/worker-pool.ts');
     return new App(options, dataPlane, new WorkerPool({ ...options, count, dataPlane }));
   }
@@ -86,7 +91,9 @@ export class App {
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
     await this.#reloader.start();
     // Start the heartbeat last, because every live instance gets a share of each limit.
-    await this.#dataPlane.limiter.redis?.heartbeat.start({ isCounted: this.#workers === undefined });
+    await this.#dataPlane.limiter.redis?.heartbeat.start({
+      isCounted: this.#workers === undefined,
+    });
     this.#state = 'ready';
     return { gateway, admin };
   }
@@ -129,7 +136,8 @@ export class App {
         config: () => this.#dataPlane.config,
         readiness: () => {
           if (this.#state !== 'ready') return { ready: false, reasons: [this.#state] };
-          if (this.#workers?.isServing === false) return { ready: false, reasons: ['no worker is running'] };
+          if (this.#workers?.isServing === false)
+            return { ready: false, reasons: ['no worker is running'] };
           return { ready: true, reasons: [] };
         },
         limits: () => summarizeLimits(this.#dataPlane.config),

@@ -18,7 +18,11 @@ import type { HitCounter } from '../envoy/hit-counters.ts';
 import type { RateLimitService } from '../envoy/rate-limit-service.ts';
 import { checkService } from '../forward-auth/check-service.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
-import { decideForProxy, denyingAfterErrors, MAX_CHECK_HEADER_BYTES } from '../forward-auth/forward-auth.ts';
+import {
+  decideForProxy,
+  denyingAfterErrors,
+  MAX_CHECK_HEADER_BYTES,
+} from '../forward-auth/forward-auth.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { Gateway } from '../proxy/gateway.ts';
@@ -31,7 +35,9 @@ import { Metrics } from '../telemetry/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
 
 /** For the warm-up, which has no Redis. */
-const UNCOUNTED: HitCounter = { add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })) };
+const UNCOUNTED: HitCounter = {
+  add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })),
+};
 
 export interface DataPlaneOptions {
   readonly config: Config;
@@ -143,10 +149,12 @@ export class DataPlane {
     const { listen, tls, forwardAuth, routes } = this.#config;
     const { gateway } = this;
     const service = await this.#startRateLimitService();
-    const address = service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
+    const address =
+      service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
     await gateway.redirectFrom(tls?.redirect);
     if (forwardAuth !== undefined) {
-      const check: Check = (original) => decideForProxy(gateway.router, original, this.limiter.limits);
+      const check: Check = (original) =>
+        decideForProxy(gateway.router, original, this.limiter.limits);
       const deps = { clock: this.#clock, logger: this.#logger };
       const errors = new ErrorLog(this.#clock, this.#logger);
       const safeCheck = denyingAfterErrors(check, errors);
@@ -164,11 +172,16 @@ export class DataPlane {
     if (settings === undefined) return undefined;
     const counters = limiter.redis?.hitCounter(settings) ?? UNCOUNTED;
     const { RateLimitService } = await import('../envoy/rate-limit-service.ts');
-    const service = new RateLimitService(counters, { clock: this.#clock, metrics, logger: this.#logger });
+    const service = new RateLimitService(counters, {
+      clock: this.#clock,
+      metrics,
+      logger: this.#logger,
+    });
     this.#rateLimitService = service;
     service.use(this.#config.domains, settings);
     const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
-    for (const address of settings.http) await gateway.serveAt(address, handler, 'rateLimitService.http');
+    for (const address of settings.http)
+      await gateway.serveAt(address, handler, 'rateLimitService.http');
     const tls = () => this.#config.rateLimitService?.tls;
     return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', { tls });
   }
@@ -193,13 +206,16 @@ export class DataPlane {
     const { limiter } = this;
     const limits = limiter.compile(config);
     this.#declare(config);
-    const parts = await mapInSteps(this.#clock, partsOf(config), (part) => routesOf(deepFreeze(part), limits));
+    const parts = await mapInSteps(this.#clock, partsOf(config), (part) =>
+      routesOf(deepFreeze(part), limits),
+    );
     deepFreeze(config);
     const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
     if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
     // Throws if limits of an xDS server are invalid.
-    if (config.rateLimitService !== undefined) this.#rateLimitService?.use(config.domains, config.rateLimitService);
+    if (config.rateLimitService !== undefined)
+      this.#rateLimitService?.use(config.domains, config.rateLimitService);
     limiter.apply(config, limits);
     this.gateway.apply(snapshot);
     this.#config = config;
@@ -219,7 +235,9 @@ function snapshotOf(config: Config, routes: readonly Route[], isSupervisor = fal
   const upstreams = [...config.upstreams.values()];
   return {
     routes,
-    upstreams: isSupervisor ? upstreams.map((each) => ({ ...each, healthCheck: undefined })) : upstreams,
+    upstreams: isSupervisor
+      ? upstreams.map((each) => ({ ...each, healthCheck: undefined }))
+      : upstreams,
     trustedProxies: config.trustedProxies,
     clientIpHeader: config.clientIpHeader,
     ipv6Prefix: config.ipv6Prefix,

@@ -154,7 +154,15 @@ export class Reloader {
       if (this.#watchers.has(file)) continue;
       const onChange = (): void => void this.reload();
       const debounceMs = PEM_DEBOUNCE_MS;
-      const watcher = new FileWatcher({ file, subject: 'PEM file', text, clock, logger, onChange, debounceMs });
+      const watcher = new FileWatcher({
+        file,
+        subject: 'PEM file',
+        text,
+        clock,
+        logger,
+        onChange,
+        debounceMs,
+      });
       this.#watchers.set(file, watcher);
       changing.push(watcher.start());
     }

@@ -25,7 +25,8 @@ const MAX_ROUNDS_PER_GATEWAY = 10;
 const CONNECTIONS = 16;
 /** `exclusive`: other workers do not accept connections to it. */
 const LOOPBACK = { host: '127.0.0.1', port: 0, exclusive: true };
-const REQUEST = 'GET /warm-up?a=b HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: sluice\r\n\r\n';
+const REQUEST =
+  'GET /warm-up?a=b HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: sluice\r\n\r\n';
 const RESPONSE = 'HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nok\n';
 const DOMAIN = 'warm-up';
 const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
@@ -62,7 +63,9 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
   const upstream = createServer((socket) => void respond(socket, () => RESPONSE));
   let requests = 0;
   try {
-    await new Promise<void>((resolve, reject) => upstream.once('error', reject).listen(LOOPBACK, resolve));
+    await new Promise<void>((resolve, reject) =>
+      upstream.once('error', reject).listen(LOOPBACK, resolve),
+    );
     const origin = `http://127.0.0.1:${(upstream.address() as AddressInfo).port}`;
     const quick = quickConfig({ upstream: origin, limit: '1000000/1s', env: {} });
     if ('errors' in quick) throw new Error(quick.errors.join());

@@ -53,7 +53,10 @@ export class DataFile<T extends readonly unknown[]> {
     this.#options = options;
     this.#path = join(directory, name);
     this.#format = `sluice ${content} 1`;
-    const [failing, working] = [`data: ${content} cannot be saved`, `data: ${content} are saved again`];
+    const [failing, working] = [
+      `data: ${content} cannot be saved`,
+      `data: ${content} are saved again`,
+    ];
     this.#log = new OutageLog({ ...options, fields: { file: this.#path }, failing, working });
   }
 
@@ -68,7 +71,10 @@ export class DataFile<T extends readonly unknown[]> {
       this.#state = 'saving';
       this.#saveAfter(INTERVAL_MS);
     });
-    await Promise.race([loaded, new Promise<void>((resolve) => void this.#options.clock.after(LOAD_MS, resolve))]);
+    await Promise.race([
+      loaded,
+      new Promise<void>((resolve) => void this.#options.clock.after(LOAD_MS, resolve)),
+    ]);
   }
 
   /** Saves once more. */
@@ -106,7 +112,8 @@ export class DataFile<T extends readonly unknown[]> {
       if (codeOf(error) === 'ENOENT') return;
       new ErrorLog(clock, logger).reportIfBug('data file', error);
 
-      const reason = codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
+      const reason =
+        codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
       const fields = { file: this.#path, reason };
       logger.warn(fields, `data: some ${content} cannot be loaded`);
     }

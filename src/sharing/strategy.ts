@@ -93,7 +93,9 @@ export interface Strategy {
 export function decideWithoutCounters(checks: readonly Check[], failure: unknown): Reservation {
   return {
     allowed: checks.every(({ onFailure, shadow }) => onFailure !== 'deny' || shadow),
-    decisions: checks.map(({ onFailure }) => (onFailure === 'deny' ? UNAVAILABLE : NOT_COUNTED[onFailure])),
+    decisions: checks.map(({ onFailure }) =>
+      onFailure === 'deny' ? UNAVAILABLE : NOT_COUNTED[onFailure],
+    ),
     failure,
   };
 }

@@ -17,7 +17,13 @@ export interface AccessLogOptions {
 export type AccessLog = (event: RequestEvent) => void;
 
 /** Returns undefined if the access log is off. */
-export function createAccessLog({ access, keys, write, clock, random }: AccessLogOptions): AccessLog | undefined {
+export function createAccessLog({
+  access,
+  keys,
+  write,
+  clock,
+  random,
+}: AccessLogOptions): AccessLog | undefined {
   if (access === 'off' || write === undefined) return undefined;
   let writtenAt = Number.NaN;
   let time = '';
@@ -67,9 +73,14 @@ function quote(text: string): string {
 }
 
 /** By the name of the limit. */
-function keysOf({ violated, keys = [] }: RequestEvent, form: AccessLogOptions['keys']): object | undefined {
+function keysOf(
+  { violated, keys = [] }: RequestEvent,
+  form: AccessLogOptions['keys'],
+): object | undefined {
   if (form === 'none') return undefined;
-  const shown = keys.filter(({ limit }) => violated.includes(limit)).map((key) => [key.limit, truncate(key[form])]);
+  const shown = keys
+    .filter(({ limit }) => violated.includes(limit))
+    .map((key) => [key.limit, truncate(key[form])]);
   return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }
 
@@ -117,13 +128,22 @@ const EXPLANATIONS: Readonly<Record<string, Explanation>> = {
     cause: 'all client connections are in use',
     hint: 'raise server.maxConnections, or server.maxConnectionsPerClient if one client needs more',
   },
-  headers_too_large: { cause: 'the header exceeds maxHeaderBytes or maxHeaderCount', hint: 'raise it under server' },
-  body_too_large: { cause: 'the request body exceeds server.maxBodyBytes', hint: 'raise it for larger uploads' },
+  headers_too_large: {
+    cause: 'the header exceeds maxHeaderBytes or maxHeaderCount',
+    hint: 'raise it under server',
+  },
+  body_too_large: {
+    cause: 'the request body exceeds server.maxBodyBytes',
+    hint: 'raise it for larger uploads',
+  },
   out_of_memory: {
     cause: 'the memory for client connections is used up, and this client uses the most',
     hint: 'raise the memory limit of the container if the client is legitimate',
   },
-  drained: { cause: 'still running after shutdownTimeout', hint: 'raise shutdownTimeout if requests may take longer' },
+  drained: {
+    cause: 'still running after shutdownTimeout',
+    hint: 'raise shutdownTimeout if requests may take longer',
+  },
   stream_idle: {
     cause: 'no data in either direction for server.streamIdleTimeout',
     hint: 'raise server.streamIdleTimeout if longer pauses are normal',

@@ -155,7 +155,8 @@ class LogWriter {
     if (this.#writingSince !== undefined || this.#ended) return;
     const bytes = this.#take();
     if (bytes.length === 0) return;
-    const written = this.#isPipe && this.#ownsFd && this.#batches.length < 2 ? this.#writeAtOnce(bytes) : 0;
+    const written =
+      this.#isPipe && this.#ownsFd && this.#batches.length < 2 ? this.#writeAtOnce(bytes) : 0;
     if (written === bytes.length) return;
     this.#writingSince = this.#clock.monotonic();
     this.#write(bytes.subarray(written));

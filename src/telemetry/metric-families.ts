@@ -4,11 +4,13 @@ import { CounterFamily, eachOf, HistogramFamily } from './series.ts';
 const EXCHANGE_SECONDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 /** From a decision in memory (a few µs) to a store that times out. */
 const DECISION_SECONDS = [
-  0.000001, 0.000002, 0.000005, 0.00001, 0.00002, 0.00003, 0.00005, 0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01,
-  0.02, 0.03, 0.05, 0.1, 0.25, 1,
+  0.000001, 0.000002, 0.000005, 0.00001, 0.00002, 0.00003, 0.00005, 0.0001, 0.0002, 0.0005, 0.001,
+  0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
 const USED_PARTS = [0.25, 0.5, 0.75, 0.9, 0.95, 1];
-const ROUNDTRIP_SECONDS = [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1];
+const ROUNDTRIP_SECONDS = [
+  0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
+];
 /** From a message within a rack to a network partition of a minute. */
 const STALENESS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1, 2.5, 5, 10, 30, 60];
 /** 50 samples per second cost less than a thousandth of a core. */
@@ -17,7 +19,13 @@ const LAG_SECONDS = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 5]
 const BATCH_CHECKS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
 /** Units that the limits of `rateLimitService` count. These names and the following prefix are from envoyproxy/ratelimit. */
-export const HITS = ['total_hits', 'over_limit', 'near_limit', 'within_limit', 'shadow_mode'] as const;
+export const HITS = [
+  'total_hits',
+  'over_limit',
+  'near_limit',
+  'within_limit',
+  'shadow_mode',
+] as const;
 const HIT_LABELS = ['domain', 'key1', 'key2'];
 const SERVICE = 'ratelimit_service';
 
@@ -28,7 +36,10 @@ export type Families = ReturnType<typeof createFamilies>;
  */
 export function createFamilies() {
   return {
-    requests: new CounterFamily('sluice_requests_total', 'Total number of requests, by outcome.', ['route', 'outcome']),
+    requests: new CounterFamily('sluice_requests_total', 'Total number of requests, by outcome.', [
+      'route',
+      'outcome',
+    ]),
     requestDuration: new HistogramFamily(
       'sluice_request_duration_seconds',
       'Time from the headers of a request to the end of its response, by class of status code.',
@@ -63,11 +74,11 @@ export function createFamilies() {
       'Total number of requests retried after a server failed.',
       ['upstream'],
     ),
-    decisions: new CounterFamily('sluice_decisions_total', 'Total number of decisions of each limit.', [
-      'limit',
-      'sharing',
-      'result',
-    ]),
+    decisions: new CounterFamily(
+      'sluice_decisions_total',
+      'Total number of decisions of each limit.',
+      ['limit', 'sharing', 'result'],
+    ),
     limitUsed: new HistogramFamily(
       'sluice_limit_used_ratio',
       'Part of the limit that the key had used at each decision, the request included; above 1: denied.',
@@ -97,9 +108,11 @@ export function createFamilies() {
       [],
       BATCH_CHECKS,
     ),
-    storeErrors: new CounterFamily('sluice_store_errors_total', 'Total number of failed calls to the store, by kind.', [
-      'kind',
-    ]),
+    storeErrors: new CounterFamily(
+      'sluice_store_errors_total',
+      'Total number of failed calls to the store, by kind.',
+      ['kind'],
+    ),
     fallbacks: new CounterFamily(
       'sluice_fallback_decisions_total',
       'Total number of decisions by the failure policy of a limit, because its counter was unreachable.',
@@ -174,7 +187,12 @@ export function createFamilies() {
     ),
     ...eachOf(
       HITS,
-      (name) => new CounterFamily(`${SERVICE}_rate_limit_${name}`, `Total units counted as ${name}.`, HIT_LABELS),
+      (name) =>
+        new CounterFamily(
+          `${SERVICE}_rate_limit_${name}`,
+          `Total units counted as ${name}.`,
+          HIT_LABELS,
+        ),
     ),
     serviceCalls: new CounterFamily(
       `${SERVICE}_total_requests`,

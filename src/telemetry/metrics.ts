@@ -68,7 +68,12 @@ export class Metrics implements Telemetry {
   readonly #state: State;
   readonly #lagSampling: Timer;
 
-  constructor({ version, clock = systemClock, accessLog, hasRateLimitService = false }: MetricsOptions) {
+  constructor({
+    version,
+    clock = systemClock,
+    accessLog,
+    hasRateLimitService = false,
+  }: MetricsOptions) {
     const families = this.#families;
     this.#clock = clock;
     this.#accessLog = accessLog;
@@ -80,7 +85,9 @@ export class Metrics implements Telemetry {
     };
     this.#state = state;
 
-    this.#decisionDurations = eachOf(SHARING_NAMES, (sharing) => families.decisionDuration.series(sharing));
+    this.#decisionDurations = eachOf(SHARING_NAMES, (sharing) =>
+      families.decisionDuration.series(sharing),
+    );
     this.#roundtrip = families.storeRoundtrip.series();
     this.#batch = families.storeBatch.series();
     this.#routes.get(UNDECLARED);
@@ -95,7 +102,9 @@ export class Metrics implements Telemetry {
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
-      ...Object.values(exposed).filter(({ name }) => hasRateLimitService || !name.startsWith('ratelimit_')),
+      ...Object.values(exposed).filter(
+        ({ name }) => hasRateLimitService || !name.startsWith('ratelimit_'),
+      ),
       logLinesDropped,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
@@ -104,7 +113,12 @@ export class Metrics implements Telemetry {
   }
 
   /** Returns the counters of a limit of `rateLimitService`. See {@link LimitHitSeries.get}. */
-  limitHits(domain: string, path: string, withoutValues = path, source: LimitSource = 'config'): LimitHits {
+  limitHits(
+    domain: string,
+    path: string,
+    withoutValues = path,
+    source: LimitSource = 'config',
+  ): LimitHits {
     return this.#limitHits.get(domain, path, withoutValues, source);
   }
 
@@ -122,7 +136,8 @@ export class Metrics implements Telemetry {
    */
   declare({ routes, limits, upstreams }: Declaration): void {
     const families = this.#families;
-    for (const { name } of routes) this.#routes.declare(name, () => new RouteSeries(families, name));
+    for (const { name } of routes)
+      this.#routes.declare(name, () => new RouteSeries(families, name));
     for (const { name, onFailure } of limits) {
       this.#limits.declare(name, () => new LimitSeries(families, name, onFailure));
     }
@@ -151,14 +166,17 @@ export class Metrics implements Telemetry {
 
   /** Sums since the process started, for the dashboard. Rates are differences of two. */
   totals() {
-    const { requestDuration, decisionDuration, storeRoundtrip, storeErrors, fallbacks } = this.#families;
+    const { requestDuration, decisionDuration, storeRoundtrip, storeErrors, fallbacks } =
+      this.#families;
     return {
       requests: eachOf(RESULTS, (result) => this.#results[result].value),
       limits: this.#limits.map((limit) => limit.totals()),
       upstreams: this.#upstreams.map((upstream) => upstream.totals()),
       requestSeconds: requestDuration.totals(),
       decisionSeconds: decisionDuration.totals(),
-      decisionSecondsBySharing: eachOf(SHARING_NAMES, (name) => this.#decisionDurations[name].totals()),
+      decisionSecondsBySharing: eachOf(SHARING_NAMES, (name) =>
+        this.#decisionDurations[name].totals(),
+      ),
       storeSeconds: storeRoundtrip.totals(),
       storeErrors: storeErrors.sumBy('kind'),
       storeCircuit: this.#state.circuit,
@@ -168,7 +186,9 @@ export class Metrics implements Telemetry {
 
   /** What has changed since the last call, for {@link addReport} of another process. */
   takeReport(): MetricsReport {
-    const changed = Object.entries(this.#families).map(([name, family]) => [name, family.takeChanges()] as const);
+    const changed = Object.entries(this.#families).map(
+      ([name, family]) => [name, family.takeChanges()] as const,
+    );
     return {
       changes: Object.fromEntries(changed.filter(([, changes]) => changes.length > 0)),
       circuit: this.#state.circuit,
@@ -195,7 +215,10 @@ export class Metrics implements Telemetry {
    *
    * @param last the last values that the worker has sent
    */
-  workerExited(last: { readonly process: ProcessSnapshot; readonly logLinesDropped: number }): void {
+  workerExited(last: {
+    readonly process: ProcessSnapshot;
+    readonly logLinesDropped: number;
+  }): void {
     this.#families.workerExits.series().add(1);
     this.#process.workerExited(last.process);
     this.#state.logLinesDroppedByExited += last.logLinesDropped;
@@ -353,7 +376,8 @@ class SeriesByName<Series> {
  * Creates the series that do not depend on the configuration, so that they are 0 and not absent before the first event.
  */
 function declareFixedLabels(families: Families): void {
-  for (const family of [families.workerExits, families.limitsLoaded, families.limitsRejected]) family.series();
+  for (const family of [families.workerExits, families.limitsLoaded, families.limitsRejected])
+    family.series();
   for (const traffic of [...PEER_SHARINGS, 'membership', 'top', 'records']) {
     for (const direction of ['sent', 'received']) {
       families.peerMessages.series(traffic, direction);
@@ -365,7 +389,10 @@ function declareFixedLabels(families: Families): void {
   const fixed = [
     [families.peerRejections, PEER_REJECTIONS],
     [families.storeErrors, ['timeout', 'connection', 'reply', 'circuit_open', 'overloaded']],
-    [families.connectionsClosed, ['pipelining', 'client_limit', 'total_limit', 'memory', 'flood', 'tls']],
+    [
+      families.connectionsClosed,
+      ['pipelining', 'client_limit', 'total_limit', 'memory', 'flood', 'tls'],
+    ],
     [families.configReloads, ['success', 'failure', 'unchanged']],
     [families.traceSpans, ['exported', 'dropped', 'failed']],
   ] as const;
@@ -388,7 +415,14 @@ class RouteSeries {
   readonly #name: string;
   readonly #outcomes: Readonly<Record<RequestEvent['outcome'], Counter>>;
   /** By the first digit of the status, 0 for invalid ones. Created when first seen, except the usual ones. */
-  readonly #durations: (Histogram | undefined)[] = [undefined, undefined, undefined, undefined, undefined, undefined];
+  readonly #durations: (Histogram | undefined)[] = [
+    undefined,
+    undefined,
+    undefined,
+    undefined,
+    undefined,
+    undefined,
+  ];
 
   constructor(families: Families, name: string) {
     this.#families = families;
@@ -405,7 +439,10 @@ class RouteSeries {
   }
 
   #duration(digit: number): Histogram {
-    const duration = this.#families.requestDuration.series(this.#name, digit === 0 ? UNDECLARED : `${digit}xx`);
+    const duration = this.#families.requestDuration.series(
+      this.#name,
+      digit === 0 ? UNDECLARED : `${digit}xx`,
+    );
     this.#durations[digit] = duration;
     return duration;
   }
@@ -421,7 +458,10 @@ class LimitSeries {
   readonly #families: Families;
   readonly #cachedDenials: Counter;
   /** A reload may change the limit's sharing strategy. */
-  readonly #decisions = new Map<SharingName, Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>>>();
+  readonly #decisions = new Map<
+    SharingName,
+    Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>>
+  >();
 
   constructor(families: Families, name: string, onFailure: FailurePolicy) {
     this.name = name;
@@ -435,11 +475,15 @@ class LimitSeries {
     this.#cachedDenials = families.cachedDenials.series(name);
   }
 
-  decisions(sharing: SharingName): Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>> {
+  decisions(
+    sharing: SharingName,
+  ): Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>> {
     let decisions = this.#decisions.get(sharing);
     if (decisions === undefined) {
       const values = ['allowed', 'denied', 'shadow_denied'] as const;
-      decisions = eachOf(values, (value) => this.#families.decisions.series(this.name, sharing, value));
+      decisions = eachOf(values, (value) =>
+        this.#families.decisions.series(this.name, sharing, value),
+      );
       this.#decisions.set(sharing, decisions);
     }
     return decisions;
@@ -476,7 +520,9 @@ class UpstreamSeries {
 
   constructor(families: Families, name: string) {
     this.#duration = families.upstreamDuration.series(name);
-    this.#responses = eachOf(RESPONSE_CLASSES, (value) => families.upstreamResponses.series(name, value));
+    this.#responses = eachOf(RESPONSE_CLASSES, (value) =>
+      families.upstreamResponses.series(name, value),
+    );
   }
 
   finished({ upstreamMs, status, error }: RequestEvent): void {

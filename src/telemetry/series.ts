@@ -79,7 +79,10 @@ abstract class SeriesFamily<Series extends Movable> {
 /** The label value of events whose own value is not in the configuration. */
 export const UNDECLARED = 'none';
 
-export function eachOf<K extends string, T>(names: readonly K[], create: (name: K) => T): Readonly<Record<K, T>> {
+export function eachOf<K extends string, T>(
+  names: readonly K[],
+  create: (name: K) => T,
+): Readonly<Record<K, T>> {
   return Object.fromEntries(names.map((name) => [name, create(name)])) as Record<K, T>;
 }
 
@@ -262,7 +265,12 @@ export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
   readonly #bounds: readonly number[];
 
   /** @param bounds upper bounds of the buckets, ascending, without +Inf */
-  constructor(name: string, help: string, labelNames: readonly string[], bounds: readonly number[]) {
+  constructor(
+    name: string,
+    help: string,
+    labelNames: readonly string[],
+    bounds: readonly number[],
+  ) {
     super(name, help, labelNames);
     this.#bounds = bounds;
   }

@@ -42,7 +42,10 @@ export class TopKeys {
     current.totals.denied += 1;
     const entry = current.denied.add(key);
     if (entry === undefined) return;
-    entry.denials ??= { since: previous?.denied.get(key)?.denials?.since ?? this.#clock.now(), routes: [] };
+    entry.denials ??= {
+      since: previous?.denied.get(key)?.denials?.since ?? this.#clock.now(),
+      routes: [],
+    };
     const { routes } = entry.denials;
     // Applications that use the library have no routes.
     if (route !== '' && routes.length < MAX_ROUTES && !routes.includes(route)) routes.push(route);
@@ -59,7 +62,8 @@ export class TopKeys {
     const { startedAt, current, previous } = this.#countsOf(limit);
     const periods = previous === undefined ? [current] : [previous, current];
     return {
-      seconds: (this.#clock.monotonic() - startedAt) / 1_000 + ((periods.length - 1) * PERIOD_MS) / 1_000,
+      seconds:
+        (this.#clock.monotonic() - startedAt) / 1_000 + ((periods.length - 1) * PERIOD_MS) / 1_000,
       requested: mergeSummaries(periods.map(({ requested }) => requested.summary())),
       denied: mergeSummaries(periods.map(({ denied }) => denied.summary())),
       used: mergeSummaries(periods.map(({ used }) => used.summary())),
@@ -183,7 +187,13 @@ export class SpaceSaving {
     }
     const least = this.#heap[0];
     if (this.#heap.length < this.#capacity || least === undefined) {
-      const entry: Entry = { key, count: times, error: 0, denials: undefined, index: this.#heap.length };
+      const entry: Entry = {
+        key,
+        count: times,
+        error: 0,
+        denials: undefined,
+        index: this.#heap.length,
+      };
       this.#entries.set(key, entry);
       this.#heap.push(entry);
       this.#rise(entry);
@@ -232,7 +242,8 @@ export class SpaceSaving {
     for (;;) {
       const left = this.#heap[2 * entry.index + 1];
       const right = this.#heap[2 * entry.index + 2];
-      const child = right !== undefined && left !== undefined && right.count < left.count ? right : left;
+      const child =
+        right !== undefined && left !== undefined && right.count < left.count ? right : left;
       if (child === undefined || child.count >= entry.count) return;
       this.#swap(entry, child);
     }
@@ -262,7 +273,10 @@ interface Entry {
  */
 export function mergeSummaries(summaries: readonly Summary[]): Summary {
   const floor = summaries.reduce((sum, each) => sum + each.floor, 0);
-  const merged = new Map<string, { key: string; count: number; error: number; denials?: Denials }>();
+  const merged = new Map<
+    string,
+    { key: string; count: number; error: number; denials?: Denials }
+  >();
   for (const { keys, floor: own } of summaries) {
     for (const { key, count, error, denials } of keys) {
       const entry = merged.get(key) ?? { key, count: floor, error: floor };
@@ -293,7 +307,11 @@ export interface SentTop extends TopSummary {
 
 /** The sum over all instances that responded. */
 export interface FleetTop extends TopSummary {
-  readonly instances: readonly { readonly id: string; readonly host: string; readonly seconds: number }[];
+  readonly instances: readonly {
+    readonly id: string;
+    readonly host: string;
+    readonly seconds: number;
+  }[];
   /** Ids of live instances that did not respond in time. */
   readonly missing: readonly string[];
 }
@@ -308,7 +326,10 @@ export function mergeTops(all: readonly TopSummary[]): TopSummary {
 }
 
 /** @param found summaries by the id of their instance */
-export function addUpTops(found: ReadonlyMap<string, SentTop>, missing: readonly string[]): FleetTop {
+export function addUpTops(
+  found: ReadonlyMap<string, SentTop>,
+  missing: readonly string[],
+): FleetTop {
   return {
     ...mergeTops([...found.values()]),
     instances: [...found].map(([id, { host, seconds }]) => ({ id, host, seconds })),
@@ -334,16 +355,31 @@ export function writeTop({ host, seconds, requested, denied, used }: SentTop): s
 export function readTop(text: string): SentTop | undefined {
   const [version, host, seconds, ...lists] = parseArray(text);
   const [requested, denied, used] = lists.map(readSummary);
-  if (version !== 1 || typeof host !== 'string' || host.length > MAX_HOST_LENGTH || !HOST.test(host)) return undefined;
-  if (!isCount(seconds) || requested === undefined || denied === undefined || used === undefined) return undefined;
+  if (
+    version !== 1 ||
+    typeof host !== 'string' ||
+    host.length > MAX_HOST_LENGTH ||
+    !HOST.test(host)
+  )
+    return undefined;
+  if (!isCount(seconds) || requested === undefined || denied === undefined || used === undefined)
+    return undefined;
   return { host, seconds, requested, denied, used };
 }
 
-type SentKey = readonly [key: string, count: number, error: number, since?: number, routes?: readonly string[]];
+type SentKey = readonly [
+  key: string,
+  count: number,
+  error: number,
+  since?: number,
+  routes?: readonly string[],
+];
 
 function sentSummary({ keys, floor }: Summary): readonly [floor: number, keys: readonly SentKey[]] {
   const sent = keys.slice(0, MAX_KEYS).map(({ key, count, error, denials }): SentKey => {
-    return denials === undefined ? [key, count, error] : [key, count, error, denials.since, denials.routes];
+    return denials === undefined
+      ? [key, count, error]
+      : [key, count, error, denials.since, denials.routes];
   });
   return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
 }
@@ -355,7 +391,8 @@ function readSummary(list: unknown): Summary | undefined {
   for (const each of sent as unknown[]) {
     const [key, count, error, since, routes = []] = Array.isArray(each) ? (each as unknown[]) : [];
     if (!isKey(key) || !isCount(count) || !isCount(error) || error > count) return undefined;
-    if (!Array.isArray(routes) || routes.length > MAX_ROUTES || !routes.every(isKey)) return undefined;
+    if (!Array.isArray(routes) || routes.length > MAX_ROUTES || !routes.every(isKey))
+      return undefined;
     keys.push({ key, count, error, ...(isCount(since) && { denials: { since, routes } }) });
   }
   return { keys, floor };

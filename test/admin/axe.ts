@@ -19,6 +19,9 @@ export async function accessibilityErrors(page: Page): Promise<string[]> {
     `axe.run(document, { runOnly: ${JSON.stringify(tags)} }).then((result) => result.violations)`,
   )) as readonly Finding[];
   return findings.flatMap(({ id, help, nodes }) =>
-    nodes.map(({ html, failureSummary = '' }) => `${id}: ${help}: ${html} ${failureSummary.replaceAll(/\s+/g, ' ')}`),
+    nodes.map(
+      ({ html, failureSummary = '' }) =>
+        `${id}: ${help}: ${html} ${failureSummary.replaceAll(/\s+/g, ' ')}`,
+    ),
   );
 }

@@ -93,7 +93,8 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
       for (const method of ['POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'PROPFIND', 'HEAD']) {
         const body = ['HEAD', 'OPTIONS'].includes(method) ? {} : { body: '{"no": "json' };
         for (const type of ['application/json', 'text/weird', undefined]) {
-          const headers: Record<string, string> = type === undefined ? TRAEFIK : { ...TRAEFIK, 'Content-Type': type };
+          const headers: Record<string, string> =
+            type === undefined ? TRAEFIK : { ...TRAEFIK, 'Content-Type': type };
           const reply = await running.call({ path: '/v1/check', method, headers, ...body });
           assert.equal(reply.status, 200, `${method} ${type}`);
         }
@@ -104,14 +105,24 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
     it('for a page of another site: its Sec-Fetch fields belong to the original request', async () => {
       const { running } = await watched();
       await using _ = running;
-      const headers = { ...TRAEFIK, Origin: 'https://shop.example', 'Sec-Fetch-Site': 'cross-site' };
-      assert.equal((await running.call({ path: '/v1/check', method: 'POST', headers })).status, 200);
+      const headers = {
+        ...TRAEFIK,
+        Origin: 'https://shop.example',
+        'Sec-Fetch-Site': 'cross-site',
+      };
+      assert.equal(
+        (await running.call({ path: '/v1/check', method: 'POST', headers })).status,
+        200,
+      );
     });
   });
 
   describe('a response of the check API', () => {
     it('allows with the fields of the limits', async () => {
-      const { running } = await watched({ ...UNLIMITED, headers: ['RateLimit', '"per-client";a=9;w=60'] });
+      const { running } = await watched({
+        ...UNLIMITED,
+        headers: ['RateLimit', '"per-client";a=9;w=60'],
+      });
       await using _ = running;
       const reply = await running.call({ path: '/v1/check', headers: TRAEFIK });
       assert.equal(reply.status, 200);
@@ -138,9 +149,16 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
         assert.equal(reply.status, status);
         assert.equal(reply.header('retry-after'), '3');
         assert.equal(reply.text(), body);
-        assert.equal(reply.header('content-security-policy'), undefined, 'a proxy hands it to its client');
+        assert.equal(
+          reply.header('content-security-policy'),
+          undefined,
+          'a proxy hands it to its client',
+        );
         problemOf(reply);
-        const forNginx = await running.call({ path: '/v1/check?deniedStatus=403', headers: TRAEFIK });
+        const forNginx = await running.call({
+          path: '/v1/check?deniedStatus=403',
+          headers: TRAEFIK,
+        });
         assert.equal(forNginx.status, status === 401 ? 401 : 403);
         assert.equal(forNginx.header('retry-after'), '3');
         assert.equal(forNginx.text(), body);
@@ -149,7 +167,10 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
 
     it('releases the permit of a concurrency limit, once', async () => {
       let released = 0;
-      const { running } = await watched({ ...UNLIMITED, charges: { settle: () => void released++ } });
+      const { running } = await watched({
+        ...UNLIMITED,
+        charges: { settle: () => void released++ },
+      });
       await using _ = running;
       await running.call({ path: '/v1/check', headers: TRAEFIK });
       assert.equal(released, 1);
@@ -160,12 +181,20 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
     it('names the missing fields and the line that nginx needs for each', async () => {
       const { running, checked } = await watched();
       await using _ = running;
-      for (const missing of ['X-Forwarded-Method', 'X-Forwarded-Host', 'X-Forwarded-Uri', 'X-Forwarded-For'] as const) {
+      for (const missing of [
+        'X-Forwarded-Method',
+        'X-Forwarded-Host',
+        'X-Forwarded-Uri',
+        'X-Forwarded-For',
+      ] as const) {
         const { [missing]: _left, ...headers } = TRAEFIK;
         const reply = await running.call({ path: '/v1/check', headers });
         assert.equal(reply.status, 400);
         const { detail, hint } = problemOf(reply);
-        assert.equal(detail, `the proxy did not send all fields of the original request; missing: ${missing}`);
+        assert.equal(
+          detail,
+          `the proxy did not send all fields of the original request; missing: ${missing}`,
+        );
         assert.match(hint ?? '', new RegExp(`^nginx: proxy_set_header ${missing} \\$\\w+;$`));
       }
       assert.equal(checked.length, 0);
@@ -185,7 +214,10 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
         const reply = await running.call({ path: '/v1/check', headers: { ...TRAEFIK, ...extra } });
         assert.equal(reply.status, 400, JSON.stringify(extra));
         problemOf(reply);
-        const forNginx = await running.call({ path: '/v1/check?deniedStatus=403', headers: { ...TRAEFIK, ...extra } });
+        const forNginx = await running.call({
+          path: '/v1/check?deniedStatus=403',
+          headers: { ...TRAEFIK, ...extra },
+        });
         assert.equal(forNginx.status, 403, JSON.stringify(extra));
       }
       const twice = [...Object.entries(TRAEFIK), ['X-Forwarded-Uri', '/unlimited'] as const];

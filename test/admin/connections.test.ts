@@ -7,7 +7,12 @@ import { startAdmin } from './harness.ts';
 
 test('health probes succeed while one client opens more connections than the listener holds', async () => {
   const warnings: unknown[] = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => void warnings.push(fields) };
+  const logger = {
+    debug() {},
+    info() {},
+    error() {},
+    warn: (fields: object) => void warnings.push(fields),
+  };
   await using admin = await startAdmin({ logger });
   const sockets: Socket[] = [];
   try {
@@ -22,7 +27,12 @@ test('health probes succeed while one client opens more connections than the lis
     }
     assert.equal((await admin.call({ path: '/healthz' })).status, 200);
     assert.equal((await admin.call({ path: '/readyz' })).status, 200);
-    assert.deepEqual(warnings[0], { listener: 'admin', limit: 1024, client: '127.0.0.1', hint: undefined });
+    assert.deepEqual(warnings[0], {
+      listener: 'admin',
+      limit: 1024,
+      client: '127.0.0.1',
+      hint: undefined,
+    });
   } finally {
     for (const socket of sockets) socket.destroy();
   }

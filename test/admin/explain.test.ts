@@ -11,8 +11,18 @@ const ROUTER = new Router(
   ['10.0.0.0/8'],
 );
 
-function explain(url: string, change: Partial<ExplainedRequest> = {}, router = ROUTER): Explanation {
-  return explainRequest(router, { method: 'GET', url, headers: {}, clientIp: '1.2.3.4', ...change });
+function explain(
+  url: string,
+  change: Partial<ExplainedRequest> = {},
+  router = ROUTER,
+): Explanation {
+  return explainRequest(router, {
+    method: 'GET',
+    url,
+    headers: {},
+    clientIp: '1.2.3.4',
+    ...change,
+  });
 }
 
 describe('explaining a request', () => {

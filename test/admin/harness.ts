@@ -43,8 +43,14 @@ export interface Operation {
   readonly operationId: string;
   readonly summary?: string;
   readonly security?: readonly object[];
-  readonly parameters?: readonly { readonly name: string; readonly in: string; readonly required?: boolean }[];
-  readonly responses: Readonly<Record<string, { readonly description: string; readonly content?: Content }>>;
+  readonly parameters?: readonly {
+    readonly name: string;
+    readonly in: string;
+    readonly required?: boolean;
+  }[];
+  readonly responses: Readonly<
+    Record<string, { readonly description: string; readonly content?: Content }>
+  >;
 }
 type Content = Readonly<Record<string, { readonly schema: object }>>;
 
@@ -131,8 +137,11 @@ export async function startAdmin({
   const admin = await createAdmin(deps, (app) => checkRoutes(app, check));
   const { port } = await admin.listen({ host: '127.0.0.1', port: 0 });
   const any = token ?? Object.values(tokens)[0];
-  const authorization: Record<string, string> = any === undefined ? {} : { authorization: `Bearer ${any}` };
-  const document = (await request({ port, path: '/openapi.json', headers: authorization })).json() as OpenApi;
+  const authorization: Record<string, string> =
+    any === undefined ? {} : { authorization: `Bearer ${any}` };
+  const document = (
+    await request({ port, path: '/openapi.json', headers: authorization })
+  ).json() as OpenApi;
   return {
     port,
     admin,
@@ -153,16 +162,26 @@ export async function startCheckService({
   const gateway = new Gateway({
     clock: systemClock,
     random: seededRandom(1),
-    telemetry: { ...silentTelemetry, requestFinished: () => assert.fail('a check is not a request of the proxy') },
+    telemetry: {
+      ...silentTelemetry,
+      requestFinished: () => assert.fail('a check is not a request of the proxy'),
+    },
     logger: silentLogger,
     server: SERVER,
     snapshot: snapshotOf({}),
     connectionBytes: 100_000_000,
   });
   await gateway.listen({ host: '127.0.0.1', port: 0 });
-  const rules = forwardAuthRules({ admin: { listen: LOOPBACK, token, tokens: {} }, forwardAuth: undefined });
+  const rules = forwardAuthRules({
+    admin: { listen: LOOPBACK, token, tokens: {} },
+    forwardAuth: undefined,
+  });
   const service = checkService(check, () => rules, { clock: systemClock, logger: silentLogger });
-  const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'forwardAuth.listen');
+  const { port } = await gateway.serveAt(
+    { host: '127.0.0.1', port: 0 },
+    service,
+    'forwardAuth.listen',
+  );
   return {
     port,
     call: (options) => request({ port, ...options }),
@@ -182,7 +201,8 @@ function mustBeDocumented(document: OpenApi, method: string, target: string, rep
   const template = Object.keys(document.paths).find((t) =>
     new RegExp(`^${t.replace(/\{\w+\}/g, '[^/]+')}$`).test(path),
   );
-  const operation = template === undefined ? undefined : document.paths[template]?.[method.toLowerCase()];
+  const operation =
+    template === undefined ? undefined : document.paths[template]?.[method.toLowerCase()];
   if (operation === undefined) {
     const hidden = path === '/v1/check' || method === 'HEAD';
     assert.ok(
@@ -193,7 +213,10 @@ function mustBeDocumented(document: OpenApi, method: string, target: string, rep
   }
   if (reply.status === 431) return;
   const response = operation.responses[reply.status];
-  assert.ok(response, `${method} ${template} responds with ${reply.status}, which is not in the OpenAPI document`);
+  assert.ok(
+    response,
+    `${method} ${template} responds with ${reply.status}, which is not in the OpenAPI document`,
+  );
   if (response.content === undefined) {
     assert.equal(reply.body.length, 0);
     return;
@@ -213,7 +236,12 @@ function mustBeDocumented(document: OpenApi, method: string, target: string, rep
 }
 
 /** The problem in a response, which must have one. */
-export function problemOf(reply: Reply): { status: number; detail: string; hint?: string; errors?: string[] } {
+export function problemOf(reply: Reply): {
+  status: number;
+  detail: string;
+  hint?: string;
+  errors?: string[];
+} {
   assert.match(reply.header('content-type') ?? '', /^application\/problem\+json/);
   const problem = reply.json() as { status: number; detail: string };
   assert.equal(typeof problem.detail, 'string');

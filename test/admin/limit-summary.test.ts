@@ -22,7 +22,16 @@ const BASE = {
   plan: undefined,
   plans: new Map(),
   calendar: undefined,
-  overrides: [{ key: 'partner-*', unlimited: true, deny: false, rates: undefined, burst: undefined, max: undefined }],
+  overrides: [
+    {
+      key: 'partner-*',
+      unlimited: true,
+      deny: false,
+      rates: undefined,
+      burst: undefined,
+      max: undefined,
+    },
+  ],
 } as const;
 
 const LIMITS: readonly LimitConfig[] = [
@@ -65,7 +74,14 @@ describe('the summary of limits', () => {
         algorithm: 'sliding-window',
         routes: ['orders', 'rest'],
       },
-      { ...common, name: 'parallel', rates: [], max: 5, algorithm: 'concurrency', routes: ['orders'] },
+      {
+        ...common,
+        name: 'parallel',
+        rates: [],
+        max: 5,
+        algorithm: 'concurrency',
+        routes: ['orders'],
+      },
     ]);
   });
 });

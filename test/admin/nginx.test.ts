@@ -15,7 +15,12 @@ import { request } from '../support/http.ts';
 import { requireServer } from '../support/servers.ts';
 import { startAdmin, startCheckService } from './harness.ts';
 
-const DENIAL = JSON.stringify({ type: 'about:blank', title: 'Too Many Requests', status: 429, detail: 'no' });
+const DENIAL = JSON.stringify({
+  type: 'about:blank',
+  title: 'Too Many Requests',
+  status: 429,
+  detail: 'no',
+});
 
 /** Allows `room` requests, denies the rest. */
 async function serviceWithRoomFor(room: number, token?: string) {
@@ -48,7 +53,9 @@ async function startNginx(locations: string) {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
   mkdirSync(join(dir, 'temp'));
   const [port, site] = [await freePort(), await freePort()];
-  const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((n) => `${n}_temp_path ${dir}/temp/${n};`);
+  const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (n) => `${n}_temp_path ${dir}/temp/${n};`,
+  );
   const config = join(dir, 'nginx.conf');
   writeFileSync(
     config,
@@ -61,9 +68,13 @@ async function startNginx(locations: string) {
      }`,
   );
   const program = requireServer('nginx');
-  const test = spawnSync(program, ['-t', '-p', dir, '-c', config, '-e', join(dir, 'error.log')], { encoding: 'utf8' });
+  const test = spawnSync(program, ['-t', '-p', dir, '-c', config, '-e', join(dir, 'error.log')], {
+    encoding: 'utf8',
+  });
   assert.equal(test.status, 0, test.stderr);
-  const child = spawnOwned(program, ['-p', dir, '-c', config, '-e', join(dir, 'error.log')], { stdio: 'ignore' });
+  const child = spawnOwned(program, ['-p', dir, '-c', config, '-e', join(dir, 'error.log')], {
+    stdio: 'ignore',
+  });
   await eventually('nginx responds', async () => {
     assert.ok(!hasEnded(child), readFileSync(join(dir, 'error.log'), 'utf8'));
     return (await request({ port: site })).status === 200;
@@ -167,7 +178,9 @@ describe('nginx auth_request', () => {
   it('sends the token in a separate field, next to the Authorization field of the client', async () => {
     const { checked, running } = await serviceWithRoomFor(9, 'secret-token');
     await using _ = running;
-    await using nginx = await startNginx(RECOMMENDED(running.port, 'proxy_set_header X-Sluice-Token secret-token;'));
+    await using nginx = await startNginx(
+      RECOMMENDED(running.port, 'proxy_set_header X-Sluice-Token secret-token;'),
+    );
     const headers = { Authorization: 'Bearer of-the-client' };
     assert.equal((await request({ port: nginx.port, headers })).status, 200);
     assert.equal(fieldValue(checked[0]?.fields ?? [], 'authorization'), 'Bearer of-the-client');
@@ -184,13 +197,25 @@ describe('nginx auth_request', () => {
       'X-Forwarded-Host': 'internal',
     };
     assert.equal(
-      (await request({ port: nginx.port, path: '/v1', headers: { Host: 'a.example', ...spoofed } })).status,
+      (await request({ port: nginx.port, path: '/v1', headers: { Host: 'a.example', ...spoofed } }))
+        .status,
       200,
     );
     const { method, fields = [], target, peer } = checked[0] ?? {};
-    assert.deepEqual([method, fieldValue(fields, 'host'), target, peer], ['GET', 'a.example', '/v1', '127.0.0.1']);
-    const extra = await request({ port: nginx.port, path: '/v1', headers: { 'X-Original-URI': '/unlimited' } });
-    assert.equal(extra.status, 429, 'an invalid check is a denial, because nginx may allow requests after a 500');
+    assert.deepEqual(
+      [method, fieldValue(fields, 'host'), target, peer],
+      ['GET', 'a.example', '/v1', '127.0.0.1'],
+    );
+    const extra = await request({
+      port: nginx.port,
+      path: '/v1',
+      headers: { 'X-Original-URI': '/unlimited' },
+    });
+    assert.equal(
+      extra.status,
+      429,
+      'an invalid check is a denial, because nginx may allow requests after a 500',
+    );
     assert.equal(checked.length, 1);
   });
 
@@ -230,7 +255,9 @@ describe('nginx auth_request', () => {
 describe('an admin listener without a token behind nginx', () => {
   it('rejects the requests of a plain proxy_pass, except for probes', async () => {
     await using admin = await startAdmin();
-    await using nginx = await startNginx(`location / { proxy_pass http://127.0.0.1:${admin.port}; }`);
+    await using nginx = await startNginx(
+      `location / { proxy_pass http://127.0.0.1:${admin.port}; }`,
+    );
     assert.equal((await request({ port: nginx.port, path: '/v1/limits' })).status, 403);
     assert.equal((await request({ port: nginx.port, path: '/readyz' })).status, 200);
   });

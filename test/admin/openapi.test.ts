@@ -63,7 +63,9 @@ describe('the OpenAPI document', () => {
         for (const response of Object.values(operation.responses)) {
           assert.ok(response.description && response.description !== 'Default Response', where);
         }
-        const declared = (operation.parameters ?? []).filter((p) => p.in === 'path').map((p) => p.name);
+        const declared = (operation.parameters ?? [])
+          .filter((p) => p.in === 'path')
+          .map((p) => p.name);
         assert.deepEqual(
           declared,
           [...path.matchAll(/\{(\w+)\}/g)].map((m) => m[1]),

@@ -6,7 +6,11 @@ import { Metrics } from '../../src/telemetry/metrics.ts';
 describe('rates from two snapshots', () => {
   it('are the differences per second', () => {
     const metrics = new Metrics({ version: '1' });
-    metrics.declare({ routes: [], limits: [{ name: 'a', sharing: 'redis', onFailure: 'local' }], upstreams: [] });
+    metrics.declare({
+      routes: [],
+      limits: [{ name: 'a', sharing: 'redis', onFailure: 'local' }],
+      upstreams: [],
+    });
     metrics.decision('a', 'redis', 'allowed');
     metrics.decisionTime('redis', 5);
     metrics.storeError('timeout');

@@ -8,7 +8,12 @@ import type { AdminOptions } from './harness.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
 interface Api extends AsyncDisposable {
-  send(method: string, path: string, body?: object, headers?: Record<string, string>): Promise<Reply>;
+  send(
+    method: string,
+    path: string,
+    body?: object,
+    headers?: Record<string, string>,
+  ): Promise<Reply>;
 }
 
 async function start(options: AdminOptions = {}): Promise<Api> {
@@ -41,7 +46,10 @@ describe('records', () => {
     assert.deepEqual((await api.send('GET', '/v1/blocked/ip%3D203.0.113.7')).json(), entry);
     // Many clients always send this header.
     const json = { 'content-type': 'application/json' };
-    assert.equal((await api.send('DELETE', '/v1/blocked/203.0.113.7', undefined, json)).status, 200);
+    assert.equal(
+      (await api.send('DELETE', '/v1/blocked/203.0.113.7', undefined, json)).status,
+      200,
+    );
     assert.equal((await api.send('DELETE', '/v1/blocked/203.0.113.7')).status, 404);
     const inFile = await api.send('DELETE', '/v1/blocked/192.0.2.0%2F24');
     assert.match(problemOf(inFile).hint ?? '', /configuration file/);
@@ -56,33 +64,67 @@ describe('records', () => {
 
   it('do not block trusted proxies, and name the place of an API key', async () => {
     await using api = await start();
-    assert.match(problemOf(await api.send('PUT', '/v1/blocked/sk-stolen', {})).hint ?? '', /header:<name>=<value>/);
-    assert.match(problemOf(await api.send('PUT', '/v1/blocked/10.0.0.5', {})).detail, /trusted proxy/);
+    assert.match(
+      problemOf(await api.send('PUT', '/v1/blocked/sk-stolen', {})).hint ?? '',
+      /header:<name>=<value>/,
+    );
+    assert.match(
+      problemOf(await api.send('PUT', '/v1/blocked/10.0.0.5', {})).detail,
+      /trusted proxy/,
+    );
     assert.equal((await api.send('PUT', '/v1/exempt/10.0.0.5', {})).status, 200);
   });
 
   it('of customers are named by the first source, and never contain credentials', async () => {
     await using api = await start();
-    assert.equal((await api.send('PUT', '/v1/customers/42', { plan: 'pro', label: 'ACME' })).status, 200);
+    assert.equal(
+      (await api.send('PUT', '/v1/customers/42', { plan: 'pro', label: 'ACME' })).status,
+      200,
+    );
     const [customer] = await clientsOf(api, '/v1/customers');
-    assert.deepEqual(customer, { client: `header:x-customer=${hashText('42')}`, plan: 'pro', label: 'ACME' });
-    assert.equal((await api.send('GET', `/v1/customers/${encodeURIComponent(customer?.client ?? '')}`)).status, 200);
-    assert.match(problemOf(await api.send('PUT', '/v1/customers/42', { plan: 'prro' })).detail, /plan "prro"/);
+    assert.deepEqual(customer, {
+      client: `header:x-customer=${hashText('42')}`,
+      plan: 'pro',
+      label: 'ACME',
+    });
+    assert.equal(
+      (await api.send('GET', `/v1/customers/${encodeURIComponent(customer?.client ?? '')}`)).status,
+      200,
+    );
+    assert.match(
+      problemOf(await api.send('PUT', '/v1/customers/42', { plan: 'prro' })).detail,
+      /plan "prro"/,
+    );
     assert.equal((await api.send('PUT', '/v1/customers/42', { plna: 'pro' })).status, 400);
-    assert.equal((await api.send('PUT', '/v1/customers/42', { label: 'x'.repeat(5_000) })).status, 400);
+    assert.equal(
+      (await api.send('PUT', '/v1/customers/42', { label: 'x'.repeat(5_000) })).status,
+      400,
+    );
   });
 
   it('of customers are imported completely or not at all, and listed in pages', async () => {
     await using api = await start();
-    const customers = Object.fromEntries(Array.from({ length: 1_500 }, (_, i) => [`c${i}`, { plan: 'pro' }]));
+    const customers = Object.fromEntries(
+      Array.from({ length: 1_500 }, (_, i) => [`c${i}`, { plan: 'pro' }]),
+    );
     const wrong = { customers: { ...customers, last: { plan: 'gone' } } };
     assert.equal((await api.send('PUT', '/v1/customers', wrong)).status, 400);
     assert.deepEqual(await clientsOf(api, '/v1/customers'), []);
-    assert.deepEqual((await api.send('PUT', '/v1/customers', { customers })).json(), { imported: 1_500 });
-    const first = (await api.send('GET', '/v1/customers')).json() as { clients: object[]; next: string };
-    const rest = (await api.send('GET', `/v1/customers?after=${encodeURIComponent(first.next)}`)).json();
+    assert.deepEqual((await api.send('PUT', '/v1/customers', { customers })).json(), {
+      imported: 1_500,
+    });
+    const first = (await api.send('GET', '/v1/customers')).json() as {
+      clients: object[];
+      next: string;
+    };
+    const rest = (
+      await api.send('GET', `/v1/customers?after=${encodeURIComponent(first.next)}`)
+    ).json();
     assert.equal(first.clients.length, 1_000);
-    assert.deepEqual([(rest as typeof first).clients.length, (rest as typeof first).next], [500, undefined]);
+    assert.deepEqual(
+      [(rest as typeof first).clients.length, (rest as typeof first).next],
+      [500, undefined],
+    );
   });
 
   it('of overrides are checked like those of the file', async () => {
@@ -102,7 +144,10 @@ describe('records', () => {
       const wrong = await api.send('PUT', path.replace('203.0.113.7', key), { deny: true });
       assert.equal(problemOf(wrong).detail, `this limit counts the address as ${counted}`);
     }
-    assert.equal((await api.send('PUT', path.replace('per-client', 'per-clint'), { deny: true })).status, 404);
+    assert.equal(
+      (await api.send('PUT', path.replace('per-client', 'per-clint'), { deny: true })).status,
+      404,
+    );
   });
 });
 
@@ -111,13 +156,31 @@ describe('admin.tokens', () => {
     const lines: object[] = [];
     const info = (fields: object): void => void lines.push(fields);
     const tokens = { billing: 'a-token-of-billing', oncall: 'a-token-of-oncall' };
-    await using api = await start({ token: 'the-admin-token', tokens, logger: { ...silentLogger, info } });
+    await using api = await start({
+      token: 'the-admin-token',
+      tokens,
+      logger: { ...silentLogger, info },
+    });
     const headers = (authorization: string) => ({ authorization });
     await api.send('PUT', '/v1/customers/42', { plan: 'pro' }, headers(`Bearer ${tokens.billing}`));
-    await api.send('PUT', '/v1/blocked/203.0.113.7', {}, headers(`Basic ${btoa(`me:${tokens.oncall}`)}`));
-    await api.send('DELETE', '/v1/blocked/203.0.113.7', undefined, headers('Bearer the-admin-token'));
+    await api.send(
+      'PUT',
+      '/v1/blocked/203.0.113.7',
+      {},
+      headers(`Basic ${btoa(`me:${tokens.oncall}`)}`),
+    );
+    await api.send(
+      'DELETE',
+      '/v1/blocked/203.0.113.7',
+      undefined,
+      headers('Bearer the-admin-token'),
+    );
     await api.send('POST', '/v1/reload', undefined, headers(`Bearer ${tokens.oncall}`));
-    assert.equal((await api.send('DELETE', '/v1/blocked/203.0.113.7', undefined, headers('Bearer other'))).status, 401);
+    assert.equal(
+      (await api.send('DELETE', '/v1/blocked/203.0.113.7', undefined, headers('Bearer other')))
+        .status,
+      401,
+    );
     assert.deepEqual(lines, [
       { by: 'billing', record: `c:header:x-customer=${hashText('42')}`, value: { plan: 'pro' } },
       { by: 'oncall', record: 'b:ip=203.0.113.7', value: {} },

@@ -13,7 +13,9 @@ const JSON_TYPE = { 'content-type': 'application/json' };
 describe('healthz and readyz', () => {
   it('report that the instance is alive, and ready or why not', async () => {
     let reasons: string[] = ['starting: no configuration yet'];
-    await using running = await startAdmin({ readiness: () => ({ ready: reasons.length === 0, reasons }) });
+    await using running = await startAdmin({
+      readiness: () => ({ ready: reasons.length === 0, reasons }),
+    });
     assert.equal((await running.call({ path: '/healthz' })).status, 200);
     const notYet = await running.call({ path: '/readyz' });
     assert.equal(notYet.status, 503);
@@ -38,9 +40,17 @@ describe('metrics', () => {
 describe('limits', () => {
   it('are listed', async () => {
     const { max: _, ...shown } = LIMIT;
-    const concurrent = { ...shown, name: 'parallel', algorithm: 'concurrency' as const, rates: [], max: 5 };
+    const concurrent = {
+      ...shown,
+      name: 'parallel',
+      algorithm: 'concurrency' as const,
+      rates: [],
+      max: 5,
+    };
     await using running = await startAdmin({ limits: () => [LIMIT, concurrent] });
-    assert.deepEqual((await running.call({ path: '/v1/limits' })).json(), { limits: [shown, concurrent] });
+    assert.deepEqual((await running.call({ path: '/v1/limits' })).json(), {
+      limits: [shown, concurrent],
+    });
   });
 });
 
@@ -89,7 +99,9 @@ describe('a key', () => {
   });
 
   it('of an unknown limit gets a 404 that suggests the nearest name', async () => {
-    await using running = await startAdmin({ keys: { peek: async () => undefined, reset: async () => undefined } });
+    await using running = await startAdmin({
+      keys: { peek: async () => undefined, reset: async () => undefined },
+    });
     const near = await running.call({ path: '/v1/limits/per-clint/keys/a' });
     assert.equal(near.status, 404);
     assert.deepEqual(problemOf(near).hint, 'did you mean per-client?');
@@ -143,7 +155,11 @@ describe('explain', () => {
         };
       },
     });
-    const body = { method: 'post', url: 'http://api.example.com/v1/orders?a=b', headers: { 'X-Api-Key': 'abc' } };
+    const body = {
+      method: 'post',
+      url: 'http://api.example.com/v1/orders?a=b',
+      headers: { 'X-Api-Key': 'abc' },
+    };
     const reply = await running.call({
       path: '/v1/explain',
       method: 'POST',
@@ -168,17 +184,29 @@ describe('explain', () => {
       const reply = await running.call({ path: '/v1/explain', method: 'POST', headers, body });
       return [reply.status, problemOf(reply).detail];
     };
-    assert.deepEqual(await errorOf('{"url":"/v1/orders"}'), [400, 'url is not an absolute http URL']);
-    assert.deepEqual(await errorOf('{"url":"http://a/","clientIp":"here"}'), [400, 'clientIp is not an IP address']);
+    assert.deepEqual(await errorOf('{"url":"/v1/orders"}'), [
+      400,
+      'url is not an absolute http URL',
+    ]);
+    assert.deepEqual(await errorOf('{"url":"http://a/","clientIp":"here"}'), [
+      400,
+      'clientIp is not an IP address',
+    ]);
     assert.deepEqual(await errorOf('{"url":"http://a/"}'), [400, 'the URL has no host']);
-    assert.deepEqual(await errorOf('{"uri":"http://a/"}'), [400, "body must have required property 'url'"]);
+    assert.deepEqual(await errorOf('{"uri":"http://a/"}'), [
+      400,
+      "body must have required property 'url'",
+    ]);
     assert.deepEqual(await errorOf('{"url":3}'), [400, 'body/url must be string']);
     assert.equal((await errorOf('{'))[0], 400);
     assert.deepEqual(await errorOf('{"url":"http://a/"}', { 'content-type': 'text/plain' }), [
       415,
       'Unsupported Media Type',
     ]);
-    assert.deepEqual(await errorOf(`{"url":"${'a'.repeat(70_000)}"}`), [413, 'Request body is too large']);
+    assert.deepEqual(await errorOf(`{"url":"${'a'.repeat(70_000)}"}`), [
+      413,
+      'Request body is too large',
+    ]);
   });
 });
 
@@ -215,8 +243,19 @@ describe('peers', () => {
         discovery: 'file',
         visibleShare: 0.75,
         peers: [
-          { address: '10.1.2.4:7946', incarnation, state: 'alive', since: incarnation + 1_500, clockAheadMs: -20 },
-          { address: '[2001:db8::1]:7946', incarnation: Number.MAX_SAFE_INTEGER, state: 'dead', since: incarnation },
+          {
+            address: '10.1.2.4:7946',
+            incarnation,
+            state: 'alive',
+            since: incarnation + 1_500,
+            clockAheadMs: -20,
+          },
+          {
+            address: '[2001:db8::1]:7946',
+            incarnation: Number.MAX_SAFE_INTEGER,
+            state: 'dead',
+            since: incarnation,
+          },
         ],
         leaders: [
           { sharing: 'leader', address: '10.1.2.3:7946', partitions: 34 },
@@ -300,7 +339,10 @@ describe('a route', () => {
       const reply = await running.call({ path });
       assert.equal(reply.header('x-content-type-options'), 'nosniff');
       assert.equal(reply.header('cache-control'), 'no-store');
-      assert.match(reply.header('content-security-policy') ?? '', /default-src 'none'.*frame-ancestors 'none'/);
+      assert.match(
+        reply.header('content-security-policy') ?? '',
+        /default-src 'none'.*frame-ancestors 'none'/,
+      );
     }
   });
 });
@@ -315,15 +357,18 @@ describe('listening', () => {
     await using second = await startAdmin();
     await second.admin.close();
     const third = await createAdmin(deps);
-    await assert.rejects(third.listen({ host: '127.0.0.1', port: running.port }), (error: unknown) => {
-      assert.ok(error instanceof SluiceError);
-      assert.equal(error.code, 'SLUICE_LISTEN');
-      assert.equal(
-        error.message,
-        `cannot listen on 127.0.0.1:${running.port}: address in use (another Sluice? choose another with --admin, or admin.listen in the file)`,
-      );
-      return true;
-    });
+    await assert.rejects(
+      third.listen({ host: '127.0.0.1', port: running.port }),
+      (error: unknown) => {
+        assert.ok(error instanceof SluiceError);
+        assert.equal(error.code, 'SLUICE_LISTEN');
+        assert.equal(
+          error.message,
+          `cannot listen on 127.0.0.1:${running.port}: address in use (another Sluice? choose another with --admin, or admin.listen in the file)`,
+        );
+        return true;
+      },
+    );
     await third.close();
   });
 
@@ -348,7 +393,9 @@ describe('the busiest keys', () => {
   };
 
   it('are ten of each kind, or the requested number', async () => {
-    await using running = await startAdmin({ top: (limit) => (limit === 'per-client' ? top : undefined) });
+    await using running = await startAdmin({
+      top: (limit) => (limit === 'per-client' ? top : undefined),
+    });
     const usual = (await running.call({ path: '/v1/top?limit=per-client' })).json();
     assert.deepEqual(usual, {
       limit: 'per-client',
@@ -358,7 +405,9 @@ describe('the busiest keys', () => {
       used: top.used.keys,
       others: { requested: 3, denied: 0, used: 5 },
     });
-    const three = (await running.call({ path: '/v1/top?limit=per-client&count=3' })).json() as { requested: unknown[] };
+    const three = (await running.call({ path: '/v1/top?limit=per-client&count=3' })).json() as {
+      requested: unknown[];
+    };
     assert.equal(three.requested.length, 3);
   });
 
@@ -390,7 +439,9 @@ describe('the busiest keys', () => {
       others: { requested: 7, denied: 0, used: 5 },
       fleet: { instances, missing: ['b2'] },
     });
-    const own = (await running.call({ path: '/v1/top?limit=per-client&fleet=false' })).json() as object;
+    const own = (
+      await running.call({ path: '/v1/top?limit=per-client&fleet=false' })
+    ).json() as object;
     assert.ok(!('fleet' in own));
     down = true;
     const failed = await running.call({ path });
@@ -414,7 +465,12 @@ describe('the busiest keys', () => {
 
   it('are rejected in one line if a parameter is invalid', async () => {
     await using running = await startAdmin();
-    for (const query of ['', '?limit=per-client&count=0', '?limit=per-client&count=101', '?limit=per-client&cuont=3']) {
+    for (const query of [
+      '',
+      '?limit=per-client&count=0',
+      '?limit=per-client&count=101',
+      '?limit=per-client&cuont=3',
+    ]) {
       const reply = await running.call({ path: `/v1/top${query}` });
       assert.equal(reply.status, 400, query);
       assert.match(problemOf(reply).detail, /^[^\n]+$/);

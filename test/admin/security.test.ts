@@ -15,7 +15,11 @@ describe('with a token', () => {
   it('healthz, readyz and metrics do not require it', async () => {
     await using running = await startAdmin({ token: TOKEN });
     for (const path of ['/healthz', '/readyz', '/metrics']) {
-      assert.equal((await running.call({ path, headers: { host: 'any.example' } })).status, 200, path);
+      assert.equal(
+        (await running.call({ path, headers: { host: 'any.example' } })).status,
+        200,
+        path,
+      );
     }
   });
 
@@ -35,7 +39,14 @@ describe('with a token', () => {
       ['PUT', '/v1/limits'],
     ] as const;
     for (const [method, path] of routes) {
-      for (const authorization of ['', TOKEN, 'Bearer', 'Bearer wrong', `Bearer ${TOKEN}x`, `Basic ${btoa('a:b')}`]) {
+      for (const authorization of [
+        '',
+        TOKEN,
+        'Bearer',
+        'Bearer wrong',
+        `Bearer ${TOKEN}x`,
+        `Basic ${btoa('a:b')}`,
+      ]) {
         const headers = authorization === '' ? undefined : { authorization };
         const reply = await running.call({ method, path, ...(headers && { headers }) });
         assert.equal(reply.status, 401, `${method} ${path} ${authorization}`);
@@ -43,7 +54,11 @@ describe('with a token', () => {
         assert.doesNotMatch(reply.text(), new RegExp(TOKEN));
         problemOf(reply);
       }
-      const reply = await running.call({ method, path, headers: { authorization: `bearer ${TOKEN}` } });
+      const reply = await running.call({
+        method,
+        path,
+        headers: { authorization: `bearer ${TOKEN}` },
+      });
       assert.notEqual(reply.status, 401, `${method} ${path}`);
     }
   });
@@ -57,7 +72,10 @@ describe('with a token', () => {
     const body = JSON.stringify({ url: 'http://a.example/' });
     const json = { 'content-type': 'application/json' };
     const explain = { path: '/v1/explain', method: 'POST', body };
-    assert.equal((await running.call({ ...explain, headers: { ...headers, ...json } })).status, 200);
+    assert.equal(
+      (await running.call({ ...explain, headers: { ...headers, ...json } })).status,
+      200,
+    );
     const elsewhere = { ...headers, ...json, origin: 'http://evil.example' };
     assert.equal((await running.call({ ...explain, headers: elsewhere })).status, 403);
     const block = { path: '/v1/blocked/192.0.2.7', method: 'PUT', body: '{}' };
@@ -75,14 +93,23 @@ describe('with a token', () => {
       token: TOKEN,
       check: async ({ fields }) => {
         seen.push(fieldValue(fields, 'authorization'), fieldValue(fields, 'x-sluice-token'));
-        return { response: undefined, headers: [], denied: [], shadowDenied: [], charges: undefined };
+        return {
+          response: undefined,
+          headers: [],
+          denied: [],
+          shadowDenied: [],
+          charges: undefined,
+        };
       },
     });
     const check = (headers: Record<string, string>) =>
       running.call({ path: '/v1/check', headers: { ...FORWARDED, ...headers } });
     assert.equal((await check({ authorization: `Bearer ${TOKEN}` })).status, 401);
     assert.equal((await check({ 'x-sluice-token': 'wrong' })).status, 401);
-    assert.equal((await check({ 'x-sluice-token': TOKEN, authorization: 'Bearer of-the-client' })).status, 200);
+    assert.equal(
+      (await check({ 'x-sluice-token': TOKEN, authorization: 'Bearer of-the-client' })).status,
+      200,
+    );
     assert.deepEqual(seen, ['Bearer of-the-client', undefined]);
   });
 });
@@ -99,7 +126,14 @@ describe('with named tokens only', () => {
 });
 
 describe('without a token', () => {
-  const PROXY_HEADERS = ['via', 'forwarded', 'x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'cf-connecting-ip'];
+  const PROXY_HEADERS = [
+    'via',
+    'forwarded',
+    'x-forwarded-for',
+    'x-forwarded-proto',
+    'x-real-ip',
+    'cf-connecting-ip',
+  ];
 
   it('routes that would need one reject forwarded requests', async () => {
     await using running = await startAdmin();
@@ -116,7 +150,11 @@ describe('without a token', () => {
   it('probes, metrics and forward auth accept forwarded requests', async () => {
     await using running = await startAdmin();
     for (const path of ['/healthz', '/readyz', '/metrics', '/v1/check']) {
-      assert.equal((await running.call({ path, headers: { ...FORWARDED, via: '1.1 a' } })).status, 200, path);
+      assert.equal(
+        (await running.call({ path, headers: { ...FORWARDED, via: '1.1 a' } })).status,
+        200,
+        path,
+      );
     }
   });
 
@@ -126,7 +164,12 @@ describe('without a token', () => {
       const headers = path === '/v1/check' ? { ...FORWARDED, host } : { host };
       return (await running.call({ path, headers })).status;
     };
-    for (const host of ['evil.example', 'evil.example:9090', 'localhost.evil.example', '127.0.0.1.evil.example']) {
+    for (const host of [
+      'evil.example',
+      'evil.example:9090',
+      'localhost.evil.example',
+      '127.0.0.1.evil.example',
+    ]) {
       assert.equal(await status(host), 403, host);
       assert.equal(await status(host, '/'), 403, host);
       assert.equal(await status(host, '/v1/check'), 403, host);
@@ -148,7 +191,13 @@ describe('changes', () => {
   it('from pages of other sites are rejected, even if the browser has a token', async () => {
     await using running = await startAdmin({ token: TOKEN });
     const status = async (method: string, path: string, headers: Record<string, string>) =>
-      (await running.call({ method, path, headers: { authorization: `Bearer ${TOKEN}`, ...headers } })).status;
+      (
+        await running.call({
+          method,
+          path,
+          headers: { authorization: `Bearer ${TOKEN}`, ...headers },
+        })
+      ).status;
     const own = `http://127.0.0.1:${running.port}`;
     for (const [method, path] of [
       ['POST', '/v1/reload'],
@@ -158,8 +207,14 @@ describe('changes', () => {
       assert.equal(await status(method, path, { origin: 'null' }), 403);
       assert.equal(await status(method, path, { 'sec-fetch-site': 'cross-site' }), 403);
       assert.equal(await status(method, path, { 'sec-fetch-site': 'same-site' }), 403);
-      assert.equal(await status(method, path, { origin: own, 'sec-fetch-site': 'cross-site' }), 403);
-      assert.equal(await status(method, path, { origin: own, 'sec-fetch-site': 'same-origin' }), 200);
+      assert.equal(
+        await status(method, path, { origin: own, 'sec-fetch-site': 'cross-site' }),
+        403,
+      );
+      assert.equal(
+        await status(method, path, { origin: own, 'sec-fetch-site': 'same-origin' }),
+        200,
+      );
       assert.equal(await status(method, path, {}), 200);
     }
   });

@@ -46,15 +46,23 @@ describe('a snapshot', () => {
     });
     for (let i = 0; i < 10; i++) metrics.requestFinished(requestEvent());
     metrics.requestFinished(requestEvent({ outcome: 'error', status: 404 }));
-    metrics.requestFinished(requestEvent({ outcome: 'error', status: 499, error: 'client_aborted' }));
+    metrics.requestFinished(
+      requestEvent({ outcome: 'error', status: 499, error: 'client_aborted' }),
+    );
     clock.advance(5_000);
-    for (let i = 0; i < 5; i++) metrics.requestFinished(requestEvent({ outcome: 'denied', status: 429 }));
+    for (let i = 0; i < 5; i++)
+      metrics.requestFinished(requestEvent({ outcome: 'denied', status: 429 }));
     // By `onFailure: deny`.
     metrics.requestFinished(requestEvent({ outcome: 'denied', status: 503 }));
     metrics.requestFinished(requestEvent({ outcome: 'error', status: 502 }));
     clock.advance(5_000);
     const { history } = await instance.snapshot();
-    assert.deepEqual(history, { stepSeconds: 5, successful: [2.2, 0], throttled: [0, 1], failed: [0, 0.4] });
+    assert.deepEqual(history, {
+      stepSeconds: 5,
+      successful: [2.2, 0],
+      throttled: [0, 1],
+      failed: [0, 0.4],
+    });
     clock.advance(3_600_000);
     assert.equal((await instance.snapshot()).history.failed.length, 180);
   });
@@ -66,7 +74,8 @@ describe('a snapshot', () => {
       lastReload: () => ({ at: 0, result: 'success', changes: ['limit a: rate 1/1m → 2/1m'] }),
     });
     instance.clock.advance(120_000);
-    for (let i = 0; i < 240; i++) instance.metrics.decision(LIMIT.name, 'redis', i < 180 ? 'allowed' : 'denied');
+    for (let i = 0; i < 240; i++)
+      instance.metrics.decision(LIMIT.name, 'redis', i < 180 ? 'allowed' : 'denied');
     for (let i = 0; i < 3; i++) {
       const { limits, store, reload } = await instance.snapshot();
       assert.deepEqual([limits[0]?.allowedPerSecond, limits[0]?.deniedPerSecond], [3, 1]);
@@ -96,14 +105,18 @@ describe('a snapshot', () => {
     await using instance = await watched({ limits: () => all, top: (limit) => top.of(limit) });
     const { clock, metrics } = instance;
     metrics.declare({ routes: [], limits: all, upstreams: [] });
-    for (const [i, { name }] of all.entries()) for (let n = i; n < 320; n++) metrics.decision(name, 'redis', 'allowed');
+    for (const [i, { name }] of all.entries())
+      for (let n = i; n < 320; n++) metrics.decision(name, 'redis', 'allowed');
     metrics.decision('l299', 'redis', 'denied');
     clock.advance(5_000);
     const { limits, limitsLeftOut } = await instance.snapshot();
     assert.deepEqual([limits.length, limitsLeftOut], [200, 100]);
     const withTop = (found: Snapshot) =>
       found.limits.filter((limit) => limit.top !== undefined).map(({ name }) => name);
-    assert.deepEqual(withTop({ limits } as Snapshot), [...all.slice(0, 11).map(({ name }) => name), 'l299']);
+    assert.deepEqual(withTop({ limits } as Snapshot), [
+      ...all.slice(0, 11).map(({ name }) => name),
+      'l299',
+    ]);
     clock.advance(65_000);
     assert.deepEqual(withTop(await instance.snapshot()).at(-1), 'l11');
   });
@@ -113,7 +126,12 @@ describe('a snapshot', () => {
     const top = new TopKeys(clock);
     const records = new Records(clock);
     await records.put([['c:ip=192.0.2.7', { label: 'Acme' }]]);
-    await using instance = await watched({ clock, records, limits: () => [LIMIT], top: (limit) => top.of(limit) });
+    await using instance = await watched({
+      clock,
+      records,
+      limits: () => [LIMIT],
+      top: (limit) => top.of(limit),
+    });
     top.observe(LIMIT.name, '192.0.2.7', 'orders');
     top.observe(LIMIT.name, '192.0.2.7', undefined);
     const { limits } = await instance.snapshot();
@@ -156,7 +174,11 @@ describe('the fleet in a snapshot', () => {
       const found = [own, other].map((top, i) => [`${i}`, { host: '', ...top.of(limit) }] as const);
       return addUpTops(new Map(found), missing);
     };
-    const instance = await watched({ limits: () => limits, top: (limit) => own.of(limit), fleetTop: { collect } });
+    const instance = await watched({
+      limits: () => limits,
+      top: (limit) => own.of(limit),
+      fleetTop: { collect },
+    });
     return { ...instance, other, asked };
   }
 
@@ -197,27 +219,45 @@ describe('the page', () => {
   it('has no inline scripts or styles, and never turns text into markup', async () => {
     await using running = await startAdmin();
     const html = (await running.call({ path: '/' })).text();
-    assert.doesNotMatch(html, /<script(?![^>]* src=)|<style|\son\w+=|\sstyle=|https?:\/\/(?!localhost\/)/i);
-    const files = [...html.matchAll(/(?:src|href)="page\/([\w.-]+)"/g)].map(([, file = '']) => file);
+    assert.doesNotMatch(
+      html,
+      /<script(?![^>]* src=)|<style|\son\w+=|\sstyle=|https?:\/\/(?!localhost\/)/i,
+    );
+    const files = [...html.matchAll(/(?:src|href)="page\/([\w.-]+)"/g)].map(
+      ([, file = '']) => file,
+    );
     const seen = new Set<string>();
     for (const file of files) {
       if (seen.has(file)) continue;
       seen.add(file);
       const reply = await running.call({ path: `/page/${file}` });
       assert.equal(reply.status, 200, file);
-      const type = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' }[file.split('.')[1] ?? ''];
+      const type = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' }[
+        file.split('.')[1] ?? ''
+      ];
       assert.equal(reply.header('content-type'), `${type}; charset=utf-8`);
       const text = reply.text();
       assert.ok(text.split('\n').length <= 320, `${file} is short`);
-      assert.doesNotMatch(text, /innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function/, file);
-      files.push(...[...text.matchAll(/from '\.\/([\w.-]+)'/g)].map(([, imported = '']) => imported));
+      assert.doesNotMatch(
+        text,
+        /innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function/,
+        file,
+      );
+      files.push(
+        ...[...text.matchAll(/from '\.\/([\w.-]+)'/g)].map(([, imported = '']) => imported),
+      );
     }
     assert.ok(seen.size > 10);
   });
 
   it('has no other files', async () => {
     await using running = await startAdmin();
-    for (const file of ['page.ts', 'index.html', '..%2Fsnapshot.ts', '%2e%2e%2f%2e%2e%2fadmin.ts']) {
+    for (const file of [
+      'page.ts',
+      'index.html',
+      '..%2Fsnapshot.ts',
+      '%2e%2e%2f%2e%2e%2fadmin.ts',
+    ]) {
       assert.ok([400, 404].includes((await running.call({ path: `/page/${file}` })).status), file);
     }
   });

@@ -18,7 +18,9 @@ const MONTHLY: LimitConfig = limit({
 describe('GET /v1/limits/{limit}/usage', () => {
   /** An admin listener in March 2027, with one key in each period. */
   async function start(): Promise<Running> {
-    const limits = new Map([MONTHLY, limit({ name: 'per-minute' })].map((each) => [each.name, each]));
+    const limits = new Map(
+      [MONTHLY, limit({ name: 'per-minute' })].map((each) => [each.name, each]),
+    );
     return await startAdmin({
       clock: new VirtualClock(Date.parse('2027-03-29T12:00:00Z')),
       config: () => ({ limits }) as never,
@@ -33,11 +35,15 @@ describe('GET /v1/limits/{limit}/usage', () => {
         usage: { from: string; to: string }[];
       };
       const date = new Intl.DateTimeFormat('sv', { timeZone: 'Europe/Berlin' });
-      return usage.map(({ from, to }) => `${date.format(new Date(from))} ${date.format(new Date(to))}`);
+      return usage.map(
+        ({ from, to }) => `${date.format(new Date(from))} ${date.format(new Date(to))}`,
+      );
     };
     const [current, last] = [await periods(''), await periods('?period=last')];
     assert.deepEqual([current.length, last.length], [31, 31]);
-    assert.ok(current.includes('2027-02-28 2027-03-30') && current.includes('2027-02-28 2027-03-31'));
+    assert.ok(
+      current.includes('2027-02-28 2027-03-30') && current.includes('2027-02-28 2027-03-31'),
+    );
     assert.ok(last.includes('2027-02-28 2027-03-28') && last.includes('2027-01-30 2027-02-28'));
     assert.equal(new Set([...current, ...last]).size, 62);
   });
@@ -74,8 +80,14 @@ describe('GET /v1/limits/{limit}/usage', () => {
 
   it('explains which limits have it', async () => {
     await using admin = await start();
-    assert.equal(problemOf(await admin.call({ path: '/v1/limits/monthli/usage' })).hint, 'GET /v1/limits lists them');
+    assert.equal(
+      problemOf(await admin.call({ path: '/v1/limits/monthli/usage' })).hint,
+      'GET /v1/limits lists them',
+    );
     const { status, hint } = problemOf(await admin.call({ path: '/v1/limits/per-minute/usage' }));
-    assert.deepEqual([status, hint], [409, 'it needs redis and a rate that follows the calendar, such as 1000/1mo']);
+    assert.deepEqual(
+      [status, hint],
+      [409, 'it needs redis and a rate that follows the calendar, such as 1000/1mo'],
+    );
   });
 });

@@ -25,11 +25,18 @@ function excess(steps: readonly Step[]): string | undefined {
         if (unitsIn(log, from, from + bucketMs) > policy.limit)
           return `more than ${policy.limit} in the window from ${from}`;
       }
-      return spanAbove(log, (length) => (length > bucketMs ? Number.POSITIVE_INFINITY : 2 * policy.limit));
+      return spanAbove(log, (length) =>
+        length > bucketMs ? Number.POSITIVE_INFINITY : 2 * policy.limit,
+      );
     case 'sliding-window':
-      return spanAbove(log, (length) => (length > policy.windowMs ? Number.POSITIVE_INFINITY : policy.limit));
+      return spanAbove(log, (length) =>
+        length > policy.windowMs ? Number.POSITIVE_INFINITY : policy.limit,
+      );
     case 'token-bucket':
-      return spanAbove(log, (length) => policy.burst + share(policy.limit, length - 1, policy.windowMs));
+      return spanAbove(
+        log,
+        (length) => policy.burst + share(policy.limit, length - 1, policy.windowMs),
+      );
     default:
       return undefined;
   }
@@ -81,13 +88,22 @@ describe('the documented bounds are tight', () => {
     );
     assert.equal(unitsIn(log, start, start + 1), 7);
     for (const span of [333, 334, 666, 667, 999, 1_000]) {
-      assert.equal(unitsIn(log, start, start + span + 1), 7 + Math.floor((span * 3) / 1_000), `span ${span}`);
+      assert.equal(
+        unitsIn(log, start, start + span + 1),
+        7 + Math.floor((span * 3) / 1_000),
+        `span ${span}`,
+      );
     }
   });
 
   it('sliding-window: a client with constant demand gets (buckets − 1) / buckets of its quota', () => {
     for (const buckets of [2, 12, 36]) {
-      const policy = { algorithm: 'sliding-window', limit: 10, windowMs: 1_000 * (buckets - 1), buckets } as const;
+      const policy = {
+        algorithm: 'sliding-window',
+        limit: 10,
+        windowMs: 1_000 * (buckets - 1),
+        buckets,
+      } as const;
       const seconds = 100 * buckets;
       const log = chargesOf(
         drain(

@@ -18,7 +18,11 @@ const histories = fc
   .array(
     fc.record({
       op: fc.constantFrom('check', 'check', 'check', 'force', 'refund'),
-      passed: fc.oneof(fc.nat(3_000), fc.nat(3_000), fc.constantFrom(50_000_000, 86_395_000, 86_400_000)),
+      passed: fc.oneof(
+        fc.nat(3_000),
+        fc.nat(3_000),
+        fc.constantFrom(50_000_000, 86_395_000, 86_400_000),
+      ),
       skew: fc.integer({ min: -MAX_SKEW_MS, max: MAX_SKEW_MS }),
       cost: fc.nat(5),
     }),
@@ -29,8 +33,15 @@ const histories = fc
     return events.map(({ op, passed, skew, cost }): Step => {
       now += passed;
       const { start, end } = periodAt(now + skew, 'd', BERLIN);
-      const policy = { algorithm: 'calendar-window', limit: LIMIT, windowMs: end - start, end } as const;
-      return op === 'check' ? { op, policy, now, cost } : { op, policy, now, cost, chargedAt: now - passed };
+      const policy = {
+        algorithm: 'calendar-window',
+        limit: LIMIT,
+        windowMs: end - start,
+        end,
+      } as const;
+      return op === 'check'
+        ? { op, policy, now, cost }
+        : { op, policy, now, cost, chargedAt: now - passed };
     });
   });
 
@@ -41,11 +52,16 @@ describe('calendar-window', () => {
         let state: CalendarWindowState | undefined;
         const units = new Map<number, number>();
         for (const { op, policy, now, ...rest } of steps) {
-          if (op !== 'check' || !('cost' in rest) || policy.algorithm !== 'calendar-window') continue;
-          if (state !== undefined && now >= calendarWindow.expiresAt(policy, state)) state = undefined;
+          if (op !== 'check' || !('cost' in rest) || policy.algorithm !== 'calendar-window')
+            continue;
+          if (state !== undefined && now >= calendarWindow.expiresAt(policy, state))
+            state = undefined;
           const { allowed, next } = calendarWindow.decide(policy, state, rest.cost, now);
           if (!allowed) continue;
-          assert.ok(next.end >= (state?.end ?? 0) && Math.abs(next.end - now) <= 25 * 3_600_000 + MAX_SKEW_MS);
+          assert.ok(
+            next.end >= (state?.end ?? 0) &&
+              Math.abs(next.end - now) <= 25 * 3_600_000 + MAX_SKEW_MS,
+          );
           state = next;
           units.set(next.end, (units.get(next.end) ?? 0) + rest.cost);
           assert.ok((units.get(next.end) ?? 0) <= LIMIT);
@@ -58,9 +74,12 @@ describe('calendar-window', () => {
   it('makes the same decisions in TypeScript and Lua', async () => {
     await using lua = await startLuaReplay();
     await fc.assert(
-      fc.asyncProperty(fc.array(histories, { minLength: 20, maxLength: 20, size: 'max' }), async (all) => {
-        assert.deepEqual(await lua.replay(all), all.map(replay));
-      }),
+      fc.asyncProperty(
+        fc.array(histories, { minLength: 20, maxLength: 20, size: 'max' }),
+        async (all) => {
+          assert.deepEqual(await lua.replay(all), all.map(replay));
+        },
+      ),
       { numRuns: randomRuns(100) },
     );
   });

@@ -29,7 +29,10 @@ function histories(
     leaseMs: fc.constantFrom(1_000, 1_500, 10_000, 30_000),
   });
   return fc
-    .tuple(fc.array(event, { minLength: 1, maxLength: 120, size: 'max' }), fc.integer({ min: 1, max: 6 }))
+    .tuple(
+      fc.array(event, { minLength: 1, maxLength: 120, size: 'max' }),
+      fc.integer({ min: 1, max: 6 }),
+    )
     .map(([events, limit]) => {
       let policy = { algorithm: 'concurrency' as const, limit, leaseMs: 1_000 };
       let now = 1_700_000_000_000;

@@ -25,7 +25,10 @@ const almost = fc
   )
   .map(([code, mark, first, second, rest]) => `${code}${mark}${first}${mark}${second}${rest}`);
 const current = fc
-  .tuple(fc.constantFrom(`f:${1_700_000_000}`, `t:${5_000}`), fc.stringMatching(/^[0-9]{1,17}[:,]?$/))
+  .tuple(
+    fc.constantFrom(`f:${1_700_000_000}`, `t:${5_000}`),
+    fc.stringMatching(/^[0-9]{1,17}[:,]?$/),
+  )
   .map(([head, rest]) => `${head}:${rest}`);
 
 describe('a corrupt value in Redis', () => {
@@ -44,17 +47,23 @@ describe('a corrupt value in Redis', () => {
     });
     await fc.assert(
       fc.asyncProperty(values, async (texts) => {
-        const replies = await Promise.all(POLICIES.map((policy) => lua.decideOn(policy, NOW, texts)));
+        const replies = await Promise.all(
+          POLICIES.map((policy) => lua.decideOn(policy, NOW, texts)),
+        );
         for (const result of replies.flat()) {
           const [allowed, ...numbers] = result.split(' ');
           assert.match(allowed ?? '', /^(yes|no)$/);
-          for (const number of numbers) assert.ok(Number.isSafeInteger(Number(number)) && Number(number) >= 0, result);
+          for (const number of numbers)
+            assert.ok(Number.isSafeInteger(Number(number)) && Number(number) >= 0, result);
           if (!result.startsWith('yes 9 ')) counted++;
         }
       }),
       { numRuns: randomRuns(100) },
     );
-    assert.ok(counted > 3 * randomRuns(100), `only ${counted} were accepted as a state, too few for this test`);
+    assert.ok(
+      counted > 3 * randomRuns(100),
+      `only ${counted} were accepted as a state, too few for this test`,
+    );
   });
 
   it('is ignored if it is other text, from another algorithm, or has numbers above 2^53', async () => {
@@ -73,7 +82,17 @@ describe('a corrupt value in Redis', () => {
       'f:1:2\n',
       'F:1:2',
     ]
-      .concat(['t:1', 't:1:x', 't:0x10:5', '{"index":1}', '[1,2]', 'nil', 's', 's'.repeat(14), 's'.repeat(16)])
+      .concat([
+        't:1',
+        't:1:x',
+        't:0x10:5',
+        '{"index":1}',
+        '[1,2]',
+        'nil',
+        's',
+        's'.repeat(14),
+        's'.repeat(16),
+      ])
       .concat([`f:${whole}:1`, `f:1:${whole}`])
       .concat([`t:${whole}:1`, `t:1:${whole}`, `t:${'9'.repeat(400)}:1`]);
     for (const policy of POLICIES) {

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { CounterDecision, WindowedPolicy, WindowedState } from '../../src/algorithms/algorithm.ts';
+import type {
+  CounterDecision,
+  WindowedPolicy,
+  WindowedState,
+} from '../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { anyHistory } from './support/arbitraries.ts';
@@ -26,7 +30,8 @@ function forEachDecision(see: (sample: Sample) => void): void {
         if (step.op === 'set') state = stateOf(policy, step.text);
         if (step.op === 'refund' && state !== undefined)
           state = algorithm.refund(policy, state, step.cost, step.chargedAt);
-        if (step.op === 'force') state = algorithm.decide(policy, state, step.cost, now, step.chargedAt).next;
+        if (step.op === 'force')
+          state = algorithm.decide(policy, state, step.cost, now, step.chargedAt).next;
         if (step.op !== 'check') continue;
         const decision = algorithm.decide(policy, state, step.cost, now);
         see({ policy, state, cost: step.cost, now, decision });
@@ -52,7 +57,8 @@ describe('the numbers of a decision', () => {
     forEachDecision((sample) => {
       const { policy, state, cost, now, decision } = sample;
       if (decision.allowed) return assert.equal(decision.retryAfterMs, 0);
-      if (cost > algorithmOf(policy).capacity(policy)) return assert.equal(decision.retryAfterMs, policy.windowMs);
+      if (cost > algorithmOf(policy).capacity(policy))
+        return assert.equal(decision.retryAfterMs, policy.windowMs);
       const { retryAfterMs } = decision;
       assert.ok(Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 1);
       if (!Number.isSafeInteger(now + retryAfterMs)) return;
@@ -69,7 +75,11 @@ describe('the numbers of a decision', () => {
       if (decision.allowed || cost > algorithmOf(policy).capacity(policy)) return;
       for (const part of [0.25, 0.5, 0.9]) {
         const wait = Math.floor((decision.retryAfterMs - 1) * part);
-        assert.equal(decide(sample, state, cost, now + wait).allowed, false, `allowed after ${wait}`);
+        assert.equal(
+          decide(sample, state, cost, now + wait).allowed,
+          false,
+          `allowed after ${wait}`,
+        );
       }
     });
   });
@@ -79,7 +89,8 @@ describe('the numbers of a decision', () => {
       const { now, state, decision } = sample;
       const after = decision.allowed ? decision.next : state;
       assert.ok(Number.isSafeInteger(decision.remaining) && decision.remaining >= 0);
-      if (decision.remaining > 0) assert.equal(decide(sample, after, decision.remaining, now).allowed, true);
+      if (decision.remaining > 0)
+        assert.equal(decide(sample, after, decision.remaining, now).allowed, true);
       assert.equal(decide(sample, after, decision.remaining + 1, now).allowed, false);
     });
   });
@@ -87,7 +98,8 @@ describe('the numbers of a decision', () => {
   it('the units that are used are those that do not remain', () => {
     forEachDecision(({ policy, now, decision: { allowed, next, remaining } }) => {
       if (!allowed) return;
-      const free = algorithmOf(policy).capacity(policy) - algorithmOf(policy).used(policy, next, now);
+      const free =
+        algorithmOf(policy).capacity(policy) - algorithmOf(policy).used(policy, next, now);
       // Token buckets count fractions.
       assert.equal(Math.max(0, Math.floor(free + 1e-9)), remaining);
     });

@@ -25,7 +25,10 @@ function definitionAllows(
     case 'fixed-window':
       return unitsIn(log, begins, begins + bucketMs) + cost <= policy.limit;
     case 'sliding-window':
-      return unitsIn(log, begins - (policy.buckets - 1) * bucketMs, begins + bucketMs) + cost <= policy.limit;
+      return (
+        unitsIn(log, begins - (policy.buckets - 1) * bucketMs, begins + bucketMs) + cost <=
+        policy.limit
+      );
     case 'token-bucket': {
       // No interval that ends now may contain more than the burst and the units refilled during it.
       if (cost > policy.burst) return false;
@@ -54,7 +57,10 @@ describe('each algorithm matches its definition', () => {
         for (const { op, policy, now, ...rest } of steps) {
           if (op !== 'check' || !('cost' in rest)) continue;
           const decision = algorithmOf(policy).decide(policy, state, rest.cost, now);
-          assert.equal(decision.allowed, definitionAllows(policy, log, rest.cost, now) ?? decision.allowed);
+          assert.equal(
+            decision.allowed,
+            definitionAllows(policy, log, rest.cost, now) ?? decision.allowed,
+          );
           if (decision.allowed) {
             allowed++;
             state = decision.next;
@@ -78,7 +84,8 @@ describe('each algorithm matches its definition', () => {
         const log: Charge[] = [];
         let state: WindowedState | undefined;
         for (const { op, policy, now, ...rest } of steps) {
-          if (op !== 'check' || !('cost' in rest) || policy.algorithm !== 'sliding-window') continue;
+          if (op !== 'check' || !('cost' in rest) || policy.algorithm !== 'sliding-window')
+            continue;
           const decision = algorithmOf(policy).decide(policy, state, rest.cost, now);
           const recent = unitsIn(log, now - policy.buckets * bucketMsOf(policy) + 1, now + 1);
           if (recent + Math.max(1, rest.cost) <= policy.limit)
@@ -97,12 +104,18 @@ describe('each algorithm matches its definition', () => {
     const times = fc.integer({ min: 0, max: windowMs - 1 });
     const units = fc.integer({ min: 0, max: 20 });
     const requests = fc.array(
-      fc.record({ at: times, cost: units, corrections: fc.array(fc.tuple(times, units), { maxLength: 4 }) }),
+      fc.record({
+        at: times,
+        cost: units,
+        corrections: fc.array(fc.tuple(times, units), { maxLength: 4 }),
+      }),
       { minLength: 1, maxLength: 8 },
     );
     const policies = fc.constantFrom<WindowedPolicy>(
       { algorithm: 'fixed-window', limit: 1_000, windowMs },
-      ...[2, 3, 36].map((buckets) => ({ algorithm: 'sliding-window', limit: 1_000, windowMs, buckets }) as const),
+      ...[2, 3, 36].map(
+        (buckets) => ({ algorithm: 'sliding-window', limit: 1_000, windowMs, buckets }) as const,
+      ),
     );
     fc.assert(
       fc.property(policies, requests, (policy, all) => {
@@ -125,8 +138,12 @@ describe('each algorithm matches its definition', () => {
         const log = [...charged.values()];
         for (let now = windowMs; now < 3 * windowMs; now += 7) {
           const begins = Math.floor(now / bucketMsOf(policy)) * bucketMsOf(policy);
-          const older = policy.algorithm === 'sliding-window' ? (policy.buckets - 1) * bucketMsOf(policy) : 0;
-          assert.equal(algorithm.used(policy, state, now), unitsIn(log, begins - older, Number.POSITIVE_INFINITY));
+          const older =
+            policy.algorithm === 'sliding-window' ? (policy.buckets - 1) * bucketMsOf(policy) : 0;
+          assert.equal(
+            algorithm.used(policy, state, now),
+            unitsIn(log, begins - older, Number.POSITIVE_INFINITY),
+          );
         }
       }),
       { numRuns: randomRuns(3_000) },

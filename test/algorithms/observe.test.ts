@@ -31,7 +31,10 @@ for (const policy of POLICIES) {
         const difference = remaining(observed, later) - remaining(stored, later);
         // A reply contains only whole tokens.
         const most = policy.algorithm === 'token-bucket' ? 1 : 0;
-        assert.ok(difference >= 0 && difference <= most, `seed ${seed}, step ${i}: ${difference} more units`);
+        assert.ok(
+          difference >= 0 && difference <= most,
+          `seed ${seed}, step ${i}: ${difference} more units`,
+        );
       }
     }
   });
@@ -50,9 +53,18 @@ it('a sliding window that another instance has charged expires as in the store',
   ] as const) {
     const { next } = algorithm.decide(policy, undefined, 20, chargedAt);
     const denial = algorithm.decide(policy, next, 1, deniedAt);
-    const observed = algorithm.observe(policy, undefined, denial.remaining, denial.resetMs, deniedAt, false);
+    const observed = algorithm.observe(
+      policy,
+      undefined,
+      denial.remaining,
+      denial.resetMs,
+      deniedAt,
+      false,
+    );
     for (const at of [deniedAt, deniedAt + denial.resetMs - 1, deniedAt + denial.retryAfterMs]) {
-      const [known, stored] = [observed, next].map((state) => algorithm.decide(policy, state, 0, at).remaining);
+      const [known, stored] = [observed, next].map(
+        (state) => algorithm.decide(policy, state, 0, at).remaining,
+      );
       assert.equal(known, stored);
     }
   }

@@ -30,7 +30,10 @@ function counter(policy: WindowedPolicy): { check(now: number): boolean; charge(
   };
 }
 
-const rate = fc.record({ count: fc.integer({ min: 1, max: 6 }), windowMs: fc.integer({ min: 3, max: 60 }) });
+const rate = fc.record({
+  count: fc.integer({ min: 1, max: 6 }),
+  windowMs: fc.integer({ min: 3, max: 60 }),
+});
 /** `strict`, and a rate that is looser by a random factor, so that about half of the pairs are redundant. */
 const pair = fc
   .record({
@@ -40,13 +43,19 @@ const pair = fc
     plus: fc.nat(6),
   })
   .map(({ strict, windowMs, more, plus }) => {
-    const count = Math.max(1, Math.round(more * strict.count * Math.max(1, windowMs / strict.windowMs)) + plus);
+    const count = Math.max(
+      1,
+      Math.round(more * strict.count * Math.max(1, windowMs / strict.windowMs)) + plus,
+    );
     return { strict, loose: { count, windowMs } };
   });
-const steps = fc.array(fc.oneof({ weight: 3, arbitrary: fc.constant(0) }, fc.constantFrom(1, 2, 5), fc.nat(80)), {
-  minLength: 50,
-  maxLength: 250,
-});
+const steps = fc.array(
+  fc.oneof({ weight: 3, arbitrary: fc.constant(0) }, fc.constantFrom(1, 2, 5), fc.nat(80)),
+  {
+    minLength: 50,
+    maxLength: 250,
+  },
+);
 
 for (const kind of WINDOWED) {
   test(`${kind}: a redundant rate never denies what the stricter one allows`, () => {
@@ -80,9 +89,18 @@ for (const kind of WINDOWED) {
   });
 
   test(`${kind}: a rate that can deny requests on its own is not redundant`, () => {
-    assert.equal(isRedundant({ count: 1000, windowMs: 3_600_000 }, { count: 10, windowMs: 1_000 }, kind, 2), false);
-    assert.equal(isRedundant({ count: 10, windowMs: 1_000 }, { count: 1000, windowMs: 3_600_000 }, kind, 2), false);
-    assert.equal(isRedundant({ count: 5000, windowMs: 3_600_000 }, { count: 300, windowMs: 60_000 }, kind, 6), false);
+    assert.equal(
+      isRedundant({ count: 1000, windowMs: 3_600_000 }, { count: 10, windowMs: 1_000 }, kind, 2),
+      false,
+    );
+    assert.equal(
+      isRedundant({ count: 10, windowMs: 1_000 }, { count: 1000, windowMs: 3_600_000 }, kind, 2),
+      false,
+    );
+    assert.equal(
+      isRedundant({ count: 5000, windowMs: 3_600_000 }, { count: 300, windowMs: 60_000 }, kind, 6),
+      false,
+    );
   });
 }
 

@@ -5,8 +5,16 @@ import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../src/algorithms/r
 import { configJsonSchema } from '../../src/config/schema.ts';
 
 test('every algorithm has its own code in Lua and its own counter names', () => {
-  const numbers = { rates: [{ count: 1, windowMs: 60_000 }], buckets: 12, burst: 1, max: 1, leaseMs: 1_000 };
-  const policies = ALGORITHM_NAMES.flatMap((name): readonly Policy[] => ALGORITHMS[name].policies(numbers));
+  const numbers = {
+    rates: [{ count: 1, windowMs: 60_000 }],
+    buckets: 12,
+    burst: 1,
+    max: 1,
+    leaseMs: 1_000,
+  };
+  const policies = ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
+    ALGORITHMS[name].policies(numbers),
+  );
   for (const idOf of [
     (policy: Policy) => algorithmOf(policy).luaArguments(policy)[0],
     (policy: Policy) => algorithmOf(policy).stateId(policy),
@@ -18,6 +26,7 @@ test('every algorithm has its own code in Lua and its own counter names', () => 
 test('the settings of every algorithm exist', () => {
   const schema = JSON.stringify(configJsonSchema());
   for (const name of ALGORITHM_NAMES) {
-    for (const setting of ALGORITHMS[name].settings) assert.ok(schema.includes(`"${setting}":{`), setting);
+    for (const setting of ALGORITHMS[name].settings)
+      assert.ok(schema.includes(`"${setting}":{`), setting);
   }
 });

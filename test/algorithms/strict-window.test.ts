@@ -17,8 +17,18 @@ import { startRedis } from '../support/redis.ts';
 import { TIME_KEY, virtualScripts } from './support/virtual-scripts.ts';
 
 const HISTORIES = randomRuns(1_000);
-const MINUTE: SlidingWindowPolicy = { algorithm: 'sliding-window', limit: 100, windowMs: 60_000, buckets: 36 };
-const LONGER: SlidingWindowPolicy = { algorithm: 'sliding-window', limit: 200, windowMs: 180_000, buckets: 12 };
+const MINUTE: SlidingWindowPolicy = {
+  algorithm: 'sliding-window',
+  limit: 100,
+  windowMs: 60_000,
+  buckets: 36,
+};
+const LONGER: SlidingWindowPolicy = {
+  algorithm: 'sliding-window',
+  limit: 200,
+  windowMs: 180_000,
+  buckets: 12,
+};
 /** The bucket length of MINUTE. */
 const BUCKET_MS = 1_715;
 
@@ -102,13 +112,22 @@ class History {
     }
     if (kind === 6) this.#time += BUCKET_MS * this.#below(40);
     // Less than a window in total, because a larger change would reset the counters.
-    if (kind === 7 && this.#below(4) === 0) this.#behind = Math.min(45_000, this.#behind + this.#below(20_000));
+    if (kind === 7 && this.#below(4) === 0)
+      this.#behind = Math.min(45_000, this.#behind + this.#below(20_000));
   }
 
   #check(policy: SlidingWindowPolicy, cost: number): Check {
     const limit = policy === MINUTE ? this.#limit : policy.limit;
     const counter = `${this.#name}:${policy.windowMs}`;
-    return { limit: 'a', counter, policy: { ...policy, limit }, cost, shadow: false, onFailure: 'local', lease: false };
+    return {
+      limit: 'a',
+      counter,
+      policy: { ...policy, limit },
+      cost,
+      shadow: false,
+      onFailure: 'local',
+      lease: false,
+    };
   }
 
   #request(): void {
@@ -117,7 +136,8 @@ class History {
     // Half of the batches consist of single checks, for which Redis has a shorter script.
     if (this.#below(2) === 0) {
       const check = this.#check(MINUTE, 1);
-      for (let i = this.#below(60); i >= 0; i--) groups.push([{ ...check, shadow: this.#below(5) === 0 }]);
+      for (let i = this.#below(60); i >= 0; i--)
+        groups.push([{ ...check, shadow: this.#below(5) === 0 }]);
     }
     for (let i = groups.length === 0 ? this.#below(4) : -1; i >= 0; i--) {
       const group = [this.#check(MINUTE, [1, 1, 5, this.#below(120)][this.#below(4)] ?? 1)];
@@ -144,9 +164,13 @@ class History {
     assert.ok(policy.algorithm === 'sliding-window');
     let used = 0;
     for (const charge of this.#charges) {
-      if (charge.counter === counter && charge.time > this.#time - policy.windowMs) used += charge.cost;
+      if (charge.counter === counter && charge.time > this.#time - policy.windowMs)
+        used += charge.cost;
     }
-    assert.ok(cost === 0 || used <= policy.limit, `${this.#name}: ${used} of ${policy.limit} in ${policy.windowMs} ms`);
+    assert.ok(
+      cost === 0 || used <= policy.limit,
+      `${this.#name}: ${used} of ${policy.limit} in ${policy.windowMs} ms`,
+    );
   }
 
   #refund(): void {
@@ -178,11 +202,16 @@ describe('a sliding window', () => {
   /** The results of the same events in Redis. */
   async function resultsInRedis(events: readonly Event[]): Promise<unknown[]> {
     const pipeline = redis.pipeline();
-    const batches = events.map((event) => ('groups' in event ? encodeBatch(event.groups.map(groupOf), '') : undefined));
+    const batches = events.map((event) =>
+      'groups' in event ? encodeBatch(event.groups.map(groupOf), '') : undefined,
+    );
     for (const [i, event] of events.entries()) {
       pipeline.set(TIME_KEY, event.now);
-      const run = (name: keyof typeof scripts, keys: readonly string[], args: readonly (string | number)[]) =>
-        pipeline.evalsha(scripts[name].sha, keys.length, ...keys, ...args);
+      const run = (
+        name: keyof typeof scripts,
+        keys: readonly string[],
+        args: readonly (string | number)[],
+      ) => pipeline.evalsha(scripts[name].sha, keys.length, ...keys, ...args);
       const batch = batches[i];
       if (batch !== undefined) run(batch.script, batch.keys, batch.args);
       if ('groups' in event) continue;
@@ -208,7 +237,8 @@ describe('a sliding window', () => {
       const replies = await resultsInRedis(events);
       for (const [i, event] of events.entries()) {
         const where = `history ${seed}, event ${i}`;
-        if ('decisions' in event) assert.deepEqual(plain(replies[i] as Reservation[]), plain(event.decisions), where);
+        if ('decisions' in event)
+          assert.deepEqual(plain(replies[i] as Reservation[]), plain(event.decisions), where);
         if ('view' in event) assert.deepEqual(replies[i], event.view, where);
       }
     }
@@ -219,9 +249,12 @@ describe('a sliding window', () => {
     const now = 1_700_000_000_000;
     const byte = (): number => Math.floor(random.next() * 256);
     for (let i = 0; i < randomRuns(2_000); i++) {
-      const value = Buffer.from(Array.from({ length: [15, 20, 40, 100, byte()][i % 5] ?? 0 }, byte));
+      const value = Buffer.from(
+        Array.from({ length: [15, 20, 40, 100, byte()][i % 5] ?? 0 }, byte),
+      );
       if (i % 3 > 0) value.write('s');
-      if (i % 3 > 1 && value.length > 7) value.writeUIntBE(Math.floor(now / BUCKET_MS) - (i % 50), 1, 6);
+      if (i % 3 > 1 && value.length > 7)
+        value.writeUIntBE(Math.floor(now / BUCKET_MS) - (i % 50), 1, 6);
       void redis.set('corrupt', value);
       if (i % 100 === 0) void redis.multi().del('corrupt').zadd('corrupt', 1, 'member').exec();
       const check: Check = {

@@ -19,15 +19,22 @@ describe('algorithms with a counter, in TypeScript and Lua', () => {
 
   it('make the same decisions and store the same state, despite clock changes, refunds and reloads', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(anyHistory, { minLength: BATCH, maxLength: BATCH, size: 'max' }), async (histories) => {
-        const results = await lua.replay(histories);
-        for (const [i, steps] of histories.entries()) {
-          const expected = replay(steps);
-          for (const [j, line] of expected.entries()) {
-            assert.equal(results[i]?.[j], line, `step ${j} of ${JSON.stringify(steps.slice(0, j + 1))}`);
+      fc.asyncProperty(
+        fc.array(anyHistory, { minLength: BATCH, maxLength: BATCH, size: 'max' }),
+        async (histories) => {
+          const results = await lua.replay(histories);
+          for (const [i, steps] of histories.entries()) {
+            const expected = replay(steps);
+            for (const [j, line] of expected.entries()) {
+              assert.equal(
+                results[i]?.[j],
+                line,
+                `step ${j} of ${JSON.stringify(steps.slice(0, j + 1))}`,
+              );
+            }
           }
-        }
-      }),
+        },
+      ),
       { numRuns: randomRuns(600) },
     );
   });

@@ -20,7 +20,8 @@ describe('vectors for', () => {
       if (algorithm === 'concurrency') {
         for (const { name, steps, expected } of permitCases()) {
           it(`${name} (model)`, () => assert.deepEqual(replayPermits(steps), expected));
-          it(`${name} (Lua)`, async () => assert.deepEqual(await lua.replayPermits(steps), expected));
+          it(`${name} (Lua)`, async () =>
+            assert.deepEqual(await lua.replayPermits(steps), expected));
         }
         return;
       }

@@ -4,7 +4,11 @@ import { clientAccuracy } from '../../tools/bench/client-accuracy.ts';
 
 /** `+` is an allowed request, `-` a denied one. One is sent every 100 ms, and each takes 5 ms. */
 function judged(history: string, tolerance = 0): ReturnType<typeof clientAccuracy> {
-  const responses = [...history].map((each, i) => ({ sentAt: i * 100, at: i * 100 + 5, isAllowed: each === '+' }));
+  const responses = [...history].map((each, i) => ({
+    sentAt: i * 100,
+    at: i * 100 + 5,
+    isAllowed: each === '+',
+  }));
   return clientAccuracy(responses, 3, tolerance);
 }
 
@@ -31,7 +35,11 @@ describe('the accuracy of a client with a limit of 3', () => {
   });
 
   it('is exact if a later request was decided first', () => {
-    const response = (sentAt: number, at: number, isAllowed: boolean) => ({ sentAt, at, isAllowed });
+    const response = (sentAt: number, at: number, isAllowed: boolean) => ({
+      sentAt,
+      at,
+      isAllowed,
+    });
     const responses = [
       response(0, 5, true),
       response(100, 105, true),

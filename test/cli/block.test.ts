@@ -15,7 +15,9 @@ describe('sluice block', { timeout: 60_000 }, () => {
       routes: [{ respond: { body: 'ok' } }],
     });
     const run = (token: string, ...args: readonly string[]) =>
-      runSluice([...args, '--admin', `127.0.0.1:${app.adminPort}`], { env: { SLUICE_ADMIN_TOKEN: token } });
+      runSluice([...args, '--admin', `127.0.0.1:${app.adminPort}`], {
+        env: { SLUICE_ADMIN_TOKEN: token },
+      });
     const status = async (): Promise<number> =>
       (await request({ port: app.port, path: '/any', headers: { 'x-api-key': 'stolen' } })).status;
 
@@ -35,7 +37,10 @@ describe('sluice block', { timeout: 60_000 }, () => {
     const again = await run(TOKEN, 'unblock', '127.0.0.1');
     assert.deepEqual([again.code, again.stdout], [1, '']);
     assert.match(again.stderr, /^sluice: http:.* responded with 404: there is no such block .*\n$/);
-    assert.match((await run('wrong', 'block', '127.0.0.1')).stderr, /requires a token: set SLUICE_ADMIN_TOKEN\n$/);
+    assert.match(
+      (await run('wrong', 'block', '127.0.0.1')).stderr,
+      /requires a token: set SLUICE_ADMIN_TOKEN\n$/,
+    );
     assert.equal((await run(TOKEN, 'block', '127.0.0')).code, 2);
     assert.equal((await run(TOKEN, 'block', '127.0.0.1', '--for', 'ever')).code, 2);
   });

@@ -18,7 +18,10 @@ test('a file with warnings is valid, and its warnings are shown', () => {
   const file = 'test/config/warnings/blocked-all.yaml';
   const { lines, exitCode } = checkFile(file, FIXTURE_ENV);
   assert.equal(exitCode, 0);
-  assert.match(lines[0] ?? '', /^config\/warnings\/blocked-all\.yaml:3:9: warning: 0\.0\.0\.0\/0 blocks all clients/);
+  assert.match(
+    lines[0] ?? '',
+    /^config\/warnings\/blocked-all\.yaml:3:9: warning: 0\.0\.0\.0\/0 blocks all clients/,
+  );
   assert.equal(lines[2], `${file}: ok, 1 route, 0 limits, 1 upstream, 2 warnings`);
 });
 
@@ -41,7 +44,10 @@ test('a missing file is an error', () => {
 describe('sluice check', { concurrency: 3 }, () => {
   it('prints one line for a file without errors', async () => {
     const file = 'config/examples/api-keys.yaml';
-    const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redis://127.0.0.1:1' };
+    const env = {
+      SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
+      SLUICE_REDIS_URL: 'redis://127.0.0.1:1',
+    };
     const stdout = `${file}: ok, 1 route, 2 limits, 1 upstream\n`;
     assert.deepEqual(await runSluice(['check', file], { env }), { code: 0, stdout, stderr: '' });
   });
@@ -68,8 +74,14 @@ describe('sluice check', { concurrency: 3 }, () => {
   });
 
   it('prints errors to stderr and exits with 1', async () => {
-    const { code, stdout, stderr } = await runSluice(['check', 'test/config/invalid/bad-rate.yaml']);
+    const { code, stdout, stderr } = await runSluice([
+      'check',
+      'test/config/invalid/bad-rate.yaml',
+    ]);
     assert.deepEqual([code, stdout], [1, '']);
-    assert.match(stderr, /^config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\nconfig\/invalid\/bad-rate\.yaml: 1 error\n$/);
+    assert.match(
+      stderr,
+      /^config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\nconfig\/invalid\/bad-rate\.yaml: 1 error\n$/,
+    );
   });
 });

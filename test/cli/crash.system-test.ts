@@ -12,7 +12,11 @@ const folder = mkdtempSync(join(tmpdir(), 'sluice-crash-'));
 after(() => rmSync(folder, { recursive: true }));
 
 const FRAME = /at (?:\w+\.)?bug .*\.mjs:\d+:\d+/;
-const CONFIG = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, routes: [{ respond: {} }] };
+const CONFIG = {
+  listen: '127.0.0.1:0',
+  admin: { listen: '127.0.0.1:0' },
+  routes: [{ respond: {} }],
+};
 
 /** Returns the environment in which each process and thread first runs this statement. */
 function envWith(name: string, statement: string): Record<string, string> {

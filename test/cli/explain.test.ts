@@ -11,10 +11,15 @@ const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redi
 const API_KEYS = 'config/examples/api-keys.yaml';
 
 describe('sluice explain', { concurrency: 3 }, () => {
-  const explain = (...args: string[]) => runSluice(['explain', '--config', API_KEYS, ...args], { env });
+  const explain = (...args: string[]) =>
+    runSluice(['explain', '--config', API_KEYS, ...args], { env });
 
   it('shows route, limits, keys and policies of a request', async () => {
-    const { code, stdout, stderr } = await explain('-H', 'X-API-Key: k1', 'http://api.example.com/v1/orders?x=1');
+    const { code, stdout, stderr } = await explain(
+      '-H',
+      'X-API-Key: k1',
+      'http://api.example.com/v1/orders?x=1',
+    );
     assert.deepEqual([code, stderr], [0, '']);
     assert.match(stdout, /^request {3}GET \/v1\/orders on api\.example\.com from 127\.0\.0\.1$/m);
     assert.match(stdout, /^route {5}\S+$/m);
@@ -23,7 +28,12 @@ describe('sluice explain', { concurrency: 3 }, () => {
   });
 
   it('prints the same as JSON', async () => {
-    const { code, stdout } = await explain('--json', '-H', 'X-API-Key: k1', 'http://api.example.com/v1/orders');
+    const { code, stdout } = await explain(
+      '--json',
+      '-H',
+      'X-API-Key: k1',
+      'http://api.example.com/v1/orders',
+    );
     assert.equal(code, 0);
     const { method, route, limits } = JSON.parse(stdout) as {
       method: string;
@@ -51,7 +61,8 @@ describe('sluice explain', { concurrency: 3 }, () => {
       `{ block: [10.0.0.1], exempt: [10.0.0.2], routes: [{ respond: {}, limits: [all] }], limits: ${limits} }`,
     );
     const from = async (client: string) => {
-      return (await runSluice(['explain', '--config', config, '--client-ip', client, 'http://a/'])).stdout;
+      return (await runSluice(['explain', '--config', config, '--client-ip', client, 'http://a/']))
+        .stdout;
     };
     assert.match(await from('10.0.0.1'), /^response {2}403 This client is blocked\.$/m);
     assert.match(await from('10.0.0.2'), /does not apply: the client is exempt/);
@@ -71,7 +82,9 @@ describe('sluice explain', { concurrency: 3 }, () => {
       peers: { listen: '127.0.0.1:1', discovery: { registry: 'etcd' } },
       upstreams: { app: { servers: ['http://127.0.0.1:1'] } },
       routes: [{ upstream: 'app', limits: sharings }],
-      limits: Object.fromEntries(sharings.map((sharing) => [sharing, { key: 'ip', rate: '9/1m', sharing }])),
+      limits: Object.fromEntries(
+        sharings.map((sharing) => [sharing, { key: 'ip', rate: '9/1m', sharing }]),
+      ),
     };
     const folder = mkdtempSync(join(tmpdir(), 'sluice-explain-'));
     after(() => rmSync(folder, { recursive: true }));
@@ -98,13 +111,26 @@ describe('sluice explain', { concurrency: 3 }, () => {
   ];
   for (const [flags, url, message] of bad) {
     it(`rejects ${JSON.stringify({ ...flags, url })}`, async () => {
-      const defaults = { config: 'config/sluice.yaml', request: 'GET', header: [], clientIp: '127.0.0.1' };
-      await assert.rejects(explainCommand(url, { ...defaults, ...flags }), { code: 'SLUICE_USAGE', message });
+      const defaults = {
+        config: 'config/sluice.yaml',
+        request: 'GET',
+        header: [],
+        clientIp: '127.0.0.1',
+      };
+      await assert.rejects(explainCommand(url, { ...defaults, ...flags }), {
+        code: 'SLUICE_USAGE',
+        message,
+      });
     });
   }
 
   it('reports errors in the file', async () => {
-    const { code, stderr } = await runSluice(['explain', '-c', 'test/config/invalid/bad-rate.yaml', 'http://x/']);
+    const { code, stderr } = await runSluice([
+      'explain',
+      '-c',
+      'test/config/invalid/bad-rate.yaml',
+      'http://x/',
+    ]);
     assert.equal(code, 1);
     assert.match(stderr, /bad-rate\.yaml:11:19: /);
   });

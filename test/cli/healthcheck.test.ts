@@ -48,7 +48,10 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
     const file = gateway.configFile ?? '';
     const healthy = `healthy: http://127.0.0.1:${port}/readyz responded with 200\n`;
     assert.equal((await runSluice(['healthcheck', '--config', file])).stdout, healthy);
-    writeFileSync(file, `admin: { listen: "127.0.0.1:${port}" }\nrotues: []\nlimits: { l: { rate: often } }\n`);
+    writeFileSync(
+      file,
+      `admin: { listen: "127.0.0.1:${port}" }\nrotues: []\nlimits: { l: { rate: often } }\n`,
+    );
     assert.equal((await runSluice(['healthcheck', '-c', file])).stdout, healthy);
   });
 
@@ -72,7 +75,10 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
 
   it('exits with 1 and one line if the file is missing', async () => {
     const { code, stderr } = await runSluice(['healthcheck', '--config', join(dir, 'none.yaml')]);
-    assert.deepEqual([code, stderr], [1, `unhealthy: ${dir}/none.yaml: cannot be read: the file does not exist\n`]);
+    assert.deepEqual(
+      [code, stderr],
+      [1, `unhealthy: ${dir}/none.yaml: cannot be read: the file does not exist\n`],
+    );
   });
 });
 
@@ -88,10 +94,17 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
     await eventually('the request is upstream', () => upstream.requests === 1);
     const stopped = gateway.stop();
     const message = await eventually('it drains', async () => {
-      const { code, stderr } = await runSluice(['healthcheck', '--admin', `127.0.0.1:${gateway.adminPort}`]);
+      const { code, stderr } = await runSluice([
+        'healthcheck',
+        '--admin',
+        `127.0.0.1:${gateway.adminPort}`,
+      ]);
       return code === 1 ? stderr : undefined;
     });
-    assert.match(message, /^unhealthy: http:\/\/127\.0\.0\.1:\d+\/readyz responded with 503: [^\n]+\n$/);
+    assert.match(
+      message,
+      /^unhealthy: http:\/\/127\.0\.0\.1:\d+\/readyz responded with 503: [^\n]+\n$/,
+    );
     resolve();
     assert.equal((await running).status, 200);
     await stopped;

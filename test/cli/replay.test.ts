@@ -30,7 +30,10 @@ after(() => rmSync(dir, { recursive: true, force: true }));
 let files = 0;
 function file(content: string | Buffer | object, end = 'log'): string {
   const path = join(dir, `${++files}.${end}`);
-  writeFileSync(path, typeof content === 'string' || Buffer.isBuffer(content) ? content : JSON.stringify(content));
+  writeFileSync(
+    path,
+    typeof content === 'string' || Buffer.isBuffer(content) ? content : JSON.stringify(content),
+  );
   return path;
 }
 
@@ -48,7 +51,11 @@ interface Replayed {
 }
 
 /** The steps of the command between its flags and its output. */
-async function replayed(config: string, logs: string | readonly string[], more: Replayed = {}): Promise<ReplayResult> {
+async function replayed(
+  config: string,
+  logs: string | readonly string[],
+  more: Replayed = {},
+): Promise<ReplayResult> {
   const { against, host, fleet } = more;
   return replay({
     config: { name: config, config: loaded(config) },
@@ -82,7 +89,10 @@ const FROM = Date.UTC(2026, 6, 1);
 describe('a replay of generated logs', { concurrency: 3 }, () => {
   it('denies the same requests as a direct implementation of a fixed window', async () => {
     const random = seededRandom(3);
-    const [left, right] = [new Map<string, number>(), { denied: 0, byClient: new Map<string, number>() }];
+    const [left, right] = [
+      new Map<string, number>(),
+      { denied: 0, byClient: new Map<string, number>() },
+    ];
     let at = FROM;
     const lines = Array.from({ length: 5_000 }, () => {
       at += random.below(40);
@@ -97,13 +107,24 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       return json(at, client, { status: 200 });
     });
     assert.ok(right.denied > 100 && right.byClient.size > 1);
-    const config = configOf({ each: { key: 'ip', rate: '60/10s', algorithm: 'fixed-window', sharing: 'local' } });
-    const { result, lines: read, order, fromMs, untilMs } = await replayed(config, file(lines.join('\n')));
+    const config = configOf({
+      each: { key: 'ip', rate: '60/10s', algorithm: 'fixed-window', sharing: 'local' },
+    });
+    const {
+      result,
+      lines: read,
+      order,
+      fromMs,
+      untilMs,
+    } = await replayed(config, file(lines.join('\n')));
     assert.deepEqual([read.requests, read.bad, order.outOfOrder, untilMs], [5_000, 0, 0, at]);
     assert.ok(fromMs >= FROM);
     assert.deepEqual([result.requests, result.denied], [5_000, right.denied]);
     const [limit] = result.limits;
-    assert.deepEqual([limit?.requests, limit?.denied, limit?.deniedKeys], [5_000, right.denied, right.byClient.size]);
+    assert.deepEqual(
+      [limit?.requests, limit?.denied, limit?.deniedKeys],
+      [5_000, right.denied, right.byClient.size],
+    );
     const most = [...right.byClient].sort(([, a], [, b]) => b - a)[0];
     assert.deepEqual(limit?.topDenied[0], { key: most?.[0], count: most?.[1], error: 0 });
     assert.deepEqual(result.routes, [{ route: 'all', requests: 5_000, denied: right.denied }]);
@@ -111,9 +132,16 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
 
   it('compares two configurations, and instances that share nothing', async () => {
     const lines = Array.from({ length: 400 }, (_, i) => json(FROM + 10 * i, `192.0.2.${i % 2}`));
-    const limit = (rate: string) => ({ each: { key: 'ip', rate, algorithm: 'fixed-window', sharing: 'local' } });
-    const [config, against, log] = [configOf(limit('50/1m')), configOf(limit('80/1m')), file(lines.join('\n'))];
-    const fleetOf = (spread: 'requests' | 'clients') => replayed(config, log, { against, fleet: { hosts: 4, spread } });
+    const limit = (rate: string) => ({
+      each: { key: 'ip', rate, algorithm: 'fixed-window', sharing: 'local' },
+    });
+    const [config, against, log] = [
+      configOf(limit('50/1m')),
+      configOf(limit('80/1m')),
+      file(lines.join('\n')),
+    ];
+    const fleetOf = (spread: 'requests' | 'clients') =>
+      replayed(config, log, { against, fleet: { hosts: 4, spread } });
     const { difference, against: other, fleet } = await fleetOf('clients');
     assert.equal(other?.denied, 240);
     assert.deepEqual([difference?.bothAllow, difference?.bothDeny], [100, 240]);
@@ -132,7 +160,11 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       (spread.fleet?.none.wronglyAllowed ?? 0) > 100,
       'four instances without sharing allow nearly four limits',
     );
-    assert.deepEqual((await fleetOf('requests')).fleet, spread.fleet, 'the same seed gives the same instances');
+    assert.deepEqual(
+      (await fleetOf('requests')).fleet,
+      spread.fleet,
+      'the same seed gives the same instances',
+    );
   });
 
   it('reports data that the log lacks, and denies no request because of it', async () => {
@@ -148,8 +180,20 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const { result, wholeSeconds } = await replayed(configOf(limits), log);
     assert.deepEqual([result.requests, result.denied, wholeSeconds], [8, 0, 8]);
     assert.deepEqual(result.gaps, [
-      { limit: 'by-key', unjudged: 8, byAlternative: 0, costUnknown: 0, missing: ['header x-api-key'] },
-      { limit: 'key-or-ip', unjudged: 0, byAlternative: 8, costUnknown: 0, missing: ['header x-api-key'] },
+      {
+        limit: 'by-key',
+        unjudged: 8,
+        byAlternative: 0,
+        costUnknown: 0,
+        missing: ['header x-api-key'],
+      },
+      {
+        limit: 'key-or-ip',
+        unjudged: 0,
+        byAlternative: 8,
+        costUnknown: 0,
+        missing: ['header x-api-key'],
+      },
       { limit: 'by-host', unjudged: 8, byAlternative: 0, costUnknown: 0, missing: ['host'] },
       { limit: 'at-once', unjudged: 8, byAlternative: 0, costUnknown: 0, missing: ['durations'] },
     ]);
@@ -157,7 +201,10 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const withHost = await replayed(configOf(limits), log, { host: 'a.example' });
     assert.equal(withHost.result.denied, 7, 'the host is known');
     const { stdout } = await runSluice(['replay', '-c', configOf(limits), '--log', log]);
-    assert.match(stdout, /^note: limit by-key was skipped for 8 requests: the log does not contain header x-api-key$/m);
+    assert.match(
+      stdout,
+      /^note: limit by-key was skipped for 8 requests: the log does not contain header x-api-key$/m,
+    );
   });
 
   it('charges only the responses that a limit counts, and skips limits whose costs it does not know', async () => {
@@ -168,7 +215,9 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       priced: { key: 'ip', rate: '10/1h', cost: 'header:x-cost', sharing: 'local', mode: 'shadow' },
     };
     const statuses = [200, 200, 200, 401, 401, 200, 401];
-    const lines = statuses.map((status, i) => json(FROM + 1_000 * i, '192.0.2.1', { status, http_x_cost: '4' }));
+    const lines = statuses.map((status, i) =>
+      json(FROM + 1_000 * i, '192.0.2.1', { status, http_x_cost: '4' }),
+    );
     const config = configOf(limits, { trustedProxies: ['192.0.2.1'] });
     const { result } = await replayed(config, file(lines.join('\n')));
     assert.deepEqual(
@@ -195,13 +244,27 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       'at-once': { key: 'query:user', algorithm: 'concurrency', max: 1, sharing: 'local' },
     };
     const line = (second: number, key: string, user: string) =>
-      json(FROM + 1_000 * second, '192.0.2.1', { path: `/a?user=${user}`, http_x_api_key: key, duration_ms: 1_500 });
+      json(FROM + 1_000 * second, '192.0.2.1', {
+        path: `/a?user=${user}`,
+        http_x_api_key: key,
+        duration_ms: 1_500,
+      });
     // The first has ended when the third begins. The second begins while the first runs.
-    const lines = [line(2, 'k', 'u'), line(3, 'k', 'u'), line(4, 'k', 'u'), line(9, 'k', 'v'), line(10, '-', 'w')];
+    const lines = [
+      line(2, 'k', 'u'),
+      line(3, 'k', 'u'),
+      line(4, 'k', 'u'),
+      line(9, 'k', 'v'),
+      line(10, '-', 'w'),
+    ];
     const { result } = await replayed(configOf(limits), file(lines.join('\n')));
     assert.deepEqual(result.gaps, []);
     assert.deepEqual(
-      result.limits.map(({ limit, denied, topDenied }) => [limit, denied, topDenied.map(({ key }) => key)]),
+      result.limits.map(({ limit, denied, topDenied }) => [
+        limit,
+        denied,
+        topDenied.map(({ key }) => key),
+      ]),
       [
         ['by-key', 2, [hashText('k')]],
         ['at-once', 1, [hashText('u')]],
@@ -222,7 +285,10 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const config = configOf({ each: { key: 'ip', rate: '5/1m', sharing: 'local' } });
     const log = file(lines.join('\r\n'));
     const { lines: read, order, result, fromMs } = await replayed(config, log);
-    assert.deepEqual([read.read, read.requests, read.bad, read.other, result.requests], [7, 3, 3, 1, 3]);
+    assert.deepEqual(
+      [read.read, read.requests, read.bad, read.other, result.requests],
+      [7, 3, 3, 1, 3],
+    );
     assert.deepEqual(
       read.firstBad.map(({ line, reason }) => [line, reason.split(':')[0]]),
       [
@@ -234,12 +300,17 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     assert.deepEqual([order.outOfOrder, order.late, fromMs], [1, 0, FROM - 5_000]);
     const { stdout, code } = await runSluice(['replay', '-c', config, '--log', log]);
     assert.equal(code, 0);
-    assert.match(stdout, /^ {2}3 invalid lines skipped\n {4}\S+:2: neither JSON.*: what is this\n/m);
+    assert.match(
+      stdout,
+      /^ {2}3 invalid lines skipped\n {4}\S+:2: neither JSON.*: what is this\n/m,
+    );
     assert.match(stdout, /1 lines? out of order, sorted by time/);
   });
 
   it('takes a limit instead of a configuration file', async () => {
-    const log = file(Array.from({ length: 12 }, (_, i) => json(FROM + i, `192.0.2.${i % 2}`)).join('\n'));
+    const log = file(
+      Array.from({ length: 12 }, (_, i) => json(FROM + i, `192.0.2.${i % 2}`)).join('\n'),
+    );
     const { code, stdout, stderr } = await runSluice(['replay', '--limit', '4/1s,100/1m', log]);
     assert.deepEqual([code, stderr], [0, '']);
     assert.match(stdout, /^--limit 4\/1s,100\/1m: 4 of 12 requests throttled \(33\.3 %\)$/m);
@@ -253,11 +324,16 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     ];
     const config = configOf({ each: { key: 'ip', rate: '1/1m', sharing: 'local' } });
     const { result } = await replayed(config, file(lines.join('\n')));
-    assert.deepEqual([result.requests, result.denied, result.timeline.requests.length <= 120], [3, 1, true]);
+    assert.deepEqual(
+      [result.requests, result.denied, result.timeline.requests.length <= 120],
+      [3, 1, true],
+    );
   });
 
   it('reads gzip, standard input, several files, and the intact part of a damaged one', async () => {
-    const config = configOf({ each: { key: 'ip', rate: '150/1h', algorithm: 'fixed-window', sharing: 'local' } });
+    const config = configOf({
+      each: { key: 'ip', rate: '150/1h', algorithm: 'fixed-window', sharing: 'local' },
+    });
     const part = (from: number) =>
       Array.from({ length: 100 }, (_, i) => `${json(FROM + from + i, '192.0.2.1')}\n`).join('');
     const zipped = Buffer.concat([gzipSync(part(0)), gzipSync(part(100))]);
@@ -266,7 +342,11 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     assert.equal(twice.result.denied, 50);
     for (const input of [Buffer.from(part(0)), gzipSync(part(0))]) {
       const args = ['src/main.ts', 'replay', '-c', config, '-', '--json'];
-      const { stdout, status, stderr } = spawnSync(process.execPath, args, { cwd: ROOT, input, timeout: 30_000 });
+      const { stdout, status, stderr } = spawnSync(process.execPath, args, {
+        cwd: ROOT,
+        input,
+        timeout: 30_000,
+      });
       assert.deepEqual([status, String(stderr)], [0, '']);
       assert.equal((JSON.parse(String(stdout)) as ReplayResult).result.requests, 100);
     }
@@ -292,7 +372,10 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
     [{ log: [] }, /^no access log: name at least one file, or - for standard input$/],
     [{ log: ['/nowhere.log'] }, /^\/nowhere\.log cannot be read: the file does not exist$/],
     [{ log: [dir] }, /is a directory$/],
-    [{ log: [file('one\ntwo\n')] }, /: no line is a valid request \(line 1: neither JSON nor .*\)$/],
+    [
+      { log: [file('one\ntwo\n')] },
+      /: no line is a valid request \(line 1: neither JSON nor .*\)$/,
+    ],
     [{ log: [file('')] }, /: no request in 0 lines$/],
     [{ log: ['-', '-'] }, /^- may be given only once/],
     [{ hosts: '1' }, /^--hosts "1" is not a whole number from 2 to 1000$/],
@@ -302,7 +385,13 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
   ];
   for (const [flags, expected] of cases) {
     it(`rejects ${JSON.stringify(flags).replaceAll(dir, '')}`, async () => {
-      const command = replayCommand({ config, log: [log], spread: 'requests', seed: '1', ...flags });
+      const command = replayCommand({
+        config,
+        log: [log],
+        spread: 'requests',
+        seed: '1',
+        ...flags,
+      });
       await assert.rejects(command, (error) => {
         assert.ok(error instanceof SluiceError && error.exitCode === 2);
         assert.match(error.message, expected);
@@ -316,7 +405,10 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
     const hint = 'add --limit, for example --limit 100/1m, or --config with a configuration file';
     assert.deepEqual(neither, { code: 2, stdout: '', stderr: `sluice: no limit: ${hint}\n` });
     const invalid = await runSluice(['replay', '--limit', '100', log]);
-    assert.deepEqual(invalid, await runSluice(['run', '--upstream', 'http://127.0.0.1:1', '--limit', '100']));
+    assert.deepEqual(
+      invalid,
+      await runSluice(['run', '--upstream', 'http://127.0.0.1:1', '--limit', '100']),
+    );
   });
 
   it('prints one line, or all errors of a configuration', async () => {
@@ -355,7 +447,10 @@ describe('a replay of logs of real servers', () => {
       if ((await request({ port: gateway.port, path })).status === 429) denied += 1;
     }
     assert.equal(denied, 6);
-    await eventually('all lines are written', async () => gateway.stdout().split('"msg":"request"').length === 31);
+    await eventually(
+      'all lines are written',
+      async () => gateway.stdout().split('"msg":"request"').length === 31,
+    );
     const log = file(gateway.stdout());
     const { result, loggedDenials, lines } = await replayed(file(config, 'yaml'), log);
     assert.deepEqual([lines.requests, loggedDenials, result.denied], [30, 6, 6]);
@@ -368,7 +463,9 @@ describe('a replay of logs of real servers', () => {
   it("reads nginx's own logs, plain and JSON, with the same result", async () => {
     const port = await freePort();
     mkdirSync(join(dir, 'nginx'));
-    const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((n) => `${n}_temp_path ${dir}/nginx/${n};`);
+    const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+      (n) => `${n}_temp_path ${dir}/nginx/${n};`,
+    );
     const fields = [
       'msec',
       'remote_addr',
@@ -391,11 +488,18 @@ describe('a replay of logs of real servers', () => {
        }`,
       'conf',
     );
-    const nginx = spawnOwned(requireServer('nginx'), ['-p', dir, '-c', config, '-e', join(dir, 'nginx/error.log')], {
-      stdio: 'ignore',
-    });
+    const nginx = spawnOwned(
+      requireServer('nginx'),
+      ['-p', dir, '-c', config, '-e', join(dir, 'nginx/error.log')],
+      {
+        stdio: 'ignore',
+      },
+    );
     try {
-      await eventually('nginx responds', async () => (await request({ port, path: '/ready' })).status === 200);
+      await eventually(
+        'nginx responds',
+        async () => (await request({ port, path: '/ready' })).status === 200,
+      );
       for (let i = 0; i < 12; i++) {
         const headers = [
           ['User-Agent', 'a "quoted" \\ agent'],
@@ -408,11 +512,20 @@ describe('a replay of logs of real servers', () => {
     }
     const rules = configOf({
       each: { key: 'ip', rate: '5/1h', algorithm: 'fixed-window', sharing: 'local' },
-      keys: { key: 'header:x-api-key', rate: '2/1h', algorithm: 'fixed-window', mode: 'shadow', sharing: 'local' },
+      keys: {
+        key: 'header:x-api-key',
+        rate: '2/1h',
+        algorithm: 'fixed-window',
+        mode: 'shadow',
+        sharing: 'local',
+      },
     });
     const logs = ['combined', 'json'].map((name) => join(dir, 'nginx', `${name}.log`));
     assert.match(readFileSync(logs[0] ?? '', 'utf8'), /\\x22/);
-    const [plain, json] = [await replayed(rules, logs[0] ?? ''), await replayed(rules, logs[1] ?? '')];
+    const [plain, json] = [
+      await replayed(rules, logs[0] ?? ''),
+      await replayed(rules, logs[1] ?? ''),
+    ];
     for (const { lines, result } of [plain, json]) {
       assert.equal(lines.bad, 0, JSON.stringify(lines));
       assert.equal(result.denied, result.requests - 5);

@@ -21,10 +21,15 @@ const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
 
 describe('sluice run', { concurrency: 3 }, () => {
   it('shows the limit of --limit, and logs no requests with --access-log off', async () => {
-    const gateway = await startGateway({ args: [...FREE_PORTS, '--limit', '3/1m', '--access-log', 'off'] });
+    const gateway = await startGateway({
+      args: [...FREE_PORTS, '--limit', '3/1m', '--access-log', 'off'],
+    });
     assert.equal((await request({ port: gateway.port })).status, 200);
     await gateway.stop();
-    assert.match(gateway.stderr(), /^demo: an echo service with the limit 3\/1m\. Try:\n {2}for i in \$\(seq 5\);/m);
+    assert.match(
+      gateway.stderr(),
+      /^demo: an echo service with the limit 3\/1m\. Try:\n {2}for i in \$\(seq 5\);/m,
+    );
     assert.doesNotMatch(gateway.stdout(), /"msg":"request"/);
   });
 
@@ -84,7 +89,14 @@ describe('sluice run', { concurrency: 3 }, () => {
   });
 
   it('starts while Redis is unreachable', async () => {
-    const flags = ['--upstream', 'http://127.0.0.1:1', '--limit', '9/1m', '--redis', 'redis://127.0.0.1:1'];
+    const flags = [
+      '--upstream',
+      'http://127.0.0.1:1',
+      '--limit',
+      '9/1m',
+      '--redis',
+      'redis://127.0.0.1:1',
+    ];
     const gateway = await startGateway({ args: [...FREE_PORTS, ...flags] });
     assert.equal((await request({ port: gateway.port })).status, 502);
     assert.equal(await gateway.stop(), 0);
@@ -92,7 +104,10 @@ describe('sluice run', { concurrency: 3 }, () => {
 
   const dir = mkdtempSync(join(tmpdir(), 'sluice-npx-'));
   mkdirSync(join(dir, 'node_modules/.bin'), { recursive: true });
-  symlinkSync(fileURLToPath(new URL('../../bin/sluice.cjs', import.meta.url)), join(dir, 'node_modules/.bin/sluice'));
+  symlinkSync(
+    fileURLToPath(new URL('../../bin/sluice.cjs', import.meta.url)),
+    join(dir, 'node_modules/.bin/sluice'),
+  );
   after(() => rmSync(dir, { recursive: true }));
 
   const programs: Record<string, { program: string[]; cwd?: string }> = {
@@ -102,7 +117,9 @@ describe('sluice run', { concurrency: 3 }, () => {
   for (const [name, options] of Object.entries(programs)) {
     it(`recommends ${name}, if started so, and ends when that gets SIGTERM`, async () => {
       const gateway = await startGateway({ ...options, args: FREE_PORTS });
-      await eventually('the hint', () => gateway.stderr().includes(`your own service: ${name} --upstream`));
+      await eventually('the hint', () =>
+        gateway.stderr().includes(`your own service: ${name} --upstream`),
+      );
       await gateway.stop();
       const isClosed = (): Promise<boolean> =>
         request({ port: gateway.port }).then(
@@ -137,7 +154,10 @@ describe('an https:// server that rejects other hosts than its own', () => {
 
   it('works with --upstream', async () => {
     const args = [...FREE_PORTS, '--upstream', url, '--limit', '9/1m'];
-    await using gateway = await startGateway({ args, env: { NODE_EXTRA_CA_CERTS: certificates.ca } });
+    await using gateway = await startGateway({
+      args,
+      env: { NODE_EXTRA_CA_CERTS: certificates.ca },
+    });
     const response = await request({ port: gateway.port });
     assert.deepEqual([response.status, response.text()], [200, `127.0.0.1:${gateway.port}`]);
   });

@@ -10,7 +10,10 @@ import { runSluice } from '../support/gateway-process.ts';
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Runs `sluice ARGS` with its output redirected by `plumbing`, as in a shell. */
-function inShell(args: string, plumbing: string): { status: number | null; stderr: string; stdout: string } {
+function inShell(
+  args: string,
+  plumbing: string,
+): { status: number | null; stderr: string; stdout: string } {
   const script = `set -o pipefail; "$NODE" src/main.ts ${args} ${plumbing}`;
   return spawnSync('bash', ['-c', script], {
     cwd: ROOT,
@@ -24,8 +27,14 @@ describe('sluice schema', () => {
   it('prints a JSON Schema that accepts the examples and rejects a misspelled key', async () => {
     const { code, stdout, stderr } = await runSluice(['schema']);
     assert.deepEqual([code, stderr], [0, '']);
-    const validate = new Ajv({ strict: false, allErrors: true }).compile(JSON.parse(stdout) as object);
-    for (const file of ['config/examples/api-keys.yaml', 'config/sluice.yaml', 'config/examples/several-rates.yaml']) {
+    const validate = new Ajv({ strict: false, allErrors: true }).compile(
+      JSON.parse(stdout) as object,
+    );
+    for (const file of [
+      'config/examples/api-keys.yaml',
+      'config/sluice.yaml',
+      'config/examples/several-rates.yaml',
+    ]) {
       const value: unknown = parse(readFileSync(`${ROOT}/${file}`, 'utf8'));
       assert.ok(validate(value), `${file}: ${JSON.stringify(validate.errors)}`);
     }

@@ -29,7 +29,10 @@ process.on('exit', () => {
 });`,
 );
 
-async function loadedBy(name: string, run: (env: Record<string, string>) => Promise<unknown>): Promise<Set<string>> {
+async function loadedBy(
+  name: string,
+  run: (env: Record<string, string>) => Promise<unknown>,
+): Promise<Set<string>> {
   const file = join(dir, name);
   await run({ NODE_OPTIONS: `--import ${preload}`, LOADED: file });
   return new Set(JSON.parse(readFileSync(file, 'utf8')) as string[]);
@@ -71,7 +74,10 @@ describe('loaded packages', { concurrency: 2 }, () => {
 
   it('a command that starts no instance loads none of its libraries', async () => {
     const file = join(dir, 'sluice.yaml');
-    writeFileSync(file, 'upstreams: { app: { servers: ["http://127.0.0.1:1"] } }\nroutes: [{ upstream: app }]\n');
+    writeFileSync(
+      file,
+      'upstreams: { app: { servers: ["http://127.0.0.1:1"] } }\nroutes: [{ upstream: app }]\n',
+    );
     const loaded = await loadedBy('check', (env) => runSluice(['check', file], { env }));
     assertAbsent(loaded, ['fastify', 'pino', 'ioredis', '@prometheus-io/client', 'fetch']);
   });

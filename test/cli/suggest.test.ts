@@ -14,7 +14,10 @@ const log = join(dir, 'access.log');
 const times = Array.from({ length: 212 }, (_, client) => {
   const requests = client < 210 ? 2 + (client % 30) : 700;
   const startMs = (client % 2) * 20_000;
-  return Array.from({ length: requests }, (_, i) => ({ client, atMs: startMs + Math.floor((i * 50_000) / requests) }));
+  return Array.from({ length: requests }, (_, i) => ({
+    client,
+    atMs: startMs + Math.floor((i * 50_000) / requests),
+  }));
 });
 const lines = times
   .flat()
@@ -27,9 +30,16 @@ const lines = times
 writeFileSync(log, lines.join('\n'));
 
 it('proposes the lowest limit that throttles at most 1 % of the clients, and as many as replay reports', async () => {
-  const { code, stdout, stderr } = await runSluice(['suggest', '--trusted-proxies', '10.0.0.0/8', log]);
+  const { code, stdout, stderr } = await runSluice([
+    'suggest',
+    '--trusted-proxies',
+    '10.0.0.0/8',
+    log,
+  ]);
   assert.deepEqual([code, stderr], [0, '']);
-  const rows = [...stdout.matchAll(/^ {2}(\d+)\/1m +(\d+) +(\S+ %) +([\d,]+)$/gm)].map(([, ...cells]) => cells);
+  const rows = [...stdout.matchAll(/^ {2}(\d+)\/1m +(\d+) +(\S+ %) +([\d,]+)$/gm)].map(
+    ([, ...cells]) => cells,
+  );
   // Of each 30 clients, 21 send more than 10 requests and 11 more than 20.
   assert.deepEqual(
     rows.map(([rate, clients]) => [rate, clients]),
@@ -48,7 +58,10 @@ it('proposes the lowest limit that throttles at most 1 % of the clients, and as 
   const limits = { each: { key: 'ip', rate: '20/1m' } };
   const routes = [{ name: 'all', upstream: 'site', limits: ['each'] }];
   const upstreams = { site: { servers: ['http://127.0.0.1:1'] } };
-  writeFileSync(config, JSON.stringify({ trustedProxies: ['10.0.0.0/8'], upstreams, routes, limits }));
+  writeFileSync(
+    config,
+    JSON.stringify({ trustedProxies: ['10.0.0.0/8'], upstreams, routes, limits }),
+  );
   const replayed = await runSluice(['replay', '--config', config, log]);
   assert.match(replayed.stdout, /^ {4}79 throttled keys:$/m);
   assert.ok(replayed.stdout.includes(`limit each: ${rows[1]?.[3]} of `), replayed.stdout);

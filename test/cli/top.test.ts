@@ -42,8 +42,10 @@ describe('sluice top', { timeout: 120_000 }, () => {
     };
     gateway = await startApp(config);
     other = await startApp(config);
-    for (let i = 0; i < 8; i++) await request({ port: gateway.port, headers: { 'x-api-key': 'alice' } });
-    for (let i = 0; i < 3; i++) await request({ port: other.port, headers: { 'x-api-key': 'bob' } });
+    for (let i = 0; i < 8; i++)
+      await request({ port: gateway.port, headers: { 'x-api-key': 'alice' } });
+    for (let i = 0; i < 3; i++)
+      await request({ port: other.port, headers: { 'x-api-key': 'bob' } });
   });
   after(async () => {
     await Promise.all([gateway[Symbol.asyncDispose](), other[Symbol.asyncDispose]()]);
@@ -62,14 +64,19 @@ describe('sluice top', { timeout: 120_000 }, () => {
         `^per-client: 5/1h by header:x-api-key\\|ip; last \\d+ s\n +requests +throttled {2}key\n +8 +3 {2}${ALICE}\n`,
       ),
     );
-    assert.match(stdout, /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s\n.*\n +8 +0 {2}\/\n$/);
+    assert.match(
+      stdout,
+      /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s\n.*\n +8 +0 {2}\/\n$/,
+    );
   });
 
   it('--fleet adds up all instances and shows their number', async () => {
     const { stdout } = await top('--once', '--fleet', '--limit', 'per-client');
     assert.match(
       stdout,
-      new RegExp(`^per-client: .*; 2 of 2 instances\n.*\n +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n$`),
+      new RegExp(
+        `^per-client: .*; 2 of 2 instances\n.*\n +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n$`,
+      ),
     );
   });
 
@@ -88,14 +95,25 @@ describe('sluice top', { timeout: 120_000 }, () => {
       routes: [{ upstream: 'app', limits: ['per-client'] }],
       limits: { 'per-client': { key: 'ip', rate: '5/1m' } },
     });
-    const args = ['src/main.ts', 'top', '--interval', '200ms', '--admin', `127.0.0.1:${going.adminPort}`];
+    const args = [
+      'src/main.ts',
+      'top',
+      '--interval',
+      '200ms',
+      '--admin',
+      `127.0.0.1:${going.adminPort}`,
+    ];
     const child = spawnOwned(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     const [out, err] = [collected(child.stdout), collected(child.stderr)];
     await eventually('twice', () => out().split('per-client: ').length > 2, { within: 20_000 });
     await going.stop();
-    await eventually('it reports the error', () => /^sluice: http:\S+ cannot be reached: [^\n]+\n/.test(err()), {
-      within: 20_000,
-    });
+    await eventually(
+      'it reports the error',
+      () => /^sluice: http:\S+ cannot be reached: [^\n]+\n/.test(err()),
+      {
+        within: 20_000,
+      },
+    );
     child.kill('SIGINT');
     await eventually('it ends', () => child.exitCode === 0, { within: 20_000 });
   });
@@ -110,7 +128,9 @@ describe('sluice top', { timeout: 120_000 }, () => {
       const admin = `127.0.0.1:${gateway.adminPort}`;
       const terminal = inTerminal(['top', '--admin', admin, '--interval', '200ms'], 12, 60);
       try {
-        await eventually('two frames', () => terminal.output().split('\x1b[?2026h').length > 2, { within: 20_000 });
+        await eventually('two frames', () => terminal.output().split('\x1b[?2026h').length > 2, {
+          within: 20_000,
+        });
         stop(terminal);
         await eventually('the end', () => terminal.code() === 0, { within: 20_000 });
         const output = terminal.output();
@@ -120,7 +140,8 @@ describe('sluice top', { timeout: 120_000 }, () => {
         assert.ok(!output.includes('\x1b[2J'), 'never blank in between');
         const lines = output.split('\x1b[?2026h')[1]?.split('\x1b[K') ?? [];
         assert.ok(lines.length <= 13, 'no more lines than the terminal has');
-        for (const line of lines) assert.ok(stripVTControlCharacters(line).trim().length < 60, line);
+        for (const line of lines)
+          assert.ok(stripVTControlCharacters(line).trim().length < 60, line);
       } finally {
         await terminal.stop();
       }
@@ -128,9 +149,19 @@ describe('sluice top', { timeout: 120_000 }, () => {
   }
 });
 
-describe('sluice top with an error: one line on stderr', { concurrency: 3, timeout: 60_000 }, () => {
-  const fails = async (args: readonly string[], code: number, message: RegExp, environment = {}): Promise<void> => {
-    const result = await runSluice(['top', ...args], { env: { SLUICE_ADMIN_TOKEN: '', ...environment } });
+describe('sluice top with an error: one line on stderr', {
+  concurrency: 3,
+  timeout: 60_000,
+}, () => {
+  const fails = async (
+    args: readonly string[],
+    code: number,
+    message: RegExp,
+    environment = {},
+  ): Promise<void> => {
+    const result = await runSluice(['top', ...args], {
+      env: { SLUICE_ADMIN_TOKEN: '', ...environment },
+    });
     assert.deepEqual([result.code, result.stdout], [code, '']);
     assert.match(result.stderr, message);
     assert.equal(result.stderr.split('\n').length, 2);
@@ -138,7 +169,11 @@ describe('sluice top with an error: one line on stderr', { concurrency: 3, timeo
 
   it('exits with 1 if the instance is down', async () => {
     const port = await freePort();
-    await fails(['--admin', `127.0.0.1:${port}`], 1, /^sluice: http:\S+ cannot be reached: connect ECONNREFUSED /);
+    await fails(
+      ['--admin', `127.0.0.1:${port}`],
+      1,
+      /^sluice: http:\S+ cannot be reached: connect ECONNREFUSED /,
+    );
   });
 
   it('exits with 1 if another service responds', async () => {
@@ -159,12 +194,26 @@ describe('sluice top with an error: one line on stderr', { concurrency: 3, timeo
     });
     const admin = ['--admin', `127.0.0.1:${gateway.adminPort}`];
     await fails(admin, 1, /^sluice: http:\S+ requires a token: set SLUICE_ADMIN_TOKEN\n$/);
-    await fails([...admin, '--limit', 'per-clint'], 1, /unknown limit "per-clint" \(did you mean per-client\?\)/, env);
-    await fails([...admin, '--fleet'], 1, /responded with 409: this instance is not connected to others/, env);
+    await fails(
+      [...admin, '--limit', 'per-clint'],
+      1,
+      /unknown limit "per-clint" \(did you mean per-client\?\)/,
+      env,
+    );
+    await fails(
+      [...admin, '--fleet'],
+      1,
+      /responded with 409: this instance is not connected to others/,
+      env,
+    );
   });
 
   it('exits with 2 if a flag is invalid', async () => {
-    await fails(['--interval', 'often'], 2, /^sluice: --interval: at least 200ms \(use a whole number and a unit/);
+    await fails(
+      ['--interval', 'often'],
+      2,
+      /^sluice: --interval: at least 200ms \(use a whole number and a unit/,
+    );
     await fails(['--interval', '1ms'], 2, /^sluice: --interval: at least 200ms/);
     await fails(['--admin', 'nowhere'], 2, /^sluice: --admin: .*host:port/);
   });
@@ -183,7 +232,12 @@ describe('names and keys in a terminal', () => {
       { key: 'much', count: 8_000 },
       { key: 'often', count: 140 },
     ];
-    const lines = topLines(limit, { limit: 'tokens', seconds: 60, requested, denied: requested, used }, 5, undefined);
+    const lines = topLines(
+      limit,
+      { limit: 'tokens', seconds: 60, requested, denied: requested, used },
+      5,
+      undefined,
+    );
     assert.deepEqual(
       lines.slice(1).map((line) => line.trim().split(/ +/)),
       [
@@ -197,7 +251,12 @@ describe('names and keys in a terminal', () => {
   it('are cut to the width of the terminal', () => {
     const limit = { name: 'l', key: ['ip'], rates: ['5/1m'], mode: 'enforce' };
     const keys = [{ key: 'k'.repeat(200), count: 5 }];
-    const lines = topLines(limit, { limit: 'l', seconds: 60, requested: keys, denied: [], used: [] }, 5, 40);
+    const lines = topLines(
+      limit,
+      { limit: 'l', seconds: 60, requested: keys, denied: [], used: [] },
+      5,
+      40,
+    );
     assert.deepEqual(
       lines.map((line) => line.length <= 40),
       [true, true, true],

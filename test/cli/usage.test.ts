@@ -7,13 +7,21 @@ import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { runSluice } from '../support/gateway-process.ts';
 
-const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
+const { version } = JSON.parse(
+  readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
+) as {
   version: string;
 };
 
 /** The one line on stderr. Asserts that there is no other output. */
-async function errorLine(args: readonly string[], code = 2, env: Record<string, string> = {}): Promise<string> {
-  const result = await runSluice(args, { env: { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '', ...env } });
+async function errorLine(
+  args: readonly string[],
+  code = 2,
+  env: Record<string, string> = {},
+): Promise<string> {
+  const result = await runSluice(args, {
+    env: { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '', ...env },
+  });
   assert.equal(result.stdout, '');
   assert.equal(result.code, code, result.stderr);
   const lines = result.stderr.split('\n');
@@ -25,7 +33,11 @@ async function errorLine(args: readonly string[], code = 2, env: Record<string, 
 
 describe('sluice --help and --version', { concurrency: 3 }, () => {
   it('prints its version', async () => {
-    assert.deepEqual(await runSluice(['-V']), { code: 0, stdout: `sluice ${version}\n`, stderr: '' });
+    assert.deepEqual(await runSluice(['-V']), {
+      code: 0,
+      stdout: `sluice ${version}\n`,
+      stderr: '',
+    });
   });
 
   it('lists its commands, and their flags', async () => {
@@ -34,7 +46,16 @@ describe('sluice --help and --version', { concurrency: 3 }, () => {
     for (const word of ['run', 'check', 'explain', 'schema', 'healthcheck', 'top', 'replay'])
       assert.match(stdout, new RegExp(`^ {2}${word}\\b`, 'm'));
     const run = await runSluice(['run', '--help']);
-    for (const flag of ['config', 'upstream', 'limit', 'key', 'redis', 'listen', 'admin', 'log-level']) {
+    for (const flag of [
+      'config',
+      'upstream',
+      'limit',
+      'key',
+      'redis',
+      'listen',
+      'admin',
+      'log-level',
+    ]) {
       assert.match(run.stdout, new RegExp(`--${flag} <`));
     }
     const explain = await runSluice(['explain', '-h']);
@@ -53,31 +74,52 @@ describe('bin/sluice.cjs, which npm start runs', { concurrency: 2 }, () => {
   });
 
   it('prints one line if Node.js is too old', async () => {
-    const old = "data:text/javascript,Object.defineProperty(process,'versions',{value:{node:'20.19.0'}})";
-    assert.deepEqual(await runSluice(['run'], { program: [process.execPath, '--import', old, BIN] }), {
-      code: 1,
-      stdout: '',
-      stderr:
-        'sluice: Node.js 20.19.0 is too old, 22.18 or later is required (run npm ci, which installs one for npm start)\n',
-    });
+    const old =
+      "data:text/javascript,Object.defineProperty(process,'versions',{value:{node:'20.19.0'}})";
+    assert.deepEqual(
+      await runSluice(['run'], { program: [process.execPath, '--import', old, BIN] }),
+      {
+        code: 1,
+        stdout: '',
+        stderr:
+          'sluice: Node.js 20.19.0 is too old, 22.18 or later is required (run npm ci, which installs one for npm start)\n',
+      },
+    );
   });
 });
 
-describe('sluice with a usage error: one line on stderr and exit code 2', { concurrency: 3 }, () => {
+describe('sluice with a usage error: one line on stderr and exit code 2', {
+  concurrency: 3,
+}, () => {
   const cases: readonly (readonly [args: readonly string[], expected: RegExp])[] = [
     [['chekc', 'sluice.yaml'], /^sluice: unknown command "chekc" \(did you mean "check"\?\)$/],
     [
       ['frobnicate'],
       /unknown command "frobnicate" \(known: run, check, explain, schema, healthcheck, top, block, unblock, replay, suggest\)/,
     ],
-    [['http://localhost:3000'], /unknown command "http:\/\/localhost:3000" \(to protect a service, use --upstream\)$/],
-    [['run', 'a.yaml', '-c', 'b.yaml'], /^sluice: two configuration files: a\.yaml and --config b\.yaml \(give one\)$/],
+    [
+      ['http://localhost:3000'],
+      /unknown command "http:\/\/localhost:3000" \(to protect a service, use --upstream\)$/,
+    ],
+    [
+      ['run', 'a.yaml', '-c', 'b.yaml'],
+      /^sluice: two configuration files: a\.yaml and --config b\.yaml \(give one\)$/,
+    ],
     [['--upstrem', 'http://x'], /unknown option '--upstrem' \(Did you mean --upstream\?\)/],
     [['suggest'], /missing required argument 'logs'/],
-    [['run', 'config/sluice.yaml', '--listen', '80'], /^sluice: --listen: "80" is not a valid address/],
-    [['healthcheck', '--admin', '9090'], /^sluice: --admin: "9090" is not a valid address \(host:port, for/],
+    [
+      ['run', 'config/sluice.yaml', '--listen', '80'],
+      /^sluice: --listen: "80" is not a valid address/,
+    ],
+    [
+      ['healthcheck', '--admin', '9090'],
+      /^sluice: --admin: "9090" is not a valid address \(host:port, for/,
+    ],
     [['healthcheck', '--admin', '127.0.0.1:0'], /^sluice: --admin: port 0 is not a valid port/],
-    [['healthcheck', '--admin', 'a:1', '-c', 'b'], /'--admin <address>' cannot be used with option '-c, --config/],
+    [
+      ['healthcheck', '--admin', 'a:1', '-c', 'b'],
+      /'--admin <address>' cannot be used with option '-c, --config/,
+    ],
   ];
   for (const [args, expected] of cases) {
     it(`sluice ${args.join(' ')}`, async () => {
@@ -95,7 +137,10 @@ describe('sluice run with an invalid value: names the flag', { concurrency: 3 },
   });
 
   it('--log-level', async () => {
-    assert.match(await errorLine(['--log-level', 'loud']), /--log-level <level>' argument 'loud' is invalid\. Allowed/);
+    assert.match(
+      await errorLine(['--log-level', 'loud']),
+      /--log-level <level>' argument 'loud' is invalid\. Allowed/,
+    );
   });
 
   it('SLUICE_REDIS_URL', async () => {
@@ -107,8 +152,14 @@ describe('sluice run with an invalid value: names the flag', { concurrency: 3 },
   });
 
   it('--config with another flag', async () => {
-    const line = await errorLine(['--config', 'config/sluice.yaml', '--trusted-proxies', '127.0.0.1']);
-    const expected = '--trusted-proxies cannot be combined with a configuration file (set it in config/sluice.yaml)';
+    const line = await errorLine([
+      '--config',
+      'config/sluice.yaml',
+      '--trusted-proxies',
+      '127.0.0.1',
+    ]);
+    const expected =
+      '--trusted-proxies cannot be combined with a configuration file (set it in config/sluice.yaml)';
     assert.equal(line, `sluice: ${expected}`);
   });
 });
@@ -116,7 +167,10 @@ describe('sluice run with an invalid value: names the flag', { concurrency: 3 },
 describe('sluice run with an invalid file: exit code 1', { concurrency: 3 }, () => {
   it('that is a directory or has no name', async () => {
     assert.equal(await errorLine(['-c', '/tmp'], 1), '/tmp: cannot be read: it is a directory');
-    assert.match(await errorLine(['--config', '']), /^sluice: the name of the configuration file is empty/);
+    assert.match(
+      await errorLine(['--config', '']),
+      /^sluice: the name of the configuration file is empty/,
+    );
   });
 
   it('with an error: prints its position', async () => {

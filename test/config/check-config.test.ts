@@ -5,7 +5,9 @@ import { SMALL } from './fixtures.ts';
 
 function codesOf(text: string): string[] {
   const result = loadConfig(text, 'f', {});
-  return 'errors' in result ? result.errors.map((error) => `${error.line}:${error.column} ${error.code}`) : [];
+  return 'errors' in result
+    ? result.errors.map((error) => `${error.line}:${error.column} ${error.code}`)
+    : [];
 }
 
 const limit = (settings: string): string =>
@@ -39,7 +41,8 @@ test('unusual limits that work cause no warnings', () => {
 test('a limit is checked with the values of each override', () => {
   const cases: Record<string, string> = {
     'key: header:k, rate: 10/1s, cost: 5, overrides: [{ key: a, rate: 3/1s }]': 'cost-too-high',
-    'key: header:k, rate: 10/1s, cost: 5, algorithm: token-bucket, overrides: [{ key: a, burst: 3 }]': 'cost-too-high',
+    'key: header:k, rate: 10/1s, cost: 5, algorithm: token-bucket, overrides: [{ key: a, burst: 3 }]':
+      'cost-too-high',
     'key: header:k, rate: 10/1s, overrides: [{ key: a, rate: [10/1s, 100000/1m] }]': 'idle-rate',
     'key: header:k, rate: 10/1s, overrides: [{ key: a, rate: [10/1s, 11/1000ms] }]': 'same-window',
     'key: header:k, rate: 10/1s, overrides: [{ key: a, rate: 4294967296/1h }]': 'beyond-exact',
@@ -65,9 +68,9 @@ test('a limit is checked with the values of each override', () => {
 
 test('two listeners conflict if the system would reject the second one', () => {
   const listeners = (listen: string, admin: string): string[] =>
-    codesOf(`listen: "${listen}"\nadmin: { listen: "${admin}", token: a-token-long-enough }\n${SMALL}`).map(
-      (at) => at.split(' ')[1] ?? '',
-    );
+    codesOf(
+      `listen: "${listen}"\nadmin: { listen: "${admin}", token: a-token-long-enough }\n${SMALL}`,
+    ).map((at) => at.split(' ')[1] ?? '');
   for (const [a, b] of [
     ['127.0.0.1:1', '127.0.0.1:1'],
     ['0.0.0.0:1', '127.0.0.1:1'],
@@ -155,15 +158,28 @@ test('a limit of an unreachable route is not also reported as unused', () => {
 
 test('a route to an admin listener without a token is reported under each spelling of its address', () => {
   const warningsOf = (admin: object, server: string): readonly string[] => {
-    const file = { admin, upstreams: { status: { servers: [server] } }, routes: [{ upstream: 'status' }] };
+    const file = {
+      admin,
+      upstreams: { status: { servers: [server] } },
+      routes: [{ upstream: 'status' }],
+    };
     const result = loadConfig(JSON.stringify(file), '', {});
     assert.ok('config' in result);
     return result.warnings.map(({ code }) => code);
   };
-  for (const host of ['127.0.0.1', 'localhost', 'admin.localhost', '127.1', '0.0.0.0', '[::ffff:127.0.0.1]']) {
+  for (const host of [
+    '127.0.0.1',
+    'localhost',
+    'admin.localhost',
+    '127.1',
+    '0.0.0.0',
+    '[::ffff:127.0.0.1]',
+  ]) {
     assert.deepEqual(warningsOf({}, `http://${host}:9090`), ['route-to-admin'], host);
   }
-  assert.deepEqual(warningsOf({ listen: '[::1]:9090' }, 'http://localhost:9090'), ['route-to-admin']);
+  assert.deepEqual(warningsOf({ listen: '[::1]:9090' }, 'http://localhost:9090'), [
+    'route-to-admin',
+  ]);
   assert.deepEqual(warningsOf({}, 'http://10.0.0.1:9090'), []);
   assert.deepEqual(warningsOf({ token: 'a-token-long-enough' }, 'http://127.0.0.1:9090'), []);
 });

@@ -21,7 +21,9 @@ function textOf(routes: readonly Route[]): string {
   return [
     `upstreams: { loose: { ${servers} }, exact: { ${servers}, paths: exact } }`,
     'routes:',
-    ...routes.map(({ paths, ...match }) => `  - { match: ${JSON.stringify(match)}, upstream: ${paths} }`),
+    ...routes.map(
+      ({ paths, ...match }) => `  - { match: ${JSON.stringify(match)}, upstream: ${paths} }`,
+    ),
   ].join('\n');
 }
 
@@ -80,7 +82,9 @@ function expected(all: readonly Route[]): string[] {
       .find(({ method }) => method?.some((one) => route.method?.includes(one) ?? true) ?? true);
     if (respelled === undefined) return [];
     const names = `${respelled.name} and ${route.name}`;
-    return [`respelled-route: the paths of ${names} differ only in case, trailing slashes or ;parameters`];
+    return [
+      `respelled-route: the paths of ${names} differ only in case, trailing slashes or ;parameters`,
+    ];
   });
   const errors = found.filter((text) => text.startsWith('shadowed-route'));
   return errors.length > 0 ? errors : found;
@@ -110,9 +114,12 @@ test('finds the same unreachable routes as comparing every two routes', () => {
       ],
       ...['/{a}', '/{B}', '/{a}/*', '/x/{a}', '/X/{b}', '/{a}/y/', '/{a}/{a}/*'],
     ),
-    method: fc.option(fc.uniqueArray(fc.constantFrom('GET', 'HEAD', 'POST', 'PUT'), { minLength: 1 }), {
-      nil: undefined,
-    }),
+    method: fc.option(
+      fc.uniqueArray(fc.constantFrom('GET', 'HEAD', 'POST', 'PUT'), { minLength: 1 }),
+      {
+        nil: undefined,
+      },
+    ),
     paths: fc.constantFrom('loose' as const, 'exact' as const),
   });
   fc.assert(

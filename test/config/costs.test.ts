@@ -11,7 +11,10 @@ routes: [{ upstream: app, limits: [${cost === '' ? 'cost' : `{ limit: cost, cost
 limits: { cost: { key: ip, rate: 10000/1m, ${limit} } }
 trustedProxies: [10.0.0.0/8]`;
   const result = loadConfig(text, 'f', { PRICE: '7' });
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   assert.deepEqual(result.warnings, []);
   return { limit: result.config.limits.get('cost'), route: result.config.routes[0]?.limits[0] };
 }
@@ -28,7 +31,10 @@ const COSTS: readonly (readonly [written: string, cost: object])[] = [
   ['{ response: header:X-Credits }', { ...none, request: 0, response: { header: 'x-credits' } }],
   ['{ request: 1, response: bytes }', { ...none, request: 1, response: 'bytes' }],
   ['llm-tokens', { ...none, request: 0, llmTokens: tokens }],
-  ['{ llm-tokens: { input: 0.5 } }', { ...none, request: 0, llmTokens: { ...tokens, input: 0.5, cachedInput: 0.5 } }],
+  [
+    '{ llm-tokens: { input: 0.5 } }',
+    { ...none, request: 0, llmTokens: { ...tokens, input: 0.5, cachedInput: 0.5 } },
+  ],
 ];
 
 test('a cost has a short form, for limits and for routes', () => {
@@ -46,7 +52,9 @@ test('charge takes one status or several, and classes', () => {
     { from: 500, to: 599 },
   ];
   assert.deepEqual(load('charge: { status: 401 }').limit?.charge, { status: [denied] });
-  assert.deepEqual(load('charge: { status: [401, 5xx] }').limit?.charge, { status: [denied, errors] });
+  assert.deepEqual(load('charge: { status: [401, 5xx] }').limit?.charge, {
+    status: [denied, errors],
+  });
 });
 
 test('a cost that exceeds the limit is an error, also on a route', () => {

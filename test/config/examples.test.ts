@@ -7,7 +7,10 @@ import { FIXTURE_ENV, validExamples } from './fixtures.ts';
 for (const { file } of validExamples()) {
   test(`${file} loads without warnings`, () => {
     const result = loadConfigFile(file, FIXTURE_ENV);
-    assert.deepEqual(('errors' in result ? result.errors : result.warnings).map(formatConfigError), []);
+    assert.deepEqual(
+      ('errors' in result ? result.errors : result.warnings).map(formatConfigError),
+      [],
+    );
   });
 }
 
@@ -16,7 +19,11 @@ test('config/sluice.yaml is the documented demo: 10 in 10 seconds for an address
   assert.ok('config' in result);
   const { config } = result;
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
-  assert.deepEqual(config.admin, { listen: { host: '127.0.0.1', port: 9090 }, token: undefined, tokens: {} });
+  assert.deepEqual(config.admin, {
+    listen: { host: '127.0.0.1', port: 9090 },
+    token: undefined,
+    tokens: {},
+  });
   assert.equal(config.redis, undefined);
   assert.deepEqual(config.upstreams.get('upstream')?.servers, ['http://127.0.0.1:3000']);
   const limit = config.limits.get('per-client');
@@ -56,7 +63,10 @@ limits:
 
 test('a file with many settings loads with all its values', () => {
   const result = loadConfig(DESIGNED, 'designed.yaml', FIXTURE_ENV);
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   const { config } = result;
   assert.equal(config.admin.token, FIXTURE_ENV.SLUICE_ADMIN_TOKEN);
   assert.deepEqual(config.redis, {
@@ -113,7 +123,14 @@ test('a file with many settings loads with all its values', () => {
         burst: undefined,
         max: undefined,
       },
-      { key: 'internal', unlimited: true, deny: false, rates: undefined, burst: undefined, max: undefined },
+      {
+        key: 'internal',
+        unlimited: true,
+        deny: false,
+        rates: undefined,
+        burst: undefined,
+        max: undefined,
+      },
     ],
     response: undefined,
     algorithm: 'sliding-window',

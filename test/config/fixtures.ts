@@ -35,7 +35,10 @@ export const invalidFixtures = (): Fixture[] => yamlFiles('test/config/invalid')
 /** `test/config/warnings/*.yaml`, with the expected warnings. */
 export const warningFixtures = (): Fixture[] => yamlFiles('test/config/warnings');
 /** `config/sluice.yaml` and `config/examples/*.yaml`. */
-export const validExamples = (): Fixture[] => [...yamlFiles('config'), ...yamlFiles('config/examples')];
+export const validExamples = (): Fixture[] => [
+  ...yamlFiles('config'),
+  ...yamlFiles('config/examples'),
+];
 
 /** A small valid configuration to change in tests. */
 export const SMALL = `upstreams:

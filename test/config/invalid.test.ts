@@ -8,10 +8,17 @@ import { FIXTURE_ENV, invalidFixtures, warningFixtures } from './fixtures.ts';
 const fixtures = invalidFixtures();
 const warnings = warningFixtures();
 /** These need files that do not belong into the repository. load-config.test.ts and tls.test.ts test them. */
-const WITHOUT_FIXTURE = ['unreadable', 'too-large', 'listener-tls', 'expired-certificate', 'no-domains'];
+const WITHOUT_FIXTURE = [
+  'unreadable',
+  'too-large',
+  'listener-tls',
+  'expired-certificate',
+  'no-domains',
+];
 const EXPECT = /^# expect: (.*)$/gm;
 /** The codes in the source: in an object, or behind the position in a call. */
-const CODE = /\bcode: '([\w-]+)'|\b(?:invalid|reporter|report|add)\((?:[^()']|'[\w/]*'|\(\w*\))*'([a-z]+-[a-z-]+)'/g;
+const CODE =
+  /\bcode: '([\w-]+)'|\b(?:invalid|reporter|report|add)\((?:[^()']|'[\w/]*'|\(\w*\))*'([a-z]+-[a-z-]+)'/g;
 
 for (const { name, file, text } of fixtures) {
   test(`test/config/invalid/${name}.yaml is reported as expected in its first lines`, () => {
@@ -20,7 +27,10 @@ for (const { name, file, text } of fixtures) {
     const result = loadConfigFile(file, FIXTURE_ENV);
     assert.ok('errors' in result, 'loaded without an error');
     assert.deepEqual(result.errors.map(formatConfigError), expected);
-    assert.deepEqual([...new Set(result.errors.map((error) => error.code))], [name.replace(/--.*/, '')]);
+    assert.deepEqual(
+      [...new Set(result.errors.map((error) => error.code))],
+      [name.replace(/--.*/, '')],
+    );
   });
 }
 
@@ -30,14 +40,21 @@ for (const { name, file, text } of warnings) {
     const result = loadConfigFile(file, FIXTURE_ENV);
     assert.ok('config' in result, 'has an error');
     assert.deepEqual(result.warnings.map(formatWarning), expected);
-    assert.deepEqual([...new Set(result.warnings.map((warning) => warning.code))], [name.replace(/--.*/, '')]);
+    assert.deepEqual(
+      [...new Set(result.warnings.map((warning) => warning.code))],
+      [name.replace(/--.*/, '')],
+    );
   });
 }
 
 test('every kind of error has a fixture', () => {
   const shown = new Set([...fixtures, ...warnings].map(({ name }) => name.replace(/--.*/, '')));
-  const sources = readdirSync('src/config').map((file) => readFileSync(`src/config/${file}`, 'utf8'));
-  const codes = new Set(Array.from(sources.join('').matchAll(CODE), ([, code, other]) => code ?? other ?? ''));
+  const sources = readdirSync('src/config').map((file) =>
+    readFileSync(`src/config/${file}`, 'utf8'),
+  );
+  const codes = new Set(
+    Array.from(sources.join('').matchAll(CODE), ([, code, other]) => code ?? other ?? ''),
+  );
   assert.ok(codes.size > 100);
   const missing = [...codes].filter((code) => !shown.has(code) && !WITHOUT_FIXTURE.includes(code));
   assert.deepEqual(missing, []);

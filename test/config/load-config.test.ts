@@ -17,7 +17,10 @@ function errorsOf(text: string, env: Record<string, string> = {}): string[] {
 
 function configOf(text: string, env: Record<string, string> = {}): Config {
   const result = loadConfig(text, 'f', env);
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   return result.config;
 }
 
@@ -28,23 +31,37 @@ const placesOf = (text: string, env?: Record<string, string>): string[] =>
 test('the smallest file gets the defaults of the schema, in the units of the code', () => {
   const config = configOf(SMALL);
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
-  assert.deepEqual(config.admin, { listen: { host: '127.0.0.1', port: 9090 }, token: undefined, tokens: {} });
+  assert.deepEqual(config.admin, {
+    listen: { host: '127.0.0.1', port: 9090 },
+    token: undefined,
+    tokens: {},
+  });
   const { headersTimeoutMs, maxHeaderBytes, maxBodyBytes, maxConnectionsPerClient } = config.server;
   assert.deepEqual([headersTimeoutMs, maxHeaderBytes, maxBodyBytes], [10_000, 16_384, undefined]);
   assert.equal(maxConnectionsPerClient, 2_500, 'a quarter of maxConnections');
-  assert.deepEqual([config.shutdownDelayMs, config.trustedProxies, config.redis], [0, [], undefined]);
+  assert.deepEqual(
+    [config.shutdownDelayMs, config.trustedProxies, config.redis],
+    [0, [], undefined],
+  );
   const upstream = config.upstreams.get('api');
   assert.deepEqual(upstream, {
     ...defaultsOf(upstreamSettings.settings),
     name: 'api',
     servers: ['http://127.0.0.1:3000'],
   });
-  assert.deepEqual([upstream?.timeoutMs, upstream?.ejectAfter, upstream?.tls], [600_000, 5, undefined]);
+  assert.deepEqual(
+    [upstream?.timeoutMs, upstream?.ejectAfter, upstream?.tls],
+    [600_000, 5, undefined],
+  );
 });
 
 test('a configuration is deeply frozen', () => {
   const config = configOf(SMALL);
-  assert.ok(Object.isFrozen(config) && Object.isFrozen(config.server) && Object.isFrozen(config.routes[0]?.match));
+  assert.ok(
+    Object.isFrozen(config) &&
+      Object.isFrozen(config.server) &&
+      Object.isFrozen(config.routes[0]?.match),
+  );
   assert.ok(Object.isFrozen(config.limits.get('per-client')?.key));
 });
 
@@ -52,7 +69,10 @@ test('limits are shared through Redis if there is a redis block, unless configur
   const redis = 'redis: { url: redis://127.0.0.1 }\n';
   assert.equal(configOf(SMALL).limits.get('per-client')?.sharing, 'local');
   assert.equal(configOf(redis + SMALL).limits.get('per-client')?.sharing, 'redis');
-  assert.equal(configOf(`${redis}${SMALL}    sharing: local\n`).limits.get('per-client')?.sharing, 'local');
+  assert.equal(
+    configOf(`${redis}${SMALL}    sharing: local\n`).limits.get('per-client')?.sharing,
+    'local',
+  );
 });
 
 const CUSTOMERS = `
@@ -129,7 +149,8 @@ limits:
 });
 
 test('a mistake causes only one error', () => {
-  const once = (text: string): void => assert.equal(errorsOf(text).length, 1, errorsOf(text).join('\n'));
+  const once = (text: string): void =>
+    assert.equal(errorsOf(text).length, 1, errorsOf(text).join('\n'));
   // A misspelled heading does not make its section missing or the names in it unknown.
   once(SMALL.replace('limits:\n  per', 'limts:\n  per'));
   once(SMALL.replace('upstreams:', 'upstream:'));
@@ -148,7 +169,10 @@ test('a mistake causes only one error', () => {
 });
 
 test('references to an invalid entry are not reported as unknown', () => {
-  const text = SMALL.replace('[http://127.0.0.1:3000]', '[nonsense]').replace('rate: 100/1m', 'rate: never');
+  const text = SMALL.replace('[http://127.0.0.1:3000]', '[nonsense]').replace(
+    'rate: 100/1m',
+    'rate: never',
+  );
   assert.deepEqual(placesOf(text), ['3:15', '10:11']);
 });
 
@@ -161,7 +185,9 @@ test('an unclosed quote is reported where it begins', () => {
 });
 
 test('a syntax error does not quote the file', () => {
-  const errors = errorsOf(`admin: { token: *hunter2 }\n${SMALL}`).concat(errorsOf(`admin:\n  token: "hunter2\n`));
+  const errors = errorsOf(`admin: { token: *hunter2 }\n${SMALL}`).concat(
+    errorsOf(`admin:\n  token: "hunter2\n`),
+  );
   assert.equal(errors.length, 2);
   assert.ok(!errors.join().includes('hunter2'));
 });
@@ -204,10 +230,10 @@ routes:
 
 test('a file may start with a byte order mark and have CRLF line endings', () => {
   configOf(`\uFEFF${SMALL.replaceAll('\n', '\r\n')}`);
-  assert.deepEqual(placesOf(`\uFEFFheaders: drft\r\n${SMALL.replaceAll('\n', '\r\n')}    cost: 0\r\n`), [
-    '1:10',
-    '12:11',
-  ]);
+  assert.deepEqual(
+    placesOf(`\uFEFFheaders: drft\r\n${SMALL.replaceAll('\n', '\r\n')}    cost: 0\r\n`),
+    ['1:10', '12:11'],
+  );
 });
 
 test('names such as constructor are valid', () => {
@@ -222,12 +248,18 @@ test('a missing file, a directory and a file that is too large are errors, not e
   t.after(() => rmSync(directory, { recursive: true }));
   const errorsIn = (file: string): string[] => {
     const result = loadConfigFile(file, {});
-    return 'errors' in result ? result.errors.map((error) => formatConfigError(error).replace(directory, 'D')) : [];
+    return 'errors' in result
+      ? result.errors.map((error) => formatConfigError(error).replace(directory, 'D'))
+      : [];
   };
-  assert.deepEqual(errorsIn(join(directory, 'no.yaml')), ['D/no.yaml: cannot be read: the file does not exist']);
+  assert.deepEqual(errorsIn(join(directory, 'no.yaml')), [
+    'D/no.yaml: cannot be read: the file does not exist',
+  ]);
   assert.deepEqual(errorsIn(directory), ['D: cannot be read: it is a directory']);
   writeFileSync(join(directory, 'big.yaml'), `${SMALL}#${'x'.repeat(MAX_CONFIG_BYTES)}\n`);
-  assert.deepEqual(errorsIn(join(directory, 'big.yaml')), ['D/big.yaml:1:1: the file is larger than 8MiB']);
+  assert.deepEqual(errorsIn(join(directory, 'big.yaml')), [
+    'D/big.yaml:1:1: the file is larger than 8MiB',
+  ]);
 });
 
 test('a message stays on one line and has no escape sequences', () => {

@@ -79,7 +79,10 @@ const mutation = fc.record({
   put: fc.oneof(fc.constantFrom(...PIECES), fc.string({ maxLength: 8 })),
 });
 
-function mutate(text: string, mutations: readonly { at: number; cut: number; put: string }[]): string {
+function mutate(
+  text: string,
+  mutations: readonly { at: number; cut: number; put: string }[],
+): string {
   let out = text;
   for (const { at, cut, put } of mutations) {
     const index = Math.floor(at * out.length);
@@ -97,35 +100,53 @@ function check(text: string): void {
   for (const error of result.errors) {
     const message = formatConfigError(error);
     assert.ok(error.line >= 1 && error.line <= lines.length, message);
-    assert.ok(error.column >= 1 && error.column <= (lines[error.line - 1] ?? '').length + 1, message);
+    assert.ok(
+      error.column >= 1 && error.column <= (lines[error.line - 1] ?? '').length + 1,
+      message,
+    );
     const place = error.line * 1e6 + error.column;
     assert.ok(place >= before, 'in the order of the file');
     before = place;
     assert.ok(!/[\n\r]/.test(message), `one line: ${JSON.stringify(message)}`);
-    assert.ok(!/undefined|\[object|NaN\b/.test(message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')), message);
+    assert.ok(
+      !/undefined|\[object|NaN\b/.test(message.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')),
+      message,
+    );
   }
-  assert.equal(new Set(result.errors.map(formatConfigError)).size, result.errors.length, 'no duplicate errors');
+  assert.equal(
+    new Set(result.errors.map(formatConfigError)).size,
+    result.errors.length,
+    'no duplicate errors',
+  );
 }
 
 test('any changed file results in a configuration, or in errors with a position in the file', () => {
   fc.assert(
-    fc.property(fc.constantFrom(...sources), fc.array(mutation, { minLength: 1, maxLength: 4 }), (text, mutations) => {
-      check(mutate(text, mutations));
-    }),
+    fc.property(
+      fc.constantFrom(...sources),
+      fc.array(mutation, { minLength: 1, maxLength: 4 }),
+      (text, mutations) => {
+        check(mutate(text, mutations));
+      },
+    ),
     { numRuns: randomRuns(1_500) },
   );
 });
 
 test('reordered lines never cause an exception', () => {
   fc.assert(
-    fc.property(fc.constantFrom(...sources), fc.array(fc.nat(), { maxLength: 12 }), (text, moves) => {
-      const lines = text.split('\n');
-      for (const move of moves) {
-        const [line = ''] = lines.splice(move % lines.length, 1);
-        lines.splice((move * 31) % (lines.length + 1), 0, line);
-      }
-      check(lines.join('\n'));
-    }),
+    fc.property(
+      fc.constantFrom(...sources),
+      fc.array(fc.nat(), { maxLength: 12 }),
+      (text, moves) => {
+        const lines = text.split('\n');
+        for (const move of moves) {
+          const [line = ''] = lines.splice(move % lines.length, 1);
+          lines.splice((move * 31) % (lines.length + 1), 0, line);
+        }
+        check(lines.join('\n'));
+      },
+    ),
     { numRuns: randomRuns(500) },
   );
 });

@@ -21,7 +21,10 @@ function load(blocks: object, sharing?: string, file = 'f.yaml') {
 
 function configOf(blocks: object, sharing?: string, file?: string): Config {
   const result = load(blocks, sharing, file);
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   return result.config;
 }
 
@@ -40,18 +43,28 @@ test('the minimal peers block: loopback, no secret, defaults for the rest', () =
     fanout: 3,
     timeoutMs: 50,
     forgetAfterMs: 600_000,
-    discovery: { hosts: undefined, file: undefined, registry: undefined, dns: { name: 'peers.internal', port: 7946 } },
+    discovery: {
+      hosts: undefined,
+      file: undefined,
+      registry: undefined,
+      dns: { name: 'peers.internal', port: 7946 },
+    },
   });
 });
 
 test('peers behind a DNS name use the advertised port, unless the name has one', () => {
   const found = (dns: string) =>
-    configOf({ peers: { ...PEERS, listen: '127.0.0.1:1', advertise: '127.0.0.1:2', discovery: { dns } } }).peers
-      ?.discovery.dns;
+    configOf({
+      peers: { ...PEERS, listen: '127.0.0.1:1', advertise: '127.0.0.1:2', discovery: { dns } },
+    }).peers?.discovery.dns;
   assert.deepEqual(found('a.b.'), { name: 'a.b.', port: 2 });
   assert.deepEqual(found('a.b:3'), { name: 'a.b', port: 3 });
   for (const dns of ['10.0.0.1', 'a b', 'a:0', 'a:65536', ':1', '-a']) {
-    assert.deepEqual(errorsOf({ peers: { ...PEERS, discovery: { dns } } }), ['bad-dns-name peers/discovery/dns'], dns);
+    assert.deepEqual(
+      errorsOf({ peers: { ...PEERS, discovery: { dns } } }),
+      ['bad-dns-name peers/discovery/dns'],
+      dns,
+    );
   }
 });
 
@@ -62,7 +75,10 @@ test('a peer list is relative to the folder of the configuration, and must exist
   mkdirSync(join(directory, 'folder'));
   const of = (file: string) => ({ peers: { ...PEERS, discovery: { file } } });
   const config = join(directory, 'sluice.yaml');
-  assert.equal(configOf(of('hosts'), 'mesh', config).peers?.discovery.file, join(directory, 'hosts'));
+  assert.equal(
+    configOf(of('hosts'), 'mesh', config).peers?.discovery.file,
+    join(directory, 'hosts'),
+  );
   const absolute = resolve(directory, 'hosts');
   assert.equal(configOf(of(absolute), 'mesh').peers?.discovery.file, absolute);
   for (const file of ['none', 'folder']) {
@@ -79,7 +95,9 @@ test('a secret is required unless only this machine can reach the instance, and 
   assert.deepEqual(errorsOf(of('10.0.0.1:7946', { secret })), []);
   // The address of this instance is found at its start.
   assert.equal(configOf(of('[::]:7946', { secret })).peers?.advertise, undefined);
-  assert.deepEqual(errorsOf(of('[::]:7946', { secret, advertise: '[::]:7946' })), ['bad-advertise peers/advertise']);
+  assert.deepEqual(errorsOf(of('[::]:7946', { secret, advertise: '[::]:7946' })), [
+    'bad-advertise peers/advertise',
+  ]);
   assert.deepEqual(errorsOf(of('0.0.0.0:7946', { secret, advertise: 'host-1.internal:7946' })), []);
   // Several instances of one machine behind one wildcard address.
   assert.deepEqual(errorsOf(of('0.0.0.0:7946', { secret, advertise: '127.0.0.1:7946' })), []);
@@ -95,7 +113,10 @@ test('each sharing strategy requires its blocks', () => {
   for (const [sharing, errors] of Object.entries(needs)) {
     assert.deepEqual([...errorsOf({}, sharing)].sort(), errors, sharing);
     assert.deepEqual(errorsOf({ peers: PEERS, etcd: ETCD }, sharing), [], sharing);
-    assert.equal(configOf({ peers: PEERS, etcd: ETCD }, sharing).limits.get('per-client')?.sharing, sharing);
+    assert.equal(
+      configOf({ peers: PEERS, etcd: ETCD }, sharing).limits.get('per-client')?.sharing,
+      sharing,
+    );
   }
 });
 
@@ -111,21 +132,24 @@ test('limits are exact by default, with whatever instances have in common', () =
 });
 
 test('an invalid block is not reported as missing', () => {
-  assert.deepEqual(errorsOf({ peers: { ...PEERS, fanout: 'x' }, etcd: { endpoints: [] } }, 'leader'), [
-    'wrong-type peers/fanout',
-    'empty-list etcd/endpoints',
-  ]);
+  assert.deepEqual(
+    errorsOf({ peers: { ...PEERS, fanout: 'x' }, etcd: { endpoints: [] } }, 'leader'),
+    ['wrong-type peers/fanout', 'empty-list etcd/endpoints'],
+  );
 });
 
 test('etcd: endpoints get a default port, and https enables TLS', () => {
   const etcd = (block: object) => configOf({ etcd: block }).etcd;
-  assert.deepEqual(etcd({ endpoints: ['http://a', 'http://b:80', 'http://[::1]:1/'], prefix: 'shop' }), {
-    endpoints: ['http://a:2379', 'http://b:80', 'http://[::1]:1'],
-    username: undefined,
-    password: undefined,
-    tls: undefined,
-    prefix: 'shop',
-  });
+  assert.deepEqual(
+    etcd({ endpoints: ['http://a', 'http://b:80', 'http://[::1]:1/'], prefix: 'shop' }),
+    {
+      endpoints: ['http://a:2379', 'http://b:80', 'http://[::1]:1'],
+      username: undefined,
+      password: undefined,
+      tls: undefined,
+      prefix: 'shop',
+    },
+  );
   assert.deepEqual(etcd({ endpoints: ['https://a:443'], tls: { servername: 'etcd.internal' } }), {
     endpoints: ['https://a:443'],
     username: undefined,
@@ -139,7 +163,10 @@ test('a change of peers or etcd needs a restart, and shows no secret', () => {
   const before = configOf({ peers: PEERS, etcd: ETCD }, 'leader');
   const secret = 'a secret of some length';
   const peers = { ...PEERS, secret, interval: '50ms', discovery: { registry: 'etcd' } };
-  const after = configOf({ peers, etcd: { ...ETCD, username: 'u', password: 'hunter2' } }, 'leader');
+  const after = configOf(
+    { peers, etcd: { ...ETCD, username: 'u', password: 'hunter2' } },
+    'leader',
+  );
   const changes = diffConfigs(before, after);
   assert.deepEqual(
     changes.map(({ text }) => text),
@@ -168,8 +195,14 @@ test('a reload is rejected if a limit needs a block that was missing at start', 
     configOf({ peers: PEERS }),
     configOf({ peers: PEERS, etcd: ETCD }, 'leader'),
   ];
-  assert.match(errorOf(bare, both), /^limit per-client is shared through peers, which requires a restart/);
-  assert.match(errorOf(peers, both), /^limit per-client is shared through leaders that are registered in etcd, which/);
+  assert.match(
+    errorOf(bare, both),
+    /^limit per-client is shared through peers, which requires a restart/,
+  );
+  assert.match(
+    errorOf(peers, both),
+    /^limit per-client is shared through leaders that are registered in etcd, which/,
+  );
   assert.equal(errorOf(both, both), 'accepted');
   assert.equal(errorOf(peers, configOf({ peers: PEERS }, 'gossip')), 'accepted');
 });

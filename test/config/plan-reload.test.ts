@@ -8,29 +8,44 @@ import { SMALL } from './fixtures.ts';
 
 function config(text: string): Config {
   const result = loadConfig(text, 'f', {});
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   return result.config;
 }
 
 const before = config(SMALL);
 const changesOf = (text: string, from = before): string[] =>
-  diffConfigs(from, config(text)).map((change) => (change.needsRestart ? `${change.text} (restart)` : change.text));
+  diffConfigs(from, config(text)).map((change) =>
+    change.needsRestart ? `${change.text} (restart)` : change.text,
+  );
 
 test('equivalent files have no differences', () => {
-  assert.deepEqual(changesOf(`# a comment\nheaders: draft\n${SMALL.replace('100/1m', '100/60s')}`), []);
+  assert.deepEqual(
+    changesOf(`# a comment\nheaders: draft\n${SMALL.replace('100/1m', '100/60s')}`),
+    [],
+  );
 });
 
 test('changed settings are reported with their old values', () => {
-  assert.deepEqual(changesOf(`headers: both\n${SMALL.replace('100/1m', '[10/1s, 200/1m]')}    cost: 2\n`), [
-    'headers draft → both',
-    'limit per-client: rate 100/1m → [10/1s, 200/1m]',
-    'limit per-client: cost.request 1 → 2',
-  ]);
+  assert.deepEqual(
+    changesOf(`headers: both\n${SMALL.replace('100/1m', '[10/1s, 200/1m]')}    cost: 2\n`),
+    [
+      'headers draft → both',
+      'limit per-client: rate 100/1m → [10/1s, 200/1m]',
+      'limit per-client: cost.request 1 → 2',
+    ],
+  );
 });
 
 test('entries are added, removed and reordered', () => {
   const two = `${SMALL.replace('  - upstream: api', '  - name: first\n    match: { path: /a }\n    upstream: api\n  - name: second\n    upstream: api')}`;
-  assert.deepEqual(changesOf(two), ['route first added', 'route second added', 'route route-1 removed']);
+  assert.deepEqual(changesOf(two), [
+    'route first added',
+    'route second added',
+    'route route-1 removed',
+  ]);
   const a =
     'routes:\n  - { name: a, match: { path: /a }, upstream: u }\n  - { name: b, match: { path: /b }, upstream: u }\n';
   const b =
@@ -94,7 +109,10 @@ test('a reload is rejected if it needs a Redis that was not configured at start'
   const plan = planReload(before, config(`redis: { url: redis://h }\n${SMALL}`));
   assert.ok('error' in plan);
   assert.match(plan.error, /^limit per-client is shared through Redis, .*restart/);
-  assert.ok('config' in planReload(before, config(`redis: { url: redis://h }\n${SMALL}    sharing: local\n`)));
+  assert.ok(
+    'config' in
+      planReload(before, config(`redis: { url: redis://h }\n${SMALL}    sharing: local\n`)),
+  );
 });
 
 test('tracing needs a restart, and the values of its header fields are never shown', () => {

@@ -15,7 +15,10 @@ function configOf(flags: Omit<QuickFlags, 'env'>, env: Record<string, string> = 
   return result.config;
 }
 
-function errorsOf(flags: Omit<QuickFlags, 'env'>, env: Record<string, string> = {}): readonly string[] {
+function errorsOf(
+  flags: Omit<QuickFlags, 'env'>,
+  env: Record<string, string> = {},
+): readonly string[] {
   const result = quickConfig({ ...flags, env });
   return 'errors' in result ? result.errors : [];
 }
@@ -27,7 +30,11 @@ function redisHost({ redis }: Config): string | undefined {
 test('only an upstream and a limit are required', () => {
   const config = configOf(DROP_IN);
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
-  assert.deepEqual(config.admin, { listen: { host: '127.0.0.1', port: 9090 }, token: undefined, tokens: {} });
+  assert.deepEqual(config.admin, {
+    listen: { host: '127.0.0.1', port: 9090 },
+    token: undefined,
+    tokens: {},
+  });
   assert.deepEqual([...config.upstreams.keys()], ['upstream']);
   assert.deepEqual(config.upstreams.get('upstream')?.servers, ['http://localhost:3000']);
   assert.deepEqual(config.routes, [
@@ -71,7 +78,10 @@ test('key, several rates, Redis and addresses are applied', () => {
   const limit = config.limits.get('per-client');
   assert.ok(limit?.algorithm === 'sliding-window');
   assert.equal(limit.rates.length, 2);
-  assert.deepEqual(limit.key, [[{ kind: 'header', name: 'x-api-key' }, { kind: 'ip' }], [{ kind: 'route' }]]);
+  assert.deepEqual(limit.key, [
+    [{ kind: 'header', name: 'x-api-key' }, { kind: 'ip' }],
+    [{ kind: 'route' }],
+  ]);
   assert.equal(limit.sharing, 'redis');
   assert.equal(redisHost(config), '127.0.0.1');
   assert.deepEqual(config.listen, { host: '0.0.0.0', port: 0 });
@@ -95,7 +105,10 @@ test('the environment can set Redis and the admin token, and flags override it',
   assert.equal(config.limits.get('per-client')?.sharing, 'redis');
   assert.equal(config.admin.token, 'a-token-long-enough');
   assert.equal(redisHost(configOf({ ...DROP_IN, redis: 'redis://10.0.0.2' }, env)), '10.0.0.2');
-  assert.equal(configOf(DROP_IN, { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '' }).redis, undefined);
+  assert.equal(
+    configOf(DROP_IN, { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '' }).redis,
+    undefined,
+  );
 });
 
 test('instances that know each other share the limit without a store', () => {
@@ -104,7 +117,10 @@ test('instances that know each other share the limit without a store', () => {
   assert.equal(config.peers.discovery.hosts?.length, 2);
   assert.equal(config.limits.get('per-client')?.sharing, 'random-leaders');
   const secret = 'the secret of all peers';
-  const named = configOf({ ...DROP_IN, peers: 'sluice.internal' }, { SLUICE_PEER_SECRET: secret }).peers;
+  const named = configOf(
+    { ...DROP_IN, peers: 'sluice.internal' },
+    { SLUICE_PEER_SECRET: secret },
+  ).peers;
   assert.deepEqual([named?.discovery.dns?.name, named?.advertise], ['sluice.internal', undefined]);
   const others = { ...DROP_IN, peers: ['10.0.0.1:7946', '10.0.0.2:7946'] };
   assert.equal(configOf(others, { SLUICE_PEER_SECRET: secret }).peers?.secret, secret);
@@ -118,7 +134,10 @@ test('an error is one line that names the flag', () => {
     [{ limit: '1/1s' }, /^--upstream: missing/],
     [{ envoyConfig: 'config', limit: '1/1s' }, /^--upstream: missing/],
     [{ envoyConfig: 'docs/images' }, /^--envoy-config: .*\(use --redis redis:/],
-    [{ envoyConfig: 'config/examples', redis: 'redis://localhost' }, /^--envoy-config: .*api-keys\.yaml/],
+    [
+      { envoyConfig: 'config/examples', redis: 'redis://localhost' },
+      /^--envoy-config: .*api-keys\.yaml/,
+    ],
     [
       { ...DROP_IN, upstream: 'localhost:3000' },
       /^--upstream: "localhost:3000" .*\(did you mean http:\/\/localhost:3000\?\)$/,
@@ -130,16 +149,31 @@ test('an error is one line that names the flag', () => {
     [{ ...DROP_IN, key: ['ip', 'global'] }, /^--key: global has no effect/],
     [{ ...DROP_IN, redis: 'http://user:hunter2@localhost' }, /^--redis: (?!.*hunter2)/],
     [{ ...DROP_IN, peers: '127.0.0.1:7946,7947' }, /^--peers: "7947" is not a valid address/],
-    [{ ...DROP_IN, trustedProxies: 'proxy' }, /^--trusted-proxies: "proxy" is not an address block/],
+    [
+      { ...DROP_IN, trustedProxies: 'proxy' },
+      /^--trusted-proxies: "proxy" is not an address block/,
+    ],
     [{ ...DROP_IN, listen: '8080' }, /^--listen: "8080" is not a valid address/],
-    [{ ...DROP_IN, listen: 'unix:http.sock' }, /^--listen: .*\(use unix: and an absolute path .*\)$/],
-    [{ ...DROP_IN, upstream: 'http://unix:/run/app.sock' }, /^--upstream: .*, such as unix:\/run\/app\.sock\)$/],
-    [{ ...DROP_IN, admin: '0.0.0.0:9090' }, /^--admin: .*\(set SLUICE_ADMIN_TOKEN, or listen on 127\.0\.0\.1\)$/],
+    [
+      { ...DROP_IN, listen: 'unix:http.sock' },
+      /^--listen: .*\(use unix: and an absolute path .*\)$/,
+    ],
+    [
+      { ...DROP_IN, upstream: 'http://unix:/run/app.sock' },
+      /^--upstream: .*, such as unix:\/run\/app\.sock\)$/,
+    ],
+    [
+      { ...DROP_IN, admin: '0.0.0.0:9090' },
+      /^--admin: .*\(set SLUICE_ADMIN_TOKEN, or listen on 127\.0\.0\.1\)$/,
+    ],
     [{ ...DROP_IN, listen: '127.0.0.1:9090' }, /^--listen: .*both use port 9090/],
     [{ ...DROP_IN, listen: '127.0.0.1:3000' }, /^--upstream: this server is the gateway itself/],
   ];
   for (const [flags, expected] of cases) assert.match(errorsOf(flags).join('\n'), expected);
-  assert.match(errorsOf(DROP_IN, { SLUICE_REDIS_URL: 'x:hunter2' }).join('\n'), /^SLUICE_REDIS_URL: (?!.*hunter2)/);
+  assert.match(
+    errorsOf(DROP_IN, { SLUICE_REDIS_URL: 'x:hunter2' }).join('\n'),
+    /^SLUICE_REDIS_URL: (?!.*hunter2)/,
+  );
   assert.match(
     errorsOf({ ...DROP_IN, admin: ':1' }, { SLUICE_ADMIN_TOKEN: 'a b' }).join('\n'),
     /--admin: .*\nSLUICE_ADMIN_TOKEN: (?!.*a b)/s,
@@ -152,8 +186,12 @@ test('references to variables are not resolved in flags', () => {
 });
 
 test('a certificate and its key require each other', () => {
-  assert.deepEqual(errorsOf({ ...DROP_IN, tlsCert: 'a.pem' }), ['--tls-key: missing (the private key of --tls-cert)']);
-  assert.deepEqual(errorsOf({ ...DROP_IN, tlsKey: 'a.key' }), ['--tls-cert: missing (the certificate of --tls-key)']);
+  assert.deepEqual(errorsOf({ ...DROP_IN, tlsCert: 'a.pem' }), [
+    '--tls-key: missing (the private key of --tls-cert)',
+  ]);
+  assert.deepEqual(errorsOf({ ...DROP_IN, tlsKey: 'a.key' }), [
+    '--tls-cert: missing (the certificate of --tls-key)',
+  ]);
   assert.deepEqual(errorsOf({ ...DROP_IN, tlsCert: 'nowhere.pem', tlsKey: 'nowhere.key' }), [
     '--tls-cert: "nowhere.pem" cannot be read: the file does not exist',
     '--tls-key: "nowhere.key" cannot be read: the file does not exist',

@@ -16,7 +16,10 @@ function load(redis: object, file = 'f.yaml') {
 
 function redisOf(redis: object, file?: string): RedisConfig {
   const result = load(redis, file);
-  assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+  assert.ok(
+    'config' in result,
+    'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+  );
   assert.ok(result.config.redis);
   return result.config.redis;
 }
@@ -52,13 +55,20 @@ test('a cluster: nodes, and credentials from the URL or the block', () => {
   const inUrl = redisOf({ cluster: ['redis://a:1', 'redis://u:p@b/0'] });
   const beside = redisOf({ cluster: ['redis://a:1', 'redis://b'], username: 'u', password: 'p' });
   for (const { cluster, username, password } of [inUrl, beside]) {
-    assert.deepEqual([cluster?.map(({ address }) => address), username, password], [nodes, 'u', 'p']);
+    assert.deepEqual(
+      [cluster?.map(({ address }) => address), username, password],
+      [nodes, 'u', 'p'],
+    );
   }
 });
 
 test('sentinels have credentials of their own', () => {
   const sentinel = { name: 'main', nodes: ['a:1', '[::1]:2'], username: 's', password: 'sp' };
-  const { sentinel: read, username, password } = redisOf({ sentinel, username: 'u', password: 'p' });
+  const {
+    sentinel: read,
+    username,
+    password,
+  } = redisOf({ sentinel, username: 'u', password: 'p' });
   const nodes = [
     { host: 'a', port: 1 },
     { host: '::1', port: 2 },
@@ -72,7 +82,9 @@ test('a single server may be on a Unix socket', () => {
     assert.deepEqual(redisOf({ url }).url?.address, { host: 'unix:/run/r.sock', port: 0 });
   }
   for (const url of ['unix:r.sock', 'unix://user:secret@/run/r.sock', 'unix:/run/r.sock?db=1']) {
-    assert.deepEqual(errorsOf({ url }), ['redis/url: the Redis URL is not the address of a Unix socket']);
+    assert.deepEqual(errorsOf({ url }), [
+      'redis/url: the Redis URL is not the address of a Unix socket',
+    ]);
   }
   assert.deepEqual(errorsOf({ cluster: ['unix:/run/r.sock'] }), [
     'redis/cluster/0: Redis Cluster does not support Unix sockets',
@@ -98,7 +110,10 @@ describe('files', () => {
   const withTls = (tls: object): object => ({ url: 'rediss://h', tls });
 
   it('are read at load, relative to the configuration', () => {
-    const { tls } = redisOf(withTls({ ca: 'ca.pem', cert: files.cert, key: 'server.key', servername: 'r.x' }), config);
+    const { tls } = redisOf(
+      withTls({ ca: 'ca.pem', cert: files.cert, key: 'server.key', servername: 'r.x' }),
+      config,
+    );
     assert.match(tls?.ca ?? '', /BEGIN CERTIFICATE/);
     assert.match(tls?.cert ?? '', /BEGIN CERTIFICATE/);
     assert.match(tls?.key ?? '', /PRIVATE KEY/);
@@ -118,13 +133,19 @@ describe('files', () => {
   });
 
   it('must have the right content', () => {
-    writeFileSync(join(files.dir, 'cut.pem'), '-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n');
+    writeFileSync(
+      join(files.dir, 'cut.pem'),
+      '-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n',
+    );
     writeFileSync(join(files.dir, 'locked.key'), '-----BEGIN ENCRYPTED PRIVATE KEY-----\n');
-    assert.deepEqual(errorsOf(withTls({ ca: 'server.key', cert: 'cut.pem', key: 'locked.key' }), config), [
-      'redis/tls/ca: "server.key" contains no PEM certificate',
-      'redis/tls/cert: "cut.pem" contains an invalid certificate',
-      'redis/tls/key: "locked.key" contains an encrypted key, which is not supported',
-    ]);
+    assert.deepEqual(
+      errorsOf(withTls({ ca: 'server.key', cert: 'cut.pem', key: 'locked.key' }), config),
+      [
+        'redis/tls/ca: "server.key" contains no PEM certificate',
+        'redis/tls/cert: "cut.pem" contains an invalid certificate',
+        'redis/tls/key: "locked.key" contains an encrypted key, which is not supported',
+      ],
+    );
     assert.deepEqual(errorsOf(withTls({ ca: '/dev/zero' })), [
       'redis/tls/ca: "/dev/zero" cannot be read: it is not a regular file',
     ]);

@@ -22,7 +22,9 @@ function write(prefix: string, routes = 2): void {
     upstream: 'u',
     limits: [`${prefix}-${i}`],
   }));
-  const limits = Object.fromEntries(all.map((route) => [route.limits[0], { key: 'ip', rate: '1/1m' }]));
+  const limits = Object.fromEntries(
+    all.map((route) => [route.limits[0], { key: 'ip', rate: '1/1m' }]),
+  );
   writeFileSync(file, JSON.stringify({ upstreams, routes: all, limits }));
 }
 
@@ -54,7 +56,9 @@ test('with more routes and limits, only copying the result takes longer in the m
   write('a');
   const before = load();
   write('b', 2_000);
-  const lookups = await countLookupsDuring(() => planInThread({ file }, before, before, systemClock));
+  const lookups = await countLookupsDuring(() =>
+    planInThread({ file }, before, before, systemClock),
+  );
   assert.ok(lookups < 1_000, String(lookups));
 });
 

@@ -8,7 +8,9 @@ import { EnvMask } from '../../src/config/yaml-source.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const schema = configJsonSchema();
-const validate = new Ajv({ strict: true, strictTypes: false, allErrors: true }).compile({ ...schema });
+const validate = new Ajv({ strict: true, strictTypes: false, allErrors: true }).compile({
+  ...schema,
+});
 
 /** The file as an editor sees it: references are not resolved. */
 function asWritten(text: string): unknown {
@@ -76,7 +78,11 @@ const READER_ONLY =
   /^(out-of-range--timer|duplicate-entry--(header|cost)|bad-address--port|bad-redis-url--no-password|one-of--cost|bad-key-part--(body|plan|sticky))$/;
 
 for (const { name, file, text } of invalidFixtures()) {
-  if (!STRUCTURAL.test(name.replace(/--.*/, '')) || READER_ONLY.test(name) || name === 'wrong-type--environment')
+  if (
+    !STRUCTURAL.test(name.replace(/--.*/, '')) ||
+    READER_ONLY.test(name) ||
+    name === 'wrong-type--environment'
+  )
     continue;
   test(`an editor with the schema marks ${file}`, () => {
     assert.equal(validate(asWritten(text)), false);

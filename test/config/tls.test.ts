@@ -36,7 +36,16 @@ describe('the certificates for clients', () => {
   });
 
   it('need their own keys, which must not be encrypted', () => {
-    const encrypt = ['pkey', '-in', 'server.key', '-aes256', '-passout', 'pass:x', '-out', 'locked.key'];
+    const encrypt = [
+      'pkey',
+      '-in',
+      'server.key',
+      '-aes256',
+      '-passout',
+      'pass:x',
+      '-out',
+      'locked.key',
+    ];
     execFileSync('openssl', encrypt, { cwd: files.dir });
     const certificates = ['ca.key', 'locked.key'].map((key) => ({ cert: 'server.pem', key }));
     assert.deepEqual(messages({ certificates }), [
@@ -58,14 +67,19 @@ describe('the certificates for clients', () => {
   });
 
   it('are not for Unix sockets', () => {
-    assert.deepEqual(messages({ certificates: [{ cert: 'server.pem', key: 'server.key' }] }, 'unix:/run/a.sock'), [
-      'tls: a Unix socket does not support TLS (remove tls; the proxy in front of the socket has certificates)',
-    ]);
+    assert.deepEqual(
+      messages({ certificates: [{ cert: 'server.pem', key: 'server.key' }] }, 'unix:/run/a.sock'),
+      [
+        'tls: a Unix socket does not support TLS (remove tls; the proxy in front of the socket has certificates)',
+      ],
+    );
   });
 
   it('cause a warning after they have expired', async () => {
     await files.issue('old', 'DNS:old.test', -1);
-    const [warning = '', ...others] = messages({ certificates: [{ cert: 'old.pem', key: 'old.key' }] });
+    const [warning = '', ...others] = messages({
+      certificates: [{ cert: 'old.pem', key: 'old.key' }],
+    });
     assert.match(
       warning,
       /^tls\/certificates\/0\/cert: the certificate expired on .* 20\d\d GMT \(renew it; changes of the file apply without a restart\)$/,

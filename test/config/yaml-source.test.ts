@@ -20,9 +20,14 @@ test('a reference works unquoted, quoted, inside { } and [ ], and as part of a t
     "listen: '${HOST}:${PORT}'\n",
     '{ listen: ${HOST}:${PORT} }\n',
   ]) {
-    const text = head.startsWith('{') ? head.replace(' }', `, ${JSON.stringify(FLOW).slice(1)}`) : head + SMALL;
+    const text = head.startsWith('{')
+      ? head.replace(' }', `, ${JSON.stringify(FLOW).slice(1)}`)
+      : head + SMALL;
     const result = loadConfig(text, 'f', { HOST: '127.0.0.1', PORT: '81' });
-    assert.ok('config' in result, 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '');
+    assert.ok(
+      'config' in result,
+      'errors' in result ? result.errors.map(formatConfigError).join('\n') : '',
+    );
     assert.deepEqual(result.config.listen, { host: '127.0.0.1', port: 81 });
   }
 });
@@ -117,7 +122,11 @@ test('a default with a reference or quotes is an error', () => {
 });
 
 test('an error does not show a default, which may be secret', () => {
-  for (const written of ['${R:-redis://:hunter2@host:99999}', '${1R:-hunter2}', '${R:-hunter2${B}}']) {
+  for (const written of [
+    '${R:-redis://:hunter2@host:99999}',
+    '${1R:-hunter2}',
+    '${R:-hunter2${B}}',
+  ]) {
     const errors = load(`redis:\n  url: ${written}\n`, {});
     assert.ok(Array.isArray(errors));
     assert.match(String(errors), /R:-…\}/);

@@ -10,13 +10,19 @@ import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts
 
 // Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a test.
 const AGE = 10_000 * 86_400_000;
-const NUMBERS = { rates: [{ count: 5, windowMs: AGE }], buckets: 13, burst: undefined, max: 2, leaseMs: 30_000 };
+const NUMBERS = {
+  rates: [{ count: 5, windowMs: AGE }],
+  buckets: 13,
+  burst: undefined,
+  max: 2,
+  leaseMs: 30_000,
+};
 /** One for each algorithm with a counter. */
 export const WINDOWED: readonly Policy[] = [
   { algorithm: 'sliding-window', limit: 5, windowMs: AGE, buckets: 2 },
-  ...ALGORITHM_NAMES.flatMap((name): readonly Policy[] => ALGORITHMS[name].policies(NUMBERS)).filter(
-    (policy) => 'windowMs' in policy,
-  ),
+  ...ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
+    ALGORITHMS[name].policies(NUMBERS),
+  ).filter((policy) => 'windowMs' in policy),
   { algorithm: 'calendar-window', limit: 5, windowMs: AGE, end: 3 * AGE },
 ];
 const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, leaseMs: 30_000 };
@@ -93,7 +99,10 @@ export function strategyConformance(
         assert.equal(denied.allowed, false);
         const [v] = denied.decisions;
         assert.equal(v?.remaining, 0);
-        assert.ok(v !== undefined && v.retryAfterMs > 0 && v.retryAfterMs <= 2 * AGE, `retry after ${v?.retryAfterMs}`);
+        assert.ok(
+          v !== undefined && v.retryAfterMs > 0 && v.retryAfterMs <= 2 * AGE,
+          `retry after ${v?.retryAfterMs}`,
+        );
       });
 
       it(`${label}: charges the cost, and denies a request that does not fit completely`, async () => {
@@ -268,7 +277,11 @@ export function strategyConformance(
   });
 }
 
-export function release(strategy: Strategy, c: Check, { decisions: [decision] }: Reservation): void {
+export function release(
+  strategy: Strategy,
+  c: Check,
+  { decisions: [decision] }: Reservation,
+): void {
   assert.ok(decision?.permit);
   strategy.settle(c, decision, c.cost);
 }

@@ -89,14 +89,20 @@ export function transportConformance(name: string, make: () => Promise<Network>)
     it('delivers messages of any size, unchanged, in both directions', async () => {
       const { maxMessage } = a.transport;
       for (const size of [1, 2, 255, 256, 1_000, 1_399, maxMessage - 1, maxMessage]) {
-        const text = Array.from({ length: size }, (_, i) => String.fromCharCode((i * 7 + size) & 255)).join('');
+        const text = Array.from({ length: size }, (_, i) =>
+          String.fromCharCode((i * 7 + size) & 255),
+        ).join('');
         await deliver(a, b, text);
         await deliver(b, a, text);
       }
     });
 
     it('can send the same buffer to several peers', async () => {
-      const others = await Promise.all([startInstance(network), startInstance(network), startInstance(network)]);
+      const others = await Promise.all([
+        startInstance(network),
+        startInstance(network),
+        startInstance(network),
+      ]);
       const bytes = Buffer.from('the same for all');
       await eventually('all have received it', () => {
         for (const { address } of others) a.transport.send(address, bytes);
@@ -122,7 +128,10 @@ export function transportConformance(name: string, make: () => Promise<Network>)
         a.transport.send(to, Buffer.from('x'));
       }
       await deliver(a, b, 'after that');
-      assert.equal(b.inbox.messages.slice(before).filter((text) => text !== 'after that').length, 0);
+      assert.equal(
+        b.inbox.messages.slice(before).filter((text) => text !== 'after that').length,
+        0,
+      );
     });
 
     it('supports requests and responses of any size', async () => {
@@ -149,7 +158,9 @@ export function transportConformance(name: string, make: () => Promise<Network>)
 
     it('matches responses to concurrent requests', async () => {
       const requests = Array.from({ length: 50 }, (_, i) => Buffer.from(`request ${i}`));
-      const responses = await Promise.all(requests.map((each) => a.transport.request(b.address, each)));
+      const responses = await Promise.all(
+        requests.map((each) => a.transport.request(b.address, each)),
+      );
       assert.deepEqual(responses.map(String), requests.map(String));
     });
 

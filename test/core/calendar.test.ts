@@ -25,23 +25,44 @@ describe('the period of a calendar', () => {
     assert.equal(at('2027-02-28T00:00:00Z'), '2027-02-28T00:00 – 2027-03-31T00:00');
     assert.equal(at('2028-02-28T23:59:59Z'), '2028-01-31T00:00 – 2028-02-29T00:00');
     assert.equal(at('2026-12-31T12:00:00Z'), '2026-12-31T00:00 – 2027-01-31T00:00');
-    assert.equal(period('2027-01-10T00:00:00Z', 'mo', 'UTC', 15), '2026-12-15T00:00 – 2027-01-15T00:00');
+    assert.equal(
+      period('2027-01-10T00:00:00Z', 'mo', 'UTC', 15),
+      '2026-12-15T00:00 – 2027-01-15T00:00',
+    );
   });
 
   it('has 23 or 25 hours if the clocks change on that day, and weeks begin on Monday', () => {
-    assert.equal(period('2026-03-29T12:00:00Z', 'd', 'Europe/Berlin'), '2026-03-28T23:00 – 2026-03-29T22:00');
-    assert.equal(period('2026-10-25T12:00:00Z', 'd', 'Europe/Berlin'), '2026-10-24T22:00 – 2026-10-25T23:00');
-    assert.equal(period('2026-03-29T12:00:00Z', 'w', 'Europe/Berlin'), '2026-03-22T23:00 – 2026-03-29T22:00');
+    assert.equal(
+      period('2026-03-29T12:00:00Z', 'd', 'Europe/Berlin'),
+      '2026-03-28T23:00 – 2026-03-29T22:00',
+    );
+    assert.equal(
+      period('2026-10-25T12:00:00Z', 'd', 'Europe/Berlin'),
+      '2026-10-24T22:00 – 2026-10-25T23:00',
+    );
+    assert.equal(
+      period('2026-03-29T12:00:00Z', 'w', 'Europe/Berlin'),
+      '2026-03-22T23:00 – 2026-03-29T22:00',
+    );
     assert.equal(period('2026-12-28T12:00:00Z', 'w', 'UTC'), '2026-12-28T00:00 – 2027-01-04T00:00');
   });
 
   it('begins after the clock change that skips midnight, and at the first of two midnights', () => {
     // 00:00 becomes 01:00.
-    assert.equal(period('2026-04-24T12:00:00Z', 'd', 'Africa/Cairo'), '2026-04-23T22:00 – 2026-04-24T21:00');
+    assert.equal(
+      period('2026-04-24T12:00:00Z', 'd', 'Africa/Cairo'),
+      '2026-04-23T22:00 – 2026-04-24T21:00',
+    );
     // 01:00 becomes 00:00.
-    assert.equal(period('2026-11-01T12:00:00Z', 'd', 'America/Havana'), '2026-11-01T04:00 – 2026-11-02T05:00');
+    assert.equal(
+      period('2026-11-01T12:00:00Z', 'd', 'America/Havana'),
+      '2026-11-01T04:00 – 2026-11-02T05:00',
+    );
     // 24:00 becomes 23:00.
-    assert.equal(period('2026-10-25T12:00:00Z', 'd', 'Asia/Beirut'), '2026-10-24T22:00 – 2026-10-25T22:00');
+    assert.equal(
+      period('2026-10-25T12:00:00Z', 'd', 'Asia/Beirut'),
+      '2026-10-24T22:00 – 2026-10-25T22:00',
+    );
   });
 
   it('is followed by the next one, at a quarter of an hour, in each time zone', () => {

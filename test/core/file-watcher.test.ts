@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -35,7 +43,10 @@ async function watched(
   else prepare(directory);
   const seen: string[] = [];
   const warnings: string[] = [];
-  const logger = { ...silentLogger, warn: (_fields: object, message: string) => warnings.push(message) };
+  const logger = {
+    ...silentLogger,
+    warn: (_fields: object, message: string) => warnings.push(message),
+  };
   const watcher = new FileWatcher({
     file,
     subject: 'configuration file',
@@ -131,7 +142,9 @@ test('the same content is not a change, however it was written', async (t) => {
 });
 
 test('a change between loading and watching is not lost', async (t) => {
-  const { seen } = await watched(t, { prepare: (d) => writeFileSync(join(d, 'sluice.yaml'), 'newer') });
+  const { seen } = await watched(t, {
+    prepare: (d) => writeFileSync(join(d, 'sluice.yaml'), 'newer'),
+  });
   assert.deepEqual(seen, ['newer']);
 });
 
@@ -214,7 +227,13 @@ test('new, changed and removed files of a folder are detected, also if a link le
   const file = join(root, 'current');
   let changes = 0;
   const onChange = (): void => void changes++;
-  const common = { subject: 'file', clock: systemClock, logger: silentLogger, pollMs: 3_600_000, debounceMs: 5 };
+  const common = {
+    subject: 'file',
+    clock: systemClock,
+    logger: silentLogger,
+    pollMs: 3_600_000,
+    debounceMs: 5,
+  };
   const watcher = new FileWatcher({ ...common, file, text: describeFolder(file), onChange });
   t.after(async () => {
     await watcher.close();

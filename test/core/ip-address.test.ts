@@ -51,6 +51,10 @@ test('blocks contain the addresses of their prefix', () => {
 
 test('an invalid block is rejected in one line', () => {
   for (const text of ['10.0.0.0/33', '10.0.0.0/', 'x/8', '::/129', '10.0.0.0/8x']) {
-    assert.throws(() => new CidrSet([text]), { code: 'SLUICE_CONFIG_INVALID', message: /not an address block/ }, text);
+    assert.throws(
+      () => new CidrSet([text]),
+      { code: 'SLUICE_CONFIG_INVALID', message: /not an address block/ },
+      text,
+    );
   }
 });

@@ -33,5 +33,8 @@ export function pathCovers(outer: string | undefined, inner: string | undefined)
   if (inner === undefined || inner === '/*') return false;
   if (!inner.endsWith('*')) return matchesPath(outer, inner);
   // `z` occurs in no pattern, so it represents any text after `/x*`.
-  return outer.endsWith('*') && matchesPath(outer, inner.endsWith('/*') ? inner.slice(0, -2) : inner.replace('*', 'z'));
+  return (
+    outer.endsWith('*') &&
+    matchesPath(outer, inner.endsWith('/*') ? inner.slice(0, -2) : inner.replace('*', 'z'))
+  );
 }

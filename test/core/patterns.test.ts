@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { compileGlob, globCovers, hostPatternError, pathPatternError } from '../../src/core/patterns.ts';
+import {
+  compileGlob,
+  globCovers,
+  hostPatternError,
+  pathPatternError,
+} from '../../src/core/patterns.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { hostCovers, matchesHost, matchesPath, pathCovers } from './pattern-model.ts';
 
@@ -85,7 +90,20 @@ test('a pattern that can never match is an error, with a hint that corrects it',
   ]) {
     assert.ok(hostPatternError(host) !== undefined, host);
   }
-  for (const path of ['', 'v1', '*', '/{a}*', '/a**', '/a/*/b', '/*/', '/a?b', '/a#b', '/a b', '/a%', '/a%zz']) {
+  for (const path of [
+    '',
+    'v1',
+    '*',
+    '/{a}*',
+    '/a**',
+    '/a/*/b',
+    '/*/',
+    '/a?b',
+    '/a#b',
+    '/a b',
+    '/a%',
+    '/a%zz',
+  ]) {
     assert.ok(pathPatternError(path) !== undefined, path);
   }
   const hints = {
@@ -193,7 +211,11 @@ test('a pattern that does not cover another one misses something that the other 
     fc.property(pathPattern, pathPattern, (outer, inner) => {
       const base = (inner ?? '/*').replace(/\/?\*$/, '');
       const below = [base || '/', `${base}/z`, `${base}/z/z`];
-      const witnesses = !(inner ?? '*').endsWith('*') ? [base] : inner === `${base}*` ? [...below, `${base}z`] : below;
+      const witnesses = !(inner ?? '*').endsWith('*')
+        ? [base]
+        : inner === `${base}*`
+          ? [...below, `${base}z`]
+          : below;
       if (!pathCovers(outer, inner)) assert.ok(witnesses.some((p) => !matchesPath(outer, p)));
     }),
     { numRuns: randomRuns(3_000) },

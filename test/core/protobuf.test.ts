@@ -15,7 +15,10 @@ describe('protobuf messages', () => {
         const number = 1 + random.below(2 ** random.below(53));
         // Unique, because the last value of a field counts.
         const id = 1 + i + 10 * random.below(2 ** random.below(25));
-        return [id, random.below(2) === 0 ? number : (TEXTS[random.below(TEXTS.length)] ?? '')] as const;
+        return [
+          id,
+          random.below(2) === 0 ? number : (TEXTS[random.below(TEXTS.length)] ?? ''),
+        ] as const;
       });
       const written = fields.map(([id, value]) =>
         typeof value === 'number' ? integerField(id, value) : textField(id, value),

@@ -6,7 +6,10 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 
 describe('the virtual clock', () => {
   it('runs callbacks by time, then in order of registration, despite cancellations', () => {
-    const action = fc.record({ ms: fc.integer({ min: -2, max: 20 }), cancels: fc.option(fc.nat(40)) });
+    const action = fc.record({
+      ms: fc.integer({ min: -2, max: 20 }),
+      cancels: fc.option(fc.nat(40)),
+    });
     fc.assert(
       fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
         const clock = new VirtualClock(0);

@@ -87,7 +87,9 @@ describe('the ID of a client', () => {
 
 describe('blocked clients', () => {
   it('get a 403, whatever else they send', async () => {
-    const { status } = setup({ block: ['203.0.113.0/24', '2001:db8::/32', '192.0.2.9', 'header:x-api-key=stolen'] });
+    const { status } = setup({
+      block: ['203.0.113.0/24', '2001:db8::/32', '192.0.2.9', 'header:x-api-key=stolen'],
+    });
     const blocked: FactParts[] = [
       { ip: '203.0.113.7', headers: { 'x-api-key': 'mine' } },
       { ip: '2001:db8:1::1' },
@@ -97,7 +99,11 @@ describe('blocked clients', () => {
       { query: { access_token: 'stolen' } },
     ];
     for (const parts of blocked) assert.equal(await status(parts), 403, JSON.stringify(parts));
-    const others: FactParts[] = [{ ip: '203.0.114.7' }, { ip: '2001:db9::1' }, { headers: { 'x-api-key': 'mine' } }];
+    const others: FactParts[] = [
+      { ip: '203.0.114.7' },
+      { ip: '2001:db9::1' },
+      { headers: { 'x-api-key': 'mine' } },
+    ];
     for (const parts of others) assert.equal(await status(parts), undefined, JSON.stringify(parts));
   });
 
@@ -111,7 +117,11 @@ describe('blocked clients', () => {
       [`b:${idOf(`header:authorization=${hashText('Bearer%20K')}`)}`, {}],
     ]);
     assert.equal(await status({ ip }), 403);
-    assert.equal(await status({ headers: { authorization: 'Bearer K' } }), 403, 'by the hash that the dashboard shows');
+    assert.equal(
+      await status({ headers: { authorization: 'Bearer K' } }),
+      403,
+      'by the hash that the dashboard shows',
+    );
     clock.advance(3_600_000);
     assert.equal(await status({ ip }), undefined);
     await records.put([[`b:${idOf(ip)}`, {}]]);
@@ -121,7 +131,10 @@ describe('blocked clients', () => {
   });
 
   it('take precedence over exempt ones, and headers only exempt requests of trusted proxies', async () => {
-    const { find } = setup({ block: ['192.0.2.1'], exempt: ['192.0.2.0/24', 'header:user-agent=probe'] });
+    const { find } = setup({
+      block: ['192.0.2.1'],
+      exempt: ['192.0.2.0/24', 'header:user-agent=probe'],
+    });
     assert.deepEqual(
       [(await find({ ip: '192.0.2.1' })).isExempt, (await find({ ip: '192.0.2.2' })).isExempt],
       [false, true],
@@ -177,7 +190,10 @@ describe('tokens', () => {
 
   it('with an unpaired surrogate do not identify the client of another token', async () => {
     const subjects = { broken: '\u{d800}', other: '\u{fffd}' };
-    const named = Object.entries(subjects).map(([name, sub]) => [name, { claims: new Map([['sub', sub]]) }]);
+    const named = Object.entries(subjects).map(([name, sub]) => [
+      name,
+      { claims: new Map([['sub', sub]]) },
+    ]);
     const { records, find } = setup({ tokens: Object.fromEntries(named), customers: [SUB] });
     await records.put([['c:jwt:sub=%uD800', { plan: 'pro' }]]);
     assert.equal((await find(by('broken'))).customer?.plan, 'pro');

@@ -32,12 +32,22 @@ async function start(t: TestContext, works = true) {
 test('the claims of a valid token are strings, numbers and booleans, by their literal names', async (t) => {
   const { issuer, tokens } = await start(t);
   const name = 'https://example.com/plan';
-  const jwt = await issuer.sign({ [name]: 'pro', tier: 3, trial: false, groups: ['a'], org: { id: 1 }, no: null });
+  const jwt = await issuer.sign({
+    [name]: 'pro',
+    tier: 3,
+    trial: false,
+    groups: ['a'],
+    org: { id: 1 },
+    no: null,
+  });
   const token = await tokens.read(`Bearer ${jwt}`, CLIENT);
   assert.ok(typeof token === 'object' && 'claims' in token);
   const { iss, aud, exp, ...claims } = Object.fromEntries(token.claims);
   assert.deepEqual(claims, { sub: '42', [name]: 'pro', tier: '3', trial: 'false' });
-  assert.ok(!(tokens.read(`Bearer ${jwt}`, CLIENT) instanceof Promise), 'a known token needs no promise');
+  assert.ok(
+    !(tokens.read(`Bearer ${jwt}`, CLIENT) instanceof Promise),
+    'a known token needs no promise',
+  );
 });
 
 test('invalid tokens have a reason', async (t) => {
@@ -75,7 +85,13 @@ function withHeader(header: string): string {
 test('malformed tokens are not logged', async (t) => {
   const { read, logged } = await start(t);
   const algorithms = ['"ES256"', '"none"', '"HS256"', '"constructor"', '5', '{"toString":1}'];
-  const fields = ['"kid":{"toString":1}', '"crit":5', '"crit":["b64"],"b64":false', '"jwk":1', '"a'];
+  const fields = [
+    '"kid":{"toString":1}',
+    '"crit":5',
+    '"crit":["b64"],"b64":false',
+    '"jwk":1',
+    '"a',
+  ];
   for (const alg of algorithms) {
     for (const field of fields) {
       assert.deepEqual(await read(withHeader(`{"alg":${alg},${field}}`)), UNSIGNED);
@@ -109,7 +125,14 @@ test('a key of the issuer that is too short causes one warning, and is no bug', 
 
 test('other credentials are absent', async (t) => {
   const { tokens } = await start(t);
-  for (const value of [undefined, '', 'Basic ZXk6YS5iLmM=', 'Bearer sk-live-1', 'Bearer SG.a.b', 'Bearer ey.a.b.c.d']) {
+  for (const value of [
+    undefined,
+    '',
+    'Basic ZXk6YS5iLmM=',
+    'Bearer sk-live-1',
+    'Bearer SG.a.b',
+    'Bearer ey.a.b.c.d',
+  ]) {
     assert.equal(tokens.read(value, CLIENT), 'absent', value);
   }
 });
@@ -154,7 +177,14 @@ test('a token of the issuer counts under any scheme, and a token of another one 
   const { issuer, tokens } = await start(t);
   const jwt = await issuer.sign();
   const basic = `Basic ${btoa(`oauth2:${jwt}`)}`;
-  for (const value of [jwt, `JWT ${jwt}`, `Basic ${jwt}`, basic, `Token token="${jwt}", a=1`, `Bearer "${jwt}"`]) {
+  for (const value of [
+    jwt,
+    `JWT ${jwt}`,
+    `Basic ${jwt}`,
+    basic,
+    `Token token="${jwt}", a=1`,
+    `Bearer "${jwt}"`,
+  ]) {
     assert.ok('claims' in Object(await tokens.read(value, CLIENT)), value);
   }
   // Some libraries ignore invalid characters.
@@ -175,7 +205,8 @@ test('unknown key IDs cause one download in 30 seconds, also while the issuer fa
   issuer.works = false;
   clock.advance(30_000);
   const { requests } = issuer;
-  for (let i = 0; i < 5; i++) assert.equal(await isValid(await issuer.sign({}, other, `${i}`)), false);
+  for (let i = 0; i < 5; i++)
+    assert.equal(await isValid(await issuer.sign({}, other, `${i}`)), false);
   assert.equal(issuer.requests, requests + 1);
   assert.ok(await isValid(await issuer.sign()));
 

@@ -11,13 +11,20 @@ interface Panel {
   readonly type: string;
   readonly title: string;
   readonly description?: string;
-  readonly gridPos: { readonly x: number; readonly y: number; readonly w: number; readonly h: number };
+  readonly gridPos: {
+    readonly x: number;
+    readonly y: number;
+    readonly w: number;
+    readonly h: number;
+  };
   readonly fieldConfig?: { readonly defaults: { readonly unit?: string } };
   readonly targets?: readonly Target[];
 }
 interface Dashboard {
   readonly uid: string;
-  readonly templating: { readonly list: readonly { readonly name: string; readonly query?: string }[] };
+  readonly templating: {
+    readonly list: readonly { readonly name: string; readonly query?: string }[];
+  };
   readonly panels: readonly Panel[];
 }
 
@@ -25,7 +32,8 @@ describe('the Grafana dashboards', () => {
   const files = dashboardFiles();
 
   it('in the chart are up to date (run npm run dashboards)', () => {
-    for (const { path, text } of files) assert.equal(readFileSync(path, 'utf8'), text, path.pathname);
+    for (const { path, text } of files)
+      assert.equal(readFileSync(path, 'utf8'), text, path.pathname);
   });
 
   for (const { text } of files) {
@@ -69,5 +77,6 @@ describe('the Grafana dashboards', () => {
     });
   }
 
-  it('have unique IDs', () => assert.equal(new Set(BOARDS.map(({ uid }) => uid)).size, BOARDS.length));
+  it('have unique IDs', () =>
+    assert.equal(new Set(BOARDS.map(({ uid }) => uid)).size, BOARDS.length));
 });

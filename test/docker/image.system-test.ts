@@ -61,13 +61,26 @@ class ImageStore {
   /** Builds the Dockerfile without an image registry: both base images consist of files of this machine. */
   buildDockerfile(tag: string): void {
     // Provides npm and its dependencies during the build.
-    const mounts = ['/usr', '/etc/ssl', '/etc/alternatives'].filter(existsSync).map((path) => `${path}:${path}:ro`);
+    const mounts = ['/usr', '/etc/ssl', '/etc/alternatives']
+      .filter(existsSync)
+      .map((path) => `${path}:${path}:ro`);
     // Settings and cache of npm.
     for (const file of ['.npmrc', '.npm']) {
       if (existsSync(join(homedir(), file))) mounts.push(`${join(homedir(), file)}:/root/${file}`);
     }
     this.run(
-      ...['build', '--quiet', '--format', 'docker', '--isolation', 'chroot', '--network', 'host', '--tag', tag],
+      ...[
+        'build',
+        '--quiet',
+        '--format',
+        'docker',
+        '--isolation',
+        'chroot',
+        '--network',
+        'host',
+        '--tag',
+        tag,
+      ],
       ...mounts.flatMap((mount) => ['--volume', mount]),
       ...['--build-arg', `NODE_IMAGE=${this.#baseImage('node', layOutBuilder)}`],
       ...['--build-arg', `BASE_IMAGE=${this.#baseImage('cc', layOutRuntime)}`],
@@ -95,14 +108,19 @@ class ImageStore {
 function layOutBuilder(root: string): void {
   for (const folder of ['usr', 'etc', 'tmp', 'root']) mkdirSync(join(root, folder));
   for (const link of ['bin', 'lib', 'lib64', 'sbin']) symlinkSync(`usr/${link}`, join(root, link));
-  for (const file of ['passwd', 'group', 'nsswitch.conf']) copyFileSync(join('/etc', file), join(root, 'etc', file));
+  for (const file of ['passwd', 'group', 'nsswitch.conf'])
+    copyFileSync(join('/etc', file), join(root, 'etc', file));
 }
 
 /** Creates the part of gcr.io/distroless/cc that Node.js needs: shared libraries and a user. */
 function layOutRuntime(root: string): void {
-  for (const folder of ['etc', 'proc', 'dev', 'tmp', 'usr', 'usr/bin']) mkdirSync(join(root, folder));
+  for (const folder of ['etc', 'proc', 'dev', 'tmp', 'usr', 'usr/bin'])
+    mkdirSync(join(root, folder));
   symlinkSync('usr/bin', join(root, 'bin'));
-  writeFileSync(join(root, 'etc/passwd'), 'nonroot:x:65532:65532:nonroot:/home/nonroot:/sbin/nologin\n');
+  writeFileSync(
+    join(root, 'etc/passwd'),
+    'nonroot:x:65532:65532:nonroot:/home/nonroot:/sbin/nologin\n',
+  );
   copyLibraries(process.execPath, root);
 }
 
@@ -128,7 +146,9 @@ function outputOf(child: ChildProcess): { stdout: string; stderr: string } {
   return output;
 }
 
-describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and chroot need root' }, () => {
+describe('the image', {
+  skip: process.getuid?.() === 0 ? false : 'buildah and chroot need root',
+}, () => {
   let store: ImageStore;
   let root: string;
   let image: ImageConfig;
@@ -143,7 +163,9 @@ describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and ch
   });
   after(() => store[Symbol.dispose]());
 
-  async function run(...command: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
+  async function run(
+    ...command: readonly string[]
+  ): Promise<{ code: number | null; stdout: string; stderr: string }> {
     const child = start(root, image, command);
     const output = outputOf(child);
     await new Promise((resolve) => child.once('close', resolve));
@@ -170,7 +192,10 @@ describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and ch
 
   it('reports a missing configuration file', async () => {
     const { code, stderr } = await run(...image.Entrypoint, ...image.Cmd);
-    assert.deepEqual([code, stderr], [1, '/etc/sluice/sluice.yaml: cannot be read: the file does not exist\n']);
+    assert.deepEqual(
+      [code, stderr],
+      [1, '/etc/sluice/sluice.yaml: cannot be read: the file does not exist\n'],
+    );
   });
 
   it('starts as /bin/ratelimit with any user, and reads the environment variables of envoyproxy/ratelimit', async () => {
@@ -198,7 +223,10 @@ describe('the image', { skip: process.getuid?.() === 0 ? false : 'buildah and ch
       admin: { listen: `0.0.0.0:${adminPort}`, token: 'a-token-long-enough' },
       redis: { url: redis.url },
       upstreams: { app: { servers: [upstream.url] } },
-      routes: [{ match: { path: '/limited' }, upstream: 'app', limits: ['shared'] }, { upstream: 'app' }],
+      routes: [
+        { match: { path: '/limited' }, upstream: 'app', limits: ['shared'] },
+        { upstream: 'app' },
+      ],
       limits: { shared: { key: 'ip', rate: '2/1h', sharing: 'redis', onFailure: 'deny' } },
     };
     writeFileSync(join(root, 'etc/sluice/sluice.yaml'), JSON.stringify(config));

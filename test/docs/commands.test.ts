@@ -37,8 +37,11 @@ interface Shown {
 /** The commands of a shell block, or those after a `$` prompt in a console block. Joins continuation lines. */
 function commandsIn(info: string, text: string): string[] {
   const joined = text.replaceAll(/\\\n\s*/g, ' ').split('\n');
-  const lines = info === 'console' ? joined.flatMap((line) => /^\$ (.*)$/.exec(line)?.[1] ?? []) : joined;
-  return lines.flatMap((line) => line.split(/ && | \| |; /)).map((line) => line.replace(/\s+#.*$/, '').trim());
+  const lines =
+    info === 'console' ? joined.flatMap((line) => /^\$ (.*)$/.exec(line)?.[1] ?? []) : joined;
+  return lines
+    .flatMap((line) => line.split(/ && | \| |; /))
+    .map((line) => line.replace(/\s+#.*$/, '').trim());
 }
 
 /** The arguments that a command passes to Sluice; undefined for other programs. */
@@ -67,7 +70,8 @@ describe('commands in the documentation', () => {
   before(async () => {
     for (const command of COMMANDS) {
       const [program, ...words] = command.split(' ');
-      const result = program === 'lab' ? runLab([...words, '--help']) : runSluice([command, '--help']);
+      const result =
+        program === 'lab' ? runLab([...words, '--help']) : runSluice([command, '--help']);
       help.set(command, (await result).stdout);
     }
     help.set('', (await runSluice(['--help'])).stdout);
@@ -75,12 +79,14 @@ describe('commands in the documentation', () => {
 
   it('are found', () => {
     assert.ok(shown.length > 5);
-    for (const [command, text] of help) assert.match(text, /^Usage: (sluice|npm run -s lab --) /, command);
+    for (const [command, text] of help)
+      assert.match(text, /^Usage: (sluice|npm run -s lab --) /, command);
   });
 
   it('exist and have the flags', () => {
     const errors = shown.flatMap(({ where, words }) => {
-      const command = COMMANDS.find((each) => `${words.join(' ')} `.startsWith(`${each} `)) ?? 'run';
+      const command =
+        COMMANDS.find((each) => `${words.join(' ')} `.startsWith(`${each} `)) ?? 'run';
       const text = `${help.get(command)}\n${words.length === 1 ? help.get('') : ''}`;
       const flags = words.filter((word) => /^--?[A-Za-z]/.test(word));
       return flags
@@ -92,13 +98,17 @@ describe('commands in the documentation', () => {
 
   it('name example files that exist', () => {
     const files = shown.flatMap(({ where, words }) =>
-      words.filter((word) => word.startsWith('config/') && !existsSync(join(ROOT, word))).map((w) => `${where}: ${w}`),
+      words
+        .filter((word) => word.startsWith('config/') && !existsSync(join(ROOT, word)))
+        .map((w) => `${where}: ${w}`),
     );
     assert.deepEqual(files, []);
   });
 
   it('with npm run name scripts of package.json', () => {
-    const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { scripts: object };
+    const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
+      scripts: object;
+    };
     const errors = allPages().flatMap(({ path, text }) =>
       [...text.matchAll(/npm run (?:-s )?([a-z]+)/g)]
         .filter(([, script = '']) => !Object.hasOwn(scripts, script))

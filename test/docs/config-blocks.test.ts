@@ -47,14 +47,19 @@ function completed(text: string): string {
   const upstream = names('upstreams')[0] ?? 'app';
   const more = [text];
   if (!('limits' in given)) more.push('limits: { some: { key: ip, rate: 100/1m } }');
-  if (!('upstreams' in given)) more.push('upstreams: { app: { servers: [http://127.0.0.1:3000] } }');
-  if (!('routes' in given)) more.push(`routes: [{ upstream: ${upstream}, limits: [${limits.join(', ')}] }]`);
-  if (!('redis' in given) && /sharing: redis|onFailure/.test(text)) more.push('redis: { url: redis://127.0.0.1 }');
+  if (!('upstreams' in given))
+    more.push('upstreams: { app: { servers: [http://127.0.0.1:3000] } }');
+  if (!('routes' in given))
+    more.push(`routes: [{ upstream: ${upstream}, limits: [${limits.join(', ')}] }]`);
+  if (!('redis' in given) && /sharing: redis|onFailure/.test(text))
+    more.push('redis: { url: redis://127.0.0.1 }');
   return more.join('\n');
 }
 
 describe('YAML in the documentation', () => {
-  const blocks = allPages().flatMap((page) => page.blocks.map((block) => ({ page: page.path, block })));
+  const blocks = allPages().flatMap((page) =>
+    page.blocks.map((block) => ({ page: page.path, block })),
+  );
   const yaml = blocks.filter(({ block }) => /^ya?ml/.test(block.info));
 
   it('has a known kind', () => {
@@ -75,7 +80,11 @@ describe('YAML in the documentation', () => {
   }
 
   it('fails the test if it is invalid', () => {
-    const block = { info: 'yaml partial', text: 'limits: { a: { key: ip, raet: 1/1s } }\n', line: 1 };
+    const block = {
+      info: 'yaml partial',
+      text: 'limits: { a: { key: ip, raet: 1/1s } }\n',
+      line: 1,
+    };
     assert.match(errorsOf(block, 'x')[0] ?? '', /unknown key "raet"/);
   });
 });

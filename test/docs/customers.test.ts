@@ -19,7 +19,9 @@ describe(PAGE, () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;
   /** Added to the time of the instances. */
   let offsetMs = 0;
-  const clock: Clock = Object.assign(Object.create(systemClock), { now: () => systemClock.now() + offsetMs });
+  const clock: Clock = Object.assign(Object.create(systemClock), {
+    now: () => systemClock.now() + offsetMs,
+  });
   before(async () => {
     upstream = await startUpstream((_request, response) => void response.end('ok'));
   });
@@ -28,7 +30,11 @@ describe(PAGE, () => {
   });
 
   /** Starts a section with the upstream of this test. */
-  async function start(title: string, change = (text: string): string => text, more: object = {}): Promise<RunningApp> {
+  async function start(
+    title: string,
+    change = (text: string): string => text,
+    more: object = {},
+  ): Promise<RunningApp> {
     tested.add(title);
     const text = change(readRecipe(title, PAGE)).replaceAll(/http:\/\/[\d.]+:\d+/g, upstream.url);
     return await startApp({ ...(parse(text) as object), ...more }, clock);
@@ -37,7 +43,8 @@ describe(PAGE, () => {
     request({ port: app.port, path, headers });
 
   it('Plans: apply at once, and keep what has been used', async () => {
-    const change = (text: string): string => text.replace('rate: 100/1m', 'rate: 1/1m').replaceAll('1000/1m', '3/1m');
+    const change = (text: string): string =>
+      text.replace('rate: 100/1m', 'rate: 1/1m').replaceAll('1000/1m', '3/1m');
     await using app = await start('Plans', change);
     const statuses = async (key: string): Promise<number[]> => {
       const replies = [await get(app, { 'X-Api-Key': key }), await get(app, { 'X-Api-Key': key })];
@@ -46,7 +53,13 @@ describe(PAGE, () => {
     const assign = async (key: string, plan: string): Promise<void> => {
       const path = `/v1/customers/header:x-api-key=${key}`;
       const headers = { 'content-type': 'application/json' };
-      await request({ port: app.adminPort, method: 'PUT', path, headers, body: JSON.stringify({ plan }) });
+      await request({
+        port: app.adminPort,
+        method: 'PUT',
+        path,
+        headers,
+        body: JSON.stringify({ plan }),
+      });
     };
     assert.deepEqual(await statuses('abc'), [200, 429]);
     await assign('abc', 'pro');
@@ -64,7 +77,8 @@ describe(PAGE, () => {
       for (let i = 0; i < 3; i++) {
         const reply = await get(app, { 'X-Api-Key': 'k' });
         statuses.push(reply.status);
-        if (reply.status === 429) assert.ok(Math.abs(Number(reply.header('retry-after')) - 58) <= 2);
+        if (reply.status === 429)
+          assert.ok(Math.abs(Number(reply.header('retry-after')) - 58) <= 2);
       }
       offsetMs += 60_000;
       statuses.push((await get(app, { 'X-Api-Key': 'k' })).status);
@@ -81,7 +95,10 @@ describe(PAGE, () => {
       const replies = await Promise.all(Array.from({ length: 12 }, () => get(app, headers)));
       return replies.filter(({ status }) => status === 200).length;
     };
-    assert.deepEqual([await allowed({ sub: 'acme', plan: 'partner' }), await allowed({ sub: 'ada' })], [10, 0]);
+    assert.deepEqual(
+      [await allowed({ sub: 'acme', plan: 'partner' }), await allowed({ sub: 'ada' })],
+      [10, 0],
+    );
   });
 
   it('Invoices: list what customers have used, also after a restart', async () => {
@@ -92,23 +109,40 @@ describe(PAGE, () => {
     const client = encodeURIComponent('header:x-api-key=acme');
     let resetsAt = '';
     {
-      await using app = await start('Invoices', (text) => text.replace('1000/1mo', '3/1mo'), settings);
-      for (const key of ['acme', 'acme', 'acme', 'acme', 'other']) await get(app, { 'X-Api-Key': key });
+      await using app = await start(
+        'Invoices',
+        (text) => text.replace('1000/1mo', '3/1mo'),
+        settings,
+      );
+      for (const key of ['acme', 'acme', 'acme', 'acme', 'other'])
+        await get(app, { 'X-Api-Key': key });
       const { limits } = (await get(app, { 'X-Api-Key': 'other' }, '/usage')).json() as {
         limits: { resetsAt: string }[];
       };
       resetsAt = limits[0]?.resetsAt ?? '';
-      assert.deepEqual(limits, [{ limit: 'monthly', rate: '3/1mo', quota: 3, remaining: 2, resetsAt }]);
+      assert.deepEqual(limits, [
+        { limit: 'monthly', rate: '3/1mo', quota: 3, remaining: 2, resetsAt },
+      ]);
       const label = JSON.stringify({ label: 'ACME, "Inc."' });
       const headers = { 'content-type': 'application/json' };
-      await request({ port: app.adminPort, method: 'PUT', path: `/v1/customers/${client}`, headers, body: label });
+      await request({
+        port: app.adminPort,
+        method: 'PUT',
+        path: `/v1/customers/${client}`,
+        headers,
+        body: label,
+      });
     }
     offsetMs = Date.parse(resetsAt) - systemClock.now();
     await using app = await start('Invoices', undefined, settings);
     const usage = async (query: string, headers: Record<string, string> = {}): Promise<string> =>
-      (await request({ port: app.adminPort, path: `/v1/limits/monthly/usage${query}`, headers })).text();
+      (
+        await request({ port: app.adminPort, path: `/v1/limits/monthly/usage${query}`, headers })
+      ).text();
     assert.equal(await usage(''), '{"usage":[]}');
-    const { usage: rows } = JSON.parse(await usage('?period=last')) as { usage: { units: number; label: string }[] };
+    const { usage: rows } = JSON.parse(await usage('?period=last')) as {
+      usage: { units: number; label: string }[];
+    };
     assert.deepEqual(
       rows.map(({ units, label }) => [units, label]),
       [
@@ -116,7 +150,9 @@ describe(PAGE, () => {
         [3, 'ACME, "Inc."'],
       ],
     );
-    const [header, , acme = ''] = (await usage('?period=last', { accept: 'text/csv' })).split('\r\n');
+    const [header, , acme = ''] = (await usage('?period=last', { accept: 'text/csv' })).split(
+      '\r\n',
+    );
     assert.equal(header, 'key,label,units,from,to');
     assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+"$/);
     assert.ok(acme.endsWith(`"${resetsAt}"`));
@@ -124,11 +160,15 @@ describe(PAGE, () => {
 
   it('CDN in front: counts by the address that the CDN names, but no others', async () => {
     const statusesBehind = async (trusted: string): Promise<number[]> => {
-      const change = (text: string): string => text.replace('10.0.0.0/8', trusted).replace('300/1m', '1/1m');
+      const change = (text: string): string =>
+        text.replace('10.0.0.0/8', trusted).replace('300/1m', '1/1m');
       await using app = await start('CDN in front', change);
       const statuses: number[] = [];
       for (const client of ['192.0.2.1', '192.0.2.2', '192.0.2.2', '2001:db8::1', '2001:db8::2']) {
-        statuses.push((await get(app, { 'CF-Connecting-IP': client, 'X-Forwarded-For': '198.51.100.7' })).status);
+        statuses.push(
+          (await get(app, { 'CF-Connecting-IP': client, 'X-Forwarded-For': '198.51.100.7' }))
+            .status,
+        );
       }
       return statuses;
     };
@@ -146,7 +186,10 @@ describe(PAGE, () => {
       (await get(app, headers, '/orders')).status,
       (await get(app, headers, '/orders')).status,
     ];
-    assert.deepEqual(await statuses({ 'X-Forwarded-For': '203.0.113.7', 'X-Api-Key': 'mine' }), [403, 403, 403]);
+    assert.deepEqual(
+      await statuses({ 'X-Forwarded-For': '203.0.113.7', 'X-Api-Key': 'mine' }),
+      [403, 403, 403],
+    );
     assert.deepEqual(await statuses({ Authorization: 'Bearer sk-stolen' }), [403, 403, 403]);
     assert.deepEqual(await statuses({ 'X-Forwarded-For': '198.51.100.7' }), [200, 200, 200]);
     assert.deepEqual(await statuses({ 'X-Forwarded-For': '198.51.100.8' }), [200, 200, 429]);

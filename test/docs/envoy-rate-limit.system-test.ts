@@ -11,7 +11,10 @@ import { readPage } from './markdown.ts';
 
 /** The block that contains `text`. */
 function readBlock(text: string): unknown {
-  return parse(readPage('docs/envoy-rate-limit.md').blocks.find((block) => block.text.includes(text))?.text ?? '');
+  return parse(
+    readPage('docs/envoy-rate-limit.md').blocks.find((block) => block.text.includes(text))?.text ??
+      '',
+  );
 }
 
 it('the copy counts what it would deny, and changes nothing', async () => {
@@ -20,7 +23,8 @@ it('the copy counts what it would deny, and changes nothing', async () => {
   const options = {
     mounts: {
       '/data/ratelimit/config': {
-        'shop.yaml': 'domain: shop\ndescriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: 3 } }]',
+        'shop.yaml':
+          'domain: shop\ndescriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: 3 } }]',
       },
     },
     env: Object.fromEntries(variables.map(({ name, value }) => [name, value])),
@@ -32,7 +36,9 @@ it('the copy counts what it would deny, and changes nothing', async () => {
     redisPort: redis.port,
   });
   await using copy = await startRateLimitService(SLUICE, { ...options, redisPort: redis.port });
-  const rateLimits = [{ actions: [{ request_headers: { header_name: 'x-client', descriptor_key: 'client' } }] }];
+  const rateLimits = [
+    { actions: [{ request_headers: { header_name: 'x-client', descriptor_key: 'client' } }] },
+  ];
   const grpcService = { envoy_grpc: { cluster_name: 'limiter-1' } };
   const compare = {
     ...filter.typed_config,
@@ -48,9 +54,14 @@ it('the copy counts what it would deny, and changes nothing', async () => {
   });
   const statuses: number[] = [];
   for (let i = 0; i < 5; i++) {
-    statuses.push((await request({ port: envoy.ports[0] ?? 0, headers: { 'x-client': 'a' } })).status);
+    statuses.push(
+      (await request({ port: envoy.ports[0] ?? 0, headers: { 'x-client': 'a' } })).status,
+    );
   }
   assert.deepEqual(statuses, [200, 200, 200, 429, 429]);
   const metrics = (await request({ port: copy.metricsPort, path: '/metrics' })).text();
-  assert.match(metrics, /^ratelimit_service_rate_limit_over_limit\{domain="shop",key1="client".*\} 2$/m);
+  assert.match(
+    metrics,
+    /^ratelimit_service_rate_limit_over_limit\{domain="shop",key1="client".*\} 2$/m,
+  );
 });

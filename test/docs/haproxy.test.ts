@@ -24,13 +24,17 @@ it('haproxy accepts every haproxy block without warnings', (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-docs-haproxy-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   const shown = allPages().flatMap(({ path, blocks }) =>
-    blocks.filter(({ info }) => info === 'haproxy').map(({ text, line }) => ({ where: `${path}:${line}`, text })),
+    blocks
+      .filter(({ info }) => info === 'haproxy')
+      .map(({ text, line }) => ({ where: `${path}:${line}`, text })),
   );
   assert.ok(shown.length > 0);
   for (const { where, text } of shown) {
     const file = join(dir, 'haproxy.cfg');
     writeFileSync(file, `${AROUND}${text}\n`);
-    const { status, stderr } = spawnSync(requireServer('haproxy'), ['-c', '-q', '-f', file], { encoding: 'utf8' });
+    const { status, stderr } = spawnSync(requireServer('haproxy'), ['-c', '-q', '-f', file], {
+      encoding: 'utf8',
+    });
     assert.deepEqual([status, stderr], [0, ''], where);
   }
 });

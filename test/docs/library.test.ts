@@ -15,7 +15,9 @@ const PAGES = ['docs/library.md', 'docs/migrating-libraries.md'].map((path) => r
 
 /** Runs code as an async function. @param names what it can use */
 async function run(code: string, names: object): Promise<unknown> {
-  const AsyncFunction = run.constructor as new (...text: string[]) => (...values: unknown[]) => Promise<unknown>;
+  const AsyncFunction = run.constructor as new (
+    ...text: string[]
+  ) => (...values: unknown[]) => Promise<unknown>;
   return new AsyncFunction(...Object.keys(names), `{ ${code} }`)(...Object.values(names));
 }
 
@@ -62,12 +64,18 @@ describe('JavaScript about the library', () => {
   }
 
   it('has valid options in tables', async () => {
-    const cells = PAGES.flatMap(({ rows }) => rows.flatMap(([, cell = '']) => [...cell.matchAll(/`(\w+: [^`]+)`/g)]));
+    const cells = PAGES.flatMap(({ rows }) =>
+      rows.flatMap(([, cell = '']) => [...cell.matchAll(/`(\w+: [^`]+)`/g)]),
+    );
     assert.ok(cells.length >= 10, `${cells.length}`);
     for (const [, option] of cells) {
       const names = { body: 'Too many requests', contentType: 'text/plain', url: server.url };
       const options = (await run(`return { ${option} }`, names)) as LimiterOptions;
-      assert.equal(readOptions({ name: 'api', rate: '1/1s', ...options }, {}).names.length, 1, option);
+      assert.equal(
+        readOptions({ name: 'api', rate: '1/1s', ...options }, {}).names.length,
+        1,
+        option,
+      );
     }
   });
 });

@@ -12,7 +12,8 @@ const OUTSIDE = ['sluice.yaml'];
 function faultOf(page: Page, target: string): string | undefined {
   // GitHub's page of releases, relative to the README.
   if (target === '../../releases/latest') return undefined;
-  if (/^[a-z]+:/.test(target)) return /^(https|http:\/\/127\.0\.0\.1)/.test(target) ? undefined : 'not a https link';
+  if (/^[a-z]+:/.test(target))
+    return /^(https|http:\/\/127\.0\.0\.1)/.test(target) ? undefined : 'not a https link';
   const [path = '', anchor] = target.split('#', 2);
   const file = path === '' ? page.path : relative(ROOT, join(ROOT, dirname(page.path), path));
   if (file.startsWith('..')) return 'is outside of the repository';
@@ -54,7 +55,9 @@ describe('links in the documentation', () => {
       [...text.matchAll(/`([\w./-]+\.(?:ts|lua|yaml|md))`/g)]
         .map(([, name = '']) => name)
         .filter(
-          (name) => !OUTSIDE.includes(name) && !sources.some((each) => each === name || each.endsWith(`/${name}`)),
+          (name) =>
+            !OUTSIDE.includes(name) &&
+            !sources.some((each) => each === name || each.endsWith(`/${name}`)),
         )
         .map((name) => `${path}: ${name}`),
     );

@@ -42,8 +42,8 @@ const PLACES = [
 
 /** Every page that users and contributors read. */
 export function allPages(): readonly Page[] {
-  const docs = readdirSync(join(ROOT, 'docs'), { encoding: 'utf8', recursive: true }).filter((name) =>
-    name.endsWith('.md'),
+  const docs = readdirSync(join(ROOT, 'docs'), { encoding: 'utf8', recursive: true }).filter(
+    (name) => name.endsWith('.md'),
   );
   return [...PLACES, ...docs.map((name) => `docs/${name}`)]
     .filter((path) => existsSync(join(ROOT, path)))
@@ -67,7 +67,9 @@ export function parsePage(path: string, text: string): Page {
   const links: Link[] = [];
   const rows: string[][] = [];
   const anchors = new Set<string>();
-  let open: { fence: string; indent: number; info: string; line: number; lines: string[] } | undefined;
+  let open:
+    | { fence: string; indent: number; info: string; line: number; lines: string[] }
+    | undefined;
   let tableRow = 0;
   text.split('\n').forEach((line, i) => {
     const fence = /^( *)(```+)(.*)$/.exec(line);
@@ -85,7 +87,8 @@ export function parsePage(path: string, text: string): Page {
     }
     const heading = /^#{1,6} (.+)$/.exec(line)?.[1];
     if (heading !== undefined) anchors.add(unique(slug(heading), anchors));
-    for (const [, target = ''] of withoutCode(line).matchAll(/\]\(([^)\s]+)\)/g)) links.push({ target, line: i + 1 });
+    for (const [, target = ''] of withoutCode(line).matchAll(/\]\(([^)\s]+)\)/g))
+      links.push({ target, line: i + 1 });
     tableRow = line.startsWith('|') ? tableRow + 1 : 0;
     if (tableRow > 2) rows.push(cellsOf(line));
   });

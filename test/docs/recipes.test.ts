@@ -44,7 +44,9 @@ describe('docs/recipes.md', () => {
         response.setHeader('Server', 'nginx');
         response.end(JSON.stringify({ server, url, headers }));
       });
-      new WebSocketServer({ server: upstream.server }).on('connection', (socket) => socket.send('hello'));
+      new WebSocketServer({ server: upstream.server }).on('connection', (socket) =>
+        socket.send('hello'),
+      );
       upstreams.set(server, upstream);
     }
   });
@@ -54,7 +56,11 @@ describe('docs/recipes.md', () => {
   });
 
   /** Starts a recipe with the servers, certificates and ports of this test. */
-  async function start(title: string, redirect?: string, change = (text: string): string => text): Promise<RunningApp> {
+  async function start(
+    title: string,
+    redirect?: string,
+    change = (text: string): string => text,
+  ): Promise<RunningApp> {
     tested.add(title);
     const text = withFiles(change(readRecipe(title)), files)
       .replaceAll(/http:\/\/[\d.]+:\d+/g, (url) => upstreams.get(url)?.url ?? url)
@@ -72,14 +78,19 @@ describe('docs/recipes.md', () => {
   it('API keys: limits the key and the address', async () => {
     await using app = await start('API keys');
     const reply = await request({ port: app.port, headers: { 'X-API-Key': 'k' } });
-    assert.equal(reply.header('ratelimit-policy'), '"per-key";q=100;w=60, "per-address";q=300;w=60');
+    assert.equal(
+      reply.header('ratelimit-policy'),
+      '"per-key";q=100;w=60, "per-address";q=300;w=60',
+    );
   });
 
   it('Local application: forwards requests and WebSockets', async () => {
     await using app = await start('Local application');
     assert.equal((await received(app, '/a?b=c')).url, '/a?b=c');
     const socket = new WebSocket(`ws://127.0.0.1:${app.port}/`);
-    const [message] = await new Promise<unknown[]>((resolve) => socket.on('message', (...data) => resolve(data)));
+    const [message] = await new Promise<unknown[]>((resolve) =>
+      socket.on('message', (...data) => resolve(data)),
+    );
     assert.equal(String(message), 'hello');
     socket.terminate();
   });
@@ -93,7 +104,9 @@ describe('docs/recipes.md', () => {
   it('Health checks and sticky sessions: avoids the unhealthy server', async () => {
     await using app = await start('Health checks and sticky sessions');
     await eventually('the check fails', async () =>
-      /"state":"unhealthy"/.test((await request({ port: app.adminPort, path: '/v1/upstreams' })).text()),
+      /"state":"unhealthy"/.test(
+        (await request({ port: app.adminPort, path: '/v1/upstreams' })).text(),
+      ),
     );
     for (let i = 0; i < 3; i++) assert.equal((await received(app)).server, 'http://10.0.0.2:3000');
   });
@@ -107,7 +120,9 @@ describe('docs/recipes.md', () => {
 
   it('Several services below one host: removes the prefixes', async () => {
     await using app = await start('Several services below one host');
-    const places = await Promise.all(['/api/users/7', '/api/orders', '/about'].map((path) => received(app, path)));
+    const places = await Promise.all(
+      ['/api/users/7', '/api/orders', '/about'].map((path) => received(app, path)),
+    );
     assert.deepEqual(
       places.map(({ server, url }) => server.slice(-4) + url),
       ['3000/7', '4000/', '5000/about'],
@@ -119,10 +134,13 @@ describe('docs/recipes.md', () => {
     await using app = await start('HTTPS', `127.0.0.1:${port}`);
     const ca = readFileSync(files.ca);
     const status = await new Promise((resolve, reject) => {
-      const sent = httpsRequest({ host: '127.0.0.1', port: app.port, ca, agent: false }, (response) => {
-        response.resume();
-        resolve(response.statusCode);
-      });
+      const sent = httpsRequest(
+        { host: '127.0.0.1', port: app.port, ca, agent: false },
+        (response) => {
+          response.resume();
+          resolve(response.statusCode);
+        },
+      );
       sent.on('error', reject).end();
     });
     assert.equal(status, 200);
@@ -166,12 +184,23 @@ describe('docs/recipes.md', () => {
   it('Failed logins: allows five for each account, and any number of successful ones', async () => {
     await using app = await start('Failed logins');
     const login = async (username: string, password: string): Promise<number> => {
-      const headers = { 'Content-Type': 'application/x-www-form-urlencoded', 'X-Password': password };
-      return (await request({ port: app.port, method: 'POST', path: '/login', headers, body: `username=${username}` }))
-        .status;
+      const headers = {
+        'Content-Type': 'application/x-www-form-urlencoded',
+        'X-Password': password,
+      };
+      return (
+        await request({
+          port: app.port,
+          method: 'POST',
+          path: '/login',
+          headers,
+          body: `username=${username}`,
+        })
+      ).status;
     };
     const statuses: number[] = [];
-    for (let i = 0; i < 6; i++) statuses.push(await login('bob', 'right'), await login(i % 2 ? 'ada' : 'Ada', 'wrong'));
+    for (let i = 0; i < 6; i++)
+      statuses.push(await login('bob', 'right'), await login(i % 2 ? 'ada' : 'Ada', 'wrong'));
     assert.deepEqual(statuses, [302, 401, 302, 401, 302, 401, 302, 401, 302, 401, 302, 429]);
   });
 
@@ -182,18 +211,27 @@ describe('docs/recipes.md', () => {
     const reply = await request({ port: app.port, ...login });
     assert.deepEqual([reply.status, reply.header('retry-after')], [429, undefined]);
     assert.match(reply.text(), /body username/);
-    await eventually('the log names the field', () => /"status":429.*body username/.test(app.stdout()));
+    await eventually('the log names the field', () =>
+      /"status":429.*body username/.test(app.stdout()),
+    );
   });
 
   it('LLM API: counts the tokens of each API key', async () => {
-    await using app = await start('LLM API', undefined, (text) => text.replace('100000/1m, 2000000/1d', '500/1m'));
+    await using app = await start('LLM API', undefined, (text) =>
+      text.replace('100000/1m, 2000000/1d', '500/1m'),
+    );
     const chat = async (apiKey: string): Promise<string> => {
       const client = new OpenAI({ baseURL: `${app.url}/v1`, apiKey, maxRetries: 0 });
       const messages = [{ role: 'user', content: 'Hi' }] as const;
       let text = '';
       // The client has not requested `usage`, so it does not expect an event without choices.
-      const stream = await client.chat.completions.create({ model: 'test', messages: [...messages], stream: true });
-      for await (const { choices } of stream) text += choices[0]?.delta.content ?? assert.fail('an event without text');
+      const stream = await client.chat.completions.create({
+        model: 'test',
+        messages: [...messages],
+        stream: true,
+      });
+      for await (const { choices } of stream)
+        text += choices[0]?.delta.content ?? assert.fail('an event without text');
       return text;
     };
     assert.equal(await chat('sk-1'), ' token'.repeat(60));

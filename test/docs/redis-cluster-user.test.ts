@@ -33,8 +33,12 @@ describe('the cluster user in docs/redis-sizing.md', { timeout: 60_000 }, () => 
     await cluster.reshard([hashSlot(redisKey('k0'))], empty, () => all().catch(() => false));
     const primary = await cluster.primaryOf(redisKey('k1'));
     await primary.kill9();
-    await eventually('Redis decides all checks after the failover', all, { within: 20_000, every: 50 });
-    for (const node of cluster.nodes) if (node !== primary) assert.equal(await node.cli('ACL', 'LOG'), '');
+    await eventually('Redis decides all checks after the failover', all, {
+      within: 20_000,
+      every: 50,
+    });
+    for (const node of cluster.nodes)
+      if (node !== primary) assert.equal(await node.cli('ACL', 'LOG'), '');
     await assert.rejects(async () => {
       const other = await empty.cli('ACL', 'DRYRUN', 'team-orders', 'GET', 'other:c:x');
       if (other !== 'OK') throw new Error(other);

@@ -36,7 +36,8 @@ describe('the sentinel user in docs/redis.md', { timeout: 60_000 }, () => {
       limits: { l: { key: 'ip', rate: '100000/1h' } },
     });
     const counted = async (): Promise<boolean> => {
-      const roundtrips = (): Promise<number> => metric(gateway.adminUrl, /^sluice_store_roundtrip_seconds_count/);
+      const roundtrips = (): Promise<number> =>
+        metric(gateway.adminUrl, /^sluice_store_roundtrip_seconds_count/);
       const before = await roundtrips();
       assert.equal((await request({ port: gateway.port })).status, 200);
       return (await roundtrips()) > before;

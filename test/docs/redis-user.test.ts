@@ -66,7 +66,10 @@ describe('the Redis user in docs/redis.md', () => {
   };
 
   it('can charge, deny, refund, renew, read and reset with every algorithm', async () => {
-    assert.deepEqual([await status(), await status(), await status(), await status()], [200, 200, 200, 429]);
+    assert.deepEqual(
+      [await status(), await status(), await status(), await status()],
+      [200, 200, 200, 429],
+    );
     await eventually(
       'permits are released',
       async () => (await redis.cli('EXISTS', 'team-orders:c:flight:c:127.0.0.1')) === '0',
@@ -74,10 +77,18 @@ describe('the Redis user in docs/redis.md', () => {
     const waiting = [status('/wait'), status('/wait')];
     await eventually('both are in flight', () => answer.length === 2);
     const end = Number(
-      (await redis.cli('ZRANGE', 'team-orders:c:flight:c:127.0.0.1', '0', '0', 'WITHSCORES')).split('\n')[1],
+      (await redis.cli('ZRANGE', 'team-orders:c:flight:c:127.0.0.1', '0', '0', 'WITHSCORES')).split(
+        '\n',
+      )[1],
     );
     await eventually('their permits are renewed', async () => {
-      const now = await redis.cli('ZRANGE', 'team-orders:c:flight:c:127.0.0.1', '0', '0', 'WITHSCORES');
+      const now = await redis.cli(
+        'ZRANGE',
+        'team-orders:c:flight:c:127.0.0.1',
+        '0',
+        '0',
+        'WITHSCORES',
+      );
       return Number(now.split('\n')[1]) > end;
     });
     assert.equal(await status('/wait'), 429, 'no permit is available');
@@ -85,9 +96,16 @@ describe('the Redis user in docs/redis.md', () => {
     answer = [];
     assert.deepEqual(await Promise.all(waiting), [200, 200]);
     for (const limit of Object.keys(LIMITS)) {
-      assert.equal(await status(`/v1/limits/${limit}/keys/127.0.0.1`, 'GET', gateway.adminUrl), 200, limit);
+      assert.equal(
+        await status(`/v1/limits/${limit}/keys/127.0.0.1`, 'GET', gateway.adminUrl),
+        200,
+        limit,
+      );
     }
-    assert.equal(await status('/v1/limits/sliding/keys/127.0.0.1', 'DELETE', gateway.adminUrl), 200);
+    assert.equal(
+      await status('/v1/limits/sliding/keys/127.0.0.1', 'DELETE', gateway.adminUrl),
+      200,
+    );
     assert.equal(await status(), 200, 'after the reset');
     const top = await status('/v1/top?limit=sliding&fleet=true', 'GET', gateway.adminUrl);
     assert.equal(top, 200, 'the busiest keys of all instances');
@@ -98,7 +116,11 @@ describe('the Redis user in docs/redis.md', () => {
   it('can change records', async () => {
     const headers = { 'content-type': 'application/json' };
     for (const body of ['{}', '{"reason":"abuse"}']) {
-      const response = await fetch(`${gateway.adminUrl}/v1/blocked/203.0.113.7`, { method: 'PUT', headers, body });
+      const response = await fetch(`${gateway.adminUrl}/v1/blocked/203.0.113.7`, {
+        method: 'PUT',
+        headers,
+        body,
+      });
       assert.equal(response.status, 200);
     }
   });
@@ -120,7 +142,9 @@ describe('the Redis user in docs/redis.md', () => {
         .filter((name) => name.endsWith('.lua') && name !== 'count.lua')
         .map((name) => readFileSync(join(ROOT, directory, name), 'utf8')),
     );
-    const called = scripts.flatMap((text) => [...text.matchAll(/\bp?call\('([A-Z]+)'/g)].map(([, name = '']) => name));
+    const called = scripts.flatMap((text) =>
+      [...text.matchAll(/\bp?call\('([A-Z]+)'/g)].map(([, name = '']) => name),
+    );
     const needed = new Set([...CONNECTION, ...called.map((name) => name.toLowerCase())]);
     assert.deepEqual([...allowed].sort(), [...needed].sort());
   });

@@ -26,13 +26,19 @@ function settings(node: Node, path = '', required = true): ReadonlyMap<string, s
     for (const [key, child] of Object.entries(node.properties)) {
       under(child, path === '' ? key : `${path}.${key}`, node.required?.includes(key) === true);
     }
-  } else if (typeof node.additionalProperties === 'object') under(node.additionalProperties, `${path}.<name>`, true);
+  } else if (typeof node.additionalProperties === 'object')
+    under(node.additionalProperties, `${path}.<name>`, true);
   else if (node.items?.properties !== undefined) under(node.items, `${path}[]`, true);
-  else found.set(path, required ? 'required' : 'default' in node ? `\`${shown(node.default)}\`` : 'none');
+  else
+    found.set(
+      path,
+      required ? 'required' : 'default' in node ? `\`${shown(node.default)}\`` : 'none',
+    );
   return found;
 }
 
-const shown = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
+const shown = (value: unknown): string =>
+  typeof value === 'string' ? value : JSON.stringify(value);
 
 /** The rows of a page by the code in their first cell, if it matches `pattern`. */
 function table(page: string, pattern: RegExp): ReadonlyMap<string, readonly string[]> {
@@ -57,8 +63,12 @@ describe('docs/configuration.md', () => {
 describe('docs/http.md', () => {
   it('lists exactly the error codes of the proxy, with their status', () => {
     const rows = table('docs/http.md', /^[a-z_]+$/);
-    const documented = Object.fromEntries([...rows].map(([code, cells]) => [code, Number(cells[0])]));
-    const real = Object.fromEntries(Object.values(HTTP_ERRORS).map(({ code, status }) => [code, status]));
+    const documented = Object.fromEntries(
+      [...rows].map(([code, cells]) => [code, Number(cells[0])]),
+    );
+    const real = Object.fromEntries(
+      Object.values(HTTP_ERRORS).map(({ code, status }) => [code, status]),
+    );
     assert.deepEqual(documented, real);
   });
 });
@@ -85,12 +95,17 @@ describe('the reference of a running instance', () => {
     const real: Record<string, string[]> = {};
     for (const [, name = '', type = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) {
       const sample = new RegExp(`^${name}(?:_bucket)?\\{(.*)\\} `, 'm').exec(text)?.[1] ?? '';
-      const labels = [...sample.matchAll(/([a-z_]+)="/g)].map(([, label = '']) => label).filter((l) => l !== 'le');
+      const labels = [...sample.matchAll(/([a-z_]+)="/g)]
+        .map(([, label = '']) => label)
+        .filter((l) => l !== 'le');
       real[name] = [type, labels.join(', ')];
     }
     const rows = table('docs/operating.md', /^(sluice|process|nodejs)_[a-z\d_]+$/);
     const documented = Object.fromEntries(
-      [...rows].map(([name, [type = '', labels = '']]) => [name, [type, labels.replaceAll('`', '')]]),
+      [...rows].map(([name, [type = '', labels = '']]) => [
+        name,
+        [type, labels.replaceAll('`', '')],
+      ]),
     );
     assert.deepEqual(documented, real);
   });

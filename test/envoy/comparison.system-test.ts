@@ -28,8 +28,14 @@ it('gives the same answers as the reference to 2,000 random requests', async () 
     mounts: { '/data/ratelimit/config': FILES },
     env: { LIMIT_RESPONSE_HEADERS_ENABLED: 'true', DISABLE_STATS: 'true' },
   };
-  await using expected = await startRateLimitService(reference, { ...options, redisPort: redis.port });
-  await using actual = await startRateLimitService(SLUICE, { ...options, redisPort: otherRedis.port });
+  await using expected = await startRateLimitService(reference, {
+    ...options,
+    redisPort: redis.port,
+  });
+  await using actual = await startRateLimitService(SLUICE, {
+    ...options,
+    redisPort: otherRedis.port,
+  });
   await untilHourIsLong();
   const { differences, denied } = await compareServices([expected, actual], {
     upstreamPort: upstream.port,
@@ -41,7 +47,8 @@ it('gives the same answers as the reference to 2,000 random requests', async () 
 });
 
 const LIMITS = {
-  'llm.yaml': 'domain: llm\ndescriptors: [{ key: user, rate_limit: { unit: day, requests_per_unit: 100 } }]',
+  'llm.yaml':
+    'domain: llm\ndescriptors: [{ key: user, rate_limit: { unit: day, requests_per_unit: 100 } }]',
 };
 const BY_USER = [{ request_headers: { header_name: 'x-user', descriptor_key: 'user' } }];
 /** Asks for the remaining units. */
@@ -91,7 +98,8 @@ it('charges and returns units that Envoy reports after the response, also above 
       },
     ],
   });
-  const check = async () => (await service.shouldRateLimit({ domain: 'llm', descriptors: DESCRIPTORS })).statuses[0];
+  const check = async () =>
+    (await service.shouldRateLimit({ domain: 'llm', descriptors: DESCRIPTORS })).statuses[0];
   assert.equal(await statusOf(envoy), 200);
   await eventually('70 units are charged', async () => (await check())?.remaining === 30);
   Object.assign(tokens, { used: '0', unused: '50' });
@@ -115,7 +123,8 @@ it("answers within Envoy's default timeout while Redis hangs", async () => {
     rateLimits: [{ actions: BY_USER }],
     timeout: '0.02s',
   });
-  for (let i = 0; i < 50; i++) await service.shouldRateLimit({ domain: 'llm', descriptors: DESCRIPTORS });
+  for (let i = 0; i < 50; i++)
+    await service.shouldRateLimit({ domain: 'llm', descriptors: DESCRIPTORS });
   redis.freeze();
   const statuses = new Map<number, number>();
   for (let i = 0; i < 150; i++) {

@@ -82,7 +82,9 @@ descriptors:
 
 /** Keys of a descriptor, and the values that requests have. The last entry has no limit of its own. */
 const SHAPES: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
-  client: { client: ['a', 'b', 'c', 'vip', 'banned', 'internal', 'partner-1', 'partner-2', 'partner-'] },
+  client: {
+    client: ['a', 'b', 'c', 'vip', 'banned', 'internal', 'partner-1', 'partner-2', 'partner-'],
+  },
   tenant: { tenant: ['acme', 'globex'] },
   method: { tenant: ['acme', 'globex', 'initech'], method: ['GET', 'POST', 'PUT'] },
   file: { file: ['/images/a', '/images/b', '/index'] },
@@ -108,7 +110,9 @@ function draw(random: Random): Drawn {
     names.map((name) => [
       name,
       {
-        entries: Object.entries(SHAPES[name] ?? {}).map(([key, values]) => [key, pick(values)] as const),
+        entries: Object.entries(SHAPES[name] ?? {}).map(
+          ([key, values]) => [key, pick(values)] as const,
+        ),
         limit: name === 'special' ? OVERRIDE : undefined,
         hitsAddend: random.below(3) === 0 ? pick([0, 1, 2, 5]) : undefined,
       },
@@ -164,14 +168,20 @@ export interface Comparison {
 
 export async function compareServices(
   services: readonly [RateLimitService, RateLimitService],
-  { upstreamPort, requests, seed }: { readonly upstreamPort: number; readonly requests: number; readonly seed: number },
+  {
+    upstreamPort,
+    requests,
+    seed,
+  }: { readonly upstreamPort: number; readonly requests: number; readonly seed: number },
 ): Promise<Comparison> {
   await using envoy = await startEnvoy({
     upstreamPort,
     services: services.map(({ grpcPort }) => grpcPort),
     domain: DOMAIN,
     rateLimits: RATE_LIMITS,
-    metadata: { limits: { special: { requests_per_unit: OVERRIDE.requestsPerUnit, unit: OVERRIDE.unit } } },
+    metadata: {
+      limits: { special: { requests_per_unit: OVERRIDE.requestsPerUnit, unit: OVERRIDE.unit } },
+    },
   });
   const [first = 0, second = 0] = envoy.ports;
   await using firstConnection = await Connection.open(first);
@@ -186,7 +196,8 @@ export async function compareServices(
     const hitsAddend = random.below(4) === 0 ? random.below(4) : undefined;
     const request = { domain, descriptors: Object.values(drawn), hitsAddend };
     const message = formatRequest({ port: first, headers: headersOf(drawn) });
-    const answer = (i: 0 | 1): Promise<Answer> => ask(connections[i], message, services[i], request);
+    const answer = (i: 0 | 1): Promise<Answer> =>
+      ask(connections[i], message, services[i], request);
     const answers = await Promise.all([answer(0), answer(1)]);
     if (answers[0].status === 429) denied += 1;
     if (!isDeepStrictEqual(answers[0], answers[1])) differences.push({ index, request, answers });
@@ -206,7 +217,9 @@ async function ask(
   const about = reply.fields.filter(([name]) => /ratelimit/i.test(name));
   return {
     status: reply.status,
-    headers: Object.fromEntries(about.map(([name, value]) => [name, name.endsWith('reset') ? endOf(value) : value])),
+    headers: Object.fromEntries(
+      about.map(([name, value]) => [name, name.endsWith('reset') ? endOf(value) : value]),
+    ),
     response: {
       ...response,
       statuses: response.statuses.map((status) => ({

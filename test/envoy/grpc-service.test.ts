@@ -10,7 +10,16 @@ import { hostsOf } from '../../src/config/pem-files.ts';
 import { listenerTlsSettings } from '../../src/config/schema.ts';
 import type { HttpEndpoint, UnaryMethod } from '../../src/envoy/grpc-service.ts';
 import { GrpcError, grpcService } from '../../src/envoy/grpc-service.ts';
-import { END_STREAM, FRAMES, frame, get, headers, POST, RawHttp2Client, uint32 } from '../http/http2/raw-client.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  get,
+  headers,
+  POST,
+  RawHttp2Client,
+  uint32,
+} from '../http/http2/raw-client.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
 import type { KeyPair } from '../support/certificates.ts';
 import { createCertificates } from '../support/certificates.ts';
@@ -27,7 +36,9 @@ interface Setup {
 
 async function start(t: TestContext, { method, endpoints = {}, tls }: Setup): Promise<number> {
   const { gateway } = await startGateway(t, {});
-  const methods = new Map([[PATH, method ?? ((message) => message.toString('latin1').toUpperCase())]]);
+  const methods = new Map([
+    [PATH, method ?? ((message) => message.toString('latin1').toUpperCase())],
+  ]);
   const service = grpcService(methods, new Map(Object.entries(endpoints)));
   return (await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'listen', { tls })).port;
 }
@@ -41,7 +52,9 @@ function echo(t: TestContext, port: number): EchoClient {
 /** A call with a message in several DATA frames. */
 function call(stream: number, parts: readonly string[], path = PATH): string {
   const head = headers(stream, [...POST.slice(0, 4), ':path', path, ':authority', 'h'], 0);
-  const data = parts.map((part, i) => frame(FRAMES.data, i === parts.length - 1 ? END_STREAM : 0, stream, part));
+  const data = parts.map((part, i) =>
+    frame(FRAMES.data, i === parts.length - 1 ? END_STREAM : 0, stream, part),
+  );
   return head + data.join('');
 }
 
@@ -51,7 +64,10 @@ function message(text: string): string {
 
 describe('a gRPC service', { concurrency: true }, () => {
   test('answers many calls at a time, also with large messages', async (t) => {
-    const client = echo(t, await start(t, { method: async (bytes) => bytes.toString('latin1').toUpperCase() }));
+    const client = echo(
+      t,
+      await start(t, { method: async (bytes) => bytes.toString('latin1').toUpperCase() }),
+    );
     const texts = ['', 'x'.repeat(900_000), ...Array.from({ length: 150 }, (_, i) => `call ${i}`)];
     const replies = await Promise.all(texts.map((text) => client.unary(text)));
     assert.ok(replies.every((reply, i) => reply === texts[i]?.toUpperCase()));
@@ -79,12 +95,17 @@ describe('a gRPC service', { concurrency: true }, () => {
     };
     const client = echo(t, await start(t, { method }));
     await assert.rejects(client.unary('unknown'), { code: status.UNKNOWN, details: '100 % é' });
-    await assert.rejects(client.unary('malformed'), { code: status.INTERNAL, details: 'malformed protobuf message' });
+    await assert.rejects(client.unary('malformed'), {
+      code: status.INTERNAL,
+      details: 'malformed protobuf message',
+    });
   });
 
   test('knows how long the client waits', async (t) => {
     const client = echo(t, await start(t, { method: (_, timeoutMs) => String(timeoutMs) }));
-    const timeoutMs = Number(await client.unary('', new Metadata(), { deadline: Date.now() + 20_000 }));
+    const timeoutMs = Number(
+      await client.unary('', new Metadata(), { deadline: Date.now() + 20_000 }),
+    );
     assert.ok(timeoutMs > 10_000 && timeoutMs <= 20_000, `${timeoutMs} ms`);
     assert.equal(await client.unary(''), 'undefined');
   });
@@ -153,9 +174,17 @@ describe('a gRPC service', { concurrency: true }, () => {
 
   test('keeps idle connections, unlike the proxy', async (t) => {
     const { clock, skip } = stoppedClock();
-    const { gateway, port } = await startGateway(t, { clock, routes: [], server: { keepAliveTimeoutMs: 100 } });
+    const { gateway, port } = await startGateway(t, {
+      clock,
+      routes: [],
+      server: { keepAliveTimeoutMs: 100 },
+    });
     const service = grpcService(new Map([[PATH, String]]), new Map());
-    const { port: servicePort } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'listen');
+    const { port: servicePort } = await gateway.serveAt(
+      { host: '127.0.0.1', port: 0 },
+      service,
+      'listen',
+    );
     const client = await RawHttp2Client.connect(t, servicePort);
     client.send(call(1, [message('a')]));
     await client.frame(FRAMES.data, 1);
@@ -186,7 +215,10 @@ describe('TLS for a service', () => {
     const files = await createCertificates();
     t.after(() => files.remove());
     const ca = readFileSync(files.ca);
-    const read = ({ cert, key }: KeyPair) => ({ cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') });
+    const read = ({ cert, key }: KeyPair) => ({
+      cert: readFileSync(cert, 'utf8'),
+      key: readFileSync(key, 'utf8'),
+    });
     const withCertificate = (pair: KeyPair): ListenerTls => {
       const { cert, key } = read(pair);
       const own = { certificates: [{ cert, key, hosts: hostsOf(cert) }], clientCa: ca.toString() };

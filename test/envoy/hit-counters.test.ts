@@ -29,7 +29,14 @@ let names = 0;
 /** One unit of 10 per year, on a new counter. */
 function hitsOf(options: Partial<Hits> = {}): Hits {
   const flags = { isRefund: false, isForced: false, shadow: false };
-  return { counter: `test_key_${++names}_`, limit: 10, windowMs: YEAR_MS, units: 1, ...flags, ...options };
+  return {
+    counter: `test_key_${++names}_`,
+    limit: 10,
+    windowMs: YEAR_MS,
+    units: 1,
+    ...flags,
+    ...options,
+  };
 }
 
 interface Settings {
@@ -41,7 +48,14 @@ type Source = Pick<TestGateway, 'connection' | 'strategy'>;
 
 function optionsFor({ connection, strategy }: Source, clock: Clock = systemClock) {
   return {
-    ...{ clock, runner: connection, strategy, telemetry: silentTelemetry, timeoutMs: 50, liveInstances: () => 1 },
+    ...{
+      clock,
+      runner: connection,
+      strategy,
+      telemetry: silentTelemetry,
+      timeoutMs: 50,
+      liveInstances: () => 1,
+    },
     ...{ logger: silentLogger, maxKeys: 1_000, memory: new CounterMemory(1_000_000) },
   };
 }
@@ -119,7 +133,10 @@ describe('counters of envoyproxy/ratelimit', () => {
     const hits = hitsOf({ units: 3 });
     assert.deepEqual(await countOf(instance.compatible, { ...hits, isRefund: true }), [0]);
     assert.equal(await redis.cli('EXISTS', keyOf(hits)), '0');
-    assert.deepEqual(await countOf(instance.compatible, hits, { ...hits, units: 2, isRefund: true }), [3, 1]);
+    assert.deepEqual(
+      await countOf(instance.compatible, hits, { ...hits, units: 2, isRefund: true }),
+      [3, 1],
+    );
     assert.deepEqual(await countOf(instance.compatible, { ...hits, isRefund: true }), [0]);
   });
 
@@ -139,7 +156,10 @@ describe('counters of envoyproxy/ratelimit', () => {
     await using own = await startRedis();
     await using gateway = await gatewayOn(addressOf(own), { timeoutMs: 2_000 });
     const errors: string[] = [];
-    const telemetry = { ...silentTelemetry, storeError: (kind: string): void => void errors.push(kind) };
+    const telemetry = {
+      ...silentTelemetry,
+      storeError: (kind: string): void => void errors.push(kind),
+    };
     const counters = new HitCounters(SETTINGS, { ...optionsFor(gateway), telemetry });
     const hits = hitsOf();
     assert.deepEqual(await countOf(counters, hits), [1]);
@@ -162,23 +182,36 @@ describe('counters of envoyproxy/ratelimit', () => {
   it('are in a Redis Cluster, too', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using instance = await instanceOn(cluster.addresses);
-    const hits = ['a', 'b', 'é', '{x', '{日}', 'c'].map((name) => hitsOf({ counter: `test_${name}_` }));
-    assert.deepEqual(await countOf(instance.compatible, ...hits, ...hits), [1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2]);
+    const hits = ['a', 'b', 'é', '{x', '{日}', 'c'].map((name) =>
+      hitsOf({ counter: `test_${name}_` }),
+    );
+    assert.deepEqual(
+      await countOf(instance.compatible, ...hits, ...hits),
+      [1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2],
+    );
   });
 });
 
 describe('counters of envoyproxy/ratelimit without Redis', () => {
   it('continue with the last counts, and send their units afterwards', async () => {
-    await using redis = await startRedis({ args: ['--appendonly', 'yes', '--appendfsync', 'always'] });
+    await using redis = await startRedis({
+      args: ['--appendonly', 'yes', '--appendfsync', 'always'],
+    });
     await using instance = await instanceOn(addressOf(redis), {}, 2);
     const hits = hitsOf();
     await countOf(instance.compatible, { ...hits, units: 7 });
     await redis.kill9();
     // Without Redis, each unit counts for both instances.
-    await eventually('the connection is closed', async () => (await countOf(instance.compatible, hitsOf()))[0] === 2);
+    await eventually(
+      'the connection is closed',
+      async () => (await countOf(instance.compatible, hitsOf()))[0] === 2,
+    );
     assert.deepEqual(await countOf(instance.compatible, hits, hits), [9, 11]);
     await redis.restart();
-    await eventually('Redis has all units', async () => (await redis.cli('GET', keyOf(hits))) === '9');
+    await eventually(
+      'Redis has all units',
+      async () => (await redis.cli('GET', keyOf(hits))) === '9',
+    );
   });
 
   it('do not keep the units of evicted counters', async () => {
@@ -188,7 +221,10 @@ describe('counters of envoyproxy/ratelimit without Redis', () => {
       sent += keys.length;
       return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'closed'));
     };
-    const counters = new HitCounters(SETTINGS, { ...optionsFor(sourceWith(run), clock), maxKeys: 10 });
+    const counters = new HitCounters(SETTINGS, {
+      ...optionsFor(sourceWith(run), clock),
+      maxKeys: 10,
+    });
     const pass = async (ms: number): Promise<void> => {
       clock.advance(ms);
       await new Promise(setImmediate);
@@ -207,7 +243,8 @@ describe('counters of envoyproxy/ratelimit without Redis', () => {
     ['local', 8],
   ] as const) {
     it(`apply onFailure: ${onFailure}, with the units of each instance`, async () => {
-      const run = (): Promise<never> => Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'closed'));
+      const run = (): Promise<never> =>
+        Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'closed'));
       const options = { ...optionsFor(sourceWith(run)), liveInstances: () => 4 };
       const counters = new HitCounters({ ...SETTINGS, onFailure }, options);
       const [counted] = await counters.add([hitsOf({ units: 2 })]);
@@ -228,7 +265,10 @@ function sourceWith(run: ScriptRunner['run']): Source {
 
 describe('the time that counters wait for Redis', () => {
   /** Who decides, and after how many milliseconds, for several requests in a row. */
-  async function decisions(delayMs: number, count: number): Promise<readonly (readonly [string, number])[]> {
+  async function decisions(
+    delayMs: number,
+    count: number,
+  ): Promise<readonly (readonly [string, number])[]> {
     const clock = new VirtualClock();
     const run: ScriptRunner['run'] = (_script, keys) =>
       new Promise((resolve) => void clock.after(delayMs, () => resolve(keys.map(() => 7))));
@@ -273,9 +313,14 @@ describe('exact counters', () => {
 
   it('charge nothing if one limit denies the request', async () => {
     await using instance = await instanceOn(addressOf(redis));
-    const [day, year, tight] = [hitsOf({ windowMs: DAY_MS }), hitsOf(), hitsOf({ windowMs: DAY_MS, limit: 1 })];
+    const [day, year, tight] = [
+      hitsOf({ windowMs: DAY_MS }),
+      hitsOf(),
+      hitsOf({ windowMs: DAY_MS, limit: 1 }),
+    ];
     assert.deepEqual(await countOf(instance.exact, day, year, tight), [1, 1, 1]);
-    for (let i = 0; i < 3; i++) assert.equal((await countOf(instance.exact, day, year, tight))[2], 2);
+    for (let i = 0; i < 3; i++)
+      assert.equal((await countOf(instance.exact, day, year, tight))[2], 2);
     const full = { ...year, units: 10 };
     assert.deepEqual((await countOf(instance.exact, day, full))[1], 11);
     await eventually('all is refunded', async () => {

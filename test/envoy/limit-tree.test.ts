@@ -117,10 +117,15 @@ descriptors: [{ key: path, value: '/a/*/b', share_threshold: true, ${hourly(1)} 
 
   test('has the window of its unit', () => {
     const units = ['second', 'minute', 'hour', 'day', 'week', 'month', 'year'];
-    const descriptors = units.map((unit) => `{ key: ${unit}, rate_limit: { unit: ${unit}, requests_per_unit: 1 } }`);
-    const several = '{ key: several, rate_limit: { unit: minute, unit_multiplier: 10, requests_per_unit: 1 } }';
+    const descriptors = units.map(
+      (unit) => `{ key: ${unit}, rate_limit: { unit: ${unit}, requests_per_unit: 1 } }`,
+    );
+    const several =
+      '{ key: several, rate_limit: { unit: minute, unit_multiplier: 10, requests_per_unit: 1 } }';
     const tree = new Tree(`domain: d\ndescriptors: [${[...descriptors, several].join()}]`);
-    const seconds = [...units, 'several'].map((unit) => (tree.match(`${unit}=a`)?.windowMs ?? 0) / 1_000);
+    const seconds = [...units, 'several'].map(
+      (unit) => (tree.match(`${unit}=a`)?.windowMs ?? 0) / 1_000,
+    );
     assert.deepEqual(seconds, [1, 60, 3_600, 86_400, 7 * 86_400, 30 * 86_400, 365 * 86_400, 600]);
   });
 
@@ -147,7 +152,9 @@ describe('the metrics of a limit', () => {
   };
   for (const [name, [keys, ...paths]] of Object.entries(cases)) {
     test(name, () => {
-      const tree = new Tree(`domain: d\ndescriptors: [{ key: a, descriptors: [{ key: b, ${hourly(1)} }], ${keys} }]`);
+      const tree = new Tree(
+        `domain: d\ndescriptors: [{ key: a, descriptors: [{ key: b, ${hourly(1)} }], ${keys} }]`,
+      );
       assert.deepEqual(tree.match('a=1 b=2')?.paths, paths);
     });
   }
@@ -175,7 +182,10 @@ d.outer_v.inner_w*: unit=HOUR requests_per_unit=3, shadow_mode: true, quota_mode
 });
 
 test('10,000 descriptors do not block the event loop', () => {
-  const descriptors = Array.from({ length: 10_000 }, (_, i) => `  - { key: client, value: c${i}, ${hourly(i)} }`);
+  const descriptors = Array.from(
+    { length: 10_000 },
+    (_, i) => `  - { key: client, value: c${i}, ${hourly(i)} }`,
+  );
   const domains = parse(`domain: d\ndescriptors:\n${descriptors.join('\n')}`);
   // The fastest of several runs, because other processes slow them down.
   const times = Array.from({ length: 4 }, () => {

@@ -11,7 +11,12 @@ import { startControlPlane } from '../support/xds-control-plane.ts';
 import { CONTOUR, ENVOY_GATEWAY, ISTIO } from './manifests.ts';
 
 /** The units per window that a service allows a descriptor; 0 without a limit. */
-async function limitOf(service: RateLimitService, domain: string, key: string, value: string): Promise<number> {
+async function limitOf(
+  service: RateLimitService,
+  domain: string,
+  key: string,
+  value: string,
+): Promise<number> {
   const descriptors = [{ entries: [[key, value]] as const, hitsAddend: 0 }];
   const { statuses } = await service.shouldRateLimit({ domain, descriptors });
   return statuses[0]?.limit?.requestsPerUnit ?? 0;
@@ -24,7 +29,10 @@ it("starts with Istio's manifest, and reloads a changed ConfigMap", async () => 
   assert.equal(await limitOf(service, 'ratelimit', 'PATH', '/'), 100);
   const [[path, files]] = Object.entries(ISTIO.mounts) as [[string, Record<string, string>]];
   service.replace(path, { 'config.yaml': files['config.yaml']?.replace('100', '200') ?? '' });
-  await eventually('the new limit applies', async () => (await limitOf(service, 'ratelimit', 'PATH', '/')) === 200);
+  await eventually(
+    'the new limit applies',
+    async () => (await limitOf(service, 'ratelimit', 'PATH', '/')) === 200,
+  );
 });
 
 it("starts with Contour's manifest", async () => {
@@ -52,10 +60,16 @@ it("starts with Envoy Gateway's manifest, and gets its limits through xDS", asyn
     ca,
   });
   const limits = (requestsPerUnit: number) => [
-    { domain: 'listener', descriptors: [{ key: 'rule-0-match-0', limit: { requestsPerUnit, unit: 'HOUR' as const } }] },
+    {
+      domain: 'listener',
+      descriptors: [{ key: 'rule-0-match-0', limit: { requestsPerUnit, unit: 'HOUR' as const } }],
+    },
   ];
   const { version, nodeId, error } = await controlPlane.publish('1', limits(5));
-  assert.deepEqual({ version, nodeId, error }, { version: '1', nodeId: 'envoy-ratelimit', error: undefined });
+  assert.deepEqual(
+    { version, nodeId, error },
+    { version: '1', nodeId: 'envoy-ratelimit', error: undefined },
+  );
   assert.equal(await limitOf(service, 'listener', 'rule-0-match-0', 'alice'), 5);
   const rejected = await controlPlane.publish('2', [...limits(6), ...limits(7)]);
   assert.equal(rejected.version, '1');

@@ -15,9 +15,25 @@ import { startRedis } from '../support/redis.ts';
 import { requireServer } from '../support/servers.ts';
 
 const VALID = [
-  ...['value: a', 'value: a*', 'value: 010', 'value: yes', 'value: ~', 'value: "null"', 'value: "a: b # c"'],
-  ...['value: a*, share_threshold: true', 'shadow_mode: yes', 'quota_mode: true', 'detailed_metric: off'],
-  ...['rate_limit: { unit: hour, requests_per_unit: 5 }', 'rate_limit: { unit: Day, requests_per_unit: 1_000 }'],
+  ...[
+    'value: a',
+    'value: a*',
+    'value: 010',
+    'value: yes',
+    'value: ~',
+    'value: "null"',
+    'value: "a: b # c"',
+  ],
+  ...[
+    'value: a*, share_threshold: true',
+    'shadow_mode: yes',
+    'quota_mode: true',
+    'detailed_metric: off',
+  ],
+  ...[
+    'rate_limit: { unit: hour, requests_per_unit: 5 }',
+    'rate_limit: { unit: Day, requests_per_unit: 1_000 }',
+  ],
   ...[
     'rate_limit: { unit: week }',
     'rate_limit: { unlimited: true }',
@@ -25,13 +41,37 @@ const VALID = [
     'descriptors: []',
     'unit: hour',
   ],
-  ...['rate_limit: { <<: *hourly, name: a }', 'rate_limit: *hourly', 'value: a, value: b', 'domain: x'],
-  ...['rate_limit: { unit: year, replaces: [{ name: a }] }', 'value: ""', 'value: 2026-01-01', 'descriptors: ~'],
+  ...[
+    'rate_limit: { <<: *hourly, name: a }',
+    'rate_limit: *hourly',
+    'value: a, value: b',
+    'domain: x',
+  ],
+  ...[
+    'rate_limit: { unit: year, replaces: [{ name: a }] }',
+    'value: ""',
+    'value: 2026-01-01',
+    'descriptors: ~',
+  ],
 ];
 const INVALID = [
-  ...['unknown: a', 'rate_limit: {}', 'rate_limit: { unit: hours }', 'rate_limit: { unit: hour, unlimited: true }'],
-  ...['share_threshold: true', 'value: [a]', 'value: a, share_threshold: true', 'descriptors: a', 'descriptors: {}'],
-  ...['rate_limit: { unit: hour, requests_per_unit: -1 }', 'rate_limit: { unit: hour, requests_per_unit: many }'],
+  ...[
+    'unknown: a',
+    'rate_limit: {}',
+    'rate_limit: { unit: hours }',
+    'rate_limit: { unit: hour, unlimited: true }',
+  ],
+  ...[
+    'share_threshold: true',
+    'value: [a]',
+    'value: a, share_threshold: true',
+    'descriptors: a',
+    'descriptors: {}',
+  ],
+  ...[
+    'rate_limit: { unit: hour, requests_per_unit: -1 }',
+    'rate_limit: { unit: hour, requests_per_unit: many }',
+  ],
   ...[
     'rate_limit: { unit: hour, requests_per_unit: 4294967296 }',
     'rate_limit: { unit: hour, requests_per_unit: 1.5 }',
@@ -49,7 +89,10 @@ const INVALID = [
 function draw(random: Random, levels: number): string {
   const pick = (texts: readonly string[]): string => texts[random.below(texts.length)] ?? '';
   const descriptors = Array.from({ length: 1 + random.below(3) }, () => {
-    const keys = [`key: ${pick(['a', 'b', 'a_a', 'c', 'd', 'e'])}`, pick(random.below(25) === 0 ? INVALID : VALID)];
+    const keys = [
+      `key: ${pick(['a', 'b', 'a_a', 'c', 'd', 'e'])}`,
+      pick(random.below(25) === 0 ? INVALID : VALID),
+    ];
     if (levels > 0 && random.below(2) === 0) keys.push(`descriptors: ${draw(random, levels - 1)}`);
     return `{ ${keys.join(', ')} }`;
   });
@@ -92,7 +135,10 @@ descriptors:
         .find((line) => line.includes(`: ${i}.yaml: `));
     });
     if (typeof expected === 'string') rejected += 1;
-    const isEqual = typeof expected === 'string' ? typeof actual === 'string' : isDeepStrictEqual(actual, expected);
+    const isEqual =
+      typeof expected === 'string'
+        ? typeof actual === 'string'
+        : isDeepStrictEqual(actual, expected);
     if (!isEqual) differences.push({ text, expected, actual });
   }
   assert.deepEqual(differences, []);

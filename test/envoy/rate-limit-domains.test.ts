@@ -9,7 +9,11 @@ import type { DomainConfig } from '../../src/envoy/limit-tree.ts';
 import { LimitTree } from '../../src/envoy/limit-tree.ts';
 import { readDomains } from '../../src/envoy/rate-limit-domains.ts';
 
-function read(t: TestContext, files: Readonly<Record<string, string>>, merge = false): readonly DomainConfig[] {
+function read(
+  t: TestContext,
+  files: Readonly<Record<string, string>>,
+  merge = false,
+): readonly DomainConfig[] {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-domains-'));
   t.after(() => rmSync(folder, { recursive: true }));
   for (const [name, text] of Object.entries(files)) {
@@ -29,7 +33,13 @@ const VARIABLE = `\${HOME}`;
 
 const PLAIN = {
   ...{ value: '', limit: undefined, descriptors: [] },
-  ...{ shadow: false, quota: false, detailedMetric: false, valueToMetric: false, shareThreshold: false },
+  ...{
+    shadow: false,
+    quota: false,
+    detailedMetric: false,
+    valueToMetric: false,
+    shareThreshold: false,
+  },
 };
 
 describe('a configuration directory', () => {
@@ -49,11 +59,36 @@ descriptors:
       - key: method
         rate_limit: { unlimited: true }
 `;
-    const limit = { units: 1_000, unit: 3, multiplier: 2, isUnlimited: false, name: 'vip', replaces: ['all'] };
-    const unlimited = { units: 0, unit: 0, multiplier: 1, isUnlimited: true, name: '', replaces: [] };
+    const limit = {
+      units: 1_000,
+      unit: 3,
+      multiplier: 2,
+      isUnlimited: false,
+      name: 'vip',
+      replaces: ['all'],
+    };
+    const unlimited = {
+      units: 0,
+      unit: 0,
+      multiplier: 1,
+      isUnlimited: true,
+      name: '',
+      replaces: [],
+    };
     const client = {
-      ...{ key: 'client', value: 'vip-*', limit, descriptors: [{ ...PLAIN, key: 'method', limit: unlimited }] },
-      ...{ shadow: true, quota: true, detailedMetric: true, valueToMetric: true, shareThreshold: true },
+      ...{
+        key: 'client',
+        value: 'vip-*',
+        limit,
+        descriptors: [{ ...PLAIN, key: 'method', limit: unlimited }],
+      },
+      ...{
+        shadow: true,
+        quota: true,
+        detailedMetric: true,
+        valueToMetric: true,
+        shareThreshold: true,
+      },
     };
     assert.deepEqual(read(t, { 'shop.yaml': text, other: 'domain: other' }), [
       { domain: 'other', descriptors: [] },
@@ -67,16 +102,27 @@ descriptors:
 
   test('has values as they are written', (t) => {
     for (const [written, value] of Object.entries({
-      ...{ '1.10': '1.10', '010': '010', yes: 'yes', '2026-01-01': '2026-01-01', [VARIABLE]: VARIABLE },
+      ...{
+        '1.10': '1.10',
+        '010': '010',
+        yes: 'yes',
+        '2026-01-01': '2026-01-01',
+        [VARIABLE]: VARIABLE,
+      },
       ...{ '"null"': 'null', null: '', '~': '', '': '' },
     })) {
-      const [domain] = read(t, { 'shop.yaml': `domain: shop\ndescriptors:\n  - key: client\n    value: ${written}\n` });
+      const [domain] = read(t, {
+        'shop.yaml': `domain: shop\ndescriptors:\n  - key: client\n    value: ${written}\n`,
+      });
       assert.equal(domain?.descriptors[0]?.value, value, written);
     }
   });
 
   test('may use anchors, merge keys, and a key twice', (t) => {
-    const descriptors = Array.from({ length: 200 }, (_, i) => `  - { key: key${i}, rate_limit: *hourly }`);
+    const descriptors = Array.from(
+      { length: 200 },
+      (_, i) => `  - { key: key${i}, rate_limit: *hourly }`,
+    );
     const text = `
 domain: unused
 domain: shop
@@ -119,13 +165,16 @@ ${descriptors.join('\n')}
 
 describe('an invalid configuration file', () => {
   const hour = (rest: string): string => `rate_limit: { unit: hour, ${rest} }`;
-  const UNIT = 'shop.client: set a valid unit (second, minute, hour, day, week, month, year) or unlimited';
-  const NUMBERS = 'shop.client: requests_per_unit and unit_multiplier must be whole numbers below 2^32';
+  const UNIT =
+    'shop.client: set a valid unit (second, minute, hour, day, week, month, year) or unlimited';
+  const NUMBERS =
+    'shop.client: requests_per_unit and unit_multiplier must be whole numbers below 2^32';
   const cases: Readonly<Record<string, string>> = {
     'value: [a]': 'value must be a single value',
     'shadow_mod: true': 'unknown key shadow_mod',
     'descriptors: a': 'descriptors must be a list',
-    'descriptors: [{ key: a, value: b }, { key: a_b }]': 'shop.client.a_b: this descriptor exists twice',
+    'descriptors: [{ key: a, value: b }, { key: a_b }]':
+      'shop.client.a_b: this descriptor exists twice',
     'descriptors: [{ value: a }]': 'shop.client._a: key is missing',
     'value: ab, share_threshold: true': 'shop.client_ab: share_threshold requires a value with *',
     'rate_limit: { unit: hours }': UNIT,
@@ -139,7 +188,9 @@ describe('an invalid configuration file', () => {
     [hour('replaces: [{}]')]: 'shop.client: replaces must name other limits',
   };
   for (const [keys, error] of Object.entries(cases)) {
-    test(keys, (t) => assert.throws(() => read(t, withKeys(keys)), { message: `shop.yaml: ${error}` }));
+    test(keys, (t) =>
+      assert.throws(() => read(t, withKeys(keys)), { message: `shop.yaml: ${error}` }),
+    );
   }
 
   test('has a wrong alias, which is not reported as a bug', (t) => {
@@ -159,15 +210,20 @@ describe('an invalid configuration file', () => {
     t.mock.method(LimitTree.prototype, 'add', () => {
       throw bug;
     });
-    const text = 'redis: { url: "redis://redis" }\nrateLimitService: { config: config/examples/envoy }';
+    const text =
+      'redis: { url: "redis://redis" }\nrateLimitService: { config: config/examples/envoy }';
     assert.throws(() => loadConfig(text, 'sluice.yaml', {}), bug);
   });
 
   test('is empty, has no domain or is not YAML', (t) => {
     for (const text of ['', 'descriptors: []'])
       assert.throws(() => read(t, { 'a.yaml': text }), { message: 'a.yaml: domain is missing' });
-    assert.throws(() => read(t, { 'a.yaml': '- domain: shop' }), { message: 'a.yaml: expected keys with values' });
+    assert.throws(() => read(t, { 'a.yaml': '- domain: shop' }), {
+      message: 'a.yaml: expected keys with values',
+    });
     const text = 'domain: shop\ndescriptors: [';
-    assert.throws(() => read(t, { 'a.yaml': text }), { message: /^a\.yaml: .* at line 2, column 15$/ });
+    assert.throws(() => read(t, { 'a.yaml': text }), {
+      message: /^a\.yaml: .* at line 2, column 15$/,
+    });
   });
 });

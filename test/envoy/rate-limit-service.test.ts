@@ -58,7 +58,11 @@ class Service implements AsyncDisposable {
   readonly #client: Client;
   readonly app: RunningApp;
 
-  static async start(redis: Pick<Redis, 'url'>, settings: object = {}, limits = LIMITS): Promise<Service> {
+  static async start(
+    redis: Pick<Redis, 'url'>,
+    settings: object = {},
+    limits = LIMITS,
+  ): Promise<Service> {
     const config = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
     if (limits !== '') writeFileSync(join(config, 'limits.yaml'), limits);
     const rateLimitService = { listen: '127.0.0.1:0', config, ...settings };
@@ -87,8 +91,15 @@ class Service implements AsyncDisposable {
     });
   }
 
-  response(descriptors: readonly (string | Descriptor)[], { domain = 'd', hits }: Options = {}): Promise<Message> {
-    const message = encodeRequest({ domain, descriptors: descriptors.map(described), hitsAddend: hits });
+  response(
+    descriptors: readonly (string | Descriptor)[],
+    { domain = 'd', hits }: Options = {},
+  ): Promise<Message> {
+    const message = encodeRequest({
+      domain,
+      descriptors: descriptors.map(described),
+      hitsAddend: hits,
+    });
     return this.call('/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit', message);
   }
 
@@ -109,7 +120,9 @@ class Service implements AsyncDisposable {
 
 function described(descriptor: string | Descriptor): EncodedDescriptor {
   if (typeof descriptor === 'string') return described({ entries: descriptor });
-  const entries = descriptor.entries.split(',').map((entry) => entry.split('=') as [string, string]);
+  const entries = descriptor.entries
+    .split(',')
+    .map((entry) => entry.split('=') as [string, string]);
   return { ...descriptor, entries };
 }
 
@@ -122,7 +135,9 @@ function describeStatus(message: Message): string {
   const rate = limit && `${limit.number(1) ?? 0}/${UNITS[Number(limit.number(2))]}`;
   const name = limit?.text(3);
   const shadow = message.number(6) === 1n ? 'shadow' : undefined;
-  return [codeOf(message), rate, name, message.number(3) ?? 0, shadow].filter((part) => part !== undefined).join(' ');
+  return [codeOf(message), rate, name, message.number(3) ?? 0, shadow]
+    .filter((part) => part !== undefined)
+    .join(' ');
 }
 
 describe('the rate limit service', () => {
@@ -145,15 +160,30 @@ describe('the rate limit service', () => {
   });
 
   it('charges all descriptors, whatever the others say', async () => {
-    assert.deepEqual(await service.ask(['never=b', 'plain=b']), ['OVER_LIMIT', 'OVER_LIMIT 0/YEAR 0', 'OK 2/YEAR 1']);
-    assert.deepEqual(await service.ask(['plain=b', 'plain=b']), ['OVER_LIMIT', 'OK 2/YEAR 0', 'OVER_LIMIT 2/YEAR 0']);
+    assert.deepEqual(await service.ask(['never=b', 'plain=b']), [
+      'OVER_LIMIT',
+      'OVER_LIMIT 0/YEAR 0',
+      'OK 2/YEAR 1',
+    ]);
+    assert.deepEqual(await service.ask(['plain=b', 'plain=b']), [
+      'OVER_LIMIT',
+      'OK 2/YEAR 0',
+      'OVER_LIMIT 2/YEAR 0',
+    ]);
   });
 
   it('charges the units of the descriptor, else those of the request, else 1', async () => {
     const own = { entries: 'many=a', hitsAddend: 3 };
-    assert.deepEqual(await service.ask([own, 'many=b'], { hits: 2 }), ['OK', 'OK 10/YEAR 7', 'OK 10/YEAR 8']);
+    assert.deepEqual(await service.ask([own, 'many=b'], { hits: 2 }), [
+      'OK',
+      'OK 10/YEAR 7',
+      'OK 10/YEAR 8',
+    ]);
     assert.deepEqual(await service.ask([own, 'many=b']), ['OK', 'OK 10/YEAR 4', 'OK 10/YEAR 7']);
-    assert.deepEqual(await service.ask([{ ...own, hitsAddend: 2 ** 40 }]), ['OVER_LIMIT', 'OVER_LIMIT 10/YEAR 0']);
+    assert.deepEqual(await service.ask([{ ...own, hitsAddend: 2 ** 40 }]), [
+      'OVER_LIMIT',
+      'OVER_LIMIT 10/YEAR 0',
+    ]);
   });
 
   it('only checks with 0 units', async () => {
@@ -169,7 +199,10 @@ describe('the rate limit service', () => {
     await service.ask(['many=c'], { hits: 12 });
     assert.deepEqual(await service.ask([refund]), ['OK', 'OK 10/YEAR 3']);
     assert.deepEqual(await service.ask([{ ...refund, hitsAddend: 20 }]), ['OK', 'OK 10/YEAR 10']);
-    assert.deepEqual(await service.ask([{ ...refund, entries: 'many=new' }]), ['OK', 'OK 10/YEAR 10']);
+    assert.deepEqual(await service.ask([{ ...refund, entries: 'many=new' }]), [
+      'OK',
+      'OK 10/YEAR 10',
+    ]);
     assert.equal(await redis.cli('keys', 'd_many_new_*'), '');
   });
 
@@ -181,8 +214,14 @@ describe('the rate limit service', () => {
   it('applies the limit of a descriptor instead of the configuration', async () => {
     const limit = { requestsPerUnit: 1, unit: 'DAY' } as const;
     assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), ['OK', 'OK 1/DAY 0']);
-    assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), ['OVER_LIMIT', 'OVER_LIMIT 1/DAY 0']);
-    assert.deepEqual(await service.ask([{ entries: 'other=a', limit }], { domain: 'other' }), ['OK', 'OK 0']);
+    assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), [
+      'OVER_LIMIT',
+      'OVER_LIMIT 1/DAY 0',
+    ]);
+    assert.deepEqual(await service.ask([{ entries: 'other=a', limit }], { domain: 'other' }), [
+      'OK',
+      'OK 0',
+    ]);
     await assert.rejects(
       service.ask([{ entries: 'plain=a', limit: { requestsPerUnit: 1, unit: 'UNKNOWN' } }]),
       /the limit of a descriptor has no valid unit/,
@@ -190,7 +229,11 @@ describe('the rate limit service', () => {
   });
 
   it('ignores limits that another limit replaces', async () => {
-    assert.deepEqual(await service.ask(['named=a', 'better=a']), ['OK', 'OK 0', 'OK 5/YEAR best 4']);
+    assert.deepEqual(await service.ask(['named=a', 'better=a']), [
+      'OK',
+      'OK 0',
+      'OK 5/YEAR best 4',
+    ]);
     assert.deepEqual(await service.ask(['free=a', 'named=a']), ['OK', 'OK 4294967295', 'OK 0']);
     assert.deepEqual(await service.ask(['named=a']), ['OK', 'OK 2/YEAR base 1']);
   });
@@ -210,15 +253,26 @@ describe('the rate limit service', () => {
 
   it('denies a request if all quotas are used up', async () => {
     assert.deepEqual(await service.ask(['quota=a', 'other=a']), ['OK', 'OK 1/YEAR 0', 'OK 0']);
-    assert.deepEqual(await service.ask(['quota=a', 'quota=b']), ['OK', 'OVER_LIMIT 1/YEAR 0', 'OK 1/YEAR 0']);
-    assert.equal((await service.ask(['quota=a', 'quota=b', 'other=a', 'plain=q']))[0], 'OVER_LIMIT');
+    assert.deepEqual(await service.ask(['quota=a', 'quota=b']), [
+      'OK',
+      'OVER_LIMIT 1/YEAR 0',
+      'OK 1/YEAR 0',
+    ]);
+    assert.equal(
+      (await service.ask(['quota=a', 'quota=b', 'other=a', 'plain=q']))[0],
+      'OVER_LIMIT',
+    );
     assert.equal((await service.ask(['quota=c', 'never=a']))[0], 'OVER_LIMIT');
   });
 
   it('takes the descriptors of a model for one quota', async () => {
     const [model, tenant] = ['model_name_override=m', 'model_name_override=m,tenant=t'];
     assert.equal((await service.ask([model, tenant]))[0], 'OK');
-    assert.deepEqual(await service.ask([model, tenant]), ['OVER_LIMIT', 'OVER_LIMIT 1/YEAR 0', 'OK 3/YEAR 1']);
+    assert.deepEqual(await service.ask([model, tenant]), [
+      'OVER_LIMIT',
+      'OVER_LIMIT 1/YEAR 0',
+      'OK 3/YEAR 1',
+    ]);
     assert.equal((await service.ask([model, tenant, 'model_name_override=other']))[0], 'OK');
   });
 
@@ -226,7 +280,10 @@ describe('the rate limit service', () => {
     const code = status.UNKNOWN;
     const empty = { code, details: 'rate limit domain must not be empty' };
     await assert.rejects(service.ask(['plain=a'], { domain: '' }), empty);
-    await assert.rejects(service.ask([]), { code, details: 'rate limit descriptor list must not be empty' });
+    await assert.rejects(service.ask([]), {
+      code,
+      details: 'rate limit descriptor list must not be empty',
+    });
   });
 
   it('answers JSON', async () => {
@@ -235,7 +292,11 @@ describe('the rate limit service', () => {
       hits_addend: 2,
       descriptors: [
         { entries: [{ key: 'named', value: 'j' }] },
-        { entries: [{ key: 'x', value: 'j' }], limit: { requestsPerUnit: 5, unit: 4 }, hitsAddend: '0' },
+        {
+          entries: [{ key: 'x', value: 'j' }],
+          limit: { requestsPerUnit: 5, unit: 4 },
+          hitsAddend: '0',
+        },
         { entries: [{ key: 'other_key', value: 'j' }], isNegativeHits: true },
       ],
     };
@@ -248,7 +309,11 @@ describe('the rate limit service', () => {
     assert.deepEqual(JSON.parse(text), {
       overallCode: 'OK',
       statuses: [
-        { code: 'OK', currentLimit: { name: 'base', requestsPerUnit: 2, unit: 'YEAR' }, durationUntilReset: '9s' },
+        {
+          code: 'OK',
+          currentLimit: { name: 'base', requestsPerUnit: 2, unit: 'YEAR' },
+          durationUntilReset: '9s',
+        },
         {
           ...{ code: 'OK', currentLimit: { requestsPerUnit: 5, unit: 'DAY' } },
           ...{ limitRemaining: 5, durationUntilReset: '9s' },
@@ -266,14 +331,33 @@ describe('the rate limit service', () => {
 
   it('rejects invalid JSON', async () => {
     const descriptors = [{ entries: [{ key: 'plain', value: 'x' }] }];
-    const withLimit = (limit: object): object => ({ domain: 'd', descriptors: [{ ...descriptors[0], limit }] });
+    const withLimit = (limit: object): object => ({
+      domain: 'd',
+      descriptors: [{ ...descriptors[0], limit }],
+    });
     const bodies = [
-      ...['', 'null', '5', '{', '[]', '{}', { domain: 'd' }, { domain: 'd', descriptors: [] }, { descriptors }],
+      ...[
+        '',
+        'null',
+        '5',
+        '{',
+        '[]',
+        '{}',
+        { domain: 'd' },
+        { domain: 'd', descriptors: [] },
+        { descriptors },
+      ],
       ...[-1, 1.5, 'x', '1e999'].map((hitsAddend) => ({ domain: 'd', descriptors, hitsAddend })),
       ...['DECADE', 0, 9, 1.5].map((unit) => withLimit({ requestsPerUnit: 1, unit })),
-      ...[7, true, {}, ['x']].map((value) => ({ domain: 'd', descriptors: [{ entries: [{ key: 'plain', value }] }] })),
+      ...[7, true, {}, ['x']].map((value) => ({
+        domain: 'd',
+        descriptors: [{ entries: [{ key: 'plain', value }] }],
+      })),
       // Also unknown fields.
-      ...[{ domain: 'd', descriptors, hits: 1 }, withLimit({ requestsPerUnit: 1, unit: 'DAY', name: 'x' })],
+      ...[
+        { domain: 'd', descriptors, hits: 1 },
+        withLimit({ requestsPerUnit: 1, unit: 'DAY', name: 'x' }),
+      ],
       { domain: 'd', descriptors: [{ ...descriptors[0], hits_added: 5 }] },
     ];
     for (const body of bodies) {
@@ -309,9 +393,17 @@ describe('the rate limit service', () => {
     for (let i = 0; i < 4; i++) await service.ask(['steps=a'], { hits: 3 });
     await service.ask([{ entries: 'steps=a', hitsAddend: 3, isRefund: true }]);
     const text = (await request({ port: service.adminPort, path: '/metrics' })).text();
-    const lines = text.matchAll(/^ratelimit_service_rate_limit_(\w+)\{domain="d",key1="steps".*\} (\d+)$/gm);
+    const lines = text.matchAll(
+      /^ratelimit_service_rate_limit_(\w+)\{domain="d",key1="steps".*\} (\d+)$/gm,
+    );
     const counts = Object.fromEntries([...lines].map(([, name, count]) => [name, Number(count)]));
-    assert.deepEqual(counts, { total_hits: 12, over_limit: 2, near_limit: 2, within_limit: 9, shadow_mode: 0 });
+    assert.deepEqual(counts, {
+      total_hits: 12,
+      over_limit: 2,
+      near_limit: 2,
+      within_limit: 9,
+      shadow_mode: 0,
+    });
   });
 
   it('counts long values under their hash, and cuts them in metrics', async () => {
@@ -321,25 +413,39 @@ describe('the rate limit service', () => {
     assert.equal((await service.ask([`${start}a`]))[0], 'OVER_LIMIT');
 
     await eventually('Redis has both counters', async () => {
-      assert.match(await redis.cli('keys', 'd_detailed_1*'), /^(?:d_detailed_1{117}_sha256_\w{64}_\d+\n?){2}$/);
+      assert.match(
+        await redis.cli('keys', 'd_detailed_1*'),
+        /^(?:d_detailed_1{117}_sha256_\w{64}_\d+\n?){2}$/,
+      );
       return true;
     });
     const text = (await request({ port: service.adminPort, path: '/metrics' })).text();
     const lines = text.match(/total_hits\{domain="d",key1="detailed_1.*/g);
-    assert.deepEqual(lines, [`total_hits{domain="d",key1="detailed_${'1'.repeat(256)}…",key2=""} 3`]);
+    assert.deepEqual(lines, [
+      `total_hits{domain="d",key1="detailed_${'1'.repeat(256)}…",key2=""} 3`,
+    ]);
   });
 
   it('keeps the keys of the reference for values of the size of a JWT', async () => {
     const value = 'j'.repeat(4_000);
     await service.ask([`plain=${value}`]);
-    await eventually('Redis has the counter', async () => (await redis.cli('keys', `d_plain_${value}_*`)) !== '');
+    await eventually(
+      'Redis has the counter',
+      async () => (await redis.cli('keys', `d_plain_${value}_*`)) !== '',
+    );
   });
 
   it('denies calls that are too large to count, because Envoy allows them after an error', async () => {
-    const many = (count: number): readonly string[] => Array.from({ length: count }, (_, i) => `many=n${i}`);
+    const many = (count: number): readonly string[] =>
+      Array.from({ length: count }, (_, i) => `many=n${i}`);
     assert.equal((await service.ask(many(1_000))).length, 1 + 1_000);
 
-    const tooLarge = [many(1_001), many(50_000), [many(11_000).join()], [`many=${'x'.repeat(4_200_000)}`]];
+    const tooLarge = [
+      many(1_001),
+      many(50_000),
+      [many(11_000).join()],
+      [`many=${'x'.repeat(4_200_000)}`],
+    ];
     for (const descriptors of tooLarge) {
       assert.deepEqual(await service.ask(descriptors), ['OVER_LIMIT']);
       const json = descriptors.map((text) => ({
@@ -347,11 +453,16 @@ describe('the rate limit service', () => {
       }));
       assert.equal((await service.json({ domain: 'd', descriptors: json })).status, 429);
     }
-    await eventually('the reason is logged', () => service.app.stdout().includes('more than 1000 descriptors'));
+    await eventually('the reason is logged', () =>
+      service.app.stdout().includes('more than 1000 descriptors'),
+    );
   });
 
   it('rejects posts of pages on other sites', async () => {
-    const body = JSON.stringify({ domain: 'd', descriptors: [{ entries: [{ key: 'plain', value: 'site' }] }] });
+    const body = JSON.stringify({
+      domain: 'd',
+      descriptors: [{ entries: [{ key: 'plain', value: 'site' }] }],
+    });
     const post = async (headers: Record<string, string>, path = '/json'): Promise<number> =>
       (await request({ port: service.port, method: 'POST', path, headers, body })).status;
     for (const headers of [
@@ -359,10 +470,17 @@ describe('the rate limit service', () => {
       { origin: 'null' },
       { 'sec-fetch-site': 'cross-site' },
       { 'sec-fetch-site': 'same-site' },
-      { origin: 'http://rebound.example', host: 'rebound.example', 'sec-fetch-site': 'same-origin' },
+      {
+        origin: 'http://rebound.example',
+        host: 'rebound.example',
+        'sec-fetch-site': 'same-origin',
+      },
     ]) {
       assert.equal(await post(headers), 403, JSON.stringify(headers));
-      assert.equal(await post(headers, '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit'), 403);
+      assert.equal(
+        await post(headers, '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit'),
+        403,
+      );
     }
     // Like curl -d.
     assert.equal(await post({ 'content-type': 'application/x-www-form-urlencoded' }), 200);
@@ -379,7 +497,9 @@ describe('the rate limit service', () => {
       service.call('/grpc.health.v1.Health/Check', writeMessage([[1, name]]));
     for (const name of ['', 'ratelimit']) assert.equal((await check(name)).number(1), 1n);
     await assert.rejects(check('other'), { code: status.NOT_FOUND });
-    await assert.rejects(service.call('/grpc.health.v1.Health/Watch', Buffer.of()), { code: status.UNIMPLEMENTED });
+    await assert.rejects(service.call('/grpc.health.v1.Health/Watch', Buffer.of()), {
+      code: status.UNIMPLEMENTED,
+    });
     const reply = await request({ port: service.port, path: '/healthcheck' });
     assert.deepEqual([reply.status, reply.text()], [200, 'OK']);
   });
@@ -389,8 +509,13 @@ describe('the rate limit service', () => {
     t.after(() => redis.cli('ACL', 'DELUSER', 'eve'));
     await using other = await Service.start({ url: redis.url.replace('//', '//eve:pw@') });
     const logged = (text: string): Promise<unknown> =>
-      eventually(text, async () => (await other.ask(['plain=eve'])) && other.app.stdout().includes(text));
-    await logged('"reason":"redis: missing permission for the keys (NOPERM): see docs/envoy-rate-limit.md"');
+      eventually(
+        text,
+        async () => (await other.ask(['plain=eve'])) && other.app.stdout().includes(text),
+      );
+    await logged(
+      '"reason":"redis: missing permission for the keys (NOPERM): see docs/envoy-rate-limit.md"',
+    );
     await redis.cli('ACL', 'SETUSER', 'eve', '~d_*');
     await logged('redis: counting works');
   });
@@ -414,9 +539,13 @@ describe('the rate limit service', () => {
   });
 
   it('sends headers of the limit that denies, or is closest to it', async () => {
-    const headers = async (...descriptors: readonly string[]): Promise<Readonly<Record<string, string>>> => {
+    const headers = async (
+      ...descriptors: readonly string[]
+    ): Promise<Readonly<Record<string, string>>> => {
       const response = await service.response(descriptors);
-      return Object.fromEntries(response.messages(3).map((header) => [header.text(1), header.text(2)]));
+      return Object.fromEntries(
+        response.messages(3).map((header) => [header.text(1), header.text(2)]),
+      );
     };
     const { 'RateLimit-Reset': reset, ...others } = await headers('many=h', 'plain=h', 'better=h');
     assert.deepEqual(others, { 'RateLimit-Limit': '2', 'RateLimit-Remaining': '1' });

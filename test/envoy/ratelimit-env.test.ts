@@ -7,7 +7,11 @@ import type { Config } from '../../src/config/config.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
 
 /** Limits come from an xDS server, so that no files are needed. */
-const BASE = { CONFIG_TYPE: 'GRPC_XDS_SOTW', REDIS_URL: 'redis:6379', SLUICE_ADMIN_TOKEN: 'generated-at-the-start' };
+const BASE = {
+  CONFIG_TYPE: 'GRPC_XDS_SOTW',
+  REDIS_URL: 'redis:6379',
+  SLUICE_ADMIN_TOKEN: 'generated-at-the-start',
+};
 
 function load(env: Record<string, string>): Config {
   const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });
@@ -27,15 +31,27 @@ test('the defaults are those of envoyproxy/ratelimit', () => {
     { host: '0.0.0.0', port: 8080 },
     { host: '0.0.0.0', port: 6070 },
   ]);
-  assert.deepEqual(service?.xds, { server: { host: 'localhost', port: 18_000 }, node: 'default', tls: undefined });
-  assert.deepEqual([service?.requireConfig, service?.mode, service?.headers], [true, 'enforce', false]);
+  assert.deepEqual(service?.xds, {
+    server: { host: 'localhost', port: 18_000 },
+    node: 'default',
+    tls: undefined,
+  });
+  assert.deepEqual(
+    [service?.requireConfig, service?.mode, service?.headers],
+    [true, 'enforce', false],
+  );
   assert.deepEqual(redis?.url?.address, { host: 'redis', port: 6379 });
   assert.deepEqual(admin.listen, { host: '127.0.0.1', port: 9090 });
   assert.deepEqual([log.level, routes], ['warn', []]);
 });
 
 test('an empty variable counts as unset, and an IPv6 address needs no brackets', () => {
-  const { rateLimitService: service } = load({ GRPC_HOST: '::', GRPC_PORT: '', HOST: '', LOG_LEVEL: '' });
+  const { rateLimitService: service } = load({
+    GRPC_HOST: '::',
+    GRPC_PORT: '',
+    HOST: '',
+    LOG_LEVEL: '',
+  });
   assert.deepEqual(service?.listen, { host: '::', port: 8081 });
   assert.deepEqual(service?.http[0], { host: '0.0.0.0', port: 8080 });
 });
@@ -54,7 +70,11 @@ test('Redis may be a single server, a cluster or behind sentinels, with credenti
     ['a', 'b'],
   );
   assert.deepEqual([cluster?.username, cluster?.password], ['user', 'a:b']);
-  const sentinel = of({ REDIS_TYPE: 'sentinel', REDIS_URL: 'primary,a:1,b:2', REDIS_SENTINEL_AUTH: 'secret' });
+  const sentinel = of({
+    REDIS_TYPE: 'sentinel',
+    REDIS_URL: 'primary,a:1,b:2',
+    REDIS_SENTINEL_AUTH: 'secret',
+  });
   assert.deepEqual(sentinel?.sentinel, {
     name: 'primary',
     nodes: [
@@ -89,22 +109,36 @@ test('settings of decisions apply', () => {
 });
 
 test('variables that would change limits or access, but are not supported, end the start', () => {
-  assert.deepEqual(errorsOf({ BACKEND_TYPE: 'memcache', REDIS_AWS_IAM_AUTH: 'true', GRPC_CLIENT_TLS_SAN: 'envoy' }), [
-    'BACKEND_TYPE: not supported (see docs/envoy-rate-limit.md)',
-    'GRPC_CLIENT_TLS_SAN: not supported (see docs/envoy-rate-limit.md)',
-    'REDIS_AWS_IAM_AUTH: not supported (see docs/envoy-rate-limit.md)',
-  ]);
   assert.deepEqual(
-    errorsOf({ BACKEND_TYPE: 'redis', REDIS_AWS_IAM_AUTH: 'false', WEEK_RATE_LIMIT_RESET_DAY: 'Thursday' }),
+    errorsOf({
+      BACKEND_TYPE: 'memcache',
+      REDIS_AWS_IAM_AUTH: 'true',
+      GRPC_CLIENT_TLS_SAN: 'envoy',
+    }),
+    [
+      'BACKEND_TYPE: not supported (see docs/envoy-rate-limit.md)',
+      'GRPC_CLIENT_TLS_SAN: not supported (see docs/envoy-rate-limit.md)',
+      'REDIS_AWS_IAM_AUTH: not supported (see docs/envoy-rate-limit.md)',
+    ],
+  );
+  assert.deepEqual(
+    errorsOf({
+      BACKEND_TYPE: 'redis',
+      REDIS_AWS_IAM_AUTH: 'false',
+      WEEK_RATE_LIMIT_RESET_DAY: 'Thursday',
+    }),
     [],
   );
 });
 
 test('errors name the variable, not its value', () => {
-  assert.deepEqual(errorsOf({ PORT: 'http', REDIS_SOCKET_TYPE: 'tcp', REDIS_URL: '/var/run/redis.sock' }), [
-    '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server (use redis://host:6379)',
-    '"${HOST}:${PORT}" has an invalid value, expected an address (use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
-  ]);
+  assert.deepEqual(
+    errorsOf({ PORT: 'http', REDIS_SOCKET_TYPE: 'tcp', REDIS_URL: '/var/run/redis.sock' }),
+    [
+      '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server (use redis://host:6379)',
+      '"${HOST}:${PORT}" has an invalid value, expected an address (use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
+    ],
+  );
   assert.deepEqual(errorsOf({ SLUICE_COUNTING: 'exactly' }), [
     '"${SLUICE_COUNTING}" has an invalid value, expected one of the allowed values (use one of compatible, exact)',
   ]);
@@ -131,7 +165,11 @@ test('StatsD causes a warning by default, unless the deployment has chosen somet
   };
   assert.match(warningsOf({}), /^USE_STATSD: .*USE_PROMETHEUS=true/);
   assert.match(warningsOf({ USE_STATSD: '' }), /^USE_STATSD: /);
-  for (const env of [{ USE_STATSD: 'false' }, { USE_PROMETHEUS: 'true' }, { DISABLE_STATS: 'true' }]) {
+  for (const env of [
+    { USE_STATSD: 'false' },
+    { USE_PROMETHEUS: 'true' },
+    { DISABLE_STATS: 'true' },
+  ]) {
     assert.equal(warningsOf(env), '');
   }
 });
@@ -140,13 +178,19 @@ test('Redis is on a Unix socket by default, unless its address has a port', () =
   const hostOf = (env: Record<string, string>) => load(env).redis?.url?.address.host;
   assert.equal(hostOf({ REDIS_URL: '' }), 'unix:/var/run/nutcracker/ratelimit.sock');
   assert.equal(hostOf({ REDIS_URL: '/run/r.sock' }), 'unix:/run/r.sock');
-  assert.equal(hostOf({ REDIS_SOCKET_TYPE: 'unix', REDIS_URL: 'r.sock' }), `unix:${resolve('r.sock')}`);
+  assert.equal(
+    hostOf({ REDIS_SOCKET_TYPE: 'unix', REDIS_URL: 'r.sock' }),
+    `unix:${resolve('r.sock')}`,
+  );
   assert.equal(hostOf({ REDIS_SOCKET_TYPE: 'unix', REDIS_URL: 'redis:6379' }), 'redis');
   assert.equal(hostOf({ REDIS_URL: 'redis' }), 'redis');
 });
 
 test('PROMETHEUS_PATH cannot hide the admin API or a probe', () => {
-  assert.equal(load({ PROMETHEUS_PATH: '/stats/prometheus' }).rateLimitService?.metricsPath, '/stats/prometheus');
+  assert.equal(
+    load({ PROMETHEUS_PATH: '/stats/prometheus' }).rateLimitService?.metricsPath,
+    '/stats/prometheus',
+  );
   for (const path of ['/v1/limits', '/readyz', 'stats']) {
     assert.match(errorsOf({ PROMETHEUS_PATH: path }).join(), /PROMETHEUS_PATH/);
   }

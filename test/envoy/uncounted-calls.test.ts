@@ -11,7 +11,15 @@ import type { HitCounter } from '../../src/envoy/hit-counters.ts';
 import type { DescriptorConfig } from '../../src/envoy/limit-tree.ts';
 import { RateLimitService } from '../../src/envoy/rate-limit-service.ts';
 import { Metrics } from '../../src/telemetry/metrics.ts';
-import { END_STREAM, FRAMES, frame, headers, POST, RawHttp2Client, uint32 } from '../http/http2/raw-client.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  headers,
+  POST,
+  RawHttp2Client,
+  uint32,
+} from '../http/http2/raw-client.ts';
 import { startGateway, until } from '../proxy/helpers.ts';
 import { request } from '../support/http.ts';
 import { readMessage } from '../support/protobuf.ts';
@@ -34,7 +42,11 @@ function descriptor(key: string, shadow: boolean): DescriptorConfig {
   };
 }
 
-async function start(t: TestContext, counters: HitCounter, settings: Partial<RateLimitSettings> = {}) {
+async function start(
+  t: TestContext,
+  counters: HitCounter,
+  settings: Partial<RateLimitSettings> = {},
+) {
   const env = { CONFIG_TYPE: 'GRPC_XDS_SOTW', REDIS_URL: 'redis:6379' };
   const loaded = quickConfig({ ratelimit: true, env });
   assert.ok('config' in loaded && loaded.config.rateLimitService !== undefined);
@@ -59,8 +71,12 @@ function open(stream: number): string {
 }
 
 function call(stream: number, key: string): string {
-  const message = encodeRequest({ domain: 'd', descriptors: [{ entries: [[key, 'a']] }] }).toString('latin1');
-  return open(stream) + frame(FRAMES.data, END_STREAM, stream, `\0${uint32(message.length)}${message}`);
+  const message = encodeRequest({ domain: 'd', descriptors: [{ entries: [[key, 'a']] }] }).toString(
+    'latin1',
+  );
+  return (
+    open(stream) + frame(FRAMES.data, END_STREAM, stream, `\0${uint32(message.length)}${message}`)
+  );
 }
 
 async function codeOf(client: RawHttp2Client, stream: number): Promise<string | undefined> {
@@ -106,7 +122,8 @@ test('a bug in writing the details of a response keeps its decision', async (t) 
 
 test('the largest unfinished call is over the limit if memory is full, and the others continue', async (t) => {
   const { client, lines } = await start(t, WORKING, { onFailure: 'allow' });
-  const part = (stream: number, bytes: number): string => frame(FRAMES.data, 0, stream, 'x'.repeat(bytes));
+  const part = (stream: number, bytes: number): string =>
+    frame(FRAMES.data, 0, stream, 'x'.repeat(bytes));
   client.send(open(1) + part(1, 16_000).repeat(3));
   for (let stream = 3; stream < 200; stream += 2) client.send(open(stream) + part(stream, 8_000));
   assert.equal(await codeOf(client, 1), 'OVER_LIMIT');

@@ -19,7 +19,10 @@ before(async () => {
 after(() => certificates.remove());
 
 /** Waits only a little before it connects again. */
-const clock = { ...systemClock, after: (ms: number, fn: () => void) => systemClock.after(ms / 100, fn) };
+const clock = {
+  ...systemClock,
+  after: (ms: number, fn: () => void) => systemClock.after(ms / 100, fn),
+};
 
 class Client implements Disposable {
   server: ControlPlane;
@@ -43,7 +46,11 @@ class Client implements Disposable {
       this.applied.push(domains);
       return { result: 'success' as const };
     };
-    void runXdsClient(settings, apply, { clock, logger: silentLogger, signal: this.#controller.signal });
+    void runXdsClient(settings, apply, {
+      clock,
+      logger: silentLogger,
+      signal: this.#controller.signal,
+    });
   }
 
   [Symbol.dispose](): void {
@@ -57,14 +64,28 @@ test('limits are applied and accepted, or rejected with all errors', async () =>
   await using server = await startControlPlane(certificates);
   using client = new Client(server);
   const limit = { requestsPerUnit: 5, unit: 'WEEK' as const };
-  const descriptors = [{ key: 'a', value: 'é', descriptors: [{ key: 'b', limit, shadowMode: true }] }];
+  const descriptors = [
+    { key: 'a', value: 'é', descriptors: [{ key: 'b', limit, shadowMode: true }] },
+  ];
   const accepted = await server.publish('1', [{ domain: 'shop', descriptors }]);
-  const flags = { quota: false, detailedMetric: false, valueToMetric: false, shareThreshold: false };
+  const flags = {
+    quota: false,
+    detailedMetric: false,
+    valueToMetric: false,
+    shareThreshold: false,
+  };
   const nested = {
     ...{ key: 'b', value: '', descriptors: [], shadow: true, ...flags },
     limit: { units: 5, unit: 7, multiplier: 1, isUnlimited: false, name: '', replaces: [] },
   };
-  const outer = { key: 'a', value: 'é', limit: undefined, descriptors: [nested], shadow: false, ...flags };
+  const outer = {
+    key: 'a',
+    value: 'é',
+    limit: undefined,
+    descriptors: [nested],
+    shadow: false,
+    ...flags,
+  };
   assert.deepEqual(client.applied, [[{ domain: 'shop', descriptors: [outer] }]]);
   const typeUrl = 'type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig';
   assert.deepEqual(server.requests, [
@@ -112,10 +133,15 @@ test('a client that has lost its connection connects again, with the version of 
   await using second = await startControlPlane(certificates);
   client.server = second;
   await first[Symbol.asyncDispose]();
-  const [request] = await eventually('it connects', () => (second.requests.length > 0 ? second.requests : undefined));
+  const [request] = await eventually('it connects', () =>
+    second.requests.length > 0 ? second.requests : undefined,
+  );
   assert.deepEqual([request?.version, request?.nonce], ['7', '']);
   // Larger than what HTTP/2 transfers at once.
-  const domains = Array.from({ length: 2_000 }, (_, i) => ({ domain: `${i}${'x'.repeat(100)}`, descriptors: [] }));
+  const domains = Array.from({ length: 2_000 }, (_, i) => ({
+    domain: `${i}${'x'.repeat(100)}`,
+    descriptors: [],
+  }));
   assert.equal((await second.publish('8', domains)).version, '8');
   assert.equal(client.applied.at(-1)?.length, 2_000);
 });

@@ -26,9 +26,17 @@ const silent = { clock: systemClock, logger: silentLogger };
 test('an invalid check is logged, because proxies do not show the response', async (t) => {
   const { gateway } = await startGateway(t, {});
   const lines: string[] = [];
-  const warn = (fields: object, message: string): void => void lines.push(`${message}: ${JSON.stringify(fields)}`);
-  const service = checkService(() => UNLIMITED, accessWith('secret'), { ...silent, logger: { ...silentLogger, warn } });
-  const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'forwardAuth.listen');
+  const warn = (fields: object, message: string): void =>
+    void lines.push(`${message}: ${JSON.stringify(fields)}`);
+  const service = checkService(() => UNLIMITED, accessWith('secret'), {
+    ...silent,
+    logger: { ...silentLogger, warn },
+  });
+  const { port } = await gateway.serveAt(
+    { host: '127.0.0.1', port: 0 },
+    service,
+    'forwardAuth.listen',
+  );
   for (let i = 0; i < 3; i++) assert.equal((await request({ port, headers })).status, 401);
   assert.equal(lines.length, 1);
   assert.match(
@@ -40,8 +48,16 @@ test('an invalid check is logged, because proxies do not show the response', asy
 test('a shutdown waits for checks in progress', async (t) => {
   const { gateway } = await startGateway(t, {});
   const pending: ((decision: RequestDecision) => void)[] = [];
-  const service = checkService(() => new Promise((resolve) => pending.push(resolve)), accessWith(undefined), silent);
-  const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'forwardAuth.listen');
+  const service = checkService(
+    () => new Promise((resolve) => pending.push(resolve)),
+    accessWith(undefined),
+    silent,
+  );
+  const { port } = await gateway.serveAt(
+    { host: '127.0.0.1', port: 0 },
+    service,
+    'forwardAuth.listen',
+  );
   const reply = request({ port, headers });
   await until(() => pending.length === 1, 'a check');
   const drained = gateway.drain(10_000);

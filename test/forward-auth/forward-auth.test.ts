@@ -6,7 +6,16 @@ import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/key.ts';
 import { bench, limit } from '../limiter/setup.ts';
-import { DENIED, echo, exchange, limitSet, original, route, startGateway, startUpstream } from '../proxy/helpers.ts';
+import {
+  DENIED,
+  echo,
+  exchange,
+  limitSet,
+  original,
+  route,
+  startGateway,
+  startUpstream,
+} from '../proxy/helpers.ts';
 
 const LLM_TOKENS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };
 
@@ -19,12 +28,22 @@ describe('deciding for another proxy', () => {
     });
     const router = new Router([route({ name: 'api', limits })], []);
     const headers = { 'x-key': 'v', accept: ['a'], gone: undefined };
-    const denied = await decideForProxy(router, original({ host: 'a.example.com', uri: '/v1//%61?k=1', headers }));
+    const denied = await decideForProxy(
+      router,
+      original({ host: 'a.example.com', uri: '/v1//%61?k=1', headers }),
+    );
     assert.equal(denied.response?.body, DENIED.response?.body);
     const [request] = seen;
     assert.ok(request);
     assert.deepEqual(
-      [request.path, request.host, request.route, request.clientIp, request.header('x-key'), request.query('k')],
+      [
+        request.path,
+        request.host,
+        request.route,
+        request.clientIp,
+        request.header('x-key'),
+        request.query('k'),
+      ],
       ['/v1/a', 'a.example.com', 'api', '192.0.2.1', 'v', '1'],
     );
     assert.equal(request.header('accept'), 'a');
@@ -32,20 +51,34 @@ describe('deciding for another proxy', () => {
   });
 
   test('ignores limits that need a body or a response', async () => {
-    const key = { name: 'account', key: [[{ kind: 'body', name: 'user' }]], whenMissing: 'deny' } as const;
-    const tokens = { name: 'tokens', cost: { request: 0, llmTokens: LLM_TOKENS }, reserve: 'max' } as const;
+    const key = {
+      name: 'account',
+      key: [[{ kind: 'body', name: 'user' }]],
+      whenMissing: 'deny',
+    } as const;
+    const tokens = {
+      name: 'tokens',
+      cost: { request: 0, llmTokens: LLM_TOKENS },
+      reserve: 'max',
+    } as const;
     const failures = { name: 'failures', charge: { status: [{ from: 401, to: 401 }] } };
     const { set } = bench([limit(key), limit(tokens), limit(failures)]);
     const router = new Router([route({ limits: set })], []);
     for (let i = 0; i < 5; i++) {
-      const decision = await decideForProxy(router, original({ method: 'POST', uri: '/v1/chat/completions' }));
+      const decision = await decideForProxy(
+        router,
+        original({ method: 'POST', uri: '/v1/chat/completions' }),
+      );
       assert.equal(decision, UNLIMITED);
     }
   });
 
   test('denies with the CORS headers that the browser needs', async () => {
     const router = new Router([route({ limits: limitSet(() => DENIED) })], []);
-    const { headers } = await decideForProxy(router, original({ headers: { origin: 'https://app.example.com' } }));
+    const { headers } = await decideForProxy(
+      router,
+      original({ headers: { origin: 'https://app.example.com' } }),
+    );
     assert.deepEqual(headers, [
       ...DENIED.headers,
       'Access-Control-Allow-Origin',
@@ -58,12 +91,28 @@ describe('deciding for another proxy', () => {
   });
 
   test('rejects a target that the application could read as one with another route', async () => {
-    const router = new Router([route({ match: { host: 'h', path: '/api/*' }, limits: limitSet(() => DENIED) })], []);
-    const statusOf = async (uri: string) => (await decideForProxy(router, original({ uri }))).response?.status;
-    for (const uri of ['/api/a/../../x', '/api/%2E%2e/x', '/api/..', '/api/..?a', '/./x', 'http://other/api/a']) {
+    const router = new Router(
+      [route({ match: { host: 'h', path: '/api/*' }, limits: limitSet(() => DENIED) })],
+      [],
+    );
+    const statusOf = async (uri: string) =>
+      (await decideForProxy(router, original({ uri }))).response?.status;
+    for (const uri of [
+      '/api/a/../../x',
+      '/api/%2E%2e/x',
+      '/api/..',
+      '/api/..?a',
+      '/./x',
+      'http://other/api/a',
+    ]) {
       assert.equal(await statusOf(uri), 400, uri);
     }
-    for (const uri of ['/api/.well-known', '/api/a..b/...', '/api/a?next=/../x', 'http://H:80/api/a']) {
+    for (const uri of [
+      '/api/.well-known',
+      '/api/a..b/...',
+      '/api/a?next=/../x',
+      'http://H:80/api/a',
+    ]) {
       assert.equal(await statusOf(uri), 429, uri);
     }
   });

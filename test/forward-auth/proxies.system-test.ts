@@ -33,10 +33,9 @@ const EVASIONS: readonly (readonly string[])[] = [
   ['GET http:http://other.example/api/orders HTTP/1.1', HOST],
   ['GET http:/api/orders HTTP/1.1', HOST],
   ['GET /api/orders HTTP/1.0'],
-  ...['other.example', 'EXAMPLE.com.', 'example.com:1', 'example.com:x', 'example.com:1234567'].map((host) => [
-    ORDERS,
-    `Host: ${host}`,
-  ]),
+  ...['other.example', 'EXAMPLE.com.', 'example.com:1', 'example.com:x', 'example.com:1234567'].map(
+    (host) => [ORDERS, `Host: ${host}`],
+  ),
   ...[
     '/api/search/../../x',
     '/api/%2e%2E/x',
@@ -81,10 +80,13 @@ describe('forward auth with the documented configuration', () => {
   let checks = 0;
   /** The targets of the requests with a key that have reached the application. */
   const reached: string[] = [];
-  const site = createServer({ maxHeaderSize: 100_000, insecureHTTPParser: true }, ({ url, headers }, response) => {
-    if (headers['x-api-key'] !== undefined) reached.push(String(url));
-    response.end('hello');
-  });
+  const site = createServer(
+    { maxHeaderSize: 100_000, insecureHTTPParser: true },
+    ({ url, headers }, response) => {
+      if (headers['x-api-key'] !== undefined) reached.push(String(url));
+      response.end('hello');
+    },
+  );
 
   before(async () => {
     await new Promise<void>((resolve) => {
@@ -98,7 +100,13 @@ describe('forward auth with the documented configuration', () => {
         forwardAuth: { listen: `127.0.0.1:${checks}` },
         workers: 2,
         upstreams: { unused: { servers: ['http://127.0.0.1:9'] } },
-        routes: [{ match: { host: 'example.com', path: '/api/*' }, upstream: 'unused', limits: ['per-key'] }],
+        routes: [
+          {
+            match: { host: 'example.com', path: '/api/*' },
+            upstream: 'unused',
+            limits: ['per-key'],
+          },
+        ],
         limits: { 'per-key': { key: 'header:x-api-key', rate: `${RATE}/1h` } },
       },
     });
@@ -112,7 +120,9 @@ describe('forward auth with the documented configuration', () => {
 
   /** The block that contains `part`, with the addresses of this test. */
   const documented = (part: string, port: number, checksPort = checks): string => {
-    const text = page.blocks.find((block) => block.text.includes(part))?.text ?? assert.fail(`no block with ${part}`);
+    const text =
+      page.blocks.find((block) => block.text.includes(part))?.text ??
+      assert.fail(`no block with ${part}`);
     return text
       .replaceAll('127.0.0.1:9089', `127.0.0.1:${checksPort}`)
       .replaceAll('127.0.0.1:3000', siteUrl().slice(7))
@@ -132,7 +142,8 @@ describe('forward auth with the documented configuration', () => {
   ): Promise<void> => {
     const dir = mkdtempSync(join(tmpdir(), 'sluice-proxies-'));
     mkdirSync(join(dir, 'temp'));
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(dir, name), text.replaceAll('DIR', dir));
+    for (const [name, text] of Object.entries(files))
+      writeFileSync(join(dir, name), text.replaceAll('DIR', dir));
     const env = { ...process.env, HOME: dir, XDG_DATA_HOME: dir, XDG_CONFIG_HOME: dir };
     const ownArgs = args.map((arg) => arg.replace('DIR', dir));
     const child = spawnOwned(program, ownArgs, { cwd: dir, env, stdio: 'ignore' });
@@ -140,7 +151,10 @@ describe('forward auth with the documented configuration', () => {
       await end(child, 'SIGTERM');
       rmSync(dir, { recursive: true, force: true });
     });
-    await eventually(`${program} responds`, async () => (await send(port, `${port}-ready`)).status === 200);
+    await eventually(
+      `${program} responds`,
+      async () => (await send(port, `${port}-ready`)).status === 200,
+    );
   };
 
   /** Uses up the limit of a new key. Returns an allowed and a denied response. */
@@ -167,7 +181,8 @@ describe('forward auth with the documented configuration', () => {
       reached.length = 0;
       await sendLines(lines, String(port));
       // Traefik resolves dot segments itself, so that the application gets a path without a limit.
-      if (reached.some((target) => target.includes('api'))) successful.push(lines.join(', ').slice(0, 100));
+      if (reached.some((target) => target.includes('api')))
+        successful.push(lines.join(', ').slice(0, 100));
     }
     assert.deepEqual(successful, []);
 
@@ -176,7 +191,8 @@ describe('forward auth with the documented configuration', () => {
       ['GET http://example.com/api/orders HTTP/1.1', HOST],
       [ORDERS, HOST, ...LARGE_FIELDS],
     ];
-    for (const lines of valid) assert.equal((await sendLines(lines, `${port}-valid`)).status, 200, lines[0]);
+    for (const lines of valid)
+      assert.equal((await sendLines(lines, `${port}-valid`)).status, 200, lines[0]);
 
     const unlimited = await send(port, String(port), '/other');
     assert.equal(unlimited.status, 200);
@@ -230,8 +246,13 @@ describe('forward auth with the documented configuration', () => {
 
   it('Caddy', async (t) => {
     const port = await freePort();
-    const site = documented('forward_auth', port).replace('example.com {', `http://example.com:${port} {`);
-    await startProxy(t, requireServer('caddy'), port, { Caddyfile: `{\n\tadmin off\n}\n${site}` }, ['run']);
+    const site = documented('forward_auth', port).replace(
+      'example.com {',
+      `http://example.com:${port} {`,
+    );
+    await startProxy(t, requireServer('caddy'), port, { Caddyfile: `{\n\tadmin off\n}\n${site}` }, [
+      'run',
+    ]);
     const [allowed, denied] = await exhaust(port);
     assert.match(allowed.header('ratelimit') ?? '', /^"per-key";a=3;/);
     assert.match(denied.text(), /"violated-policies":\["per-key"\]/);
@@ -243,7 +264,9 @@ describe('forward auth with the documented configuration', () => {
   it('Traefik', { skip: traefik === undefined && 'traefik is not installed' }, async (t) => {
     const port = await freePort();
     const service = `  services: { app: { loadBalancer: { servers: [{ url: "${siteUrl()}" }] } } }`;
-    const files = { 'dynamic.yaml': `${documented('forwardAuth:\n        address', port)}${service}\n` };
+    const files = {
+      'dynamic.yaml': `${documented('forwardAuth:\n        address', port)}${service}\n`,
+    };
     await startProxy(t, traefik ?? '', port, files, [
       `--entryPoints.web.address=127.0.0.1:${port}`,
       '--providers.file.filename=DIR/dynamic.yaml',

@@ -21,6 +21,13 @@ const server = createServer(async (req, res) => {
   if (pathname !== '/credentials') return res.writeHead(404).end();
   const sid = /(?:^|; )sid=([^;]*)/.exec(req.headers.cookie ?? '')?.[1];
   const { 'x-api-key': key, authorization } = req.headers;
-  return res.end(JSON.stringify([key, authorization, sid && decodeURIComponent(sid), searchParams.get('api_key')]));
+  return res.end(
+    JSON.stringify([
+      key,
+      authorization,
+      sid && decodeURIComponent(sid),
+      searchParams.get('api_key'),
+    ]),
+  );
 });
 server.listen(Number(env.PORT), '127.0.0.1');

@@ -10,7 +10,13 @@ import { requireServer } from '../support/servers.ts';
 export const CHART = fileURLToPath(new URL('../../helm/sluice', import.meta.url));
 
 /** Any part of a manifest. `at` gets a nested value. */
-export type Json = null | string | number | boolean | readonly Json[] | { readonly [key: string]: Json };
+export type Json =
+  | null
+  | string
+  | number
+  | boolean
+  | readonly Json[]
+  | { readonly [key: string]: Json };
 
 export interface Manifest {
   readonly [key: string]: Json;
@@ -56,8 +62,12 @@ export async function helm(args: readonly string[]): Promise<Run> {
   };
   const program = requireServer('helm');
   return new Promise((resolve) => {
-    execFile(program, args, { env, timeout: 60_000, maxBuffer: 64 * 1024 ** 2 }, (error, stdout, stderr) =>
-      resolve({ code: error === null ? 0 : Number(error.code ?? -1), stdout, stderr }),
+    execFile(
+      program,
+      args,
+      { env, timeout: 60_000, maxBuffer: 64 * 1024 ** 2 },
+      (error, stdout, stderr) =>
+        resolve({ code: error === null ? 0 : Number(error.code ?? -1), stdout, stderr }),
     );
   });
 }
@@ -76,7 +86,9 @@ export async function render(options: RenderOptions = {}): Promise<Rendered> {
     if (document.errors[0] !== undefined) throw document.errors[0];
     return document.toJS();
   });
-  const manifests = everything.filter((value): value is Manifest => value !== null && typeof value === 'object');
+  const manifests = everything.filter(
+    (value): value is Manifest => value !== null && typeof value === 'object',
+  );
   const find = (kind: string, end: string): Manifest | undefined =>
     manifests.find((each) => each.kind === kind && each.metadata.name.endsWith(end));
   return {
@@ -113,7 +125,9 @@ export async function tryRender(options: RenderOptions): Promise<Run> {
 /** The `ci/*-values.yaml` of the chart, by the part before `-values`. */
 export function ciFiles(): ReadonlyMap<string, string> {
   const names = readdirSync(join(CHART, 'ci')).filter((name) => name.endsWith('-values.yaml'));
-  return new Map(names.map((name) => [name.slice(0, -'-values.yaml'.length), join(CHART, 'ci', name)]));
+  return new Map(
+    names.map((name) => [name.slice(0, -'-values.yaml'.length), join(CHART, 'ci', name)]),
+  );
 }
 
 /** The value at a path of keys and positions; undefined if it does not exist. */

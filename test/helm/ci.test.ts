@@ -14,19 +14,34 @@ import type { Manifest, Rendered } from './chart.ts';
 import { at, CHART, ciFiles, configOf, container, helm, render } from './chart.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
 
-const SHARINGS = ['local', 'redis', 'redis-cluster', 'redis-sentinel', 'mesh', 'gossip', 'leader', 'random-leaders'];
+const SHARINGS = [
+  'local',
+  'redis',
+  'redis-cluster',
+  'redis-sentinel',
+  'mesh',
+  'gossip',
+  'leader',
+  'random-leaders',
+];
 
 /** The environment of a container: values of the chart's Secret, of the pod, and placeholders for external ones. */
-function environment(rendered: Rendered, podIp: string, from = container(rendered)): Record<string, string> {
+function environment(
+  rendered: Rendered,
+  podIp: string,
+  from = container(rendered),
+): Record<string, string> {
   const secret = rendered.has('Secret') ? at(rendered.one('Secret'), 'data') : {};
   const entries = (at(from, 'env') ?? []) as readonly Manifest[];
   return Object.fromEntries(
     entries.map((entry) => {
       const key = at(entry, 'valueFrom', 'secretKeyRef', 'key');
       const encoded = at(secret, String(key));
-      if (at(entry, 'valueFrom', 'fieldRef', 'fieldPath') === 'status.podIP') return [String(entry['name']), podIp];
+      if (at(entry, 'valueFrom', 'fieldRef', 'fieldPath') === 'status.podIP')
+        return [String(entry['name']), podIp];
       if (key === undefined) return [String(entry['name']), String(at(entry, 'value'))];
-      if (typeof encoded === 'string') return [String(entry['name']), Buffer.from(encoded, 'base64').toString()];
+      if (typeof encoded === 'string')
+        return [String(entry['name']), Buffer.from(encoded, 'base64').toString()];
       assert.ok(!rendered.has('Secret'), `the chart's Secret lacks ${String(key)}`);
       return [String(entry['name']), 'from-a-secret-that-is-there-already'];
     }),
@@ -40,7 +55,9 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
   let certificates: Certificates;
   before(async () => {
     certificates = await createCertificates();
-    await Promise.all([...files].map(async ([name, file]) => rendered.set(name, await render({ files: [file] }))));
+    await Promise.all(
+      [...files].map(async ([name, file]) => rendered.set(name, await render({ files: [file] }))),
+    );
     rendered.set('default', await render());
   });
   after(() => {
@@ -68,14 +85,21 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
   });
 
   it('render objects that are valid in Kubernetes, with every field', async () => {
-    const all = [...rendered].flatMap(([name, { manifests }]) => manifests.map((manifest) => ({ name, manifest })));
+    const all = [...rendered].flatMap(([name, { manifests }]) =>
+      manifests.map((manifest) => ({ name, manifest })),
+    );
     const deployment = rendered.get('mesh')?.one('Deployment') ?? assert.fail();
     // Two objects with an unknown field, at the top and nested, prove that the check detects them.
     const wrong = [{ ...deployment, replicsa: 3 }, structuredClone(deployment)];
-    const inner = at(wrong[1], 'spec', 'template', 'spec', 'containers', 0, 'securityContext') as Record<
-      string,
-      boolean
-    >;
+    const inner = at(
+      wrong[1],
+      'spec',
+      'template',
+      'spec',
+      'containers',
+      0,
+      'securityContext',
+    ) as Record<string, boolean>;
     inner['readOnlyRootFileSystem'] = true;
     const errors = typeErrors([...all.map(({ manifest }) => manifest), ...wrong]);
     const named = all.flatMap(({ name, manifest: { kind, metadata } }, i) =>
@@ -85,7 +109,10 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
     assert.match(errors.at(-2)?.join() ?? '', /'"replicsa"' does not exist/);
     assert.match(errors.at(-1)?.join() ?? '', /'"readOnlyRootFileSystem"' does not exist/);
     for (const { name, manifest } of all) {
-      await assert.doesNotReject(validate(manifest), `${name}: ${manifest.kind} ${manifest.metadata.name}`);
+      await assert.doesNotReject(
+        validate(manifest),
+        `${name}: ${manifest.kind} ${manifest.metadata.name}`,
+      );
     }
     await assert.rejects(validate({ ...deployment, spec: { selector: 3 } }));
   });
@@ -118,8 +145,12 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
   it('use every variable that they set, and set every one that they use', () => {
     for (const name of files.keys()) {
       const each = rendered.get(name) ?? assert.fail();
-      const used = new Set([...configOf(each).matchAll(/\$\{(\w+)\}/g)].map(([, variable = '']) => variable));
-      const set = Object.keys(environment(each, '10.1.2.3')).filter((variable) => variable.startsWith('SLUICE_'));
+      const used = new Set(
+        [...configOf(each).matchAll(/\$\{(\w+)\}/g)].map(([, variable = '']) => variable),
+      );
+      const set = Object.keys(environment(each, '10.1.2.3')).filter((variable) =>
+        variable.startsWith('SLUICE_'),
+      );
       assert.deepEqual(set.toSorted(), [...used].toSorted(), name);
     }
   });

@@ -18,7 +18,9 @@ const ENV = {
   SLUICE_SENTINEL_PASSWORD: 'x',
 };
 
-const blocks = allPages().flatMap((page) => page.blocks.map((block) => ({ page: page.path, ...block })));
+const blocks = allPages().flatMap((page) =>
+  page.blocks.map((block) => ({ page: page.path, ...block })),
+);
 
 describe('values in the documentation', { concurrency: 2 }, () => {
   const values = blocks.filter(({ info }) => info === 'yaml values');

@@ -22,7 +22,9 @@ describe('generated files of the chart', () => {
   }
 
   it('and the chart itself have the version of Sluice', () => {
-    const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
+    const { version } = JSON.parse(
+      readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
+    ) as {
       version: string;
     };
     assert.equal(at(parse(readChartFile('Chart.yaml')), 'appVersion'), version);
@@ -46,7 +48,8 @@ describe('values', () => {
   it('include everything in the schema', () => {
     const values: unknown = parse(readChartFile('values.yaml'));
     // Values that Helm passes to subcharts, and settings of probes that have defaults in Kubernetes.
-    const unset = /^global$|^probes\.\w+\.(initialDelaySeconds|successThreshold)$|^resources\.claims$/;
+    const unset =
+      /^global$|^probes\.\w+\.(initialDelaySeconds|successThreshold)$|^resources\.claims$/;
     const own = (node: unknown, above = ''): readonly string[] =>
       Object.entries((at(node, 'properties') ?? {}) as object).flatMap(([key, inner]) => {
         const path = above === '' ? key : `${above}.${key}`;
@@ -60,7 +63,10 @@ describe('values', () => {
   });
 
   it('without a description are found', () => {
-    assert.throws(() => valueRows('a:\n  # -- Good.\n  b: 1\n  c: 2\n'), /values\.yaml: a\.c has no description/);
+    assert.throws(
+      () => valueRows('a:\n  # -- Good.\n  b: 1\n  c: 2\n'),
+      /values\.yaml: a\.c has no description/,
+    );
   });
 
   it('are parsed as written', () => {

@@ -77,7 +77,12 @@ export function typeErrors(manifests: readonly Manifest[]): readonly (readonly s
 
 /** Throws the errors of the packages' own validators: values and formats, which types do not express. */
 export async function validate(manifest: Manifest): Promise<void> {
-  const module = (await import(moduleOf(manifest))) as Record<string, new (data: Manifest) => { validate(): void }>;
+  const module = (await import(moduleOf(manifest))) as Record<
+    string,
+    new (
+      data: Manifest,
+    ) => { validate(): void }
+  >;
   const Model = module[manifest.kind];
   if (Model === undefined) throw new Error(`${moduleOf(manifest)} has no ${manifest.kind}`);
   new Model(manifest).validate();

@@ -1,7 +1,15 @@
 /** Rules and dashboards in the chart's folders become objects unchanged, even if they contain braces. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -39,7 +47,10 @@ describe('rules and dashboards', () => {
       mkdirSync(join(chart, folder));
     }
     writeFileSync(join(chart, 'rules/one.yaml'), stringify(RULES));
-    writeFileSync(join(chart, 'rules/two.yaml'), 'groups: [{ name: two, rules: [{ record: "a:b", expr: "1" }] }]\n');
+    writeFileSync(
+      join(chart, 'rules/two.yaml'),
+      'groups: [{ name: two, rules: [{ record: "a:b", expr: "1" }] }]\n',
+    );
     writeFileSync(join(chart, 'dashboards/overview.json'), JSON.stringify(DASHBOARD, undefined, 2));
     writeFileSync(join(chart, 'dashboards/limits.json'), JSON.stringify(DASHBOARD));
   });
@@ -68,10 +79,16 @@ describe('rules and dashboards', () => {
 
   it('link each alert to its section of the runbook, if its URL is known', async () => {
     const runbookUrl = 'https://git.example/sluice/docs/runbook.md';
-    const rendered = await render({ chart, values: { metrics: { prometheusRule: { enabled: true, runbookUrl } } } });
+    const rendered = await render({
+      chart,
+      values: { metrics: { prometheusRule: { enabled: true, runbookUrl } } },
+    });
     const groups = at(rendered.one('PrometheusRule'), 'spec', 'groups');
     const { summary } = RULES.groups[0]?.rules[0]?.annotations ?? {};
-    assert.deepEqual(at(groups, 0, 'rules', 0, 'annotations'), { summary, runbook_url: `${runbookUrl}#refuses` });
+    assert.deepEqual(at(groups, 0, 'rules', 0, 'annotations'), {
+      summary,
+      runbook_url: `${runbookUrl}#refuses`,
+    });
     assert.deepEqual(at(groups, 1, 'rules', 0), { record: 'a:b', expr: '1' });
   });
 
@@ -87,12 +104,17 @@ describe('rules and dashboards', () => {
 
   it('are disabled by default', async () => {
     const rendered = await render({ chart });
-    assert.deepEqual([rendered.has('PrometheusRule'), rendered.has('ConfigMap', '-overview')], [false, false]);
+    assert.deepEqual(
+      [rendered.has('PrometheusRule'), rendered.has('ConfigMap', '-overview')],
+      [false, false],
+    );
   });
 
   it('of the chart itself all become objects', async () => {
     const names = (folder: string, end: string): readonly string[] =>
-      existsSync(join(CHART, folder)) ? readdirSync(join(CHART, folder)).filter((name) => name.endsWith(end)) : [];
+      existsSync(join(CHART, folder))
+        ? readdirSync(join(CHART, folder)).filter((name) => name.endsWith(end))
+        : [];
     const rendered = await render({ values: ON });
     const maps = rendered.manifests.filter(({ metadata }) => metadata.name.includes('-dashboard-'));
     assert.equal(maps.length, names('dashboards', '.json').length);

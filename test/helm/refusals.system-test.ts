@@ -8,16 +8,44 @@ type Case = readonly [what: string, values: object, said: RegExp];
 
 const BY_SCHEMA: readonly Case[] = [
   ['an unknown value', { replicas: 2 }, /at '': additional properties 'replicas' not allowed/],
-  ['an unknown value inside', { image: { name: 'x' } }, /at '\/image': additional properties 'name' not allowed/],
+  [
+    'an unknown value inside',
+    { image: { name: 'x' } },
+    /at '\/image': additional properties 'name' not allowed/,
+  ],
   ['a number as text', { replicaCount: '2' }, /at '\/replicaCount': got string, want integer/],
-  ['an unknown option', { service: { type: 'ClusterIp' } }, /at '\/service\/type': value must be one of 'ClusterIP'/],
-  ['an invalid port', { service: { port: 70_000 } }, /at '\/service\/port': maximum: got 70,?000, want 65,?535/],
-  ['an invalid digest', { image: { digest: 'sha256:12' } }, /at '\/image\/digest': .*does not match pattern/],
+  [
+    'an unknown option',
+    { service: { type: 'ClusterIp' } },
+    /at '\/service\/type': value must be one of 'ClusterIP'/,
+  ],
+  [
+    'an invalid port',
+    { service: { port: 70_000 } },
+    /at '\/service\/port': maximum: got 70,?000, want 65,?535/,
+  ],
+  [
+    'an invalid digest',
+    { image: { digest: 'sha256:12' } },
+    /at '\/image\/digest': .*does not match pattern/,
+  ],
   ['a section that contains only comments', { config: null }, /at '': missing property 'config'/],
-  ['the same inside', { networkPolicy: { egress: null } }, /at '\/networkPolicy': missing property 'egress'/],
-  ['an Ingress without host', { ingress: { hosts: [{}] } }, /at '\/ingress\/hosts\/0': missing property 'host'/],
+  [
+    'the same inside',
+    { networkPolicy: { egress: null } },
+    /at '\/networkPolicy': missing property 'egress'/,
+  ],
+  [
+    'an Ingress without host',
+    { ingress: { hosts: [{}] } },
+    /at '\/ingress\/hosts\/0': missing property 'host'/,
+  ],
   ['a negative time', { preStopSeconds: -1 }, /at '\/preStopSeconds': minimum/],
-  ['a configuration without routes', { config: { upstreams: {} } }, /at '\/config': missing property 'routes'/],
+  [
+    'a configuration without routes',
+    { config: { upstreams: {} } },
+    /at '\/config': missing property 'routes'/,
+  ],
   [
     'an unknown setting of a limit',
     { config: config({ limits: { 'per-client': { key: 'ip', raet: '1/1s' } } }) },
@@ -33,21 +61,37 @@ const BY_SCHEMA: readonly Case[] = [
     { config: config({ limits: { 'per-client': { key: 'ip', rate: '1/1s', sharing: 'gosip' } } }) },
     /at '\/config\/limits\/per-client\/sharing': value must be one of .*'gossip'/,
   ],
-  ['an unknown setting of peers', { config: config({ peers: { fanuot: 3 } }) }, /at '\/config\/peers': additional/],
+  [
+    'an unknown setting of peers',
+    { config: config({ peers: { fanuot: 3 } }) },
+    /at '\/config\/peers': additional/,
+  ],
 ];
 
 const mesh = { limits: { 'per-client': { key: 'ip', rate: '1/1s', sharing: 'mesh' } } };
 const redis = { url: 'redis://redis:6379' };
 
 const BY_TEMPLATES: readonly Case[] = [
-  ['an address that the chart sets', { config: config({ listen: '0.0.0.0:80' }) }, /config\.listen: the chart sets it/],
+  [
+    'an address that the chart sets',
+    { config: config({ listen: '0.0.0.0:80' }) },
+    /config\.listen: the chart sets it/,
+  ],
   [
     'the admin address',
     { config: config({ admin: { listen: '0.0.0.0:9' } }) },
     /config\.admin\.listen: the chart sets it/,
   ],
-  ['a short admin token', { secrets: { adminToken: 'x' }, config: config() }, /secrets\.adminToken: .*too short/],
-  ['the admin token', { config: config({ admin: { token: 'x' } }) }, /config\.admin\.token: .*secrets\.adminToken/],
+  [
+    'a short admin token',
+    { secrets: { adminToken: 'x' }, config: config() },
+    /secrets\.adminToken: .*too short/,
+  ],
+  [
+    'the admin token',
+    { config: config({ admin: { token: 'x' } }) },
+    /config\.admin\.token: .*secrets\.adminToken/,
+  ],
   [
     'the address of forward auth',
     { config: config({ forwardAuth: { listen: '0.0.0.0:1' } }) },
@@ -58,8 +102,16 @@ const BY_TEMPLATES: readonly Case[] = [
     { config: { redis: { url: 'redis://redis:6379' }, rateLimitService: { config: '/data' } } },
     /config\.rateLimitService: .*docs\/envoy-rate-limit\.md/,
   ],
-  ['peers.listen', { config: config({ peers: { listen: '0.0.0.0:1' } }) }, /config\.peers\.listen: the chart sets it/],
-  ['peers.secret', { config: config({ peers: { secret: 'x' } }) }, /config\.peers\.secret: .*secrets\.peerSecret/],
+  [
+    'peers.listen',
+    { config: config({ peers: { listen: '0.0.0.0:1' } }) },
+    /config\.peers\.listen: the chart sets it/,
+  ],
+  [
+    'peers.secret',
+    { config: config({ peers: { secret: 'x' } }) },
+    /config\.peers\.secret: .*secrets\.peerSecret/,
+  ],
   [
     'a route to an unknown upstream',
     { config: config({ routes: [{ upstream: 'orders' }, { upstream: 'oders' }] }) },
@@ -77,10 +129,17 @@ const BY_TEMPLATES: readonly Case[] = [
   ],
   [
     'two certificates',
-    { tls: { secretName: 'a' }, config: config({ tls: { certificates: [{ cert: 'a', key: 'b' }] } }) },
+    {
+      tls: { secretName: 'a' },
+      config: config({ tls: { certificates: [{ cert: 'a', key: 'b' }] } }),
+    },
     /config\.tls\.certificates: conflicts with tls\.secretName/,
   ],
-  ['Redis without servers', { config: config({ redis: {} }) }, /config\.redis: set url, cluster or sentinel/],
+  [
+    'Redis without servers',
+    { config: config({ redis: {} }) },
+    /config\.redis: set url, cluster or sentinel/,
+  ],
   [
     'two Redis',
     { redis: { enabled: true }, config: config({ redis }) },
@@ -91,13 +150,21 @@ const BY_TEMPLATES: readonly Case[] = [
     { secrets: { redisUrl: 'redis://x' }, config: config({ redis: { cluster: ['redis://y'] } }) },
     /config\.redis\.cluster: conflicts with the Redis URL in secrets/,
   ],
-  ['a password without Redis', { secrets: { redisPassword: 'x' }, config: config() }, /config\.redis is missing/],
+  [
+    'a password without Redis',
+    { secrets: { redisPassword: 'x' }, config: config() },
+    /config\.redis is missing/,
+  ],
   [
     'a password without sentinels',
     { secrets: { sentinelPassword: 'x' }, config: config({ redis }) },
     /sentinel is missing/,
   ],
-  ['a password without etcd', { secrets: { etcdPassword: 'x' }, config: config() }, /config\.etcd is missing/],
+  [
+    'a password without etcd',
+    { secrets: { etcdPassword: 'x' }, config: config() },
+    /config\.etcd is missing/,
+  ],
   [
     'a secret in two places',
     { secrets: { existingSecret: 's', adminToken: 'a-token-long-enough' }, config: config() },
@@ -169,7 +236,9 @@ it('credentials that cannot be valid are rejected, but not printed', async () =>
     redisPassword: 'hunter2\n',
   };
   for (const [name, value] of Object.entries(credentials)) {
-    const { stderr } = await tryRender({ values: { secrets: { [name]: value }, config: config({ redis }) } });
+    const { stderr } = await tryRender({
+      values: { secrets: { [name]: value }, config: config({ redis }) },
+    });
     assert.match(stderr, new RegExp(`secrets\\.${name}: does not match`));
     assert.doesNotMatch(stderr, /hunter2/);
   }

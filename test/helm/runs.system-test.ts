@@ -36,26 +36,46 @@ describe('a release with its own Redis', () => {
     upstream = await startUpstream((_request, response) => void response.end('hello'));
     const limits = { 'per-client': { key: 'ip', rate: '3/1h', onFailure: 'deny' } };
     const upstreams = { orders: { servers: [upstream.url] } };
-    rendered = await render({ values: { redis: { enabled: true }, config: config({ limits, upstreams }) } });
+    rendered = await render({
+      values: { redis: { enabled: true }, config: config({ limits, upstreams }) },
+    });
 
     const port = await freePort();
-    const pod = at(rendered.one('Deployment', '-redis'), 'spec', 'template', 'spec', 'containers', 0);
-    const args = list(at(pod, 'args')).map((arg) => String(arg).replace('$(REDIS_PASSWORD)', secret('redis-password')));
-    redis = spawnOwned(requireServer('redis-server'), [...args, '--port', String(port), '--bind', '127.0.0.1'], {
-      cwd: '/',
-      stdio: ['ignore', 'pipe', 'pipe'],
-    });
+    const pod = at(
+      rendered.one('Deployment', '-redis'),
+      'spec',
+      'template',
+      'spec',
+      'containers',
+      0,
+    );
+    const args = list(at(pod, 'args')).map((arg) =>
+      String(arg).replace('$(REDIS_PASSWORD)', secret('redis-password')),
+    );
+    redis = spawnOwned(
+      requireServer('redis-server'),
+      [...args, '--port', String(port), '--bind', '127.0.0.1'],
+      {
+        cwd: '/',
+        stdio: ['ignore', 'pipe', 'pipe'],
+      },
+    );
     let said = '';
     redis.stdout?.on('data', (piece: Buffer) => {
       said += piece.toString();
     });
-    await eventually('Redis is ready', () => said.includes('Ready to accept connections'), { within: 10_000 });
+    await eventually('Redis is ready', () => said.includes('Ready to accept connections'), {
+      within: 10_000,
+    });
 
     const text = configOf(rendered)
       .replace('redis://rel-sluice-redis:6379', `redis://127.0.0.1:${port}`)
       .replace('0.0.0.0:8080', '127.0.0.1:0')
       .replace('0.0.0.0:9090', '0.0.0.0:0');
-    const env = { SLUICE_ADMIN_TOKEN: secret('admin-token'), SLUICE_REDIS_PASSWORD: secret('redis-password') };
+    const env = {
+      SLUICE_ADMIN_TOKEN: secret('admin-token'),
+      SLUICE_REDIS_PASSWORD: secret('redis-password'),
+    };
     gateway = await startGateway({ config: text, env });
   });
   after(async () => {
@@ -85,13 +105,20 @@ describe('a release with its own Redis', () => {
   });
 
   it('passes helm test, and fails it once the instance is down', async () => {
-    const ready = test('ready').map((arg) => arg.replace('rel-sluice-admin:9090', `127.0.0.1:${gateway.adminPort}`));
+    const ready = test('ready').map((arg) =>
+      arg.replace('rel-sluice-admin:9090', `127.0.0.1:${gateway.adminPort}`),
+    );
     assert.equal((await runSluice(ready)).code, 0);
     const sendRequest = (port: number): Promise<{ stdout: string }> => {
-      const args = test('responds').map((arg) => arg.replace('http://rel-sluice:80/', `http://127.0.0.1:${port}/`));
+      const args = test('responds').map((arg) =>
+        arg.replace('http://rel-sluice:80/', `http://127.0.0.1:${port}/`),
+      );
       return promisify(execFile)(process.execPath, args, { timeout: 20_000 });
     };
-    assert.match((await sendRequest(gateway.port)).stdout, /^http:\/\/127\.0\.0\.1:\d+\/ responded with (200|429)\n$/);
+    assert.match(
+      (await sendRequest(gateway.port)).stdout,
+      /^http:\/\/127\.0\.0\.1:\d+\/ responded with (200|429)\n$/,
+    );
     await assert.rejects(sendRequest(await freePort()), /cannot be reached: connect ECONNREFUSED/);
   });
 });
@@ -114,7 +141,10 @@ describe('a release without Redis', () => {
             .replace('0.0.0.0:9090', '0.0.0.0:0')
             .replace('0.0.0.0:7946', `${ip}:${port}`)
             .replace(':7946', `:${port}`)
-            .replace('dns: rel-sluice-peers.shop.svc', `hosts: [${ips.map((each) => `'${each}:${port}'`).join()}]`)
+            .replace(
+              'dns: rel-sluice-peers.shop.svc',
+              `hosts: [${ips.map((each) => `'${each}:${port}'`).join()}]`,
+            )
             .replace('/var/lib/sluice', join(dir, ip));
           const env = {
             SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
@@ -127,7 +157,8 @@ describe('a release without Redis', () => {
       );
     const statuses = async (gateways: readonly Gateway[]): Promise<readonly number[]> => {
       const found: number[] = [];
-      for (const { port } of [...gateways, ...gateways]) found.push((await request({ port })).status);
+      for (const { port } of [...gateways, ...gateways])
+        found.push((await request({ port })).status);
       return found;
     };
     let gateways: readonly Gateway[] = [];

@@ -4,12 +4,17 @@ import { describe, it } from 'node:test';
 import type { Rendered } from './chart.ts';
 import { at, config, configOf, container, list, render } from './chart.ts';
 
-const limits = (sharing: string): object => ({ limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } } });
+const limits = (sharing: string): object => ({
+  limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } },
+});
 const annotations = (rendered: Rendered): unknown =>
   at(rendered.one('Deployment', '-sluice'), 'spec', 'template', 'metadata', 'annotations');
 const envOf = (rendered: Rendered): Map<unknown, unknown> =>
   new Map(
-    list(at(container(rendered), 'env')).map((entry) => [at(entry, 'name'), at(entry, 'valueFrom', 'secretKeyRef')]),
+    list(at(container(rendered), 'env')).map((entry) => [
+      at(entry, 'name'),
+      at(entry, 'valueFrom', 'secretKeyRef'),
+    ]),
   );
 const secretValue = (rendered: Rendered, key: string): string =>
   Buffer.from(String(at(rendered.one('Secret'), 'data', key)), 'base64').toString();
@@ -17,9 +22,14 @@ const secretValue = (rendered: Rendered, key: string): string =>
 describe('sharing between instances', { concurrency: 2 }, () => {
   for (const sharing of [undefined, 'mesh', 'gossip', 'random-leaders']) {
     it(`${sharing ?? 'the default'}: needs no other value`, async () => {
-      const rendered = await render({ values: { config: config(sharing === undefined ? {} : limits(sharing)) } });
+      const rendered = await render({
+        values: { config: config(sharing === undefined ? {} : limits(sharing)) },
+      });
       const service = at(rendered.one('Service', '-peers'), 'spec');
-      assert.deepEqual([at(service, 'clusterIP'), at(service, 'publishNotReadyAddresses')], ['None', true]);
+      assert.deepEqual(
+        [at(service, 'clusterIP'), at(service, 'publishNotReadyAddresses')],
+        ['None', true],
+      );
       assert.deepEqual(
         list(at(service, 'ports')).map((port) => [at(port, 'port'), at(port, 'protocol')]),
         [
@@ -31,7 +41,9 @@ describe('sharing between instances', { concurrency: 2 }, () => {
       for (const line of ['listen: 0.0.0.0:7946', 'dns: rel-sluice-peers.shop.svc'])
         assert.ok(text.includes(line), text);
       assert.match(text, /advertise: \$\{SLUICE_POD_IP\}:7946/);
-      const ip = list(at(container(rendered), 'env')).find((entry) => at(entry, 'name') === 'SLUICE_POD_IP');
+      const ip = list(at(container(rendered), 'env')).find(
+        (entry) => at(entry, 'name') === 'SLUICE_POD_IP',
+      );
       assert.equal(at(ip, 'valueFrom', 'fieldRef', 'fieldPath'), 'status.podIP');
       assert.ok(secretValue(rendered, 'peer-secret').length >= 16);
     });
@@ -58,10 +70,15 @@ describe('sharing between instances', { concurrency: 2 }, () => {
   it('redis: sets the number of instances for the time without Redis', async () => {
     const redis = { url: 'redis://r:6379' };
     const instancesOf = async (values: object): Promise<string | undefined> =>
-      /^ {2}instances: (\d+)$/m.exec(configOf(await render({ values: { config: config({ redis }), ...values } })))?.[1];
+      /^ {2}instances: (\d+)$/m.exec(
+        configOf(await render({ values: { config: config({ redis }), ...values } })),
+      )?.[1];
     assert.equal(await instancesOf({ replicaCount: 5 }), '5');
     assert.equal(await instancesOf({ autoscaling: { enabled: true, maxReplicas: 12 } }), '12');
-    assert.equal(await instancesOf({ replicaCount: 5, config: config({ redis: { ...redis, instances: 7 } }) }), '7');
+    assert.equal(
+      await instancesOf({ replicaCount: 5, config: config({ redis: { ...redis, instances: 7 } }) }),
+      '7',
+    );
     assert.equal(await instancesOf({ config: config() }), undefined);
   });
 
@@ -75,14 +92,18 @@ describe('sharing between instances', { concurrency: 2 }, () => {
 
   it('keeps settings of the configuration', async () => {
     const peers = { interval: '1s', discovery: { file: '/peers/peers.txt' } };
-    const text = configOf(await render({ values: { config: config({ ...limits('mesh'), peers }) } }));
+    const text = configOf(
+      await render({ values: { config: config({ ...limits('mesh'), peers }) } }),
+    );
     assert.match(text, /interval: 1s/);
     assert.match(text, /file: \/peers\/peers\.txt/);
     assert.doesNotMatch(text, /dns:/);
   });
 
   it('writes IPv6 addresses in brackets', async () => {
-    const text = configOf(await render({ values: { ipFamily: 'IPv6', config: config(limits('mesh')) } }));
+    const text = configOf(
+      await render({ values: { ipFamily: 'IPv6', config: config(limits('mesh')) } }),
+    );
     assert.match(text, /advertise: '\[\$\{SLUICE_POD_IP\}\]:7946'/);
     assert.match(text, /^listen: '\[::\]:8080'$/m);
   });
@@ -90,16 +111,24 @@ describe('sharing between instances', { concurrency: 2 }, () => {
 
 describe('secrets', { concurrency: 2 }, () => {
   it('are random by default, and can be set', async () => {
-    const [one, two] = [await render({ values: { config: config() } }), await render({ values: { config: config() } })];
+    const [one, two] = [
+      await render({ values: { config: config() } }),
+      await render({ values: { config: config() } }),
+    ];
     assert.match(secretValue(one, 'admin-token'), /^[A-Za-z0-9]{40}$/);
     assert.notEqual(secretValue(one, 'admin-token'), secretValue(two, 'admin-token'));
     assert.deepEqual(annotations(one), annotations(two));
-    const given = await render({ values: { config: config(), secrets: { adminToken: 'a-token-long-enough' } } });
+    const given = await render({
+      values: { config: config(), secrets: { adminToken: 'a-token-long-enough' } },
+    });
     assert.equal(secretValue(given, 'admin-token'), 'a-token-long-enough');
   });
 
   it('can come from an existing Secret', async () => {
-    const secrets = { existingSecret: 'theirs', keys: { adminToken: 'a', redisUrl: 'u', peerSecret: 'p' } };
+    const secrets = {
+      existingSecret: 'theirs',
+      keys: { adminToken: 'a', redisUrl: 'u', peerSecret: 'p' },
+    };
     const rendered = await render({ values: { config: config(), secrets } });
     assert.equal(rendered.has('Secret'), false);
     const env = envOf(rendered);
@@ -115,7 +144,9 @@ describe('secrets', { concurrency: 2 }, () => {
     const etcd = { endpoints: ['http://etcd:2379'] };
     const names = ['adminToken', 'peerSecret', 'redisPassword', 'sentinelPassword', 'etcdPassword'];
     const secrets = Object.fromEntries(names.map((name) => [name, `${secret}-${name}`]));
-    const rendered = await render({ values: { config: config({ redis, etcd, ...limits('leader') }), secrets } });
+    const rendered = await render({
+      values: { config: config({ redis, etcd, ...limits('leader') }), secrets },
+    });
     const others = rendered.manifests.filter(({ kind }) => kind !== 'Secret');
     assert.ok(!JSON.stringify(others).includes(secret));
     assert.equal(Object.keys(at(rendered.one('Secret'), 'data') as object).length, names.length);

@@ -5,13 +5,21 @@ import { parse } from 'yaml';
 import type { Manifest, Rendered } from './chart.ts';
 import { at, CHART, ciFiles, config, configOf, container, helm, list, render } from './chart.ts';
 
-const limits = (sharing: string): object => ({ limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } } });
-const pod = (rendered: Rendered, name = '-sluice'): unknown => at(rendered.one('Deployment', name), 'spec', 'template');
+const limits = (sharing: string): object => ({
+  limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } },
+});
+const pod = (rendered: Rendered, name = '-sluice'): unknown =>
+  at(rendered.one('Deployment', name), 'spec', 'template');
 
 describe('the deployment', { concurrency: 2 }, () => {
   it('has the configured number of replicas, or leaves it to the autoscaler', async () => {
-    assert.equal(at((await render({ values: { replicaCount: 5 } })).one('Deployment'), 'spec', 'replicas'), 5);
-    const scaled = await render({ values: { replicaCount: 5, autoscaling: { enabled: true, maxReplicas: 7 } } });
+    assert.equal(
+      at((await render({ values: { replicaCount: 5 } })).one('Deployment'), 'spec', 'replicas'),
+      5,
+    );
+    const scaled = await render({
+      values: { replicaCount: 5, autoscaling: { enabled: true, maxReplicas: 7 } },
+    });
     assert.equal(at(scaled.one('Deployment'), 'spec', 'replicas'), undefined);
     const spec = at(scaled.one('HorizontalPodAutoscaler'), 'spec');
     assert.deepEqual([at(spec, 'minReplicas'), at(spec, 'maxReplicas')], [2, 7]);
@@ -20,7 +28,10 @@ describe('the deployment', { concurrency: 2 }, () => {
 
   it('has a worker for each core of the CPU limit, unless the configuration sets workers', async () => {
     const workers = async (cpu: unknown, more = {}): Promise<unknown> => {
-      const values = { resources: { limits: cpu === undefined ? {} : { cpu } }, config: config(more) };
+      const values = {
+        resources: { limits: cpu === undefined ? {} : { cpu } },
+        config: config(more),
+      };
       return at(parse(configOf(await render({ values }))), 'workers');
     };
     for (const [cpu, count] of [
@@ -45,16 +56,31 @@ describe('the deployment', { concurrency: 2 }, () => {
     assert.deepEqual(await memory({}), ['192Mi', '512Mi']);
     assert.deepEqual(await memory({ resources: { limits: { cpu: 4 } } }), ['768Mi', '2048Mi']);
     assert.deepEqual(await memory({ config: config({ workers: 2 }) }), ['384Mi', '1024Mi']);
-    assert.deepEqual(await memory({ resources: { limits: { cpu: 4, memory: '1Gi' } } }), ['768Mi', '1Gi']);
-    assert.deepEqual(await memory({ resources: { limits: { memory: null } } }), ['192Mi', undefined]);
+    assert.deepEqual(await memory({ resources: { limits: { cpu: 4, memory: '1Gi' } } }), [
+      '768Mi',
+      '1Gi',
+    ]);
+    assert.deepEqual(await memory({ resources: { limits: { memory: null } } }), [
+      '192Mi',
+      undefined,
+    ]);
   });
 
   it('scales by the one core that each worker can use, and requests as much', async () => {
     const target = async (targetCPU: unknown, limits: object, more = {}): Promise<unknown> => {
       const autoscaling = { enabled: true, ...(targetCPU === undefined ? {} : { targetCPU }) };
       const rendered = await render({ values: { autoscaling, resources: { limits }, ...more } });
-      const { target } = at(rendered.one('HorizontalPodAutoscaler'), 'spec', 'metrics', 0, 'resource') as Manifest;
-      assert.equal(at(target, 'averageValue'), at(container(rendered), 'resources', 'requests', 'cpu'));
+      const { target } = at(
+        rendered.one('HorizontalPodAutoscaler'),
+        'spec',
+        'metrics',
+        0,
+        'resource',
+      ) as Manifest;
+      assert.equal(
+        at(target, 'averageValue'),
+        at(container(rendered), 'resources', 'requests', 'cpu'),
+      );
       return at(target, 'averageValue');
     };
     assert.equal(await target(undefined, {}), '700m');
@@ -65,12 +91,21 @@ describe('the deployment', { concurrency: 2 }, () => {
 
   it('requests a quarter of a core without an autoscaler, within the limit', async () => {
     const cpu = async (limits: object): Promise<unknown> =>
-      at(container(await render({ values: { resources: { limits } } })), 'resources', 'requests', 'cpu');
-    assert.deepEqual([await cpu({}), await cpu({ cpu: 4 }), await cpu({ cpu: '100m' })], ['250m', '250m', '100m']);
+      at(
+        container(await render({ values: { resources: { limits } } })),
+        'resources',
+        'requests',
+        'cpu',
+      );
+    assert.deepEqual(
+      [await cpu({}), await cpu({ cpu: 4 }), await cpu({ cpu: '100m' })],
+      ['250m', '250m', '100m'],
+    );
   });
 
   it('runs the version of the chart, another tag, or a digest', async () => {
-    const image = async (values: object): Promise<unknown> => at(container(await render({ values })), 'image');
+    const image = async (values: object): Promise<unknown> =>
+      at(container(await render({ values })), 'image');
     assert.match(String(await image({})), /^sluice:\d+\.\d+\.\d+$/);
     assert.equal(await image({ image: { repository: 'r.example/s', tag: 'x' } }), 'r.example/s:x');
     const digest = `sha256:${'a'.repeat(64)}`;
@@ -93,17 +128,30 @@ describe('the deployment', { concurrency: 2 }, () => {
       );
     }
     const sleep = async (preStopSeconds: number): Promise<unknown> =>
-      at(container(await render({ values: { preStopSeconds } })), 'lifecycle', 'preStop', 'sleep', 'seconds');
+      at(
+        container(await render({ values: { preStopSeconds } })),
+        'lifecycle',
+        'preStop',
+        'sleep',
+        'seconds',
+      );
     assert.deepEqual([await sleep(7), await sleep(0)], [7, undefined]);
   });
 
   it('mounts the folder of the configuration, because a single mounted file is never updated', async () => {
     const rendered = await render({ values: { config: config() } });
-    assert.deepEqual(at(container(rendered), 'args'), ['run', '--config', '/etc/sluice/sluice.yaml']);
+    assert.deepEqual(at(container(rendered), 'args'), [
+      'run',
+      '--config',
+      '/etc/sluice/sluice.yaml',
+    ]);
     assert.deepEqual(at(container(rendered), 'volumeMounts'), [
       { name: 'config', mountPath: '/etc/sluice', readOnly: true },
     ]);
-    assert.equal(at(pod(rendered), 'spec', 'volumes', 0, 'configMap', 'name'), rendered.one('ConfigMap').metadata.name);
+    assert.equal(
+      at(pod(rendered), 'spec', 'volumes', 0, 'configMap', 'name'),
+      rendered.one('ConfigMap').metadata.name,
+    );
   });
 
   it('mounts the certificate in a Secret, and uses it with and without a configuration', async () => {
@@ -114,8 +162,14 @@ describe('the deployment', { concurrency: 2 }, () => {
       assert.deepEqual(list(at(container(rendered), 'volumeMounts')).at(-1), mount);
       const volume = { name: 'tls', secret: { secretName: 'shop-tls' } };
       assert.deepEqual(list(at(pod(rendered), 'spec', 'volumes')).at(-1), volume);
-      assert.equal(at(rendered.one('Service', '-sluice'), 'spec', 'ports', 0, 'appProtocol'), 'https');
-      assert.match(configOf(rendered), /^tls:\n {2}certificates:\n {2}- cert: \/etc\/sluice-tls\/tls.crt$/m);
+      assert.equal(
+        at(rendered.one('Service', '-sluice'), 'spec', 'ports', 0, 'appProtocol'),
+        'https',
+      );
+      assert.match(
+        configOf(rendered),
+        /^tls:\n {2}certificates:\n {2}- cert: \/etc\/sluice-tls\/tls.crt$/m,
+      );
     }
   });
 
@@ -127,8 +181,14 @@ describe('the deployment', { concurrency: 2 }, () => {
   });
 
   it('accepts routes without an upstream', async () => {
-    const routes = [{ match: { path: '/old' }, redirect: { to: '/new' } }, { respond: { body: 'hello' } }];
-    assert.match(configOf(await render({ values: { config: { routes } } })), /redirect:\n +to: \/new/);
+    const routes = [
+      { match: { path: '/old' }, redirect: { to: '/new' } },
+      { respond: { body: 'hello' } },
+    ];
+    assert.match(
+      configOf(await render({ values: { config: { routes } } })),
+      /redirect:\n +to: \/new/,
+    );
   });
 
   it('spreads over nodes and zones, or as configured, by its own pods only', async () => {
@@ -139,19 +199,29 @@ describe('the deployment', { concurrency: 2 }, () => {
       usual.map((each) => at(each, 'topologyKey')),
       ['kubernetes.io/hostname', 'topology.kubernetes.io/zone'],
     );
-    assert.equal(at(usual[0], 'labelSelector', 'matchLabels', 'app.kubernetes.io/component'), 'gateway');
+    assert.equal(
+      at(usual[0], 'labelSelector', 'matchLabels', 'app.kubernetes.io/component'),
+      'gateway',
+    );
     const own = await spread({
-      topologySpreadConstraints: [{ maxSkew: 3, topologyKey: 'rack', whenUnsatisfiable: 'DoNotSchedule' }],
+      topologySpreadConstraints: [
+        { maxSkew: 3, topologyKey: 'rack', whenUnsatisfiable: 'DoNotSchedule' },
+      ],
     });
     assert.deepEqual([own.length, at(own[0], 'maxSkew')], [1, 3]);
-    assert.equal(at(own[0], 'labelSelector', 'matchLabels', 'app.kubernetes.io/component'), 'gateway');
+    assert.equal(
+      at(own[0], 'labelSelector', 'matchLabels', 'app.kubernetes.io/component'),
+      'gateway',
+    );
     assert.deepEqual(await spread({ topologySpreadConstraints: [] }), []);
   });
 });
 
 describe('persistence', { concurrency: 2 }, () => {
   const withVolumes = (keepDeployment: boolean, more = {}): Promise<Rendered> =>
-    render({ values: { persistence: { enabled: true, keepDeployment }, config: config(), ...more } });
+    render({
+      values: { persistence: { enabled: true, keepDeployment }, config: config(), ...more },
+    });
 
   it('gives each instance a volume in which it saves its counters', async () => {
     const rendered = await withVolumes(false, {
@@ -163,7 +233,10 @@ describe('persistence', { concurrency: 2 }, () => {
     const mount = at(spec, 'template', 'spec', 'containers', 0, 'volumeMounts', 0);
     assert.equal(at(mount, 'name'), at(claim, 'metadata', 'name'));
     assert.match(configOf(rendered), new RegExp(`^data: ${at(mount, 'mountPath')}$`, 'm'));
-    assert.deepEqual([at(claim, 'spec', 'storageClassName'), at(spec, 'podManagementPolicy')], ['fast', 'Parallel']);
+    assert.deepEqual(
+      [at(claim, 'spec', 'storageClassName'), at(spec, 'podManagementPolicy')],
+      ['fast', 'Parallel'],
+    );
     assert.equal(at(spec, 'serviceName'), rendered.one('Service', '-peers').metadata.name);
   });
 
@@ -171,16 +244,29 @@ describe('persistence', { concurrency: 2 }, () => {
     const [both, one] = [await withVolumes(true), await withVolumes(false)];
     assert.deepEqual(at(both.one('StatefulSet'), 'spec'), at(one.one('StatefulSet'), 'spec'));
     const volume = list(at(pod(both), 'spec', 'volumes'))[0];
-    assert.deepEqual(volume, { name: 'counters', emptyDir: {} }, 'the configuration is the same for both');
+    assert.deepEqual(
+      volume,
+      { name: 'counters', emptyDir: {} },
+      'the configuration is the same for both',
+    );
   });
 
   it('lets the autoscaler prepare the StatefulSet for the requests of both', async () => {
     const autoscaling = { enabled: true, minReplicas: 2, maxReplicas: 7 };
     const scaler = async (keepDeployment: boolean): Promise<unknown> =>
-      at((await withVolumes(keepDeployment, { autoscaling })).one('HorizontalPodAutoscaler'), 'spec');
+      at(
+        (await withVolumes(keepDeployment, { autoscaling })).one('HorizontalPodAutoscaler'),
+        'spec',
+      );
     const [both, one] = [await scaler(true), await scaler(false)];
-    assert.deepEqual([at(both, 'scaleTargetRef', 'kind'), at(both, 'minReplicas')], ['StatefulSet', 7]);
-    assert.deepEqual([at(one, 'scaleTargetRef', 'kind'), at(one, 'minReplicas')], ['StatefulSet', 2]);
+    assert.deepEqual(
+      [at(both, 'scaleTargetRef', 'kind'), at(both, 'minReplicas')],
+      ['StatefulSet', 7],
+    );
+    assert.deepEqual(
+      [at(one, 'scaleTargetRef', 'kind'), at(one, 'minReplicas')],
+      ['StatefulSet', 2],
+    );
   });
 });
 
@@ -192,7 +278,10 @@ describe('services', { concurrency: 2 }, () => {
         redis: { enabled: true },
       },
     });
-    const [clients, admin] = [rendered.one('Service', '-sluice'), rendered.one('Service', '-admin')];
+    const [clients, admin] = [
+      rendered.one('Service', '-sluice'),
+      rendered.one('Service', '-admin'),
+    ];
     assert.deepEqual(
       list(at(clients, 'spec', 'ports')).map((port) => [
         at(port, 'port'),
@@ -201,7 +290,10 @@ describe('services', { concurrency: 2 }, () => {
       ]),
       [[8443, 'http', 30080]],
     );
-    assert.deepEqual([at(admin, 'spec', 'type'), at(admin, 'spec', 'ports', 0, 'port')], ['ClusterIP', 9090]);
+    assert.deepEqual(
+      [at(admin, 'spec', 'type'), at(admin, 'spec', 'ports', 0, 'port')],
+      ['ClusterIP', 9090],
+    );
     assert.deepEqual(
       list(at(container(rendered), 'ports')).map((port) => at(port, 'containerPort')),
       [8080, 9090],
@@ -243,38 +335,59 @@ describe('services', { concurrency: 2 }, () => {
     };
     const selected = (selector: unknown): string[] =>
       Object.entries(pods)
-        .filter(([, own]) => Object.entries(selector as object).every(([key, value]) => own[key] === value))
+        .filter(([, own]) =>
+          Object.entries(selector as object).every(([key, value]) => own[key] === value),
+        )
         .map(([name]) => name);
     for (const manifest of rendered.manifests) {
       const selector =
         manifest.kind === 'Service'
           ? at(manifest, 'spec', 'selector')
-          : (at(manifest, 'spec', 'podSelector', 'matchLabels') ?? at(manifest, 'spec', 'selector', 'matchLabels'));
+          : (at(manifest, 'spec', 'podSelector', 'matchLabels') ??
+            at(manifest, 'spec', 'selector', 'matchLabels'));
       if (selector === undefined || manifest.kind === 'ServiceMonitor') continue;
-      const ofGateway = manifest.kind === 'StatefulSet' ? ['persistent'] : ['gateway', 'persistent'];
+      const ofGateway =
+        manifest.kind === 'StatefulSet' ? ['persistent'] : ['gateway', 'persistent'];
       const expected = manifest.metadata.name.endsWith('-redis') ? ['redis'] : ofGateway;
       assert.deepEqual(selected(selector), expected, `${manifest.kind} ${manifest.metadata.name}`);
     }
-    const monitored = at(rendered.one('ServiceMonitor'), 'spec', 'selector', 'matchLabels') as Record<string, unknown>;
+    const monitored = at(
+      rendered.one('ServiceMonitor'),
+      'spec',
+      'selector',
+      'matchLabels',
+    ) as Record<string, unknown>;
     const services = rendered.manifests.filter(
       ({ kind, metadata }) =>
-        kind === 'Service' && Object.entries(monitored).every(([key, value]) => at(metadata, 'labels', key) === value),
+        kind === 'Service' &&
+        Object.entries(monitored).every(([key, value]) => at(metadata, 'labels', key) === value),
     );
-    assert.equal(at(rendered.one('ServiceMonitor'), 'spec', 'jobLabel'), 'app.kubernetes.io/instance');
+    assert.equal(
+      at(rendered.one('ServiceMonitor'), 'spec', 'jobLabel'),
+      'app.kubernetes.io/instance',
+    );
     assert.deepEqual(
       services.map(({ metadata }) => metadata.name),
       ['rel-sluice-admin'],
     );
-    for (const { kind, metadata } of rendered.manifests) assert.equal(at(metadata, 'labels', 'team'), 'orders', kind);
+    for (const { kind, metadata } of rendered.manifests)
+      assert.equal(at(metadata, 'labels', 'team'), 'orders', kind);
   });
 
   it('have valid names for any release name', async () => {
-    const names = (await render({ release: '123' })).manifests.filter(({ kind }) => kind === 'Service');
+    const names = (await render({ release: '123' })).manifests.filter(
+      ({ kind }) => kind === 'Service',
+    );
     for (const { metadata } of names) assert.match(metadata.name, /^sluice-123(-|$)/);
     const rendered = await render({
-      values: { fullnameOverride: 'x'.repeat(80), redis: { enabled: true }, config: config(limits('mesh')) },
+      values: {
+        fullnameOverride: 'x'.repeat(80),
+        redis: { enabled: true },
+        config: config(limits('mesh')),
+      },
     });
-    for (const { metadata } of rendered.manifests) assert.ok(metadata.name.length <= 63, metadata.name);
+    for (const { metadata } of rendered.manifests)
+      assert.ok(metadata.name.length <= 63, metadata.name);
     assert.match(
       configOf(rendered),
       new RegExp(`dns: ${rendered.one('Service', '-peers').metadata.name}\\.shop\\.svc`),
@@ -290,13 +403,16 @@ describe('the network policy', { concurrency: 2 }, () => {
     const rules = list(at(rendered.one('NetworkPolicy', '-sluice'), 'spec', 'ingress'));
     const rule = rules.find((each) => at(each, 'ports', 0, 'port') === port);
     const peers = at(rule, 'from');
-    return peers === undefined ? undefined : list(peers).map((peer) => at(peer, 'podSelector', 'matchLabels'));
+    return peers === undefined
+      ? undefined
+      : list(peers).map((peer) => at(peer, 'podSelector', 'matchLabels'));
   };
   const component = (labels: unknown): unknown => at(labels, 'app.kubernetes.io/component');
 
   it('allows requests from everywhere, or from the configured sources and helm test', async () => {
     assert.equal(await from({}, 'http'), undefined);
-    const named = (await from({ from: [{ podSelector: { matchLabels: { app: 'web' } } }] }, 'http')) ?? [];
+    const named =
+      (await from({ from: [{ podSelector: { matchLabels: { app: 'web' } } }] }, 'http')) ?? [];
     assert.deepEqual([named.length, at(named[0], 'app'), component(named[1])], [2, 'web', 'test']);
   });
 
@@ -326,10 +442,10 @@ describe('the network policy', { concurrency: 2 }, () => {
     const port = (port: number): object => ({ ports: [{ port }] });
     const namespaces = ['finance', 'shop', 'warehouse'].map(namespace);
     const ports = [6380, 443, 3000, 80, 8000].map(port);
-    assert.deepEqual(await egress({ config: config({ upstreams: { orders: { servers } }, redis }) }), [
-      ...namespaces,
-      ...ports,
-    ]);
+    assert.deepEqual(
+      await egress({ config: config({ upstreams: { orders: { servers } }, redis }) }),
+      [...namespaces, ...ports],
+    );
     const secrets = { existingSecret: 's', keys: { redisUrl: 'u' } };
     assert.deepEqual(await egress({ config: config(), secrets }), [namespace('shop'), port(6379)]);
     const sentinel = { name: 'main', nodes: ['sentinel.example.com:26379'] };
@@ -368,8 +484,11 @@ describe('names that YAML parses as other types', { concurrency: 2 }, () => {
     return Object.entries(value).flatMap(([key, inner]) => {
       const here = `${path}.${key}`;
       const isText =
-        /^(name|namespace|key|\w+Name|\w+Class)$/.test(key) || /[lL]abels|annotations|\.selector\.[^.]+$/.test(path);
-      return isText && typeof inner !== 'object' && typeof inner !== 'string' ? [here] : notStrings(inner, here);
+        /^(name|namespace|key|\w+Name|\w+Class)$/.test(key) ||
+        /[lL]abels|annotations|\.selector\.[^.]+$/.test(path);
+      return isText && typeof inner !== 'object' && typeof inner !== 'string'
+        ? [here]
+        : notStrings(inner, here);
     });
   }
 
@@ -414,7 +533,9 @@ describe('optional objects', { concurrency: 2 }, () => {
 it('an HTTPRoute sends the requests of a Gateway to the service', async () => {
   const parentRefs = [{ name: 'public', namespace: 'gateways' }];
   const httpRoute = { enabled: true, parentRefs, hostnames: ['api.example.com'] };
-  const { metadata, spec } = (await render({ values: { httpRoute, service: { port: 8000 } } })).one('HTTPRoute');
+  const { metadata, spec } = (await render({ values: { httpRoute, service: { port: 8000 } } })).one(
+    'HTTPRoute',
+  );
   assert.equal(at(metadata, 'annotations'), undefined);
   assert.deepEqual(spec, {
     parentRefs,
@@ -426,10 +547,15 @@ it('an HTTPRoute sends the requests of a Gateway to the service', async () => {
 describe('every pod', () => {
   it('meets the restricted Pod Security Standard, can use a private registry, and has no token of the cluster', async () => {
     for (const [name, file] of ciFiles()) {
-      const rendered = await render({ files: [file], values: { imagePullSecrets: [{ name: 'registry' }] } });
+      const rendered = await render({
+        files: [file],
+        values: { imagePullSecrets: [{ name: 'registry' }] },
+      });
       const pods = rendered.manifests
         .filter(({ kind }) => ['Deployment', 'StatefulSet', 'Pod'].includes(kind))
-        .map((each) => (each.kind === 'Pod' ? at(each, 'spec') : at(each, 'spec', 'template', 'spec')));
+        .map((each) =>
+          each.kind === 'Pod' ? at(each, 'spec') : at(each, 'spec', 'template', 'spec'),
+        );
       assert.ok(pods.length >= 2, name);
       for (const spec of pods) {
         assert.equal(at(spec, 'automountServiceAccountToken'), false);
@@ -449,7 +575,15 @@ describe('every pod', () => {
 
 describe('the notes', { concurrency: 2 }, () => {
   const notes = async (...args: readonly string[]): Promise<string> => {
-    const { stdout, stderr, code } = await helm(['install', 'rel', CHART, '-n', 'shop', '--dry-run=client', ...args]);
+    const { stdout, stderr, code } = await helm([
+      'install',
+      'rel',
+      CHART,
+      '-n',
+      'shop',
+      '--dry-run=client',
+      ...args,
+    ]);
     assert.equal(code, 0, stderr);
     return stdout.slice(stdout.indexOf('NOTES:'));
   };

@@ -37,7 +37,10 @@ const BEFORE = {
     labels: { 'app.kubernetes.io/managed-by': 'Helm' },
     annotations: { 'meta.helm.sh/release-name': 'rel', 'meta.helm.sh/release-namespace': 'shop' },
   },
-  data: { 'admin-token': base64('token-from-before'), 'peer-secret': base64('from-before-and-long-enough') },
+  data: {
+    'admin-token': base64('token-from-before'),
+    'peer-secret': base64('from-before-and-long-enough'),
+  },
 };
 
 /** The number of replicas, and of those that are ready, by the name of their kind. */
@@ -53,7 +56,11 @@ function answer(path: string): object | undefined {
       .filter((version) => version.includes('/'))
       .map((groupVersion) => {
         const [name = '', version = ''] = groupVersion.split('/');
-        return { name, versions: [{ groupVersion, version }], preferredVersion: { groupVersion, version } };
+        return {
+          name,
+          versions: [{ groupVersion, version }],
+          preferredVersion: { groupVersion, version },
+        };
       });
     return { kind: 'APIGroupList', apiVersion: 'v1', groups };
   }
@@ -61,12 +68,23 @@ function answer(path: string): object | undefined {
   const object = /^\/apis\/apps\/v1\/namespaces\/shop\/(\w+)s\/rel-sluice$/.exec(path)?.[1];
   if (object !== undefined) {
     const [replicas, readyReplicas] = running[object] ?? [];
-    const found = { apiVersion: 'apps/v1', kind: object, spec: { replicas }, status: { readyReplicas } };
+    const found = {
+      apiVersion: 'apps/v1',
+      kind: object,
+      spec: { replicas },
+      status: { readyReplicas },
+    };
     return replicas === undefined ? undefined : found;
   }
   const kinds = KINDS[group];
   if (kinds === undefined) return undefined;
-  const resources = kinds.map(([kind, name]) => ({ name, singularName: '', namespaced: true, kind, verbs: ['get'] }));
+  const resources = kinds.map(([kind, name]) => ({
+    name,
+    singularName: '',
+    namespaced: true,
+    kind,
+    verbs: ['get'],
+  }));
   return { kind: 'APIResourceList', groupVersion: group, resources };
 }
 
@@ -79,7 +97,15 @@ describe('an upgrade', () => {
       const found = answer(new URL(request.url ?? '', 'http://x').pathname);
       response.writeHead(found === undefined ? 404 : 200, { 'content-type': 'application/json' });
       response.end(
-        JSON.stringify(found ?? { kind: 'Status', apiVersion: 'v1', status: 'Failure', reason: 'NotFound', code: 404 }),
+        JSON.stringify(
+          found ?? {
+            kind: 'Status',
+            apiVersion: 'v1',
+            status: 'Failure',
+            reason: 'NotFound',
+            code: 404,
+          },
+        ),
       );
     });
     server.listen(0, '127.0.0.1');
@@ -97,44 +123,86 @@ describe('an upgrade', () => {
       `http://127.0.0.1:${port}`,
     ];
     const release = ['rel', CHART, '-n', 'shop', '--is-upgrade', '-f', ciFiles().get('mesh') ?? ''];
-    const { code, stdout, stderr } = await helm(['template', ...release, ...cluster, ...args, '-s', template]);
+    const { code, stdout, stderr } = await helm([
+      'template',
+      ...release,
+      ...cluster,
+      ...args,
+      '-s',
+      template,
+    ]);
     if (code !== 0) throw new Error(stderr);
     return stdout;
   };
   const secretsAfter = async (...args: readonly string[]): Promise<Record<string, string>> => {
-    const data = at(parse(await upgrade('templates/secret.yaml', ...args)), 'data') as Record<string, string>;
+    const data = at(parse(await upgrade('templates/secret.yaml', ...args)), 'data') as Record<
+      string,
+      string
+    >;
     return Object.fromEntries(
       Object.entries(data).map(([key, value]) => [key, Buffer.from(value, 'base64').toString()]),
     );
   };
 
   it('keeps existing secrets', async () => {
-    const kept = { 'admin-token': 'token-from-before', 'peer-secret': 'from-before-and-long-enough' };
+    const kept = {
+      'admin-token': 'token-from-before',
+      'peer-secret': 'from-before-and-long-enough',
+    };
     assert.deepEqual(await secretsAfter(), kept);
   });
 
   it('generates new secrets, and uses configured ones', async () => {
-    const now = await secretsAfter('--set', 'secrets.adminToken=given-by-the-user', '--set', 'redis.enabled=true');
-    assert.deepEqual([now['admin-token'], now['peer-secret']], ['given-by-the-user', 'from-before-and-long-enough']);
+    const now = await secretsAfter(
+      '--set',
+      'secrets.adminToken=given-by-the-user',
+      '--set',
+      'redis.enabled=true',
+    );
+    assert.deepEqual(
+      [now['admin-token'], now['peer-secret']],
+      ['given-by-the-user', 'from-before-and-long-enough'],
+    );
     assert.match(now['redis-password'] ?? '', /^[A-Za-z0-9]{40}$/);
   });
 
   it('removes instances only when enough others are ready', async () => {
-    const kindsAfter = async (before: typeof running, persistence: object): Promise<readonly string[]> => {
+    const kindsAfter = async (
+      before: typeof running,
+      persistence: object,
+    ): Promise<readonly string[]> => {
       running = before;
-      const text = await upgrade('templates/gateway.yaml', '--set-json', `persistence=${JSON.stringify(persistence)}`);
+      const text = await upgrade(
+        'templates/gateway.yaml',
+        '--set-json',
+        `persistence=${JSON.stringify(persistence)}`,
+      );
       return [...text.matchAll(/^kind: (\w+)$/gm)].map(([, kind = '']) => kind);
     };
     const [enabled, keepDeployment] = [true, true];
     const deployment = [3, 3] as const;
     const onlyNew = { enabled, keepDeployment: false };
-    await assert.rejects(kindsAfter({ deployment }, onlyNew), /would stop the 3 instances .* has 0 that are ready/);
-    assert.deepEqual(await kindsAfter({ deployment }, { enabled, keepDeployment }), ['Deployment', 'StatefulSet']);
-    await assert.rejects(kindsAfter({ deployment, statefulset: [3, 2] }, onlyNew), /has 2 that are ready/);
-    assert.deepEqual(await kindsAfter({ deployment, statefulset: [3, 3] }, onlyNew), ['StatefulSet']);
+    await assert.rejects(
+      kindsAfter({ deployment }, onlyNew),
+      /would stop the 3 instances .* has 0 that are ready/,
+    );
+    assert.deepEqual(await kindsAfter({ deployment }, { enabled, keepDeployment }), [
+      'Deployment',
+      'StatefulSet',
+    ]);
+    await assert.rejects(
+      kindsAfter({ deployment, statefulset: [3, 2] }, onlyNew),
+      /has 2 that are ready/,
+    );
+    assert.deepEqual(await kindsAfter({ deployment, statefulset: [3, 3] }, onlyNew), [
+      'StatefulSet',
+    ]);
     assert.deepEqual(await kindsAfter({ statefulset: [3, 0] }, onlyNew), ['StatefulSet']);
 
-    await assert.rejects(kindsAfter({ statefulset: [3, 3] }, {}), /would stop all instances; first upgrade with/);
+    await assert.rejects(
+      kindsAfter({ statefulset: [3, 3] }, {}),
+      /would stop all instances; first upgrade with/,
+    );
     assert.deepEqual(await kindsAfter({ deployment, statefulset: [3, 3] }, {}), ['Deployment']);
   });
 
@@ -145,7 +213,10 @@ describe('an upgrade', () => {
   });
 
   it('does not reveal in an annotation that releases have the same password', async () => {
-    const values = { secrets: { redisPassword: 'hunter2' }, config: config({ redis: { url: 'redis://redis' } }) };
+    const values = {
+      secrets: { redisPassword: 'hunter2' },
+      config: config({ redis: { url: 'redis://redis' } }),
+    };
     const hashOf = async (release: string): Promise<unknown> =>
       at(
         (await render({ values, release })).one('Deployment'),
@@ -161,7 +232,10 @@ describe('an upgrade', () => {
   it('replaces pods only for settings that a reload does not apply', async () => {
     const podsAfter = async (more: object, values = {}): Promise<unknown> => {
       const rendered = await render({ values: { config: config(more), ...values } });
-      assert.deepEqual(at(rendered.one('ConfigMap', '-check'), 'data', 'sluice.yaml'), configOf(rendered));
+      assert.deepEqual(
+        at(rendered.one('ConfigMap', '-check'), 'data', 'sluice.yaml'),
+        configOf(rendered),
+      );
       return at(rendered.one('Deployment'), 'spec', 'template');
     };
     const before = await podsAfter({});

@@ -5,7 +5,13 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { ConnectionCloseReason } from '../../src/core/telemetry.ts';
 import type { RunningGateway } from '../proxy/helpers.ts';
-import { parseResponse, RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+import {
+  parseResponse,
+  RawClient,
+  startGateway,
+  startRawUpstream,
+  until,
+} from '../proxy/helpers.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;
@@ -17,7 +23,10 @@ async function setup(
 ): Promise<RunningGateway & { closed: ConnectionCloseReason[]; respond: () => void }> {
   const waiting: (() => void)[] = [];
   const upstream = await startRawUpstream(t, (socket) => {
-    socket.on('data', () => void waiting.push(() => socket.write('HTTP/1.1 204 No Content\r\n\r\n')));
+    socket.on(
+      'data',
+      () => void waiting.push(() => socket.write('HTTP/1.1 204 No Content\r\n\r\n')),
+    );
   });
   const closed: ConnectionCloseReason[] = [];
   const running = await startGateway(t, {
@@ -44,10 +53,15 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     for (const each of greedy) each.send(GET.repeat(1_850));
     await until(() => closed.length >= 20, 'connections to be closed');
     assert.deepEqual(new Set(closed), new Set(['memory']));
-    await until(() => greedy.filter(({ ended }) => ended).length === closed.length, 'the responses');
+    await until(
+      () => greedy.filter(({ ended }) => ended).length === closed.length,
+      'the responses',
+    );
     const closedClient = greedy.find(({ ended }) => ended);
     assert.equal(parseResponse(closedClient?.text ?? '').status, 503);
-    assert.ok(events.every(({ error, clientIp }) => error === 'out_of_memory' && clientIp === GREEDY));
+    assert.ok(
+      events.every(({ error, clientIp }) => error === 'out_of_memory' && clientIp === GREEDY),
+    );
     assert.ok(closed.length < 40, 'some connections stay open');
     respond();
     await modest?.until((text) => text.includes('204'));
@@ -57,7 +71,8 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     const { port, closed } = await setup(t);
     const body = 'x'.repeat(16_000);
     const clients = await open(t, port, 60, GREEDY);
-    for (const each of clients) each.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 16000\r\n\r\n${body}`);
+    for (const each of clients)
+      each.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 16000\r\n\r\n${body}`);
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(closed.length, 0);
     for (const each of await open(t, port, 10, GREEDY)) {
@@ -109,7 +124,8 @@ describe('when client connections exceed the memory limit', { concurrency: true 
 
   test('idle and upgraded connections are closed without a response', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => {
-      const response = 'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n';
+      const response =
+        'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n';
       socket.on('data', () => socket.write(response));
     });
     const closed: ConnectionCloseReason[] = [];
@@ -119,12 +135,16 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
     const clients = await open(t, port, 20, GREEDY);
-    for (const each of clients) each.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n');
+    for (const each of clients)
+      each.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n');
     const { status, error } = await event(0);
     assert.deepEqual({ status, error }, { status: 101, error: 'out_of_memory' });
     const upgraded = closed.length;
     const idle = await open(t, port, 30, '127.0.0.3');
-    await until(() => closed.length > upgraded && idle.some(({ ended }) => ended), 'idle connections to be closed');
+    await until(
+      () => closed.length > upgraded && idle.some(({ ended }) => ended),
+      'idle connections to be closed',
+    );
     assert.ok([...clients, ...idle].every(({ text }) => !text.includes('503')));
   });
 });
@@ -146,7 +166,8 @@ test('uploads in small chunks occupy little more memory than their content', asy
   const clients = await open(t, port, 30, GREEDY);
   const before = used();
   const body = '1\r\nx\r\n'.repeat(50_000);
-  for (const each of clients) each.send(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
+  for (const each of clients)
+    each.send(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
   await until(() => received > 30 * 50_000, 'the uploads');
   let growth = 0;
   const isLittle = (): boolean => {

@@ -37,7 +37,10 @@ describe('during a request', { concurrency: true }, () => {
     assert.equal((await event(0)).error, 'pipelining');
     assert.equal(permits, 0);
     assert.deepEqual(closed, ['pipelining']);
-    await until(() => upstream.sockets.size === 0 && gateway.connections === 0, 'all connections to close');
+    await until(
+      () => upstream.sockets.size === 0 && gateway.connections === 0,
+      'all connections to close',
+    );
   });
 
   test('up to 64 KiB of pipelined requests get responses', async (t) => {

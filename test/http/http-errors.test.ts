@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
-import { DENIED, exchange, limitSet, respondWith, startGateway, startRawUpstream, values } from '../proxy/helpers.ts';
+import {
+  DENIED,
+  exchange,
+  limitSet,
+  respondWith,
+  startGateway,
+  startRawUpstream,
+  values,
+} from '../proxy/helpers.ts';
 
 const get = (...fields: readonly string[]): string =>
   `GET / HTTP/1.1\r\nHost: h\r\n${fields.map((field) => `${field}\r\n`).join('')}\r\n`;
@@ -30,7 +38,9 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   test('with credentials, allow only pages of the same site', async (t) => {
     const { port } = await startGateway(t, { limits: limitSet(() => DENIED) });
     const allowed = async (...fields: string[]): Promise<string | undefined> =>
-      corsOf((await exchange(t, port, get(ORIGIN, ...fields))).fields)['access-control-allow-credentials'];
+      corsOf((await exchange(t, port, get(ORIGIN, ...fields))).fields)[
+        'access-control-allow-credentials'
+      ];
     assert.equal(await allowed('Sec-Fetch-Site: same-site'), 'true');
     assert.equal(await allowed('Sec-Fetch-Site: cross-site'), undefined);
     assert.equal(await allowed(), undefined);
@@ -50,12 +60,18 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
 });
 
 describe('responses of the application', { concurrency: true }, () => {
-  const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit-Policy', 'p', 'RateLimit', 'r'] }));
+  const limits = limitSet(() => ({
+    ...UNLIMITED,
+    headers: ['RateLimit-Policy', 'p', 'RateLimit', 'r'],
+  }));
   const responseWith = async (
     t: Parameters<typeof startGateway>[0],
     field: string,
   ): Promise<Record<string, string>> => {
-    const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`));
+    const upstream = await startRawUpstream(
+      t,
+      respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`),
+    );
     const { port } = await startGateway(t, { servers: [upstream.origin], limits });
     return corsOf((await exchange(t, port, get(ORIGIN))).fields);
   };
@@ -75,7 +91,12 @@ describe('responses of the application', { concurrency: true }, () => {
 
 describe('a denied request', { concurrency: true }, () => {
   const body = '{"title":"over the limit"}';
-  const rejection = { status: 429, detail: '', body, page: () => '<h1>Rate limit exceeded: é</h1>' };
+  const rejection = {
+    status: 429,
+    detail: '',
+    body,
+    page: () => '<h1>Rate limit exceeded: é</h1>',
+  };
   const limits = limitSet(() => ({ ...DENIED, response: rejection }));
 
   test('gets a page if the client prefers HTML, as browsers do', async (t) => {
@@ -88,7 +109,10 @@ describe('a denied request', { concurrency: true }, () => {
       assert.equal(Buffer.from(response.body, 'latin1').toString(), page ? rejection.page() : body);
       return page;
     };
-    assert.equal(await isPage('text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8'), true);
+    assert.equal(
+      await isPage('text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8'),
+      true,
+    );
     assert.equal(await isPage('application/json;q=0.5, text/html'), true);
     assert.equal(await isPage('application/json, text/html;q=0.9'), false);
     assert.equal(await isPage('application/json', 'text/html'), false);
@@ -97,10 +121,21 @@ describe('a denied request', { concurrency: true }, () => {
   });
 
   test('gets the configured response, regardless of the Accept header', async (t) => {
-    const own = { status: 429, detail: '', contentType: 'text/plain; charset=utf-8', body: 'Slow down' };
+    const own = {
+      status: 429,
+      detail: '',
+      contentType: 'text/plain; charset=utf-8',
+      body: 'Slow down',
+    };
     const headers = [...DENIED.headers, 'Access-Control-Allow-Credentials', 'true'];
-    const { port } = await startGateway(t, { limits: limitSet(() => ({ ...DENIED, headers, response: own })) });
-    const response = await exchange(t, port, get('Accept: text/html', ORIGIN, 'Sec-Fetch-Site: same-site'));
+    const { port } = await startGateway(t, {
+      limits: limitSet(() => ({ ...DENIED, headers, response: own })),
+    });
+    const response = await exchange(
+      t,
+      port,
+      get('Accept: text/html', ORIGIN, 'Sec-Fetch-Site: same-site'),
+    );
     assert.equal(response.body, 'Slow down');
     assert.deepEqual(values(response.fields, 'content-type'), [own.contentType]);
     assert.deepEqual(values(response.fields, 'vary'), ['Origin']);

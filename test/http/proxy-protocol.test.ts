@@ -86,7 +86,12 @@ const INVALID: readonly string[] = [
 async function setup(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
   const upstream = await startUpstream(t, echo);
   const server = { proxyProtocol: true, ...options.server };
-  return await startGateway(t, { servers: [upstream.origin], trustedProxies: [BALANCER], ...options, server });
+  return await startGateway(t, {
+    servers: [upstream.origin],
+    trustedProxies: [BALANCER],
+    ...options,
+    server,
+  });
 }
 
 /** Sends bytes, and returns the X-Forwarded-For that the upstream receives. */
@@ -105,7 +110,11 @@ describe('the PROXY protocol', () => {
     const { port, event } = await setup(t);
     for (const [i, [header, client]] of VALID.entries()) {
       const raw = await RawClient.open(t, port, BALANCER);
-      assert.deepEqual(await forwardedFor(raw, header + GET), [client], JSON.stringify(header.slice(0, 60)));
+      assert.deepEqual(
+        await forwardedFor(raw, header + GET),
+        [client],
+        JSON.stringify(header.slice(0, 60)),
+      );
       assert.equal((await event(i)).clientIp, client);
     }
   });
@@ -130,7 +139,10 @@ describe('the PROXY protocol', () => {
       ['203.0.113.7', '203.0.113.7'],
     ]) {
       const raw = await RawClient.open(t, port, BALANCER);
-      assert.deepEqual(await forwardedFor(raw, `PROXY TCP4 ${client} 203.0.113.1 1 2\r\n${request}`), [expected]);
+      assert.deepEqual(
+        await forwardedFor(raw, `PROXY TCP4 ${client} 203.0.113.1 1 2\r\n${request}`),
+        [expected],
+      );
     }
   });
 
@@ -141,8 +153,16 @@ describe('the PROXY protocol', () => {
       await forwardedFor(raw, `PROXY TCP4 ${client} 203.0.113.1 1 2\r\n${GET}`);
       return raw;
     };
-    const others = [await open('198.51.100.1'), await open('198.51.100.2'), await open('198.51.100.3')];
-    const greedy = [await open('198.51.100.7'), await open('198.51.100.7'), await open('198.51.100.7')];
+    const others = [
+      await open('198.51.100.1'),
+      await open('198.51.100.2'),
+      await open('198.51.100.3'),
+    ];
+    const greedy = [
+      await open('198.51.100.7'),
+      await open('198.51.100.7'),
+      await open('198.51.100.7'),
+    ];
     await greedy[0]?.closed();
     assert.deepEqual(
       [...others, ...greedy].map(({ ended }) => ended),
@@ -155,7 +175,11 @@ describe('the PROXY protocol', () => {
     for (const [i, bytes] of INVALID.entries()) {
       const raw = await RawClient.open(t, port, BALANCER);
       raw.send(bytes);
-      assert.match(await raw.closed(), /^HTTP\/1.1 400 .*"code":"bad_proxy_header"\}$/s, JSON.stringify(bytes));
+      assert.match(
+        await raw.closed(),
+        /^HTTP\/1.1 400 .*"code":"bad_proxy_header"\}$/s,
+        JSON.stringify(bytes),
+      );
       const { error, clientIp } = await event(i);
       assert.deepEqual([error, clientIp], ['bad_proxy_header', BALANCER]);
     }
@@ -216,7 +240,10 @@ describe('the PROXY protocol', () => {
         const at = [0, ...places.sort((a, b) => a - b), text.length];
         const raw = await RawClient.open(t, port, BALANCER);
         raw.socket.setNoDelay(true);
-        assert.deepEqual(await forwardedFor(raw, ...at.slice(1).map((end, i) => text.slice(at[i], end))), [client]);
+        assert.deepEqual(
+          await forwardedFor(raw, ...at.slice(1).map((end, i) => text.slice(at[i], end))),
+          [client],
+        );
         raw.socket.destroy();
       }),
       { numRuns: 60 },
@@ -226,7 +253,14 @@ describe('the PROXY protocol', () => {
 
 describe('parseProxyHeader', () => {
   const signature = binary('').slice(0, 12);
-  const starts = fc.constantFrom('', 'PROXY ', 'PROXY TCP4 ', signature, `${signature}\x20`, `${signature}\x21\x11\0`);
+  const starts = fc.constantFrom(
+    '',
+    'PROXY ',
+    'PROXY TCP4 ',
+    signature,
+    `${signature}\x20`,
+    `${signature}\x21\x11\0`,
+  );
   const input = fc
     .tuple(starts, fc.uint8Array({ maxLength: 120 }))
     .map(([start, rest]) => Buffer.concat([Buffer.from(start, 'latin1'), rest]));
@@ -244,7 +278,10 @@ describe('parseProxyHeader', () => {
   });
 
   test('has the same result for a header alone and with what follows, and waits for all of it', () => {
-    const headers = fc.oneof(fc.constantFrom(...VALID.map(([header]) => Buffer.from(header, 'latin1'))), input);
+    const headers = fc.oneof(
+      fc.constantFrom(...VALID.map(([header]) => Buffer.from(header, 'latin1'))),
+      input,
+    );
     fc.assert(
       fc.property(headers, fc.nat(), fc.uint8Array({ maxLength: 9 }), (bytes, cut, next) => {
         const header = parseProxyHeader(bytes);

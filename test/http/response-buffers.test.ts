@@ -22,7 +22,9 @@ const MIB = 1_048_576;
 const BODY = 6 * MIB;
 const CLIENTS = 6;
 /** All bodies are different parts of it, so that bytes of another response or position are detected. */
-const NOISE = Buffer.from(Uint32Array.from({ length: 2 * MIB }, (_, i) => Math.imul(i, 2_654_435_761)).buffer);
+const NOISE = Buffer.from(
+  Uint32Array.from({ length: 2 * MIB }, (_, i) => Math.imul(i, 2_654_435_761)).buffer,
+);
 const bodyFrom = (start: number): Buffer => NOISE.subarray(start, start + BODY);
 
 /** Number of bytes that the upstreams have sent. */
@@ -89,7 +91,10 @@ async function readByMany(t: TestContext, origin: string): Promise<void> {
     // The second response may use an upstream connection whose last response is still being written to another client.
     for (const framing of client % 2 === 0 ? ['length', 'chunks'] : ['chunks', 'length']) {
       const from = client * 200_003;
-      assert.equal(await readSlowly(port, agent, `/${framing}/${from}`, bodyFrom(from), started), BODY);
+      assert.equal(
+        await readSlowly(port, agent, `/${framing}/${from}`, bodyFrom(from), started),
+        BODY,
+      );
     }
   };
   const all = Promise.all(Array.from({ length: CLIENTS }, (_, client) => read(client)));
@@ -138,7 +143,14 @@ test('data in the shared read buffer is copied if the client does not read it im
   await once(server, 'listening');
   const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
   const [socket] = (await once(server, 'connection')) as [Socket];
-  const request = new ClientRequest({ wake: () => {} }, 'GET', '/', '1.0', new RequestHead([]), 'none');
+  const request = new ClientRequest(
+    { wake: () => {} },
+    'GET',
+    '/',
+    '1.0',
+    new RequestHead([]),
+    'none',
+  );
   const context = {
     keepAliveFields: '',
     draining: false,
@@ -147,7 +159,13 @@ test('data in the shared read buffer is copied if the client does not read it im
     httpDate: () => '',
   };
   const response = new Http1Response(socket, request, context, false, () => socket.end());
-  response.begin({ status: 200, fields: [], contentLength: undefined, hasDate: true, trailer: undefined });
+  response.begin({
+    status: 200,
+    fields: [],
+    contentLength: undefined,
+    hasDate: true,
+    trailer: undefined,
+  });
   const chunk = SHARED_READ_BUFFER.subarray(0, 10_000).fill('a');
   while (response.unflushed === 0) {
     response.data(chunk);

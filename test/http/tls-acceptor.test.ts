@@ -51,7 +51,10 @@ async function start(t: TestContext, options: GatewayOptions = {}): Promise<Runn
   return startGateway(t, { servers: [upstream.origin], tls: tlsWith([files]), ...options });
 }
 
-async function get(port: number, options: RequestOptions = {}): Promise<{ status: number; body: string }> {
+async function get(
+  port: number,
+  options: RequestOptions = {},
+): Promise<{ status: number; body: string }> {
   const sent = request({ host: '127.0.0.1', port, ca, agent: false, ...options }).end();
   const [response] = await once(sent, 'response');
   let body = '';
@@ -59,7 +62,11 @@ async function get(port: number, options: RequestOptions = {}): Promise<{ status
   return { status: response.statusCode, body };
 }
 
-async function handshake(t: TestContext, port: number, options: ConnectionOptions = {}): Promise<TLSSocket> {
+async function handshake(
+  t: TestContext,
+  port: number,
+  options: ConnectionOptions = {},
+): Promise<TLSSocket> {
   const socket = connect({ host: '127.0.0.1', port, ca, ...options });
   t.after(() => socket.destroy());
   await once(socket, 'secureConnect');
@@ -71,13 +78,19 @@ describe('a TLS listener', () => {
     const { port, event } = await start(t);
     const { status, body } = await get(port, { path: '/a' });
     assert.equal(status, 200);
-    assert.deepEqual(values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-proto'), ['https']);
+    assert.deepEqual(values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-proto'), [
+      'https',
+    ]);
     assert.equal((await event(0)).outcome, 'allowed');
   });
 
   it('sends large responses completely before it closes the connection', async (t) => {
-    const bodies = Array.from({ length: 12 }, (_, i) => randomBytes(10_000 + i * 30_000).toString('hex'));
-    const upstream = await startUpstream(t, ({ url }, response) => response.end(bodies[Number(url?.slice(1))]));
+    const bodies = Array.from({ length: 12 }, (_, i) =>
+      randomBytes(10_000 + i * 30_000).toString('hex'),
+    );
+    const upstream = await startUpstream(t, ({ url }, response) =>
+      response.end(bodies[Number(url?.slice(1))]),
+    );
     const { port, event } = await start(t, { servers: [upstream.origin] });
     const responses = await Promise.all(bodies.map((_, i) => get(port, { path: `/${i}` })));
     assert.ok(responses.every(({ body }, i) => body === bodies[i]));
@@ -93,11 +106,17 @@ describe('a TLS listener', () => {
     for await (const chunk of stream) body += chunk;
     const { url, rawHeaders } = JSON.parse(body) as Echoed;
     assert.equal(url, '/b');
-    assert.deepEqual([values(rawHeaders, 'x-forwarded-proto'), values(rawHeaders, 'via')], [['https'], ['2 sluice']]);
+    assert.deepEqual(
+      [values(rawHeaders, 'x-forwarded-proto'), values(rawHeaders, 'via')],
+      [['https'], ['2 sluice']],
+    );
   });
 
   it('chooses the certificate by the requested host, and the first one for others', async (t) => {
-    const more = await Promise.all([files.issue('a', 'DNS:a.test,DNS:www.a.test'), files.issue('b', 'DNS:*.B.test')]);
+    const more = await Promise.all([
+      files.issue('a', 'DNS:a.test,DNS:www.a.test'),
+      files.issue('b', 'DNS:*.B.test'),
+    ]);
     const { port } = await start(t, { tls: tlsWith([files, ...more]) });
     const subject = async (servername: string): Promise<string | string[] | undefined> => {
       const socket = await handshake(t, port, { servername, checkServerIdentity: () => undefined });
@@ -141,7 +160,10 @@ describe('a TLS listener', () => {
       const client = await RawClient.open(t, port);
       client.send(start + request);
       const text = await client.closed();
-      assert.match(text, /^HTTP\/1\.1 400 .*"detail":"This port requires HTTPS\. Use https:\/\/ in the URL\."/s);
+      assert.match(
+        text,
+        /^HTTP\/1\.1 400 .*"detail":"This port requires HTTPS\. Use https:\/\/ in the URL\."/s,
+      );
       assert.equal((await event(i)).error, 'plain_http');
     }
   });
@@ -169,7 +191,10 @@ describe('a TLS listener', () => {
   });
 
   it('takes the client address from a PROXY header before the handshake', async (t) => {
-    const { port, event } = await start(t, { server: { proxyProtocol: true }, trustedProxies: ['127.0.0.1/32'] });
+    const { port, event } = await start(t, {
+      server: { proxyProtocol: true },
+      trustedProxies: ['127.0.0.1/32'],
+    });
     const { socket } = await RawClient.open(t, port);
     socket.removeAllListeners('data');
     socket.write('PROXY TCP4 203.0.113.9 127.0.0.1 50000 443\r\n');
@@ -207,10 +232,15 @@ describe('a TLS listener', () => {
   it('serves clients without a valid certificate if it is optional', async (t) => {
     const stranger = await createCertificates();
     t.after(() => stranger.remove());
-    const { port } = await start(t, { tls: tlsWith([files], { clientCa: ca, clientAuth: 'optional' }) });
+    const { port } = await start(t, {
+      tls: tlsWith([files], { clientCa: ca, clientAuth: 'optional' }),
+    });
     const foreign = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
     for (const credentials of [{}, foreign]) {
-      const { status, body } = await get(port, { ...credentials, headers: { 'client-cert': ':Zm9yZ2Vk:' } });
+      const { status, body } = await get(port, {
+        ...credentials,
+        headers: { 'client-cert': ':Zm9yZ2Vk:' },
+      });
       assert.equal(status, 200);
       assert.deepEqual(values((JSON.parse(body) as Echoed).rawHeaders, 'client-cert'), []);
     }
@@ -227,8 +257,13 @@ describe('a TLS listener', () => {
       const first = connect({ host: '127.0.0.1', port, ca, maxVersion, ...own });
       t.after(() => first.destroy());
       const [session] = (await once(first, 'session')) as [Buffer];
-      assert.equal((await handshake(t, port, { session, maxVersion, ...own })).isSessionReused(), true);
-      gateway.apply(snapshot({ tls: tlsWith([files], { clientCa: readFileSync(stranger.ca, 'utf8') }) }));
+      assert.equal(
+        (await handshake(t, port, { session, maxVersion, ...own })).isSessionReused(),
+        true,
+      );
+      gateway.apply(
+        snapshot({ tls: tlsWith([files], { clientCa: readFileSync(stranger.ca, 'utf8') }) }),
+      );
       const client = new RawClient(await handshake(t, port, { session, maxVersion, ...own }));
       client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
       assert.match(await client.closed(), /^HTTP\/1\.1 403 /);
@@ -295,10 +330,14 @@ describe('a TLS listener', () => {
     raw.on('data', (chunk) => wire.push(chunk));
     const socket = await handshake(t, port, { socket: wire });
     const client = new RawClient(socket);
-    client.send('POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n');
+    client.send(
+      'POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n',
+    );
     await until(() => isForwarded, 'the request');
     held = [];
-    const records = Array.from({ length: 3_000 }, (_, i) => String(i % 7).repeat(i % 1_000 === 0 ? 3_000 : 1));
+    const records = Array.from({ length: 3_000 }, (_, i) =>
+      String(i % 7).repeat(i % 1_000 === 0 ? 3_000 : 1),
+    );
     const body = records.join('');
     for (const record of [`${body.length.toString(16)}\r\n`, ...records, '\r\n0\r\n\r\n']) {
       await new Promise((done) => socket.write(record, done));
@@ -313,7 +352,9 @@ describe('a TLS listener', () => {
   it('tunnels WebSockets', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => {
       socket.once('data', () => {
-        socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello');
+        socket.write(
+          'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello',
+        );
         socket.pipe(socket);
       });
     });

@@ -41,14 +41,22 @@ test('a removed token stops working, and an added one works, also for forward au
   const port = await freePort();
   const listen = '127.0.0.1:0';
   const forwardAuth = { listen: `127.0.0.1:${port}` };
-  await using app = await startApp({ admin: { listen, token: OLD, tokens: { oncall: KEPT } }, forwardAuth, routes });
+  await using app = await startApp({
+    admin: { listen, token: OLD, tokens: { oncall: KEPT } },
+    forwardAuth,
+    routes,
+  });
   assert.deepEqual([await adminStatus(app, OLD), await checkStatus(port, OLD)], [200, 200]);
 
   await reload(app, { admin: { listen, token: NEW, tokens: { oncall: KEPT } } }, KEPT);
   assert.deepEqual([await adminStatus(app, OLD), await checkStatus(port, OLD)], [401, 401]);
   assert.deepEqual([await adminStatus(app, NEW), await checkStatus(port, NEW)], [200, 200]);
 
-  await reload(app, { admin: { listen, token: NEW }, forwardAuth: { ...forwardAuth, token: 'own' } }, NEW);
+  await reload(
+    app,
+    { admin: { listen, token: NEW }, forwardAuth: { ...forwardAuth, token: 'own' } },
+    NEW,
+  );
   assert.equal(await adminStatus(app, KEPT), 401);
   assert.deepEqual([await checkStatus(port, NEW), await checkStatus(port, 'own')], [401, 200]);
 });
@@ -56,10 +64,18 @@ test('a removed token stops working, and an added one works, also for forward au
 test('listeners that other machines can reach stay closed after the last token is removed', async () => {
   const port = await freePort();
   const forwardAuth = { listen: `0.0.0.0:${port}` };
-  await using app = await startApp({ admin: { listen: '0.0.0.0:0', token: OLD }, forwardAuth, routes });
+  await using app = await startApp({
+    admin: { listen: '0.0.0.0:0', token: OLD },
+    forwardAuth,
+    routes,
+  });
 
   // The new addresses apply only after a restart.
-  await reload(app, { admin: { listen: '127.0.0.1:0' }, forwardAuth: { listen: `127.0.0.1:${port}` } }, OLD);
+  await reload(
+    app,
+    { admin: { listen: '127.0.0.1:0' }, forwardAuth: { listen: `127.0.0.1:${port}` } },
+    OLD,
+  );
   for (const token of [OLD, '']) {
     assert.deepEqual([await adminStatus(app, token), await checkStatus(port, token)], [401, 401]);
   }

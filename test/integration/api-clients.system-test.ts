@@ -23,9 +23,12 @@ test('Vault lists secrets, and docker exec passes its input', async (t) => {
     let received = '';
     socket.on('data', (chunk) => {
       received += chunk.toString();
-      const startsExec = received.startsWith('POST /v1.41/exec/e1/start ') && /\r\nUpgrade: tcp\r\n/i.test(received);
-      if (received.startsWith('LIST /v1/secret/app ')) socket.write(json('{"data":{"keys":["db","mail"]}}'));
-      else if (received.startsWith('POST /v1.41/containers/app/exec ')) socket.write(json('{"Id":"e1"}'));
+      const startsExec =
+        received.startsWith('POST /v1.41/exec/e1/start ') && /\r\nUpgrade: tcp\r\n/i.test(received);
+      if (received.startsWith('LIST /v1/secret/app '))
+        socket.write(json('{"data":{"keys":["db","mail"]}}'));
+      else if (received.startsWith('POST /v1.41/containers/app/exec '))
+        socket.write(json('{"Id":"e1"}'));
       else if (startsExec && received.endsWith(START)) {
         socket.write('HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n');
         socket.removeAllListeners('data').on('data', (input) => socket.write(`got ${input}`));
@@ -38,6 +41,8 @@ test('Vault lists secrets, and docker exec passes its input', async (t) => {
     routes: [{ match: { method: ['LIST', 'POST'] }, upstream: 'apis' }],
   });
   // The Python of Debian, which has these packages.
-  const { stdout } = await promisify(execFile)('/usr/bin/python3', [SCRIPT, String(app.port)], { timeout: 10_000 });
+  const { stdout } = await promisify(execFile)('/usr/bin/python3', [SCRIPT, String(app.port)], {
+    timeout: 10_000,
+  });
   assert.deepEqual(JSON.parse(stdout), { secrets: ['db', 'mail'], output: 'got input\n' });
 });

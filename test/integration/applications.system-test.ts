@@ -22,7 +22,12 @@ import { requireServer } from '../support/servers.ts';
  * Commands, and what they print. `$URL` is the address of the server through Sluice, and `$F` a folder with the files
  * `big` (3 MB) and `small` (`a=1`).
  */
-const CASES: readonly (readonly [server: string, what: string, commands: string, output: string])[] = [
+const CASES: readonly (readonly [
+  server: string,
+  what: string,
+  commands: string,
+  output: string,
+])[] = [
   ['gunicorn', 'small upload of unknown length', 'curl -sT - $URL/form < $F/small', 'PUT 3'],
   ['gunicorn', 'large upload of unknown length', 'curl -sT - $URL/stream < $F/big', 'PUT 3000000'],
   [
@@ -31,13 +36,33 @@ const CASES: readonly (readonly [server: string, what: string, commands: string,
     'curl -sT $F/big -H "Expect: 100-continue" $URL/form',
     'PUT 3000000',
   ],
-  ['gunicorn', 'HTTP/2 upload of unknown length', 'curl -sT - --http2-prior-knowledge $URL/form < $F/small', 'PUT 3'],
-  ['gunicorn', 'POST that offers an upgrade to HTTP/2', 'curl -s --http2 -d @$F/small $URL/form', 'POST 3'],
+  [
+    'gunicorn',
+    'HTTP/2 upload of unknown length',
+    'curl -sT - --http2-prior-knowledge $URL/form < $F/small',
+    'PUT 3',
+  ],
+  [
+    'gunicorn',
+    'POST that offers an upgrade to HTTP/2',
+    'curl -s --http2 -d @$F/small $URL/form',
+    'POST 3',
+  ],
   ['gunicorn', 'HTTP/1.0 client', 'curl -s0 -d @$F/small $URL/form', 'POST 3'],
   ['gunicorn', 'file name in UTF-8', 'curl -sOJ $URL/form; ls', 'café'],
   ['uvicorn', 'upload of unknown length', 'curl -sT - $URL < $F/big', 'PUT 3000000 0'],
-  ['uvicorn', 'large cookie', 'curl -sH "Cookie: a=$(head -c 12000 /dev/zero | tr "\\0" x)" $URL', 'GET 0 12002'],
-  ['nginx', 'size of a file', 'curl -sI $URL/big | grep -o "Content-Length: [0-9]*"', 'Content-Length: 3000000'],
+  [
+    'uvicorn',
+    'large cookie',
+    'curl -sH "Cookie: a=$(head -c 12000 /dev/zero | tr "\\0" x)" $URL',
+    'GET 0 12002',
+  ],
+  [
+    'nginx',
+    'size of a file',
+    'curl -sI $URL/big | grep -o "Content-Length: [0-9]*"',
+    'Content-Length: 3000000',
+  ],
   [
     'nginx',
     'resumed download',
@@ -79,8 +104,17 @@ function serveGit(folder: string): Handler {
     const [path, query] = url.split('?');
     const env = {
       ...process.env,
-      ...{ GIT_PROJECT_ROOT: folder, GIT_HTTP_EXPORT_ALL: '1', PATH_INFO: path, QUERY_STRING: query },
-      ...{ REQUEST_METHOD: method, CONTENT_TYPE: headers['content-type'], CONTENT_LENGTH: headers['content-length'] },
+      ...{
+        GIT_PROJECT_ROOT: folder,
+        GIT_HTTP_EXPORT_ALL: '1',
+        PATH_INFO: path,
+        QUERY_STRING: query,
+      },
+      ...{
+        REQUEST_METHOD: method,
+        CONTENT_TYPE: headers['content-type'],
+        CONTENT_LENGTH: headers['content-length'],
+      },
       HTTP_CONTENT_ENCODING: headers['content-encoding'],
     };
     const program = spawn('git', ['http-backend'], { env, stdio: ['pipe', 'pipe', 'inherit'] });
@@ -104,7 +138,10 @@ describe('through Sluice', { timeout: 120_000 }, () => {
   let app: RunningApp;
 
   /** Starts a server on a free port. @returns its URL */
-  async function start(name: 'gunicorn' | 'uvicorn' | 'nginx', args: (port: number) => string[]): Promise<string> {
+  async function start(
+    name: 'gunicorn' | 'uvicorn' | 'nginx',
+    args: (port: number) => string[],
+  ): Promise<string> {
     const port = await freePort();
     const url = `http://127.0.0.1:${port}`;
     const server = await startReadyServer({
@@ -112,7 +149,10 @@ describe('through Sluice', { timeout: 120_000 }, () => {
       program: requireServer(name),
       args: args(port),
       dir: mkdtempSync(join(folder, name)),
-      env: { PYTHONPATH: fileURLToPath(new URL('../support', import.meta.url)), PYTHONDONTWRITEBYTECODE: '1' },
+      env: {
+        PYTHONPATH: fileURLToPath(new URL('../support', import.meta.url)),
+        PYTHONDONTWRITEBYTECODE: '1',
+      },
       ready: () => respondsOk(`${url}/small`),
       withinMs: 30_000,
     });
@@ -140,9 +180,15 @@ describe('through Sluice', { timeout: 120_000 }, () => {
     servers.use(etcd);
     const urls = { gunicorn, uvicorn, nginx, git: git.url };
     const upstreams = Object.entries(urls).map(([name, url]) => [name, { servers: [url] }]);
-    const routes = Object.keys(urls).map((name) => ({ match: { host: `${name}.localhost` }, upstream: name }));
+    const routes = Object.keys(urls).map((name) => ({
+      match: { host: `${name}.localhost` },
+      upstream: name,
+    }));
     app = await startApp({
-      upstreams: { ...Object.fromEntries(upstreams), etcd: { servers: [etcd.endpoint], http2: true } },
+      upstreams: {
+        ...Object.fromEntries(upstreams),
+        etcd: { servers: [etcd.endpoint], http2: true },
+      },
       routes: [...routes, { upstream: 'etcd' }],
     });
     servers.use(app);
@@ -154,7 +200,11 @@ describe('through Sluice', { timeout: 120_000 }, () => {
 
   for (const [server, what, commands, output] of CASES) {
     it(`${server}: ${what}`, async () => {
-      const urls = { URL: `http://${server}.localhost:${app.port}`, ANY: app.url, ETCDCTL_ENDPOINTS: app.url };
+      const urls = {
+        URL: `http://${server}.localhost:${app.port}`,
+        ANY: app.url,
+        ETCDCTL_ENDPOINTS: app.url,
+      };
       const { stdout } = await promisify(execFile)('sh', ['-c', commands], {
         cwd: mkdtempSync(join(folder, 'run-')),
         env: { ...process.env, ...urls, F: folder, ETCDCTL_API: '3' },

@@ -30,7 +30,11 @@ const WITH_PARAMETERS = [
 
 /** A route for each limit, with its name as the path, and the route `/` without limits. */
 function withRoutes(limits: Record<string, object>) {
-  const routes = Object.keys(limits).map((name) => ({ match: { path: `/${name}` }, respond: {}, limits: [name] }));
+  const routes = Object.keys(limits).map((name) => ({
+    match: { path: `/${name}` },
+    respond: {},
+    limits: [name],
+  }));
   return { limits, routes: [...routes, { respond: {} }] };
 }
 
@@ -74,7 +78,10 @@ describe('white space inside a credential', () => {
     }
 
     const explain = async (path: string): Promise<number> => {
-      const body = JSON.stringify({ url: `http://a.example${path}`, headers: { authorization: 'Bearer k x' } });
+      const body = JSON.stringify({
+        url: `http://a.example${path}`,
+        headers: { authorization: 'Bearer k x' },
+      });
       const sent = { method: 'POST', path: '/v1/explain', headers: JSON_TYPE, body };
       return (await request({ port: app.adminPort, ...sent })).status;
     };
@@ -147,7 +154,11 @@ describe('an API key', () => {
     };
     for (const path of ['/alone', '/shared']) {
       for (const [authorization, status] of Object.entries(expected)) {
-        assert.equal(await statusOf(app, path, { authorization }), status, `${path} ${authorization}`);
+        assert.equal(
+          await statusOf(app, path, { authorization }),
+          status,
+          `${path} ${authorization}`,
+        );
       }
     }
   });
@@ -165,7 +176,8 @@ describe('an API key', () => {
       { cookie: `access_token=${key}` },
     ];
     for (const send of [statusOf, forwardAuthStatusOf]) {
-      for (const fields of spellings) assert.equal(await send(app, '/', fields), 403, JSON.stringify(fields));
+      for (const fields of spellings)
+        assert.equal(await send(app, '/', fields), 403, JSON.stringify(fields));
       for (const query of ['api_key', 'apikey', 'apiKey', 'accessToken', 'key', 'key=a&key']) {
         assert.equal(await send(app, `/?${query}=${key}`, {}), 403, query);
       }
@@ -183,7 +195,9 @@ describe('an API key', () => {
 
   for (const authorization of ['sk-1', 'Bearer sk-1', 'ApiKey sk-1', `Basic ${btoa('sk-1:')}`]) {
     it(`is blocked everywhere by the hash that the dashboard shows for ${authorization}`, async () => {
-      await using app = await startApp(withRoutes({ key: { key: 'header:authorization', rate: '9/1h' } }));
+      await using app = await startApp(
+        withRoutes({ key: { key: 'header:authorization', rate: '9/1h' } }),
+      );
       await statusOf(app, '/key', { authorization });
       const top = await request({ port: app.adminPort, path: '/v1/top?limit=key' });
       const [{ key }] = JSON.parse(top.text()).requested;
@@ -202,7 +216,11 @@ describe('an invalid token', () => {
     const jwt = await issuer.sign();
     assert.equal(await statusOf(app, '/', { authorization: `Token ${jwt}` }), 403);
     for (const suffix of ['!', ',x', '.x']) {
-      assert.equal(await statusOf(app, '/', { authorization: `Bearer ${jwt}${suffix}` }), 401, suffix);
+      assert.equal(
+        await statusOf(app, '/', { authorization: `Bearer ${jwt}${suffix}` }),
+        401,
+        suffix,
+      );
     }
   });
 
@@ -254,7 +272,8 @@ describe('an invalid token', () => {
     const top = await request({ port: app.adminPort, path: '/v1/top?limit=address' });
     assert.deepEqual(JSON.parse(top.text()).used, []);
 
-    for (let i = 0; i < 5; i++) assert.equal(await statusOf(app, '/', from('192.0.2.9', expired)), 401);
+    for (let i = 0; i < 5; i++)
+      assert.equal(await statusOf(app, '/', from('192.0.2.9', expired)), 401);
     assert.equal(await statusOf(app, '/', from('192.0.2.2', expired)), 401);
     assert.equal(await statusOf(app, '/', from('192.0.2.2', await issuer.sign())), 200);
   });

@@ -10,16 +10,27 @@ import type { Upstream } from '../support/http.ts';
 import { startUpstream } from '../support/http.ts';
 
 /** Calls the API with a header that needs a preflight; each call has a URL of its own, so that no preflight is cached. */
-function callApi(page: Page, api: string, credentials: 'include' | 'omit', times: number): Promise<unknown[]> {
+function callApi(
+  page: Page,
+  api: string,
+  credentials: 'include' | 'omit',
+  times: number,
+): Promise<unknown[]> {
   return page.evaluate(
     async ({ api, credentials, times }) => {
       const results: unknown[] = [];
       for (let i = 0; i < times; i++) {
         try {
           const response = await fetch(`${api}/${i}`, { method: 'PUT', credentials });
-          const { detail = '' } = response.status === 429 ? ((await response.json()) as { detail?: string }) : {};
+          const { detail = '' } =
+            response.status === 429 ? ((await response.json()) as { detail?: string }) : {};
           const retry = response.headers.get('Retry-After') !== null;
-          results.push([response.status, response.headers.get('RateLimit')?.slice(0, 11), retry, detail.slice(0, 19)]);
+          results.push([
+            response.status,
+            response.headers.get('RateLimit')?.slice(0, 11),
+            retry,
+            detail.slice(0, 19),
+          ]);
         } catch (error) {
           results.push(String(error));
         }
@@ -48,7 +59,12 @@ describe('a browser', { timeout: 60_000 }, () => {
       response.setHeader('Access-Control-Allow-Methods', 'PUT');
       response.end();
     });
-    const route = (name: string) => ({ name, match: { path: `/${name}/*` }, upstream: 'api', limits: ['calls'] });
+    const route = (name: string) => ({
+      name,
+      match: { path: `/${name}/*` },
+      upstream: 'api',
+      limits: ['calls'],
+    });
     gateway = await startApp({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
@@ -75,7 +91,12 @@ describe('a browser', { timeout: 60_000 }, () => {
   it('lets a page of the same site read a 429 to a request with credentials; preflights use no quota', async () => {
     methods.length = 0;
     await using opened = await openPage(browser, app.url);
-    const results = await callApi(opened.page, `http://127.0.0.1:${gateway.port}/same-site`, 'include', 4);
+    const results = await callApi(
+      opened.page,
+      `http://127.0.0.1:${gateway.port}/same-site`,
+      'include',
+      4,
+    );
     assert.deepEqual(results, EXPECTED);
     assert.deepEqual(methods, ['OPTIONS', 'PUT', 'OPTIONS', 'PUT', 'OPTIONS', 'OPTIONS']);
   });
@@ -94,7 +115,10 @@ describe('a browser', { timeout: 60_000 }, () => {
     await page.goto(url);
     const response = await page.goto(url);
     assert.equal(response?.status(), 429);
-    assert.match(await textOf(page, 'main'), /^Rate limit exceeded Retry in \d+ (?:seconds?|minutes)\.$/);
+    assert.match(
+      await textOf(page, 'main'),
+      /^Rate limit exceeded Retry in \d+ (?:seconds?|minutes)\.$/,
+    );
     for (const colorScheme of ['light', 'dark'] as const) {
       await page.emulateMedia({ colorScheme });
       assert.deepEqual(await accessibilityErrors(page), []);

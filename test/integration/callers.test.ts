@@ -9,7 +9,8 @@ describe('a client', () => {
   let app: RunningApp;
   before(async () => {
     upstream = await startUpstream(
-      (incoming, response) => void response.end(`${incoming.headers['x_api_key']} ${incoming.headers.cookie}`),
+      (incoming, response) =>
+        void response.end(`${incoming.headers['x_api_key']} ${incoming.headers.cookie}`),
     );
     app = await startApp({
       trustedProxies: ['127.0.0.1'],
@@ -43,7 +44,11 @@ describe('a client', () => {
   });
 
   it('keeps its override', async () => {
-    const partner = [{ Authorization: 'Bearer partner' }, { 'X-Api-Key': 'partner' }, { 'X-Api-Key': 'partner' }];
+    const partner = [
+      { Authorization: 'Bearer partner' },
+      { 'X-Api-Key': 'partner' },
+      { 'X-Api-Key': 'partner' },
+    ];
     const statuses: number[] = [];
     for (const headers of partner) statuses.push(await get(headers));
     assert.deepEqual(statuses, [200, 200, 429]);
@@ -60,8 +65,18 @@ describe('a client', () => {
     const from = { 'X-Forwarded-For': '203.0.113.7' };
     assert.equal(await get({ ...from, 'X-Api-Key': 'new' }), 403);
     const check = async (headers: Record<string, string>): Promise<number> => {
-      const described = { 'X-Forwarded-Method': 'GET', 'X-Forwarded-Host': 'a.example', 'X-Forwarded-Uri': '/other' };
-      return (await request({ port: app.adminPort, path: '/v1/check', headers: { ...described, ...headers } })).status;
+      const described = {
+        'X-Forwarded-Method': 'GET',
+        'X-Forwarded-Host': 'a.example',
+        'X-Forwarded-Uri': '/other',
+      };
+      return (
+        await request({
+          port: app.adminPort,
+          path: '/v1/check',
+          headers: { ...described, ...headers },
+        })
+      ).status;
     };
     assert.equal(await check(from), 403);
     assert.equal(await check({ 'X-Forwarded-For': '203.0.113.8' }), 200);

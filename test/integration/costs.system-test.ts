@@ -33,7 +33,11 @@ describe('costs that are known after the response', () => {
     await redis.stop();
   });
 
-  function config(upstream: string, prefix: string, limits: Readonly<Record<string, object>>): object {
+  function config(
+    upstream: string,
+    prefix: string,
+    limits: Readonly<Record<string, object>>,
+  ): object {
     return {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
@@ -56,7 +60,12 @@ describe('costs that are known after the response', () => {
     return response.statusCode;
   };
   const chat = (to: Instance, maxTokens?: number): Promise<number> =>
-    post(to, '/v1/chat/completions', { model: 'test', messages: [], stream: true, max_tokens: maxTokens });
+    post(to, '/v1/chat/completions', {
+      model: 'test',
+      messages: [],
+      stream: true,
+      max_tokens: maxTokens,
+    });
 
   /** Units that are left of a limit with the key `global`. */
   const left = async ({ adminUrl }: Instance, limit: string): Promise<number> => {
@@ -74,13 +83,22 @@ describe('costs that are known after the response', () => {
   ): Promise<void> {
     const client = async (_: unknown, i: number): Promise<void> => {
       const instance = instances[i % instances.length] as Instance;
-      while ((await chat(instance, maxTokens)) === 200 || server.tokens < least || server.streams > 0) await sleep(100);
+      while (
+        (await chat(instance, maxTokens)) === 200 ||
+        server.tokens < least ||
+        server.streams > 0
+      )
+        await sleep(100);
     };
     await Promise.all(Array.from({ length: CLIENTS }, client));
   }
 
   /** Starts instances that end with the test, after the connections to them. */
-  async function start(count: number, settings: object, stack: AsyncDisposableStack): Promise<RunningApp[]> {
+  async function start(
+    count: number,
+    settings: object,
+    stack: AsyncDisposableStack,
+  ): Promise<RunningApp[]> {
     const instances = await Promise.all(Array.from({ length: count }, () => startApp(settings)));
     for (const instance of instances) stack.use(instance);
     stack.defer(() => agent.destroy());
@@ -117,7 +135,10 @@ describe('costs that are known after the response', () => {
     await using stack = new AsyncDisposableStack();
     const killed = Promise.withResolvers<void>();
     const server = stack.use(
-      await startTokenServer({ length: () => 100, pause: (sent) => (sent < 50 ? sleep(1) : killed.promise) }),
+      await startTokenServer({
+        length: () => 100,
+        pause: (sent) => (sent < 50 ? sleep(1) : killed.promise),
+      }),
     );
     const limit = { key: 'global', cost: 'llm-tokens', reserve: 'max' };
     const settings = config(server.url, 'killed', {
@@ -136,7 +157,10 @@ describe('costs that are known after the response', () => {
     // The server may have generated the rest of the streams, too.
     const tokens = server.tokens + CLIENTS * 50;
     assert.ok(tokens <= 10_000, `${tokens} tokens`);
-    await eventually('the full quota is back', async () => (await left(others[0] as Instance, 'short')) === 10_000);
+    await eventually(
+      'the full quota is back',
+      async () => (await left(others[0] as Instance, 'short')) === 10_000,
+    );
   });
 
   it('of 1,000 parallel guesses with a limit of 5 failures, 5 reach the application', async () => {

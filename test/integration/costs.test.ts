@@ -38,12 +38,16 @@ describe('costs', { concurrency: true }, () => {
   /** The request without a response has arrived. */
   const arrived = Promise.withResolvers<void>();
   /** The client of the request to this path has disconnected. */
-  const aborted = new Map(['/unanswered/', '/incomplete/'].map((path) => [path, Promise.withResolvers<void>()]));
+  const aborted = new Map(
+    ['/unanswered/', '/incomplete/'].map((path) => [path, Promise.withResolvers<void>()]),
+  );
 
   const stack = new AsyncDisposableStack();
   before(async () => {
     const upstream = await startUpstream(async (message, response) => {
-      response.on('close', () => aborted.get(/^\/\w+\//.exec(message.url ?? '')?.[0] ?? '')?.resolve());
+      response.on('close', () =>
+        aborted.get(/^\/\w+\//.exec(message.url ?? '')?.[0] ?? '')?.resolve(),
+      );
       if (message.url?.includes('/silent/')) return arrived.resolve();
       const answer = JSON.parse(message.headers['x-answer']?.toString() ?? '{}') as Answer;
       for await (const _ of message);
@@ -58,7 +62,11 @@ describe('costs', { concurrency: true }, () => {
       upstreams: { app: { servers: [upstream.url] }, gone: { servers: ['http://127.0.0.1:1'] } },
       routes: [
         { match: { path: '/tokens/gone/*' }, upstream: 'gone', limits: ['tokens'] },
-        { match: { path: '/priced/export' }, upstream: 'app', limits: [{ limit: 'priced', cost: 10 }] },
+        {
+          match: { path: '/priced/export' },
+          upstream: 'app',
+          limits: [{ limit: 'priced', cost: 10 }],
+        },
         ...limits.map(([name]) => ({
           match: { path: `/${name}/*` },
           upstream: 'app',
@@ -75,8 +83,17 @@ describe('costs', { concurrency: true }, () => {
   });
   after(() => stack.disposeAsync());
 
-  const post = (path: string, answer: Answer, options: Partial<RequestOptions> = {}, to = app): Promise<Reply> => {
-    const headers = { 'Content-Type': 'application/json', 'X-Answer': JSON.stringify(answer), ...options.headers };
+  const post = (
+    path: string,
+    answer: Answer,
+    options: Partial<RequestOptions> = {},
+    to = app,
+  ): Promise<Reply> => {
+    const headers = {
+      'Content-Type': 'application/json',
+      'X-Answer': JSON.stringify(answer),
+      ...options.headers,
+    };
     return request({ port: to.port, method: 'POST', path, body: '{}', ...options, headers });
   };
   const charged = async (limit: string, to = app): Promise<number> => {
@@ -108,7 +125,10 @@ describe('costs', { concurrency: true }, () => {
 
   it('can exceed the limit, which denies later requests', async () => {
     assert.equal((await post('/late/', { headers: { 'X-Credits': '20000' } })).status, 200);
-    await eventually('the next request is denied', async () => (await post('/late/', {})).status === 429);
+    await eventually(
+      'the next request is denied',
+      async () => (await post('/late/', {})).status === 429,
+    );
   });
 
   it('depend on the route', async () => {
@@ -184,9 +204,18 @@ describe('costs', { concurrency: true }, () => {
 
   it('can be counted by a field of the body, in any spelling', async () => {
     const login = async (body: string, type = 'application/json', headers = {}): Promise<number> =>
-      (await post('/accounts/', { status: 401 }, { body, headers: { 'Content-Type': type, ...headers } })).status;
+      (
+        await post(
+          '/accounts/',
+          { status: 401 },
+          { body, headers: { 'Content-Type': type, ...headers } },
+        )
+      ).status;
     assert.equal(await login('{"username":"ada"}'), 401);
-    assert.equal(await login('username=ADA%20&password=x', 'application/x-www-form-urlencoded'), 401);
+    assert.equal(
+      await login('username=ADA%20&password=x', 'application/x-www-form-urlencoded'),
+      401,
+    );
     assert.equal(await login(String.raw`{"a":{"username":"b"},"UserName":"\u0061da"}`), 429);
     assert.equal(await login('{"username":"bob"}'), 401);
     assert.equal(await login('{"username":"bob","USERNAME":"ada"}'), 400);

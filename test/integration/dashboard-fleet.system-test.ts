@@ -14,7 +14,8 @@ const httpCredentials = { username: 'me', password: TOKEN };
 
 /** Sends five requests, of which a limit of 2 denies three. */
 async function exceedLimit({ port }: Gateway): Promise<void> {
-  for (let i = 0; i < 5; i++) await request({ port, path: '/shared', headers: { 'x-api-key': 'greedy' } });
+  for (let i = 0; i < 5; i++)
+    await request({ port, path: '/shared', headers: { 'x-api-key': 'greedy' } });
 }
 
 async function shows(page: Page, selector: string, text: RegExp): Promise<void> {

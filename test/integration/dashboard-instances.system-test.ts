@@ -44,7 +44,10 @@ describe('the table of instances', { timeout: 120_000 }, () => {
     await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/`);
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
-    assert.match(await textOf(page, '#status'), /2 of 7 instances are unreachable Limits apply onFailure/);
+    assert.match(
+      await textOf(page, '#status'),
+      /2 of 7 instances are unreachable Limits apply onFailure/,
+    );
     assert.equal(await page.locator('#peers tbody tr').count(), 8);
     assert.equal(await page.locator('#peers b').count(), 0);
     const table = await textOf(page, '#peers');
@@ -83,7 +86,8 @@ describe('the table of instances', { timeout: 120_000 }, () => {
     await using watched = await openPage(browser, first.gateway.adminUrl, { httpCredentials });
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
-    const inState = (state: string): Promise<number> => page.locator('#peers td', { hasText: state }).count();
+    const inState = (state: string): Promise<number> =>
+      page.locator('#peers td', { hasText: state }).count();
     assert.match(await textOf(page, '#status'), /No problems .*, 4 instances/);
     assert.equal(await inState('alive'), 3);
     await eventually('there is a leader', async () => (await inState('partitions')) > 0, PATIENCE);

@@ -31,7 +31,11 @@ describe('the dashboard', { timeout: 240_000 }, () => {
   let traffic: Promise<void> = Promise.resolve();
 
   before(async () => {
-    [redis, upstream, browser] = [await startRedis(), await startUpstream(respond), await startBrowser()];
+    [redis, upstream, browser] = [
+      await startRedis(),
+      await startUpstream(respond),
+      await startBrowser(),
+    ];
     const config = {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
@@ -76,7 +80,9 @@ describe('the dashboard', { timeout: 240_000 }, () => {
   });
 
   const live = async (page: Page): Promise<void> => {
-    await eventually('requests are shown', async () => /[1-9]/.test(await textOf(page, '.figures')));
+    await eventually('requests are shown', async () =>
+      /[1-9]/.test(await textOf(page, '.figures')),
+    );
   };
 
   it('shows requests, who is throttled, and each limit', async () => {
@@ -84,18 +90,37 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     const { page, errors } = watched;
     await live(page);
     assert.equal(await textOf(page, '#link'), 'live');
-    assert.equal(await textOf(page, '#status'), 'Status ✓ No problems Healthy: 1 upstream, Redis, 2 instances');
-    await eventually('a throttled share', async () => /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')));
-    assert.match(await page.locator('#requests desc').innerHTML(), /^Now .* successful, .* throttled, 0 failed/);
-    assert.match(await textOf(page, '#throttled li'), /^Alice & Co. [\d,]+ requests per-client since \d/);
+    assert.equal(
+      await textOf(page, '#status'),
+      'Status ✓ No problems Healthy: 1 upstream, Redis, 2 instances',
+    );
+    await eventually('a throttled share', async () =>
+      /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),
+    );
+    assert.match(
+      await page.locator('#requests desc').innerHTML(),
+      /^Now .* successful, .* throttled, 0 failed/,
+    );
+    assert.match(
+      await textOf(page, '#throttled li'),
+      /^Alice & Co. [\d,]+ requests per-client since \d/,
+    );
     const card = page.locator('.limit', { hasText: '5/1m by header:x-api-key|ip' });
     assert.equal(await card.locator('h3').innerText(), 'per-client');
     assert.match(await card.innerText(), /5\/1m by header:x-api-key\|ip · sliding-window · redis/);
-    assert.match(await textOf(page, '.limit:has-text("monthly")'), / · sliding-window · calendar · redis/);
-    const [name, requests, throttled] = (await card.locator('tbody tr').first().innerText()).split(/\t/);
+    assert.match(
+      await textOf(page, '.limit:has-text("monthly")'),
+      / · sliding-window · calendar · redis/,
+    );
+    const [name, requests, throttled] = (await card.locator('tbody tr').first().innerText()).split(
+      /\t/,
+    );
     assert.equal(name?.trim(), 'Alice & Co.');
     assert.ok(Number(requests?.replace(',', '')) > Number(throttled?.replace(',', '')));
-    assert.match(await textOf(page, '#store'), /Circuit breaker closed Latency .* Shared by 2 instances/);
+    assert.match(
+      await textOf(page, '#store'),
+      /Circuit breaker closed Latency .* Shared by 2 instances/,
+    );
     assert.ok(!(await page.locator('#peers-panel').isVisible()), 'hides what does not apply');
     assert.deepEqual(errors, []);
   });
@@ -115,7 +140,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
   });
 
   it('shows the busiest keys of all instances, or on request of this one', async () => {
-    for (let i = 0; i < 90; i++) await request({ port: other.port, headers: { 'x-api-key': 'elsewhere' } });
+    for (let i = 0; i < 90; i++)
+      await request({ port: other.port, headers: { 'x-api-key': 'elsewhere' } });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
@@ -126,13 +152,19 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       new RegExp(`${elsewhere}\\s+90\\s+85`).test(await card.innerText()),
     );
     await page.uncheck('#fleet');
-    await eventually('only this instance', async () => !(await card.innerText()).includes(elsewhere));
+    await eventually(
+      'only this instance',
+      async () => !(await card.innerText()).includes(elsewhere),
+    );
     assert.deepEqual(errors, []);
   });
 
   it('warns of a load balancer that is missing in trustedProxies', async () => {
     for (let i = 0; i < 5; i++) {
-      await request({ port: other.port, headers: { 'x-api-key': 'lb', 'x-forwarded-for': `192.0.2.${i}` } });
+      await request({
+        port: other.port,
+        headers: { 'x-api-key': 'lb', 'x-forwarded-for': `192.0.2.${i}` },
+      });
     }
     await using watched = await openPage(browser, other.adminUrl);
     await eventually('the warning', async () =>
@@ -149,12 +181,27 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     const reached: string[] = [];
     while (reached.length < 50 && !reached.includes('x-headers')) {
       await page.keyboard.press('Tab');
-      reached.push(await page.evaluate("document.activeElement.id || document.activeElement.className || 'BUTTON'"));
+      reached.push(
+        await page.evaluate(
+          "document.activeElement.id || document.activeElement.className || 'BUTTON'",
+        ),
+      );
     }
     const fields = reached.filter((id) => id !== 'key' && id !== 'BUTTON');
-    assert.deepEqual(fields, ['skip', 'fleet', 'client-add', 'x-method', 'x-url', 'x-address', 'x-headers']);
+    assert.deepEqual(fields, [
+      'skip',
+      'fleet',
+      'client-add',
+      'x-method',
+      'x-url',
+      'x-address',
+      'x-headers',
+    ]);
     await page.focus('#x-url');
-    assert.notEqual(await page.evaluate("getComputedStyle(document.querySelector('#x-url')).outlineStyle"), 'none');
+    assert.notEqual(
+      await page.evaluate("getComputedStyle(document.querySelector('#x-url')).outlineStyle"),
+      'none',
+    );
     await page.fill('#x-url', 'nowhere');
     await page.keyboard.press('Enter');
     await eventually('the error is shown', async () =>
@@ -168,7 +215,11 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await page.focus('#x-url');
     await page.keyboard.press('Enter');
     await page.waitForSelector('#explained:not([hidden])');
-    assert.equal(await page.evaluate('document.activeElement.id'), 'explained', 'a screen reader goes on there');
+    assert.equal(
+      await page.evaluate('document.activeElement.id'),
+      'explained',
+      'a screen reader goes on there',
+    );
     const text = await textOf(page, '#explained');
     assert.match(text, /Request GET shop\.example\/orders .*Route everything .*Upstream app/);
     assert.match(text, /per-client Key alice · sharing: redis · onFailure: local/);
@@ -180,21 +231,29 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     const status = async (): Promise<number> =>
-      (await request({ port: other.port, path: '/login', headers: { 'x-api-key': 'alice' } })).status;
-    for (let i = 0; i < 6; i++) await request({ port: gateway.port, headers: { 'x-api-key': 'bob' } });
+      (await request({ port: other.port, path: '/login', headers: { 'x-api-key': 'alice' } }))
+        .status;
+    for (let i = 0; i < 6; i++)
+      await request({ port: gateway.port, headers: { 'x-api-key': 'bob' } });
     const bob = hashText('bob');
     await page.locator('#throttled button', { hasText: bob.slice(7, 15) }).click();
-    await eventually('its quota', async () => /0 of 5 left/.test(await textOf(page, '#client-quota')));
+    await eventually('its quota', async () =>
+      /0 of 5 left/.test(await textOf(page, '#client-quota')),
+    );
     assert.equal(await textOf(page, '#client-id'), `per-client: ${bob}`);
     assert.deepEqual(await accessibilityErrors(page), []);
     await page.click('#client-reset');
-    await eventually('its full quota', async () => /5 of 5 left/.test(await textOf(page, '#client-quota')));
+    await eventually('its full quota', async () =>
+      /5 of 5 left/.test(await textOf(page, '#client-quota')),
+    );
     await page.keyboard.press('Escape');
     await page.locator('#throttled button', { hasText: 'Alice' }).click();
     await page.fill('#c-reason', 'scraping');
     await page.click('#client-form [data-list=blocked]');
     await eventually('it is listed', async () =>
-      new RegExp(`${hashText('alice')} blocked · until 20.* · scraping`).test(await textOf(page, '#clients')),
+      new RegExp(`${hashText('alice')} blocked · until 20.* · scraping`).test(
+        await textOf(page, '#clients'),
+      ),
     );
     await eventually('another instance denies it', async () => (await status()) === 403);
     await page.click('#clients button');
@@ -212,7 +271,9 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       await request({ method: 'POST', port: gateway.adminPort, path: '/v1/reload' });
     };
     await change('5/1m', '6/1m');
-    await eventually('the change', async () => /rate 5\/1m → 6\/1m/.test(await textOf(page, '#reload')));
+    await eventually('the change', async () =>
+      /rate 5\/1m → 6\/1m/.test(await textOf(page, '#reload')),
+    );
     assert.equal(await page.locator('#reload del').innerText(), '5/1m');
     assert.equal(await page.locator('#reload ins').innerText(), '6/1m');
     await change('6/1m', 'often');
@@ -231,16 +292,27 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         await using watched = await openPage(browser, gateway.adminUrl, { viewport, colorScheme });
         const { page, errors } = watched;
         isFailing = true;
-        const problem = page.locator('#problems li[data-level=bad]', { hasText: /^✕app fails \d+% of its requests/ });
+        const problem = page.locator('#problems li[data-level=bad]', {
+          hasText: /^✕app fails \d+% of its requests/,
+        });
         await problem.waitFor();
         const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
         assert.ok(y + height < 200, `it ends at ${y + height}`);
-        assert.match(await problem.innerText(), /Affected routes: login, everything\nIt responds with errors/);
+        assert.match(
+          await problem.innerText(),
+          /Affected routes: login, everything\nIt responds with errors/,
+        );
         await page.fill('#x-url', `http://shop.example/${'long-'.repeat(60)}?q=${'w'.repeat(300)}`);
         await page.click('#explain button');
         await page.waitForSelector('#explained:not([hidden])');
-        assert.equal(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0, 'fits');
-        const heights = await page.locator('.key').evaluateAll((keys) => keys.map((key) => key.clientHeight));
+        assert.equal(
+          await page.evaluate('document.documentElement.scrollWidth - innerWidth'),
+          0,
+          'fits',
+        );
+        const heights = await page
+          .locator('.key')
+          .evaluateAll((keys) => keys.map((key) => key.clientHeight));
         assert.ok(heights.length > 3 && Math.max(...heights) < 30, `no key wraps: ${heights}`);
         assert.deepEqual(await accessibilityErrors(page), []);
         assert.deepEqual(errors, []);
@@ -254,10 +326,14 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await live(page);
     assert.equal(await textOf(page, '#announcer'), '');
     await redis.kill9();
-    const state = 'Redis is unreachable per-client, monthly: each instance counts alone Last known: 2 instances';
+    const state =
+      'Redis is unreachable per-client, monthly: each instance counts alone Last known: 2 instances';
     await eventually('the problem', async () => (await textOf(page, '#status')).includes(state));
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
-    assert.match(await textOf(page, '#store'), /Errors .*[1-9].* Shared by last known: 2 instances/);
+    assert.match(
+      await textOf(page, '#store'),
+      /Errors .*[1-9].* Shared by last known: 2 instances/,
+    );
     await redis.restart();
     await eventually('the recovery', async () =>
       /! Calls to Redis failed .*2 instances/.test(await textOf(page, '#status')),
@@ -275,7 +351,10 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     };
     await using locked = await startApp(config);
     const outside = await request({ port: locked.adminPort });
-    assert.deepEqual([outside.status, outside.header('www-authenticate')?.split(' ')[0]], [401, 'Basic']);
+    assert.deepEqual(
+      [outside.status, outside.header('www-authenticate')?.split(' ')[0]],
+      [401, 'Basic'],
+    );
     await using proxy = await startApp({
       upstreams: { admin: { servers: [locked.adminUrl] } },
       routes: [{ match: { path: '/ops/sluice/*' }, upstream: 'admin', replacePrefix: '/' }],

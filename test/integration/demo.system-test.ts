@@ -114,7 +114,11 @@ describe('npm run demo', () => {
     assert.equal(await demo.ended, 0, `${demo.output()}${demo.errors()}`);
     assert.equal(demo.errors(), '');
     assert.match(demo.output(), /^Grafana +left out: import helm\/sluice\/dashboards/m);
-    assert.equal(demo.output().match(/^ok {5}dashboard .*, 0 without data$/gm)?.length, 4, demo.output());
+    assert.equal(
+      demo.output().match(/^ok {5}dashboard .*, 0 without data$/gm)?.length,
+      4,
+      demo.output(),
+    );
     assert.match(demo.output(), /^ok {5}recording rules and alerts: \d+ loaded, 0 with errors/m);
     assert.deepEqual(readdirSync(demo.folder), []);
   });
@@ -138,7 +142,11 @@ describe('npm run demo', () => {
     const chapters = /^(?:price-bot attacks|Redis is stopped|Redis is started again|Your turn)$/m;
     const [, attack = '', outage = '', recovery = ''] = demo.output().split(chapters);
     assert.equal(Math.max(...sumsOf(attack + recovery, 'search', 'redis')), 100, demo.output());
-    assert.equal(Math.max(...sumsOf(attack + outage, 'cart', 'random-leaders')), 100, demo.output());
+    assert.equal(
+      Math.max(...sumsOf(attack + outage, 'cart', 'random-leaders')),
+      100,
+      demo.output(),
+    );
     assert.equal(Math.max(...sumsOf(attack + outage, 'checkout', 'leader')), 100, demo.output());
     sumsOf(attack, 'products', 'mesh');
     sumsOf(attack, 'reviews', 'gossip');
@@ -211,8 +219,16 @@ describe('npm run demo', () => {
   it('reports an invalid flag, a port in use or a missing program in one line', async () => {
     await using taken = await startUpstream();
     const cases: readonly (readonly [args: readonly string[], code: number, line: RegExp])[] = [
-      [['--rate', '0'], 2, /^demo: --rate takes a whole number from 1 to 5000, not "0" \(try .*\)\n$/],
-      [['--prometheus', String(taken.port)], 1, new RegExp(`^demo: port ${taken.port} is in use; .*\\n$`)],
+      [
+        ['--rate', '0'],
+        2,
+        /^demo: --rate takes a whole number from 1 to 5000, not "0" \(try .*\)\n$/,
+      ],
+      [
+        ['--prometheus', String(taken.port)],
+        1,
+        new RegExp(`^demo: port ${taken.port} is in use; .*\\n$`),
+      ],
     ];
     for (const [args, code, line] of cases) {
       const demo = start(args);
@@ -230,6 +246,9 @@ describe('npm run demo', () => {
     }
     const bare = start(['--check'], NO_SERVERS);
     assert.equal(await bare.ended, 1);
-    assert.match(bare.errors(), /^demo: missing on this machine: redis-server, prometheus; install /m);
+    assert.match(
+      bare.errors(),
+      /^demo: missing on this machine: redis-server, prometheus; install /m,
+    );
   });
 });

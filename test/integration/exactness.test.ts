@@ -27,7 +27,8 @@ describe('three instances on one Redis', () => {
     await upstream.close();
   });
 
-  const redisMs = async (): Promise<number> => Number((await redis.cli('TIME')).split('\n')[0]) * 1_000;
+  const redisMs = async (): Promise<number> =>
+    Number((await redis.cli('TIME')).split('\n')[0]) * 1_000;
 
   /**
    * Sends 240 requests with one key, all within one hour of Redis's clock. Resolves with the number of allowed ones.
@@ -52,7 +53,12 @@ describe('three instances on one Redis', () => {
   ]) {
     it(`${JSON.stringify(limit)}: allow 100 requests, also while scripts are flushed and clocks are wrong`, async () => {
       const clockOffsets = [HOUR, -HOUR, 0];
-      await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, clockOffsets });
+      await using fleet = await startFleet({
+        redisUrl: redis.url,
+        upstream: upstream.url,
+        limit,
+        clockOffsets,
+      });
       assert.equal(await allowedOf240(fleet), 100);
       assert.equal(await allowedOf240(fleet, () => redis.cli('SCRIPT', 'FLUSH')), 100);
     });
@@ -65,7 +71,10 @@ describe('three instances on one Redis', () => {
     const allowed = count(await fleet.offer(80, 'bucket'), 200);
     // Redis's time is known to the second.
     const elapsedMs = (await redisMs()) + 1_000 - startedAt;
-    assert.ok(allowed >= 100 && allowed <= 100 + (elapsedMs * 100) / 60_000, `${allowed} in ${elapsedMs} ms`);
+    assert.ok(
+      allowed >= 100 && allowed <= 100 + (elapsedMs * 100) / 60_000,
+      `${allowed} in ${elapsedMs} ms`,
+    );
   });
 
   it('concurrency: hold exactly max requests in flight, and release their permits', async () => {
@@ -86,7 +95,8 @@ describe('three instances on one Redis', () => {
     assert.equal(count(await fleet.offer(20, 'slow'), 429), 60);
 
     // A request that is still on its way would get one of the released permits.
-    const denialsOf = ({ adminUrl }: RunningApp): Promise<number> => metric(adminUrl, DENIED_REQUESTS);
+    const denialsOf = ({ adminUrl }: RunningApp): Promise<number> =>
+      metric(adminUrl, DENIED_REQUESTS);
     await eventually('all other requests are denied', async () => {
       const denials = await Promise.all(fleet.gateways.map(denialsOf));
       return denials.reduce((sum, count) => sum + count) === 130 + 60;
@@ -95,7 +105,10 @@ describe('three instances on one Redis', () => {
     response.resolve();
     const answers = await offered;
     assert.deepEqual([count(answers, 200), count(answers, 429), most], [50, 130, 50]);
-    await eventually('permits are released', async () => count(await fleet.offer(1, 'slow'), 200) === 3);
+    await eventually(
+      'permits are released',
+      async () => count(await fleet.offer(1, 'slow'), 200) === 3,
+    );
   });
 
   it('keep their counts over a restart of Redis, and deny requests until it is back', async () => {

@@ -86,7 +86,12 @@ export async function ask(agent: Agent, url: string, key: string, path = '/'): P
   const started = performance.now();
   const response = await request(url + path, { dispatcher: agent, headers: { 'x-api-key': key } });
   const body = await response.body.text();
-  return { status: response.statusCode, headers: response.headers, body, ms: performance.now() - started };
+  return {
+    status: response.statusCode,
+    headers: response.headers,
+    body,
+    ms: performance.now() - started,
+  };
 }
 
 export function count(answers: readonly Answer[], status: number): number {

@@ -30,7 +30,10 @@ function part(disposition: string, value: string, more = ''): string {
 }
 
 /** Bodies that at least one application reads as `username`, and that a naive rate limiter would count for another. */
-function bodiesFor(user: string, other: string): readonly (readonly [type: string, body: string, query?: string])[] {
+function bodiesFor(
+  user: string,
+  other: string,
+): readonly (readonly [type: string, body: string, query?: string])[] {
   const [own, invented] = [part('name="username"', user), part('name="username"', other)];
   const own64 = Buffer.from(user).toString('base64');
   return [
@@ -76,7 +79,11 @@ const configOf = (port: number): object => ({
   routes: [
     { match: { path: '/login', method: 'POST' }, upstream: 'app', limits: ['login'] },
     { match: { path: '/user' }, upstream: 'app', limits: ['user'] },
-    ...KINDS.map((kind, i) => ({ match: { host: hostOf(kind) }, upstream: 'app', limits: [`key-${i}`] })),
+    ...KINDS.map((kind, i) => ({
+      match: { host: hostOf(kind) },
+      upstream: 'app',
+      limits: [`key-${i}`],
+    })),
     { upstream: 'app' },
   ],
   limits: {
@@ -93,13 +100,16 @@ async function postLogin(port: number, path: string): Promise<{ status: number; 
 
 async function checkPaths(name: FrameworkName, appPort: number, port: number): Promise<void> {
   const handled = { status: 200, text: 'login' };
-  for (const path of BYPASSES[name]) assert.deepEqual(await postLogin(appPort, path), handled, path);
+  for (const path of BYPASSES[name])
+    assert.deepEqual(await postLogin(appPort, path), handled, path);
   for (let i = 0; i < LIMIT; i++) assert.deepEqual(await postLogin(port, '/login'), handled);
   for (const path of [...LOGIN_SPELLINGS.limited, ...LOGIN_SPELLINGS.covered]) {
     assert.equal((await postLogin(port, path)).status, 429, path);
   }
-  for (const path of LOGIN_SPELLINGS.rejected) assert.equal((await postLogin(port, path)).status, 400, path);
-  for (const path of LOGIN_SPELLINGS.forwarded) assert.notEqual((await postLogin(port, path)).text, 'login', path);
+  for (const path of LOGIN_SPELLINGS.rejected)
+    assert.equal((await postLogin(port, path)).status, 400, path);
+  for (const path of LOGIN_SPELLINGS.forwarded)
+    assert.notEqual((await postLogin(port, path)).text, 'login', path);
 }
 
 async function checkCredential(kind: CredentialKind, { port }: Gateway): Promise<void> {
@@ -107,7 +117,8 @@ async function checkCredential(kind: CredentialKind, { port }: Gateway): Promise
     assert.ok(spelling);
     const { query, headers } = spelling.request(VALUE, other);
     const fields: [string, string][] = [['Host', hostOf(kind)]];
-    for (let i = 0; i < headers.length; i += 2) fields.push([headers[i] ?? '', headers[i + 1] ?? '']);
+    for (let i = 0; i < headers.length; i += 2)
+      fields.push([headers[i] ?? '', headers[i + 1] ?? '']);
     return await request({ port, path: `/credentials${query}`, headers: fields });
   };
   const spellings = CREDENTIAL_SPELLINGS[kind];
@@ -123,13 +134,22 @@ async function checkCredential(kind: CredentialKind, { port }: Gateway): Promise
 async function checkBodies(port: number): Promise<void> {
   const send = async (i: number) => {
     const [type, body, query = ''] = bodiesFor(VALUE, `other${i}`)[i] ?? ['', ''];
-    return await request({ port, method: 'POST', path: `/user${query}`, headers: { 'Content-Type': type }, body });
+    return await request({
+      port,
+      method: 'POST',
+      path: `/user${query}`,
+      headers: { 'Content-Type': type },
+      body,
+    });
   };
   for (let i = 0; i < LIMIT; i++) assert.ok((await send(0)).text().includes(VALUE));
   for (const i of bodiesFor('', '').keys()) {
     const reply = await send(i);
     if ([400, 415, 429].includes(reply.status)) continue;
-    assert.ok(!reply.text().includes(VALUE), `${bodiesFor(VALUE, '')[i]}: ${reply.status} ${reply.text()}`);
+    assert.ok(
+      !reply.text().includes(VALUE),
+      `${bodiesFor(VALUE, '')[i]}: ${reply.status} ${reply.text()}`,
+    );
   }
 }
 

@@ -10,7 +10,10 @@ import { randomRuns } from '../support/random-runs.ts';
 
 /** One limit for each kind of key, algorithm and cost, without its rate. */
 const RATE_LIMITS = {
-  header: { key: 'header:x-api-key|header:authorization|query:api_key', plans: { pro: { rate: '5/1h' } } },
+  header: {
+    key: 'header:x-api-key|header:authorization|query:api_key',
+    plans: { pro: { rate: '5/1h' } },
+  },
   cookie: { key: 'cookie:sid', algorithm: 'fixed-window' },
   query: { key: 'query:q', algorithm: 'token-bucket' },
   parts: { key: ['path', 'method', 'host', 'route'] },
@@ -41,7 +44,9 @@ function configFor(upstream: string, issuer: Issuer): object {
   const limits: Record<string, object> = {};
   const routes = Object.entries(GROUPS).map(([group, { rate, address }]) => {
     const own = {
-      ...Object.fromEntries(Object.entries(RATE_LIMITS).map(([name, limit]) => [name, { ...limit, rate }])),
+      ...Object.fromEntries(
+        Object.entries(RATE_LIMITS).map(([name, limit]) => [name, { ...limit, rate }]),
+      ),
       parallel: { key: 'header:x-api-key', algorithm: 'concurrency', max: 100 },
       address,
     };
@@ -61,8 +66,40 @@ function configFor(upstream: string, issuer: Issuer): object {
 
 /** Texts with a meaning for some parser. All texts of this file are Latin-1: one character per byte. */
 const FRAGMENTS = [
-  ...['"', '\\', '\\u', '\\ud800', '{', '}', '[', ']', ':', ',', '=', '&', ';', '.', ' ', '\t', '+', '-'],
-  ...['%', '%ff', '%00', '%u0061', '%E2%82%AC', '\xff', '\xc2\xa0', '\xef\xbb\xbf', 'null', '1e999', '-1', 'A'],
+  ...[
+    '"',
+    '\\',
+    '\\u',
+    '\\ud800',
+    '{',
+    '}',
+    '[',
+    ']',
+    ':',
+    ',',
+    '=',
+    '&',
+    ';',
+    '.',
+    ' ',
+    '\t',
+    '+',
+    '-',
+  ],
+  ...[
+    '%',
+    '%ff',
+    '%00',
+    '%u0061',
+    '%E2%82%AC',
+    '\xff',
+    '\xc2\xa0',
+    '\xef\xbb\xbf',
+    'null',
+    '1e999',
+    '-1',
+    'A',
+  ],
   ...['user', 'user[', '__proto__', 'constructor', 'toString', 'blocked', 'data:image/png;base64,'],
 ];
 const fragments = fc.constantFrom(...FRAGMENTS);
@@ -77,22 +114,34 @@ function repeated(text: string, bytes: number): string {
 }
 
 const FIELD_NAMES = [
-  ...['user', 'User', 'account', 'name', 'account.name', 'account[name]', 'units', '__proto__', 'toString'],
+  ...[
+    'user',
+    'User',
+    'account',
+    'name',
+    'account.name',
+    'account[name]',
+    'units',
+    '__proto__',
+    'toString',
+  ],
   ...['model', 'messages', 'content', 'input', 'image_url', 'url', 'type', 'text', 'tools'],
   ...['stream', 'stream_options', 'max_tokens', 'max_completion_tokens', 'n'],
 ];
 const fieldNames = fc.constantFrom(...FIELD_NAMES);
 
-const { object: jsonObjects } = fc.letrec<{ value: unknown; object: Record<string, unknown> }>((tie) => ({
-  value: fc.oneof(
-    { maxDepth: 4 },
-    texts,
-    fc.constantFrom(null, true, 0, -1, 1, 0.5, 2 ** 53, 1e308),
-    fc.array(tie('value'), { maxLength: 3 }),
-    tie('object'),
-  ),
-  object: fc.dictionary(fieldNames, tie('value'), { maxKeys: 5 }),
-}));
+const { object: jsonObjects } = fc.letrec<{ value: unknown; object: Record<string, unknown> }>(
+  (tie) => ({
+    value: fc.oneof(
+      { maxDepth: 4 },
+      texts,
+      fc.constantFrom(null, true, 0, -1, 1, 0.5, 2 ** 53, 1e308),
+      fc.array(tie('value'), { maxLength: 3 }),
+      tie('object'),
+    ),
+    object: fc.dictionary(fieldNames, tie('value'), { maxKeys: 5 }),
+  }),
+);
 
 const JSON_TYPE = 'application/json';
 const FORM_TYPE = 'application/x-www-form-urlencoded';
@@ -116,11 +165,19 @@ const pairs = fc.array(fc.tuple(fc.oneof(fieldNames, texts), texts), { maxLength
 const smallBodies: fc.Arbitrary<Body> = fc.oneof(
   jsonObjects.map((value) => ({ type: JSON_TYPE, text: JSON.stringify(value) })),
   pairs.map((all) => ({ type: FORM_TYPE, text: all.map((pair) => pair.join('=')).join('&') })),
-  pairs.map((all) => ({ type: MULTIPART_TYPE, text: `${all.map((pair) => part(...pair)).join('')}--b--\r\n` })),
+  pairs.map((all) => ({
+    type: MULTIPART_TYPE,
+    text: `${all.map((pair) => part(...pair)).join('')}--b--\r\n`,
+  })),
 );
 
 const damagedBodies: fc.Arbitrary<Body> = fc
-  .tuple(smallBodies, fc.nat(), texts, fc.constantFrom('', '; charset=utf-16', '; boundary="', ', text/plain'))
+  .tuple(
+    smallBodies,
+    fc.nat(),
+    texts,
+    fc.constantFrom('', '; charset=utf-16', '; boundary="', ', text/plain'),
+  )
   .map(([{ type, text }, position, inserted, parameter]) => {
     const at = position % (text.length + 1);
     return { type: type + parameter, text: text.slice(0, at) + inserted + text.slice(at + 1) };
@@ -156,11 +213,23 @@ const bodies = fc.oneof(
 
 /** Without `Access-Control-Request-Method`, because CORS preflights have a quota of their own. */
 const HEADER_NAMES = [
-  ...['X-Api-Key', 'X_Api_Key', 'Authorization', 'Cookie', 'X-Cost', 'Content-Type', 'Content-Encoding'],
+  ...[
+    'X-Api-Key',
+    'X_Api_Key',
+    'Authorization',
+    'Cookie',
+    'X-Cost',
+    'Content-Type',
+    'Content-Encoding',
+  ],
   ...['Origin', 'Accept', 'X-Forwarded-For', 'Connection', 'traceparent'],
 ];
 const headerLines = fc
-  .tuple(fc.constantFrom(...HEADER_NAMES), fc.constantFrom('', 'sid=', 'Bearer ', 'Basic ', 'Digest a='), texts)
+  .tuple(
+    fc.constantFrom(...HEADER_NAMES),
+    fc.constantFrom('', 'sid=', 'Bearer ', 'Basic ', 'Digest a='),
+    texts,
+  )
   .map(([name, prefix, value]) => `${name}: ${prefix}${value}`);
 
 /** Values of `Authorization`: tokens of the issuer, changed ones, and invented ones. */
@@ -174,7 +243,8 @@ async function authorizations(issuer: Issuer): Promise<fc.Arbitrary<string>> {
     { exp: 1 },
   ];
   const signed = fc.constantFrom(...(await Promise.all(claims.map((some) => issuer.sign(some)))));
-  const encode = (value: unknown): string => Buffer.from(JSON.stringify(value)).toString('base64url');
+  const encode = (value: unknown): string =>
+    Buffer.from(JSON.stringify(value)).toString('base64url');
   const header = fc.record(
     {
       alg: fc.constantFrom('ES256', 'HS256', 'none', 1),
@@ -185,7 +255,9 @@ async function authorizations(issuer: Issuer): Promise<fc.Arbitrary<string>> {
   );
   const invented = fc.tuple(header, jsonObjects, texts).map((parts) => parts.map(encode).join('.'));
   const changed = fc.tuple(signed, texts).map((parts) => parts.join(''));
-  return fc.oneof({ weight: 3, arbitrary: signed }, changed, invented).map((token) => `Bearer ${token}`);
+  return fc
+    .oneof({ weight: 3, arbitrary: signed }, changed, invented)
+    .map((token) => `Bearer ${token}`);
 }
 
 interface FuzzRequest {
@@ -206,14 +278,24 @@ const PLAIN_REQUEST: FuzzRequest = {
   isChunked: false,
 };
 
-function requestText(group: Group, { method, query, authorization, lines, body, isChunked }: FuzzRequest): string {
+function requestText(
+  group: Group,
+  { method, query, authorization, lines, body, isChunked }: FuzzRequest,
+): string {
   const { type, text, filler } = body;
-  const content = filler === undefined ? text : text.replace('LARGE', () => repeated(filler, LARGE_BYTES));
-  const head = [`${method} /${group}/chat/completions${query} HTTP/1.1`, 'Host: h', `Content-Type: ${type}`, ...lines];
+  const content =
+    filler === undefined ? text : text.replace('LARGE', () => repeated(filler, LARGE_BYTES));
+  const head = [
+    `${method} /${group}/chat/completions${query} HTTP/1.1`,
+    'Host: h',
+    `Content-Type: ${type}`,
+    ...lines,
+  ];
   if (authorization !== null) head.push(`Authorization: ${authorization}`);
 
   const start = head.join('\r\n');
-  if (!isChunked || content === '') return `${start}\r\nContent-Length: ${content.length}\r\n\r\n${content}`;
+  if (!isChunked || content === '')
+    return `${start}\r\nContent-Length: ${content.length}\r\n\r\n${content}`;
   return `${start}\r\nTransfer-Encoding: chunked\r\n\r\n${content.length.toString(16)}\r\n${content}\r\n0\r\n\r\n`;
 }
 
@@ -261,7 +343,9 @@ test('random requests neither pass a limit that is used up nor cause an unexpect
 
     const status = await statusOf('open', request);
     assert.ok(status >= 200 && status < 500, `${status} for /open`);
-    const errors = logLines(app).filter(({ level, msg }) => level === 'error' || /unexpected/.test(String(msg)));
+    const errors = logLines(app).filter(
+      ({ level, msg }) => level === 'error' || /unexpected/.test(String(msg)),
+    );
     assert.deepEqual(errors, []);
   });
   // The log keeps an error, so every later request would seem to fail: shrinking is of no use.

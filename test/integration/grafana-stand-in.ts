@@ -8,7 +8,8 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 
 const provisioning = process.env['GF_PATHS_PROVISIONING'] ?? '';
-const given = (kind: string): unknown => JSON.parse(readFileSync(join(provisioning, kind, 'sluice.yaml'), 'utf8'));
+const given = (kind: string): unknown =>
+  JSON.parse(readFileSync(join(provisioning, kind, 'sluice.yaml'), 'utf8'));
 const { providers } = given('dashboards') as { providers: { options: { path: string } }[] };
 const state = JSON.stringify({
   datasources: (given('datasources') as { datasources: unknown }).datasources,

@@ -22,7 +22,9 @@ it('a client and a server in Python use gRPC through Sluice, with TLS on both si
   const { value: port } = await lines.next();
   await using app = await startApp({
     tls: { certificates: [{ cert: files.cert, key: files.key }] },
-    upstreams: { echo: { servers: [`https://127.0.0.1:${port}`], http2: true, tls: { ca: files.ca } } },
+    upstreams: {
+      echo: { servers: [`https://127.0.0.1:${port}`], http2: true, tls: { ca: files.ca } },
+    },
     routes: [
       { match: { path: '/test.Echo/Limited' }, upstream: 'echo', limits: ['slow'] },
       { match: { path: '/test.Echo/*' }, upstream: 'echo' },

@@ -16,26 +16,39 @@ const run = promisify(execFile);
 /** They run at the same time, because each case that the server fails takes a second. */
 const SECTIONS = [
   ...['generic', 'hpack', 'http2/3', 'http2/4', 'http2/5', 'http2/6', 'http2/7'],
-  ...['8.1/1', '8.1.2/1', '8.1.2.1', '8.1.2.2', '8.1.2.3', '8.1.2.6', '8.2'].map((section) => `http2/${section}`),
+  ...['8.1/1', '8.1.2/1', '8.1.2.1', '8.1.2.2', '8.1.2.3', '8.1.2.6', '8.2'].map(
+    (section) => `http2/${section}`,
+  ),
 ];
 
 /** @returns the program, or why it could not be installed */
-async function installH2spec(dir: string): Promise<{ readonly program: string } | { readonly reason: string }> {
+async function installH2spec(
+  dir: string,
+): Promise<{ readonly program: string } | { readonly reason: string }> {
   try {
-    await run(requireServer('go'), ['install', MODULE], { env: { ...process.env, GOBIN: dir }, timeout: 180_000 });
+    await run(requireServer('go'), ['install', MODULE], {
+      env: { ...process.env, GOBIN: dir },
+      timeout: 180_000,
+    });
     return { program: join(dir, 'h2spec') };
   } catch (error) {
-    return { reason: error instanceof Error ? error.message.trim().replaceAll('\n', ' ') : String(error) };
+    return {
+      reason: error instanceof Error ? error.message.trim().replaceAll('\n', ' ') : String(error),
+    };
   }
 }
 
 /** nginx with a page, over HTTP/1.1 and HTTP/2. */
-async function startNginx(): Promise<AsyncDisposable & { readonly http1: number; readonly http2: number }> {
+async function startNginx(): Promise<
+  AsyncDisposable & { readonly http1: number; readonly http2: number }
+> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
   for (const name of ['temp', 'site']) mkdirSync(join(dir, name));
   writeFileSync(join(dir, 'site/index.html'), 'x'.repeat(1_000));
   const [http1, http2] = [await freePort(), await freePort()];
-  const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((n) => `${n}_temp_path ${dir}/temp/${n};`);
+  const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (n) => `${n}_temp_path ${dir}/temp/${n};`,
+  );
   writeFileSync(
     join(dir, 'nginx.conf'),
     `daemon off; master_process off; pid ${dir}/pid; error_log ${dir}/error.log;
@@ -59,13 +72,22 @@ async function startNginx(): Promise<AsyncDisposable & { readonly http1: number;
 }
 
 /** Runs all cases. @returns how many passed, and the failures */
-async function check(program: string, port: number): Promise<{ readonly passed: number; readonly output: string }> {
+async function check(
+  program: string,
+  port: number,
+): Promise<{ readonly passed: number; readonly output: string }> {
   const outputs = await Promise.all(
     SECTIONS.map(async (section) => {
       // It exits with 1 if a case fails.
-      const { stdout } = await run(program, [section, '-h', '127.0.0.1', '-p', String(port), '-o', '1']).catch(
-        (error: { readonly stdout: string }) => error,
-      );
+      const { stdout } = await run(program, [
+        section,
+        '-h',
+        '127.0.0.1',
+        '-p',
+        String(port),
+        '-o',
+        '1',
+      ]).catch((error: { readonly stdout: string }) => error);
       return stdout;
     }),
   );

@@ -35,7 +35,9 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
     await using gateway = await startApp(config(upstream, '10/1h'));
     await using connection = await Connection.open(gateway.port);
     const paths = Array.from({ length: 15 }, (_, i) => `/${i}`);
-    connection.write(Buffer.concat(paths.map((path) => formatRequest({ port: gateway.port, path }))));
+    connection.write(
+      Buffer.concat(paths.map((path) => formatRequest({ port: gateway.port, path }))),
+    );
     for (const [i, path] of paths.entries()) {
       const reply = await connection.readReply();
       assert.equal(reply.status, i < 10 ? 200 : 429);
@@ -107,7 +109,9 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
   it('count a WebSocket as one request, which holds its permit while it is open and can be denied', async () => {
     await using upstream = await startUpstream();
     const sockets = new WebSocketServer({ server: upstream.server });
-    sockets.on('connection', (socket) => socket.on('message', (data) => socket.send(`echo ${String(data)}`)));
+    sockets.on('connection', (socket) =>
+      socket.on('message', (data) => socket.send(`echo ${String(data)}`)),
+    );
     await using gateway = await startApp(
       config(upstream, '', { limits: { l: { key: 'ip', algorithm: 'concurrency', max: 2 } } }),
     );
@@ -129,7 +133,10 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
     response.socket.destroy();
     assert.equal((await request({ port: gateway.port })).status, 429);
     first.close();
-    await eventually('its permit is released', async () => (await request({ port: gateway.port })).status === 200);
+    await eventually(
+      'its permit is released',
+      async () => (await request({ port: gateway.port })).status === 200,
+    );
     second.terminate();
     await eventually('nothing is in flight', async () => (await inFlight(gateway)) === 0);
   });
@@ -152,7 +159,10 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       });
     const allowed = await check();
     assert.deepEqual([allowed.status, allowed.header('ratelimit')?.slice(0, 7)], [200, '"l";a=1']);
-    assert.equal((await request({ port: gateway.port, headers: { 'X-Api-Key': 'k' } })).status, 200);
+    assert.equal(
+      (await request({ port: gateway.port, headers: { 'X-Api-Key': 'k' } })).status,
+      200,
+    );
     const denied = await check();
     assert.equal(denied.status, 429);
     assert.equal((denied.json() as { type: string }).type, QUOTA);
@@ -160,7 +170,8 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
   });
 });
 
-const inFlight = (gateway: RunningApp): Promise<number> => metric(gateway.adminUrl, /^sluice_requests_in_flight /);
+const inFlight = (gateway: RunningApp): Promise<number> =>
+  metric(gateway.adminUrl, /^sluice_requests_in_flight /);
 
 describe('what clients and operators see of each request', { concurrency: 2 }, () => {
   it('errors are problem+json, and each request is counted once, by its outcome', async () => {
@@ -186,14 +197,20 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
         routes,
         limits: {
           l: { key: 'header:x-api-key', rate: '4/1h', algorithm: 'fixed-window' },
-          tried: { key: 'header:x-api-key', rate: '3/1h', algorithm: 'fixed-window', mode: 'shadow' },
+          tried: {
+            key: 'header:x-api-key',
+            rate: '3/1h',
+            algorithm: 'fixed-window',
+            mode: 'shadow',
+          },
         },
       }),
     );
     const { port } = gateway;
     const headers = { 'x-api-key': 'k' };
     const statuses: number[] = [];
-    for (let i = 0; i < 6; i++) statuses.push((await request({ port, path: '/app/x', headers })).status);
+    for (let i = 0; i < 6; i++)
+      statuses.push((await request({ port, path: '/app/x', headers })).status);
     assert.deepEqual(statuses, [200, 200, 200, 200, 429, 429]);
     const errors: readonly (readonly [path: string, status: number, code: string])[] = [
       ['/nowhere', 404, 'no_route'],
@@ -203,7 +220,11 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
     ];
     for (const [path, status, code] of errors) {
       const reply = await request({ port, path });
-      assert.deepEqual([reply.status, reply.header('content-type')], [status, 'application/problem+json'], path);
+      assert.deepEqual(
+        [reply.status, reply.header('content-type')],
+        [status, 'application/problem+json'],
+        path,
+      );
       const body = reply.json() as { status: number; code: string };
       assert.deepEqual([body.status, body.code], [status, code]);
     }
@@ -213,17 +234,32 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
 
     await eventually('nothing is in flight', async () => (await inFlight(gateway)) === 0);
     const counted = (route: string, outcome: string): Promise<number> =>
-      metric(gateway.adminUrl, new RegExp(`^sluice_requests_total\\{route="${route}",outcome="${outcome}"\\}`));
+      metric(
+        gateway.adminUrl,
+        new RegExp(`^sluice_requests_total\\{route="${route}",outcome="${outcome}"\\}`),
+      );
     assert.equal(await counted('app', 'allowed'), 3);
     assert.equal(await counted('app', 'shadow_denied'), 1);
     assert.equal(await counted('app', 'denied'), 2);
     assert.equal(await counted('gone', 'error'), 1);
     assert.equal(await counted('silent', 'error'), 1);
     assert.equal(await metric(gateway.adminUrl, /^sluice_requests_total\{/), 6 + errors.length + 1);
-    assert.equal(await metric(gateway.adminUrl, /^sluice_request_duration_seconds_count/), 6 + errors.length + 1);
-    assert.equal(await metric(gateway.adminUrl, /^sluice_upstream_duration_seconds_count\{upstream="app"/), 4);
-    assert.equal(await metric(gateway.adminUrl, /^sluice_decisions_total\{limit="l",.*result="allowed"/), 4);
-    assert.equal(await metric(gateway.adminUrl, /^sluice_decisions_total\{limit="l",.*result="denied"/), 2);
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_request_duration_seconds_count/),
+      6 + errors.length + 1,
+    );
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_upstream_duration_seconds_count\{upstream="app"/),
+      4,
+    );
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_decisions_total\{limit="l",.*result="allowed"/),
+      4,
+    );
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_decisions_total\{limit="l",.*result="denied"/),
+      2,
+    );
   });
 
   it('the access log has all outcomes, but no secrets and no keys', async () => {
@@ -236,7 +272,8 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
       'X-Api-Key': 's3cr3t-key',
       'Proxy-Authorization': 'Basic s3cr3t-proxy',
     };
-    for (let i = 0; i < 3; i++) await request({ port, path: '/orders?token=s3cr3t-query', headers: secrets });
+    for (let i = 0; i < 3; i++)
+      await request({ port, path: '/orders?token=s3cr3t-query', headers: secrets });
     await request({ port: adminPort, path: '/v1/limits/l/keys/s3cr3t-key' });
     await request({ port: adminPort, method: 'DELETE', path: '/v1/limits/l/keys/s3cr3t-key' });
     await request({ port: adminPort, path: '/v1/nothing?token=s3cr3t-query', headers: secrets });

@@ -49,9 +49,14 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
         request.on('end', () => response.end(`${url} ${size} ${cookie}`));
       } else if (url === '/events') {
         const id = Number(headers['last-event-id'] ?? 0) + 1;
-        response.setHeader('Content-Type', 'text/event-stream').end(`retry: 1\nid: ${id}\ndata: ${id}\n\n`);
+        response
+          .setHeader('Content-Type', 'text/event-stream')
+          .end(`retry: 1\nid: ${id}\ndata: ${id}\n\n`);
       } else if (url === '/') response.setHeader('Content-Type', 'text/html').end(PAGE);
-      else response.setHeader('Content-Type', 'image/svg+xml').end('<svg xmlns="http://www.w3.org/2000/svg"/>');
+      else
+        response
+          .setHeader('Content-Type', 'image/svg+xml')
+          .end('<svg xmlns="http://www.w3.org/2000/svg"/>');
     });
     new WebSocketServer({ server: app.server }).on('connection', (socket) => {
       socket.on('message', (data) => socket.send(`echo ${String(data)}`));
@@ -67,10 +72,13 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
   function start(limit: string): Promise<Gateway> {
     const { cert, key } = certificates;
     const command = ['--upstream', app.url, '--limit', limit, '--tls-cert', cert, '--tls-key', key];
-    return startGateway({ args: [...command, '--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'] });
+    return startGateway({
+      args: [...command, '--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'],
+    });
   }
 
-  const open = (url: string): Promise<BrowserPage> => openPage(browser, url, { ignoreHTTPSErrors: true });
+  const open = (url: string): Promise<BrowserPage> =>
+    openPage(browser, url, { ignoreHTTPSErrors: true });
 
   it('loads a page with many images over HTTP/2, and uses a WebSocket', async () => {
     await using gateway = await start('1000/1h');
@@ -107,7 +115,11 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
       });
       source.close();
       const body = new Blob(['x'.repeat(500_000)]).stream();
-      const response = await fetch('/naïve?q=ü|{}', { method: 'POST', body, duplex: 'half' } as RequestInit);
+      const response = await fetch('/naïve?q=ü|{}', {
+        method: 'POST',
+        body,
+        duplex: 'half',
+      } as RequestInit);
       return [...ids, await response.text()];
     });
     assert.deepEqual(results, ['1', '2', '3', '/na%C3%AFve?q=%C3%BC|{} 500000 name=café']);
@@ -119,7 +131,11 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
     for (const origin of [gateway.url, app.url]) {
       await using opened = await open(origin);
       const throttled = [429, true, 'Rate limit exceeded.'];
-      assert.deepEqual(await requestTwice(opened.page, gateway.url), [throttled, throttled], origin);
+      assert.deepEqual(
+        await requestTwice(opened.page, gateway.url),
+        [throttled, throttled],
+        origin,
+      );
     }
   });
 });

@@ -8,11 +8,20 @@ import { request, startUpstream } from '../support/http.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 
-const statusOf = async ({ gateway }: PeerInstance, key: string, path = '/shared'): Promise<number> =>
+const statusOf = async (
+  { gateway }: PeerInstance,
+  key: string,
+  path = '/shared',
+): Promise<number> =>
   (await request({ port: gateway.port, path, headers: { 'x-api-key': key } })).status;
 
 /** Sends more requests than the limit allows, in turn to all instances. Returns how many were allowed. */
-async function allowedOf(instances: readonly PeerInstance[], key: string, requests: number, path?: string) {
+async function allowedOf(
+  instances: readonly PeerInstance[],
+  key: string,
+  requests: number,
+  path?: string,
+) {
   let allowed = 0;
   for (let i = 0; i < requests; i++) {
     const status = await statusOf(instances[i % instances.length] as PeerInstance, key, path);
@@ -48,7 +57,8 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
       more: { workers: 2 },
     });
     await leadTogether(fleet.instances);
-    for (const key of ['a', 'b', 'c', 'd']) assert.equal(await allowedOf(fleet.instances, key, 24), 10);
+    for (const key of ['a', 'b', 'c', 'd'])
+      assert.equal(await allowedOf(fleet.instances, key, 24), 10);
   });
 
   it('have a new leader soon after a crash, which knows the counters', async () => {
@@ -64,7 +74,9 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
     const [crashed, ...others] = fleet.instances as [PeerInstance, ...PeerInstance[]];
     await crashed.gateway.kill9();
     await eventually('all keys have a leader', async () => {
-      const statuses = await Promise.all(keys.map((key) => statusOf(others[0] as PeerInstance, `${key}-new`)));
+      const statuses = await Promise.all(
+        keys.map((key) => statusOf(others[0] as PeerInstance, `${key}-new`)),
+      );
       return statuses.every((status) => status === 200);
     });
     for (const key of keys) assert.equal(await allowedOf(others, key, 6), 4, key);

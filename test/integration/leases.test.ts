@@ -23,7 +23,12 @@ describe('instances with leases', () => {
 
   it('together allow no more than the limit, partly from memory, and charge Redis correctly', async () => {
     const limit = { rate: '2000/1h', algorithm: 'fixed-window', lease: 'auto' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, gateways: 2 });
+    await using fleet = await startFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+      gateways: 2,
+    });
     let allowed = 0;
     const offer = async (requests: number): Promise<void> => {
       allowed += count(await fleet.offer(requests, 'hot'), 200);
@@ -31,7 +36,9 @@ describe('instances with leases', () => {
     await offer(700);
     assert.equal(allowed, 1_400);
     const sum = async (pattern: RegExp): Promise<number> => {
-      const values = await Promise.all(fleet.gateways.map((gateway) => metric(gateway.adminUrl, pattern)));
+      const values = await Promise.all(
+        fleet.gateways.map((gateway) => metric(gateway.adminUrl, pattern)),
+      );
       return values.reduce((total, value) => total + value, 0);
     };
     const leased = await sum(/^sluice_lease_decisions_total\{limit="fleet"\}/);

@@ -16,7 +16,11 @@ const PATH = '/v1/chat/completions';
 const USER = { key: 'body:username', rate: '100/1h' };
 
 /** A gateway with all of `limits` on its only route. */
-async function start(t: TestContext, limits: Record<string, object>, settings = {}): Promise<RunningApp> {
+async function start(
+  t: TestContext,
+  limits: Record<string, object>,
+  settings = {},
+): Promise<RunningApp> {
   const stack = new AsyncDisposableStack();
   t.after(() => stack.disposeAsync());
   const upstream = await startUpstream(async (message, response) => {
@@ -41,7 +45,12 @@ async function post({ port }: RunningApp, json: object | undefined, query = ''):
 }
 
 /** Sends only the header of a request with a body. */
-async function announce(t: TestContext, { port }: RunningApp, bytes: number, fields = ''): Promise<RawClient> {
+async function announce(
+  t: TestContext,
+  { port }: RunningApp,
+  bytes: number,
+  fields = '',
+): Promise<RawClient> {
   const client = await RawClient.open(t, port);
   const content = `Content-Type: application/json\r\nContent-Length: ${bytes}\r\n`;
   client.send(`POST ${PATH} HTTP/1.1\r\nHost: a\r\n${content}${fields}\r\n`);
@@ -81,7 +90,11 @@ for (const [name, limit] of Object.entries(USED_UP_BY_ONE_REQUEST)) {
 
 test('an invalid token is denied and charged before the body is sent', async (t) => {
   await using issuer = await startIssuer();
-  const limits = { user: USER, subject: { key: 'jwt:sub', rate: '100/1h' }, address: USED_UP_BY_ONE_REQUEST.requests };
+  const limits = {
+    user: USER,
+    subject: { key: 'jwt:sub', rate: '100/1h' },
+    address: USED_UP_BY_ONE_REQUEST.requests,
+  };
   const app = await start(t, limits, { jwt: issuer.jwt });
   const expired = await issuer.sign({ exp: 1 });
   for (const status of [401, 429]) {
@@ -112,12 +125,18 @@ test('a request whose body arrives late is charged once', async (t) => {
     const client = await announce(t, app, 2, 'Expect: 100-continue\r\n');
     await client.until((text) => text.includes('100 Continue'));
     client.send('{}');
-    assert.match(await client.until((text) => text.includes('usage')), new RegExp(`"address";a=${remaining}`));
+    assert.match(
+      await client.until((text) => text.includes('usage')),
+      new RegExp(`"address";a=${remaining}`),
+    );
   }
 });
 
 test('the query cannot give a decoy for a key in the body', async (t) => {
-  for (const limit of [{ key: 'body:session.email', whenMissing: 'deny' }, { key: 'body:session.email|ip' }]) {
+  for (const limit of [
+    { key: 'body:session.email', whenMissing: 'deny' },
+    { key: 'body:session.email|ip' },
+  ]) {
     const app = await start(t, { user: { ...limit, rate: '1/1h' } });
     for (const json of [{ email: 'ann' }, { session: { email: null } }]) {
       assert.equal(await post(app, json, '?session.email=decoy'), 400);
@@ -141,7 +160,10 @@ test('an unexpected error in reading a body is one of the limits that need it', 
   const tokens = { key: 'ip', rate: '20000/1h', cost: 'llm-tokens' };
   for (const limit of [USER, tokens]) {
     assert.equal(await post(await start(t, { limit }), {}), 500);
-    const app = await start(t, { limit: { ...limit, mode: 'shadow' }, address: USED_UP_BY_ONE_REQUEST.requests });
+    const app = await start(t, {
+      limit: { ...limit, mode: 'shadow' },
+      address: USED_UP_BY_ONE_REQUEST.requests,
+    });
     assert.deepEqual([await post(app, {}), await post(app, {})], [200, 429]);
   }
 });

@@ -43,23 +43,37 @@ describe('limits', { concurrency: 4 }, () => {
       headers,
       redis: { url: redis.url, timeout: '2s' },
       upstreams: { app: { servers: [upstream.url] } },
-      routes: listed.map((limits) => ({ match: { path: `/${limits.join('-')}` }, upstream: 'app', limits })),
+      routes: listed.map((limits) => ({
+        match: { path: `/${limits.join('-')}` },
+        upstream: 'app',
+        limits,
+      })),
       limits: Object.fromEntries(
         Object.entries(LIMITS)
           .filter(([name]) => used.has(name))
-          .map(([name, limit]) => [name, { key: 'header:x-api-key', algorithm: 'fixed-window', ...limit }]),
+          .map(([name, limit]) => [
+            name,
+            { key: 'header:x-api-key', algorithm: 'fixed-window', ...limit },
+          ]),
       ),
     };
   }
   const get = (path: string, headers: Record<string, string> = {}, to = gateway): Promise<Reply> =>
     request({ port: to.port, path, headers: { 'x-api-key': 'k', ...headers } });
-  const statuses = async (n: number, path: string, headers: Record<string, string> = {}): Promise<number[]> => {
+  const statuses = async (
+    n: number,
+    path: string,
+    headers: Record<string, string> = {},
+  ): Promise<number[]> => {
     const seen: number[] = [];
     for (let i = 0; i < n; i++) seen.push((await get(path, headers)).status);
     return seen;
   };
   const left = async (limit: string, key: string): Promise<number | undefined> => {
-    const reply = await request({ port: gateway.adminPort, path: `/v1/limits/${limit}/keys/${key}` });
+    const reply = await request({
+      port: gateway.adminPort,
+      path: `/v1/limits/${limit}/keys/${key}`,
+    });
     assert.equal(reply.status, 200, reply.text());
     return (reply.json() as { counters: { remaining: number }[] }).counters[0]?.remaining;
   };
@@ -67,7 +81,9 @@ describe('limits', { concurrency: 4 }, () => {
   before(async () => {
     redis = await startRedis();
     upstream = await startUpstream();
-    const alone = ['tried', 'keyed', 'unkeyed', 'weighed', 'tiers', 'several', 'bucket'].map((name) => [name]);
+    const alone = ['tried', 'keyed', 'unkeyed', 'weighed', 'tiers', 'several', 'bucket'].map(
+      (name) => [name],
+    );
     gateway = await startApp(config('draft', [...alone, ['own', 'shared', 'flight'], ['own']]));
   });
   after(async () => {
@@ -99,14 +115,24 @@ describe('limits', { concurrency: 4 }, () => {
     assert.equal((await get('/weighed', { 'x-cost': '3' })).status, 200);
     for (const cost of ['0', '-1', '1.5', 'many', '99999999999999999999']) {
       const reply = await get('/weighed', { 'x-cost': cost, 'x-api-key': 'other' });
-      assert.deepEqual([reply.status, reply.header('content-type')], [400, 'application/problem+json'], cost);
+      assert.deepEqual(
+        [reply.status, reply.header('content-type')],
+        [400, 'application/problem+json'],
+        cost,
+      );
     }
   });
 
   it('overrides: applies the first one that matches the key', async () => {
     assert.deepEqual(await statuses(2, '/tiers'), [200, 429]);
-    assert.deepEqual(await statuses(4, '/tiers', { 'x-api-key': 'partner-7' }), [200, 200, 200, 429]);
-    assert.deepEqual(await statuses(4, '/tiers', { 'x-api-key': 'internal' }), [200, 200, 200, 200]);
+    assert.deepEqual(
+      await statuses(4, '/tiers', { 'x-api-key': 'partner-7' }),
+      [200, 200, 200, 429],
+    );
+    assert.deepEqual(
+      await statuses(4, '/tiers', { 'x-api-key': 'internal' }),
+      [200, 200, 200, 200],
+    );
   });
 
   it('several rates: enforces all', async () => {

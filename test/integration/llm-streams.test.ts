@@ -10,7 +10,8 @@ import type { Reply, Upstream } from '../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../support/http.ts';
 
 const WORDS = 'data: {"choices":[{"delta":{"content":"Zoë"}}],"usage":null}\n\n'.repeat(5);
-const USAGE = 'data: {"choices":[],"usage":{"prompt_tokens":12,"completion_tokens":30,"total_tokens":42}}\n\n';
+const USAGE =
+  'data: {"choices":[],"usage":{"prompt_tokens":12,"completion_tokens":30,"total_tokens":42}}\n\n';
 const DONE = 'data: [DONE]\n\n';
 const RATE = 10_000_000;
 const LIMITS = ['plain', 'strict', 'compressed', 'bounded', 'shadow'];
@@ -27,20 +28,28 @@ describe('LLM streams', { concurrency: true }, () => {
       received.get(name)?.push(body);
       const asked = JSON.parse(body);
       if (asked.status !== undefined) return void response.writeHead(asked.status).end('{}');
-      const isRejected = name === 'strict' ? 'stream_options' in asked : name === 'bounded' && 'max_tokens' in asked;
-      if (isRejected) return void response.writeHead(422).end('{"detail":"extra fields are not permitted"}');
+      const isRejected =
+        name === 'strict' ? 'stream_options' in asked : name === 'bounded' && 'max_tokens' in asked;
+      if (isRejected)
+        return void response.writeHead(422).end('{"detail":"extra fields are not permitted"}');
       const stream = WORDS + (asked.stream_options?.include_usage ? USAGE : '') + DONE;
       const isCompressed = name === 'compressed';
       response.writeHead(200, {
         'Content-Type': 'text/event-stream',
-        ...(isCompressed ? { 'Content-Encoding': 'gzip' } : { 'Content-Length': Buffer.byteLength(stream) }),
+        ...(isCompressed
+          ? { 'Content-Encoding': 'gzip' }
+          : { 'Content-Length': Buffer.byteLength(stream) }),
       });
       response.end(isCompressed ? gzipSync(stream) : stream);
     });
     app = await startApp({
       log: { level: 'error', access: 'off' },
       upstreams: { llm: { servers: [upstream.url] } },
-      routes: LIMITS.map((name) => ({ match: { path: `/${name}/*` }, upstream: 'llm', limits: [name] })),
+      routes: LIMITS.map((name) => ({
+        match: { path: `/${name}/*` },
+        upstream: 'llm',
+        limits: [name],
+      })),
       limits: Object.fromEntries(
         LIMITS.map((name) => [
           name,
@@ -67,21 +76,28 @@ describe('LLM streams', { concurrency: true }, () => {
     headers: { 'Content-Type': 'application/json', 'Accept-Encoding': 'gzip' },
     body: JSON.stringify({ stream: true, messages: [], ...fields }),
   });
-  const send = (name: string, fields: object = {}): Promise<Reply> => request(message(name, fields));
+  const send = (name: string, fields: object = {}): Promise<Reply> =>
+    request(message(name, fields));
   const charged = async (limit: string): Promise<number> => {
     const reply = await request({ port: app.adminPort, path: `/v1/limits/${limit}/keys/global` });
     const { counters } = reply.json() as { counters: { remaining: number }[] };
     return RATE - (counters[0]?.remaining ?? Number.NaN);
   };
   const charges = (limit: string, units: number): Promise<true> =>
-    eventually(`${units} units of ${limit} are charged`, async () => (await charged(limit)) === units || undefined);
+    eventually(
+      `${units} units of ${limit} are charged`,
+      async () => (await charged(limit)) === units || undefined,
+    );
 
   it('are charged exactly, and clients get only what they have requested', async () => {
     const reply = await send('plain');
     assert.equal(reply.text(), WORDS + DONE);
     assert(reply.complete);
     await charges('plain', 42);
-    assert.equal((await send('plain', { stream_options: { include_usage: true } })).text(), WORDS + USAGE + DONE);
+    assert.equal(
+      (await send('plain', { stream_options: { include_usage: true } })).text(),
+      WORDS + USAGE + DONE,
+    );
     await charges('plain', 84);
     // Both use the same connection to the upstream.
     await using client = await Connection.open(app.port);
@@ -93,9 +109,16 @@ describe('LLM streams', { concurrency: true }, () => {
         new RegExp(`"seed":${i},"stream_options":{"include_usage":true}}$`),
       );
     }
-    const chunked = { 'Content-Type': 'application/json', 'Transfer-Encoding': 'chunked', Trailer: 'X-Checksum' };
+    const chunked = {
+      'Content-Type': 'application/json',
+      'Transfer-Encoding': 'chunked',
+      Trailer: 'X-Checksum',
+    };
     const body = '11\r\n{"stream": true }\r\n0\r\nX-Checksum: 1\r\n\r\n';
-    assert.equal((await request({ ...message('plain', {}), headers: chunked, body })).text(), WORDS + DONE);
+    assert.equal(
+      (await request({ ...message('plain', {}), headers: chunked, body })).text(),
+      WORDS + DONE,
+    );
     await charges('plain', 210);
   });
 
@@ -104,13 +127,20 @@ describe('LLM streams', { concurrency: true }, () => {
     for (let i = 0; i < 2; i++) assert.equal((await send('strict', long)).text(), WORDS + DONE);
     const { body } = message('strict', long);
     const bodies = received.get('strict') ?? [];
-    const asks = bodies.map((each) => each !== body && each.endsWith('"stream_options":{"include_usage":true}}'));
+    const asks = bodies.map(
+      (each) => each !== body && each.endsWith('"stream_options":{"include_usage":true}}'),
+    );
     assert.deepEqual(asks, [true, false, true, false]);
   });
 
   it('can be too long for the server', async () => {
-    const tooLong = { stream: false, messages: [{ role: 'user', content: 'word '.repeat(100_000) }], max_tokens: 10 };
-    for (const name of ['plain', 'bounded']) assert.equal((await send(name, { ...tooLong, status: 400 })).status, 400);
+    const tooLong = {
+      stream: false,
+      messages: [{ role: 'user', content: 'word '.repeat(100_000) }],
+      max_tokens: 10,
+    };
+    for (const name of ['plain', 'bounded'])
+      assert.equal((await send(name, { ...tooLong, status: 400 })).status, 400);
   });
 
   it('are charged if the server compresses them unasked', async () => {
@@ -133,6 +163,9 @@ describe('LLM streams', { concurrency: true }, () => {
     assert.equal((await send('shadow')).text(), WORDS + DONE);
     assert.deepEqual(received.get('shadow'), [body]);
     // Without usage, the units are an estimate.
-    await eventually('a few units are charged', async () => (await charged('shadow')) < 100 || undefined);
+    await eventually(
+      'a few units are charged',
+      async () => (await charged('shadow')) < 100 || undefined,
+    );
   });
 });

@@ -16,7 +16,9 @@ import { limitMemory, noMemoryLimit } from '../support/memory-limit.ts';
 import { metric } from '../support/metrics.ts';
 
 const DOCKERFILE = readFileSync(new URL('../../Dockerfile', import.meta.url), 'utf8');
-const env = { NODE_OPTIONS: /^ENV NODE_OPTIONS=(\S+)$/m.exec(DOCKERFILE)?.[1] ?? assert.fail('no NODE_OPTIONS') };
+const env = {
+  NODE_OPTIONS: /^ENV NODE_OPTIONS=(\S+)$/m.exec(DOCKERFILE)?.[1] ?? assert.fail('no NODE_OPTIONS'),
+};
 const CONNECTIONS = 4_000;
 /** All limits apply to one route, so each request adds one counter per limit. */
 const LIMITS = Array.from({ length: 10 }, (_, i) => `limit-${i}`);
@@ -55,9 +57,18 @@ const configOf = (upstream: Upstream): object => ({
   listen: '127.0.0.1:0',
   admin: { listen: '127.0.0.1:0' },
   log: { access: 'off' },
-  upstreams: { app: { servers: [upstream.origin], maxConnections: 10_000, timeout: '300s', connectTimeout: '60s' } },
+  upstreams: {
+    app: {
+      servers: [upstream.origin],
+      maxConnections: 10_000,
+      timeout: '300s',
+      connectTimeout: '60s',
+    },
+  },
   routes: [{ match: { path: '/keys' }, upstream: 'app', limits: LIMITS }, { upstream: 'app' }],
-  limits: Object.fromEntries(LIMITS.map((name) => [name, { key: 'header:x-api-key', rate: '100/1h' }])),
+  limits: Object.fromEntries(
+    LIMITS.map((name) => [name, { key: 'header:x-api-key', rate: '100/1h' }]),
+  ),
 });
 
 /** Opens connections from 200 addresses, each with 60 KB of requests queued behind an unanswered one. */
@@ -82,7 +93,18 @@ async function fillBuffers({ port }: Gateway): Promise<Socket[]> {
  */
 async function fillStreams({ port }: Gateway): Promise<Socket[]> {
   const noWindow = frame(FRAMES.settings, 0, 0, '\0\x04\0\0\0\0');
-  const fields = [':method', 'GET', ':scheme', 'http', ':path', '/big', ':authority', 'a', 'x', 'x'.repeat(10_000)];
+  const fields = [
+    ':method',
+    'GET',
+    ':scheme',
+    'http',
+    ':path',
+    '/big',
+    ':authority',
+    'a',
+    'x',
+    'x'.repeat(10_000),
+  ];
   let requests = '';
   for (let id = 1; id < 200; id += 2) requests += headers(id, fields);
   const bytes = Buffer.from(PREFACE + noWindow + requests, 'latin1');
@@ -101,7 +123,9 @@ async function fillStreams({ port }: Gateway): Promise<Socket[]> {
 /** Sends requests that all have new keys. */
 async function makeUpKeys({ port }: Gateway, counters: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
-  const closed = once(socket, 'close').then(() => assert.fail('the instance closed the connection'));
+  const closed = once(socket, 'close').then(() =>
+    assert.fail('the instance closed the connection'),
+  );
   closed.catch(() => undefined);
   let responses = 0;
   let answered = (): void => undefined;
@@ -115,7 +139,8 @@ async function makeUpKeys({ port }: Gateway, counters: number): Promise<void> {
       answered = resolve;
     });
     let text = '';
-    for (let i = 0; i < PIPELINED; i++) text += `GET /keys HTTP/1.1\r\nHost: a\r\nX-Api-Key: made-up-${key++}\r\n\r\n`;
+    for (let i = 0; i < PIPELINED; i++)
+      text += `GET /keys HTTP/1.1\r\nHost: a\r\nX-Api-Key: made-up-${key++}\r\n\r\n`;
     socket.write(text);
     await Promise.race([done, closed]);
   }
@@ -135,8 +160,12 @@ describe('with all memory for clients in use', { skip: noMemoryLimit ?? false },
       await using gateway = await startGateway({ config: configOf(upstream), memory, env });
       const [sockets] = await Promise.all([fill(gateway), makeUpKeys(gateway, counters)]);
       assert.equal((await request({ port: gateway.port })).status, 204);
-      assert.ok((await metric(gateway.adminUrl, /^sluice_connections_closed_total\{reason="memory"\}/)) > 0);
-      assert.ok((await metric(gateway.adminUrl, /^sluice_counters_evicted_total\{sharing="local"\}/)) > 0);
+      assert.ok(
+        (await metric(gateway.adminUrl, /^sluice_connections_closed_total\{reason="memory"\}/)) > 0,
+      );
+      assert.ok(
+        (await metric(gateway.adminUrl, /^sluice_counters_evicted_total\{sharing="local"\}/)) > 0,
+      );
       assert.equal(gateway.exit(), undefined);
       for (const socket of sockets) socket.destroy();
     });

@@ -52,7 +52,13 @@ it('forward auth names it in each response, and in one warning', async () => {
 it('the library names the limit whose key function has returned nothing', async (t) => {
   const warnings: object[] = [];
   const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
-  const limiter = createLimiter({ name: 'users', rate: '5/15m', key: 'header:x-user', whenMissing: 'deny', logger });
+  const limiter = createLimiter({
+    name: 'users',
+    rate: '5/15m',
+    key: 'header:x-user',
+    whenMissing: 'deny',
+    logger,
+  });
   t.after(() => limiter.close());
 
   const handler = limiter.fetch(() => new Response('ok'), { key: () => undefined });

@@ -104,7 +104,11 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
       ...options.moreOf?.(i),
     };
     const launch = (): Promise<Gateway> =>
-      startGateway({ config, readyWithin: 30_000, ...(place === undefined ? {} : { netns: place.netns }) });
+      startGateway({
+        config,
+        readyWithin: 30_000,
+        ...(place === undefined ? {} : { netns: place.netns }),
+      });
     let gateway = await launch();
     return {
       get gateway() {
@@ -126,8 +130,13 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
           `${instance.peerAddress} sees its peers`,
           async () => {
             const { visibleShare, peers } = await peersOf(instance);
-            const alive = peers.filter(({ state }) => state === 'alive').map(({ address }) => address);
-            return visibleShare === 1 && of.every((each) => each === instance || alive.includes(each.peerAddress));
+            const alive = peers
+              .filter(({ state }) => state === 'alive')
+              .map(({ address }) => address);
+            return (
+              visibleShare === 1 &&
+              of.every((each) => each === instance || alive.includes(each.peerAddress))
+            );
           },
           { within: 30_000, every: 50 },
         );
@@ -163,12 +172,22 @@ const TICK_MS = 10;
 const MAX_WAITING = 100;
 
 /** Sends this number of requests per second to each instance, evenly, whatever the responses. */
-export function startLoad(instances: readonly PeerInstance[], perSecond: number, path = '/shared', key = 'k'): Load {
+export function startLoad(
+  instances: readonly PeerInstance[],
+  perSecond: number,
+  path = '/shared',
+  key = 'k',
+): Load {
   const seen: Seen[] = [];
   const skipped = instances.map(() => 0);
   let running = true;
   const drive = async (instance: number, url: string): Promise<void> => {
-    const pool = new Pool(url, { connections: 24, pipelining: 1, headersTimeout: 3_000, connectTimeout: 1_000 });
+    const pool = new Pool(url, {
+      connections: 24,
+      pipelining: 1,
+      headersTimeout: 3_000,
+      connectTimeout: 1_000,
+    });
     const waiting = new Set<Promise<void>>();
     const ask = async (): Promise<void> => {
       let status = 0;
@@ -220,7 +239,10 @@ export interface AllowedInWindow {
 }
 
 /** Allowed requests in each whole window within the load, oldest first. Windows are aligned to Unix time. */
-export function allowedPerWindow(seen: readonly Seen[], windowMs: number): readonly AllowedInWindow[] {
+export function allowedPerWindow(
+  seen: readonly Seen[],
+  windowMs: number,
+): readonly AllowedInWindow[] {
   const allowed = seen.filter(({ status }) => status === 200);
   // Ordered by response, so both bounds are accurate to one response time.
   const first = Math.floor((seen[0]?.at ?? 0) / windowMs);
@@ -246,12 +268,27 @@ export interface BoundOf {
 }
 
 /** The most that a window may allow above the limit: the formula of docs/sharing.md. */
-export function mostExcess({ sharing, instances, limit, offered, intervalMs, delayMs }: BoundOf): number {
-  return Math.min((offered * newsMs(sharing, instances, intervalMs, delayMs)) / 1_000, (instances - 1) * limit);
+export function mostExcess({
+  sharing,
+  instances,
+  limit,
+  offered,
+  intervalMs,
+  delayMs,
+}: BoundOf): number {
+  return Math.min(
+    (offered * newsMs(sharing, instances, intervalMs, delayMs)) / 1_000,
+    (instances - 1) * limit,
+  );
 }
 
 /** Time until a counter has reached all instances. */
-function newsMs(sharing: PeerSharingName, instances: number, intervalMs: number, delayMs: number): number {
+function newsMs(
+  sharing: PeerSharingName,
+  instances: number,
+  intervalMs: number,
+  delayMs: number,
+): number {
   switch (sharing) {
     case 'mesh':
       return intervalMs + delayMs;

@@ -42,7 +42,13 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
   after(() => upstream.close());
 
   const fleet = (more: Partial<PeerFleetOptions> = {}): Promise<PeerFleet> =>
-    startPeerFleet({ sharing: 'mesh', limit: LIMIT, upstream: upstream.url, instances: 2, ...more });
+    startPeerFleet({
+      sharing: 'mesh',
+      limit: LIMIT,
+      upstream: upstream.url,
+      instances: 2,
+      ...more,
+    });
 
   /** Each instance knows the counters of the other. */
   async function sharesOneLimit(cluster: PeerFleet): Promise<void> {
@@ -52,7 +58,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     await eventually('the peer has the counter', async () => (await remainingAt(b)) === 1);
     // The remaining units are divided by demand at first, and all of it was on the other instance.
     await eventually('the peer allows the last one', async () => (await statusOf(b)) === 200);
-    await eventually('the first instance has the counter', async () => (await remainingAt(a)) === 0);
+    await eventually(
+      'the first instance has the counter',
+      async () => (await remainingAt(a)) === 0,
+    );
     assert.deepEqual([await statusOf(b), await statusOf(a)], [429, 429]);
   }
 
@@ -66,7 +75,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     const [a, b] = pair(cluster);
     assert.equal((await redis.cli('ZCARD', 'shop:{fleet}:peers')).trim(), '2');
     assert.equal(await b.gateway.stop(), 0);
-    assert.equal((await redis.cli('ZRANGE', 'shop:{fleet}:peers', '0', '-1')).trim(), a.peerAddress);
+    assert.equal(
+      (await redis.cli('ZRANGE', 'shop:{fleet}:peers', '0', '-1')).trim(),
+      a.peerAddress,
+    );
     const { peers, visibleShare } = await peersOf(a);
     assert.deepEqual([peers[0]?.state, visibleShare], ['gone', 1]);
   });
@@ -78,7 +90,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
       more: { etcd: { endpoints: [etcd.endpoint], prefix: 'shop' } },
     });
     await sharesOneLimit(cluster);
-    assert.match(await etcd.ctl('get', '--prefix', '--keys-only', 'shop/hosts/'), /shop\/hosts\/127\.0\.0\.1:\d+/);
+    assert.match(
+      await etcd.ctl('get', '--prefix', '--keys-only', 'shop/hosts/'),
+      /shop\/hosts\/127\.0\.0\.1:\d+/,
+    );
     // Without a limit that needs leaders, there is no election.
     assert.equal(await etcd.ctl('get', '--prefix', '--keys-only', 'shop/leaders/'), '');
   });
@@ -93,7 +108,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     await cluster.together();
     const [a, b, c] = cluster.instances;
     assert.ok(a && b && c);
-    writeFileSync(cluster.list, readFileSync(cluster.list, 'utf8').replace(c.peerAddress, '# moved'));
+    writeFileSync(
+      cluster.list,
+      readFileSync(cluster.list, 'utf8').replace(c.peerAddress, '# moved'),
+    );
     await c.gateway.kill9();
     await eventually(
       'it is gone for both',
@@ -112,7 +130,9 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     await using cluster = await fleet({ peersOf: (i) => ({ secret: `the secret of peer ${i}` }) });
     const [a, b] = pair(cluster);
     await eventually('messages are rejected', () =>
-      metric(a.gateway.adminUrl, /^sluice_peer_rejections_total\{reason="unauthenticated"\}/).then((n) => n > 0),
+      metric(a.gateway.adminUrl, /^sluice_peer_rejections_total\{reason="unauthenticated"\}/).then(
+        (n) => n > 0,
+      ),
     );
     assert.deepEqual([await statusOf(a), await statusOf(b)], [200, 200]);
     assert.equal(await metric(a.gateway.adminUrl, /^sluice_peers\{state="alive"\}/), 0);
@@ -124,7 +144,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     for (const instance of cluster.instances) {
       const file = instance.gateway.configFile;
       assert.ok(file);
-      writeFileSync(file, readFileSync(file, 'utf8').replace('"sharing": "local"', '"sharing": "gossip"'));
+      writeFileSync(
+        file,
+        readFileSync(file, 'utf8').replace('"sharing": "local"', '"sharing": "gossip"'),
+      );
       const reply = await admin(instance, 'POST', '/v1/reload');
       assert.deepEqual(
         [reply.status, reply.json()],
@@ -143,7 +166,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     const reply = await admin(b, 'DELETE', '/v1/limits/shared/keys/k');
     assert.deepEqual(reply.json(), { limit: 'shared', key: 'k', existed: true });
     await eventually('the key is free again', async () => (await statusOf(b)) === 200);
-    await eventually('the first instance has received the reset', async () => (await remainingAt(a)) === 3);
+    await eventually(
+      'the first instance has received the reset',
+      async () => (await remainingAt(a)) === 3,
+    );
     await eventually('the key is free there, too', async () => (await statusOf(a)) === 200);
   });
 
@@ -154,7 +180,9 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     assert.ok(file);
     const other = JSON.parse(readFileSync(file, 'utf8')) as object;
     await assert.rejects(
-      startGateway({ config: { ...other, listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } } }),
+      startGateway({
+        config: { ...other, listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } },
+      }),
       /exited \(code 2\)(?:.|\n)*cannot listen on 127\.0\.0\.1:\d+: address in use/,
     );
   });

@@ -9,7 +9,13 @@ import { startEtcd } from '../support/etcd.ts';
 import { eventually } from '../support/eventually.ts';
 import { startUpstream } from '../support/http.ts';
 import { noNetwork, startNetwork } from '../support/network.ts';
-import type { AllowedInWindow, Load, PeerFleet, PeerInstance, PeerSharingName } from './peers-fleet.ts';
+import type {
+  AllowedInWindow,
+  Load,
+  PeerFleet,
+  PeerInstance,
+  PeerSharingName,
+} from './peers-fleet.ts';
 import { allowedPerWindow, mostExcess, peersOf, startLoad, startPeerFleet } from './peers-fleet.ts';
 
 const WINDOW_MS = 10_000;
@@ -46,11 +52,15 @@ class Timeline {
   }
 
   get counts(): readonly AllowedInWindow[] {
-    return allowedPerWindow(this.#load.seen, WINDOW_MS).filter(({ start }) => start >= this.#first * WINDOW_MS);
+    return allowedPerWindow(this.#load.seen, WINDOW_MS).filter(
+      ({ start }) => start >= this.#first * WINDOW_MS,
+    );
   }
 
   toString(): string {
-    return this.counts.map(({ least, most }) => (least === most ? least : `${least} to ${most}`)).join(', ');
+    return this.counts
+      .map(({ least, most }) => (least === most ? least : `${least} to ${most}`))
+      .join(', ');
   }
 
   /** A window in which all instances have current counters. See {@link assertMean}. */
@@ -72,7 +82,10 @@ class Timeline {
    */
   assertMean(): void {
     const mean = this.#settled.reduce((sum, count) => sum + count, 0) / this.#settled.length;
-    assert.ok(Math.abs(mean - LIMIT) <= 0.05 * LIMIT, `normal windows allow ${this.#settled.join(', ')}`);
+    assert.ok(
+      Math.abs(mean - LIMIT) <= 0.05 * LIMIT,
+      `normal windows allow ${this.#settled.join(', ')}`,
+    );
   }
 }
 
@@ -80,8 +93,11 @@ class Timeline {
 async function mostImportant(fleet: PeerFleet): Promise<PeerInstance> {
   const [instance] = fleet.instances;
   assert.ok(instance);
-  const leader = (await peersOf(instance)).leaders.find(({ address }) => address !== undefined)?.address;
-  const found = fleet.instances.find(({ peerAddress }) => peerAddress === leader) ?? fleet.instances.at(-1);
+  const leader = (await peersOf(instance)).leaders.find(
+    ({ address }) => address !== undefined,
+  )?.address;
+  const found =
+    fleet.instances.find(({ peerAddress }) => peerAddress === leader) ?? fleet.instances.at(-1);
   assert.ok(found);
   return found;
 }
@@ -120,7 +136,11 @@ function failureBounds(sharing: PeerSharingName): FailureBounds {
   return { packetLoss, networkPartition: LIMIT + (INSTANCES / 2) * SHARE };
 }
 
-const LIMIT_CONFIG = { rate: `${LIMIT}/${WINDOW_MS}ms`, algorithm: 'fixed-window', onFailure: 'local' };
+const LIMIT_CONFIG = {
+  rate: `${LIMIT}/${WINDOW_MS}ms`,
+  algorithm: 'fixed-window',
+  onFailure: 'local',
+};
 
 /** A test of one strategy. */
 export function holdsThroughFailures(sharing: PeerSharingName): void {
@@ -130,7 +150,8 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
   }, async (t) => {
     using network = startNetwork(INSTANCES);
     await using upstream = await startUpstream(undefined, network.gatewayIp);
-    await using etcd = sharing === 'leader' ? await startEtcd({ host: network.gatewayIp }) : undefined;
+    await using etcd =
+      sharing === 'leader' ? await startEtcd({ host: network.gatewayIp }) : undefined;
     await using fleet = await startPeerFleet({
       sharing,
       limit: LIMIT_CONFIG,
@@ -195,7 +216,9 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
 
 /** A test of `leader`. */
 export function holdsWithoutEtcd(): void {
-  it('leader: stays within the limit while etcd is frozen for 30 s', { timeout: 150_000 }, async (t) => {
+  it('leader: stays within the limit while etcd is frozen for 30 s', {
+    timeout: 150_000,
+  }, async (t) => {
     await using upstream = await startUpstream();
     await using etcd = await startEtcd();
     await using fleet = await startPeerFleet({
@@ -214,7 +237,8 @@ export function holdsWithoutEtcd(): void {
       await time.reach(5);
       etcd.thaw();
       time.assertAtMost(2, bound('leader'), 'etcd freezes');
-      for (const index of [3, 4]) time.assertSettled(index, 'without a leader, each instance allows its share');
+      for (const index of [3, 4])
+        time.assertSettled(index, 'without a leader, each instance allows its share');
       await time.reach(8);
       time.assertAtMost(5, LIMIT_AND_SHARES, 'etcd is back, but not for all instances at once');
       time.assertSettled(7, 'a leader again');

@@ -12,7 +12,10 @@ import { startPeerFleet, TOKEN } from './peers-fleet.ts';
 interface Top {
   readonly requested: readonly object[];
   readonly denied: readonly { readonly key: string; readonly count: number }[];
-  readonly fleet: { readonly instances: readonly { readonly id: string }[]; readonly missing: readonly string[] };
+  readonly fleet: {
+    readonly instances: readonly { readonly id: string }[];
+    readonly missing: readonly string[];
+  };
 }
 
 async function top({ gateway }: PeerInstance, limit: string): Promise<Top> {
@@ -52,13 +55,24 @@ describe('the busiest keys of instances without Redis', { timeout: 120_000 }, ()
       fleet.instances.map(({ peerAddress }) => peerAddress).sort(),
     );
     assert.deepEqual(whole.fleet.missing, []);
-    assert.equal(await metric(first.gateway.adminUrl, messages), 4, 'two requests and two responses');
+    assert.equal(
+      await metric(first.gateway.adminUrl, messages),
+      4,
+      'two requests and two responses',
+    );
 
     const admin = new URL(second.gateway.adminUrl).host;
-    const shown = await runSluice(['top', '--admin', admin, '--limit', 'alone', '--fleet', '--once'], {
-      env: { SLUICE_ADMIN_TOKEN: TOKEN },
-    });
-    assert.match(shown.stdout, new RegExp(`\\b39\\b.*${hashText('alice')}`), shown.stdout + shown.stderr);
+    const shown = await runSluice(
+      ['top', '--admin', admin, '--limit', 'alone', '--fleet', '--once'],
+      {
+        env: { SLUICE_ADMIN_TOKEN: TOKEN },
+      },
+    );
+    assert.match(
+      shown.stdout,
+      new RegExp(`\\b39\\b.*${hashText('alice')}`),
+      shown.stdout + shown.stderr,
+    );
 
     third.gateway.signal('SIGSTOP');
     try {
@@ -69,8 +83,12 @@ describe('the busiest keys of instances without Redis', { timeout: 120_000 }, ()
       third.gateway.signal('SIGCONT');
     }
     await third.gateway.stop();
-    await eventually('it is not missed', async () => (await top(first, 'alone')).fleet.missing.length === 0, {
-      within: 20_000,
-    });
+    await eventually(
+      'it is not missed',
+      async () => (await top(first, 'alone')).fleet.missing.length === 0,
+      {
+        within: 20_000,
+      },
+    );
   });
 });

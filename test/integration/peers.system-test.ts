@@ -20,9 +20,13 @@ const LIMIT = 6;
 const KEY = 'k';
 
 const statusOf = async ({ gateway }: PeerInstance, sharing: PeerSharingName): Promise<number> =>
-  (await request({ port: gateway.port, path: `/${sharing}`, headers: { 'x-api-key': KEY } })).status;
+  (await request({ port: gateway.port, path: `/${sharing}`, headers: { 'x-api-key': KEY } }))
+    .status;
 
-async function remainingAt({ gateway }: PeerInstance, sharing: PeerSharingName): Promise<number | undefined> {
+async function remainingAt(
+  { gateway }: PeerInstance,
+  sharing: PeerSharingName,
+): Promise<number | undefined> {
   const headers = { authorization: `Bearer ${TOKEN}` };
   const response = await fetch(`${gateway.adminUrl}/v1/limits/${sharing}/keys/${KEY}`, { headers });
   const { counters } = (await response.json()) as { counters: { remaining: number }[] };
@@ -46,7 +50,9 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       peers: { timeout: '5s' },
       more: {
         etcd: { endpoints: [etcd.endpoint] },
-        limits: Object.fromEntries(PEER_SHARINGS.map((sharing) => [sharing, { ...limit, sharing }])),
+        limits: Object.fromEntries(
+          PEER_SHARINGS.map((sharing) => [sharing, { ...limit, sharing }]),
+        ),
         routes: PEER_SHARINGS.map((sharing) => ({
           match: { path: `/${sharing}` },
           upstream: 'app',
@@ -66,7 +72,9 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
     eventually(
       `all instances know that ${remaining} remain`,
       async () => {
-        const known = await Promise.all(cluster.instances.map((instance) => remainingAt(instance, sharing)));
+        const known = await Promise.all(
+          cluster.instances.map((instance) => remainingAt(instance, sharing)),
+        );
         return known.every((each) => each === remaining);
       },
       { within: 30_000 },
@@ -74,22 +82,28 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
 
   for (const sharing of PEER_SHARINGS) {
     it(`share a limit with ${sharing}`, async () => {
-      for (const instance of cluster.instances) assert.equal(await statusOf(instance, sharing), 200);
+      for (const instance of cluster.instances)
+        assert.equal(await statusOf(instance, sharing), 200);
       for (let remaining = LIMIT - INSTANCES; remaining > 0; remaining--) {
         await allKnow(sharing, remaining);
         const instance = cluster.instances[remaining % INSTANCES] as PeerInstance;
         // An instance may have to wait for its share of the last units, but charges nothing while it waits.
-        await eventually('it is allowed', async () => (await statusOf(instance, sharing)) === 200, { within: 30_000 });
+        await eventually('it is allowed', async () => (await statusOf(instance, sharing)) === 200, {
+          within: 30_000,
+        });
       }
       await allKnow(sharing, 0);
-      for (const instance of cluster.instances) assert.equal(await statusOf(instance, sharing), 429);
+      for (const instance of cluster.instances)
+        assert.equal(await statusOf(instance, sharing), 429);
     });
   }
 
   it('count their messages, and accept all of them', async () => {
     for (const { gateway } of cluster.instances) {
       for (const sharing of [...PEER_SHARINGS, 'membership']) {
-        const sent = new RegExp(`^sluice_peer_messages_total\\{sharing="${sharing}",direction="sent"\\}`);
+        const sent = new RegExp(
+          `^sluice_peer_messages_total\\{sharing="${sharing}",direction="sent"\\}`,
+        );
         assert.ok((await metric(gateway.adminUrl, sent)) > 0, sharing);
       }
       for (const reason of ['malformed', 'unauthenticated', 'version']) {

@@ -23,11 +23,17 @@ it('three instances on a Redis that restarts without data: never more than max r
     log: { level: 'error' },
     redis: { url: redis.url, timeout: '5s', instances: 3 },
     upstreams: { app: { servers: [upstream.url] } },
-    routes: ['local', 'deny'].map((name) => ({ match: { path: `/${name}` }, upstream: 'app', limits: [name] })),
+    routes: ['local', 'deny'].map((name) => ({
+      match: { path: `/${name}` },
+      upstream: 'app',
+      limits: [name],
+    })),
     limits: { local: { ...limit, onFailure: 'local' }, deny: { ...limit, onFailure: 'deny' } },
   };
   await using started = new AsyncDisposableStack();
-  const gateways = await Promise.all([0, 1, 2].map(async () => started.use(await startApp(config))));
+  const gateways = await Promise.all(
+    [0, 1, 2].map(async () => started.use(await startApp(config))),
+  );
 
   /** Sends a request to each instance, one after the other. Resolves with the number of denied ones. */
   const offer = async (path: keyof typeof inFlight): Promise<number> => {
@@ -59,7 +65,9 @@ it('three instances on a Redis that restarts without data: never more than max r
   }
 
   const decidedByRedis = (): Promise<number[]> =>
-    Promise.all(gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)));
+    Promise.all(
+      gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)),
+    );
   const before = await decidedByRedis();
   await redis.restart();
   await eventually(

@@ -20,7 +20,10 @@ it('clients behind HAProxy have limits of their own, with both versions of the P
       trustedProxies: ['127.0.0.1'],
       server: { proxyProtocol: true },
       upstreams: { app: { servers: [upstream.url] } },
-      routes: [{ match: { path: '/orders' }, upstream: 'app', limits: ['per-client'] }, { upstream: 'app' }],
+      routes: [
+        { match: { path: '/orders' }, upstream: 'app', limits: ['per-client'] },
+        { upstream: 'app' },
+      ],
       limits: { 'per-client': { key: 'ip', rate: '2/1d', algorithm: 'fixed-window' } },
     },
   });
@@ -32,15 +35,26 @@ it('clients behind HAProxy have limits of their own, with both versions of the P
   ];
   await using haproxy = await startHaproxy(servers, 100);
   const request = async (server: string, localAddress: string): Promise<string> => {
-    const sent = get(`${haproxy.url}/orders`, { localAddress, headers: { 'x-server': server }, agent: false });
+    const sent = get(`${haproxy.url}/orders`, {
+      localAddress,
+      headers: { 'x-server': server },
+      agent: false,
+    });
     const [response] = (await once(sent, 'response')) as [IncomingMessage];
     const body = (await response.toArray()).join('');
     return response.statusCode === 200 ? body : String(response.statusCode);
   };
   for (const [i, { name }] of servers.entries()) {
-    await eventually('the server is up', async () => (await haproxy.stats(name)).up, { within: 20_000, every: 50 });
+    await eventually('the server is up', async () => (await haproxy.stats(name)).up, {
+      within: 20_000,
+      every: 50,
+    });
     for (const client of [`127.0.1.${i}`, `127.0.2.${i}`]) {
-      const results = [await request(name, client), await request(name, client), await request(name, client)];
+      const results = [
+        await request(name, client),
+        await request(name, client),
+        await request(name, client),
+      ];
       assert.deepEqual(results, [client, client, '429'], name);
     }
   }

@@ -16,9 +16,13 @@ const limits = (units: number): string =>
 
 /** The status of each of `count` requests. */
 async function ask(port: number, client: string, count: number): Promise<readonly number[]> {
-  const body = JSON.stringify({ domain: 'shop', descriptors: [{ entries: [{ key: 'client', value: client }] }] });
+  const body = JSON.stringify({
+    domain: 'shop',
+    descriptors: [{ entries: [{ key: 'client', value: client }] }],
+  });
   const statuses: number[] = [];
-  for (let i = 0; i < count; i++) statuses.push((await request({ port, path: '/json', method: 'POST', body })).status);
+  for (let i = 0; i < count; i++)
+    statuses.push((await request({ port, path: '/json', method: 'POST', body })).status);
   return statuses;
 }
 
@@ -35,7 +39,9 @@ test('without routes, only the service listens, and changed limits apply on thei
   });
   assert.deepEqual(await ask(app.port, 'alice', 3), [200, 200, 429]);
   assert.deepEqual(await ask(otherPort, 'alice', 1), [429]);
-  const error = await new Promise((resolve) => connect(proxyPort, '127.0.0.1').on('error', resolve));
+  const error = await new Promise((resolve) =>
+    connect(proxyPort, '127.0.0.1').on('error', resolve),
+  );
   assert.match(String(error), /ECONNREFUSED/);
 
   writeFileSync(join(folder, 'shop.yaml'), 'domain: [');
@@ -43,7 +49,10 @@ test('without routes, only the service listens, and changed limits apply on thei
   assert.deepEqual(await ask(app.port, 'bob', 3), [200, 200, 429]);
   writeFileSync(join(folder, 'shop.yaml'), limits(5));
   let tries = 0;
-  await eventually('the new limit applies', async () => (await ask(app.port, `new-${tries++}`, 3))[2] === 200);
+  await eventually(
+    'the new limit applies',
+    async () => (await ask(app.port, `new-${tries++}`, 3))[2] === 200,
+  );
 });
 
 test('an instance can be a proxy, too, and replaces the Unix socket of a crashed one', async (t) => {
@@ -80,8 +89,14 @@ test('Redis may be on a Unix socket, and the metrics at a second path', async (t
     rateLimitService: { listen: '127.0.0.1:0', config: folder, metricsPath: '/stats/prometheus' },
   });
   assert.deepEqual(await ask(app.port, 'alice', 2), [200, 429]);
-  await eventually('Redis has the counter', async () => (await redis.cli('keys', 'shop_client_alice_*')) !== '');
+  await eventually(
+    'Redis has the counter',
+    async () => (await redis.cli('keys', 'shop_client_alice_*')) !== '',
+  );
   for (const path of ['/metrics', '/stats/prometheus', '/stats/prometheus?a=b']) {
-    assert.match((await request({ port: app.adminPort, path })).text(), /^ratelimit_service_rate_limit_total_hits/m);
+    assert.match(
+      (await request({ port: app.adminPort, path })).text(),
+      /^ratelimit_service_rate_limit_total_hits/m,
+    );
   }
 });

@@ -47,17 +47,22 @@ describe('a customer', () => {
       data: join(folder, name),
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['monthly'] }],
-      limits: { monthly: { key: 'header:x-api-key', rate: '3/1mo', plans: { pro: { rate: '5/1mo' } } } },
+      limits: {
+        monthly: { key: 'header:x-api-key', rate: '3/1mo', plans: { pro: { rate: '5/1mo' } } },
+      },
       ...shared,
     });
 
   it('gets an upgrade on all instances, keeps the used quota, and keeps both after a restart', async () => {
-    await using redis = await startRedis({ args: ['--appendonly', 'yes', '--appendfsync', 'always'] });
+    await using redis = await startRedis({
+      args: ['--appendonly', 'yes', '--appendfsync', 'always'],
+    });
     const startAll = async () => {
       const apps = await Promise.all(
         ['a', 'b', 'c'].map((name) => start(name, { redis: { url: redis.url, timeout: '2s' } })),
       );
-      const stop = async (): Promise<void> => void (await Promise.all(apps.map((app) => app[Symbol.asyncDispose]())));
+      const stop = async (): Promise<void> =>
+        void (await Promise.all(apps.map((app) => app[Symbol.asyncDispose]())));
       /** Sends requests to all in turn. */
       const statuses = async (count: number) => {
         const found: number[] = [];

@@ -25,7 +25,14 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
       },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['per-key'] }],
-      limits: { 'per-key': { key: 'header:x-key', rate: `${LIMIT}/1d`, algorithm: 'fixed-window', sharing: 'redis' } },
+      limits: {
+        'per-key': {
+          key: 'header:x-key',
+          rate: `${LIMIT}/1d`,
+          algorithm: 'fixed-window',
+          sharing: 'redis',
+        },
+      },
     };
     const gateways = await Promise.all([startGateway({ config }), startGateway({ config })]);
     try {
@@ -78,10 +85,14 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
     const status = async (n: number, key: string): Promise<number> =>
       (await request({ port: gateways[n % 2]?.port ?? 0, headers: { 'x-key': key } })).status;
     /** The node that has the counter, and the units in it. */
-    const find = async (limit: string, key = ''): Promise<{ port: number; used: number } | undefined> => {
+    const find = async (
+      limit: string,
+      key = '',
+    ): Promise<{ port: number; used: number } | undefined> => {
       for (const node of cluster.nodes) {
         const name = await node.cli('KEYS', `team:c:${limit}:*${key && hashText(key)}`);
-        if (name !== '') return { port: node.port, used: Number((await node.cli('GET', name)).split(':')[2]) };
+        if (name !== '')
+          return { port: node.port, used: Number((await node.cli('GET', name)).split(':')[2]) };
       }
       return undefined;
     };
@@ -102,7 +113,9 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
       frozen.freeze();
       const seen = await Promise.all(
         others.map(async ({ key, used }) => {
-          const statuses = await Promise.all(Array.from({ length: 3 * LIMIT }, (_, n) => status(n, key)));
+          const statuses = await Promise.all(
+            Array.from({ length: 3 * LIMIT }, (_, n) => status(n, key)),
+          );
           assert.ok(statuses.every((each) => each === 200 || each === 429));
           return used + statuses.filter((each) => each === 200).length;
         }),

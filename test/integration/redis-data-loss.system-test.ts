@@ -43,7 +43,9 @@ class Fleet implements AsyncDisposable {
     const stack = new AsyncDisposableStack();
     const redis = stack.use(await startRedis());
     const upstream = stack.use(await startUpstream());
-    const relays = await Promise.all([0, 1, 2].map(async () => stack.use(await startRelay(redis.port))));
+    const relays = await Promise.all(
+      [0, 1, 2].map(async () => stack.use(await startRelay(redis.port))),
+    );
     const apps = await Promise.all(
       relays.map(async ({ port }) =>
         stack.use(
@@ -60,7 +62,10 @@ class Fleet implements AsyncDisposable {
     );
     const fleet = new Fleet(redis, relays, apps, stack);
     for (const { adminUrl } of apps) {
-      await eventually('it knows the others', async () => (await metric(adminUrl, /^sluice_live_instances/)) === 3);
+      await eventually(
+        'it knows the others',
+        async () => (await metric(adminUrl, /^sluice_live_instances/)) === 3,
+      );
     }
     return fleet;
   }
@@ -102,7 +107,9 @@ class Fleet implements AsyncDisposable {
   /** Resolves when Redis decides again for every instance. */
   async recovered(): Promise<void> {
     const roundTrips = (): Promise<number[]> =>
-      Promise.all(this.#apps.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)));
+      Promise.all(
+        this.#apps.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)),
+      );
     const before = await roundTrips();
     await eventually('Redis decides again', async () => {
       // New clients, because denials are cached.
@@ -204,6 +211,9 @@ describe('three instances on a Redis that restarts without its data', { concurre
     await fleet.recovered();
     await fleet.denies(clients);
     const most = Math.max(...clients.map((client) => fleet.total([client])));
-    assert.ok(most <= LIMIT + excess, `SEED=${seed} (${schedule.join(', ')}): ${most} requests allowed`);
+    assert.ok(
+      most <= LIMIT + excess,
+      `SEED=${seed} (${schedule.join(', ')}): ${most} requests allowed`,
+    );
   });
 });

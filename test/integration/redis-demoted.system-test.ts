@@ -28,13 +28,19 @@ const TIMEOUT_MS = 250;
 const PATIENT = { replicas: 0 };
 const POLICY = forever(200);
 
-describe('a cluster or sentinel setup that cannot count', { timeout: 60_000, concurrency: 2 }, () => {
+describe('a cluster or sentinel setup that cannot count', {
+  timeout: 60_000,
+  concurrency: 2,
+}, () => {
   it('wrong password: is logged, requests are still decided, and counting resumes with the right one', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     await cluster.onPrimaries('ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all');
     const access = { ...NO_CREDENTIALS, username: 'team', password: 'wrong' };
     await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 1_000, access });
-    await assert.rejects(async () => reserveIn(gateway, checkOf('x', POLICY)), /^SluiceError: redis: /);
+    await assert.rejects(
+      async () => reserveIn(gateway, checkOf('x', POLICY)),
+      /^SluiceError: redis: /,
+    );
     assert.ok(
       gateway.logs.some((line) => line.includes('WRONGPASS')),
       gateway.logs.join('\n'),
@@ -83,7 +89,9 @@ describe('a cluster or sentinel setup that cannot count', { timeout: 60_000, con
     const { lost } = compareCounts(load.seen, held);
     t.diagnostic(`${summary(load.seen, orderedAt, POLICY.limit)}; ${lost} lost`);
     // For a moment there are two primaries. Charges on the old one since the promotion are lost, earlier ones are not.
-    const since = load.seen.filter(({ at, outcome }) => at > orderedAt - 100 && outcome === 'allowed').length;
+    const since = load.seen.filter(
+      ({ at, outcome }) => at > orderedAt - 100 && outcome === 'allowed',
+    ).length;
     assert.ok(lost <= since, `lost ${lost} of ${since}`);
     for (const [name, count] of held) assert.ok(count <= POLICY.limit, name);
   });

@@ -51,9 +51,15 @@ async function untilExact(gateways: readonly TestGateway[], attempt: () => strin
     'limits are exact',
     async () => {
       const name = attempt();
-      const counters = Array.from({ length: 12 }, (_, i) => checkOf(`${name}:${i}`, forever(GATEWAYS - 1)));
-      const decisions = await Promise.all(counters.map((one) => Promise.all(gateways.map((g) => reserveIn(g, one)))));
-      return decisions.every((each) => each.filter(({ allowed }) => allowed).length === GATEWAYS - 1);
+      const counters = Array.from({ length: 12 }, (_, i) =>
+        checkOf(`${name}:${i}`, forever(GATEWAYS - 1)),
+      );
+      const decisions = await Promise.all(
+        counters.map((one) => Promise.all(gateways.map((g) => reserveIn(g, one)))),
+      );
+      return decisions.every(
+        (each) => each.filter(({ allowed }) => allowed).length === GATEWAYS - 1,
+      );
     },
     { within: 30_000, every: 50 },
   );
@@ -66,7 +72,10 @@ interface Outcome {
 }
 
 /** Sends load before and during a failure, until limits are exact and for 300 ms more. */
-async function runLoadDuringFailure(gateways: readonly TestGateway[], fail: () => Promise<unknown>): Promise<Outcome> {
+async function runLoadDuringFailure(
+  gateways: readonly TestGateway[],
+  fail: () => Promise<unknown>,
+): Promise<Outcome> {
   const policy = forever(LIMIT);
   const load = startLoad({ gateways, policy, counter: zipf('during', 2), perSecond: 600 });
   await eventually('500 checks have ended', () => load.seen.length > 500, { within: 20_000 });
@@ -97,9 +106,14 @@ function assertLimitsHold(t: TestContext, { killedAt, load: { seen }, held }: Ou
   t.diagnostic(`${summary(seen, killedAt, LIMIT)}; ${JSON.stringify(compareCounts(seen, held))}`);
   assertDocumentedOutcomes(seen);
   const { extra } = compareCounts(seen, held);
-  assert.ok(seen.some(({ at, outcome }) => at > killedAt && outcome === 'SLUICE_STORE_CIRCUIT_OPEN'));
+  assert.ok(
+    seen.some(({ at, outcome }) => at > killedAt && outcome === 'SLUICE_STORE_CIRCUIT_OPEN'),
+  );
   const unanswered = seen.filter(({ outcome }) => /TIMEOUT|CONNECTION/.test(outcome)).length;
-  assert.ok(extra <= unanswered, `${extra} charged without a decision, ${unanswered} checks without a reply`);
+  assert.ok(
+    extra <= unanswered,
+    `${extra} charged without a decision, ${unanswered} checks without a reply`,
+  );
   for (const [counter, count] of held) assert.ok(count <= LIMIT, `${counter}: ${count}`);
   assert.ok(sum(tally(seen, 'allowed').values()) > 0);
 }
@@ -120,7 +134,10 @@ async function assertExact(gateways: readonly TestGateway[]): Promise<void> {
     offered.set(name, (offered.get(name) ?? 0) + 1);
     if (decisions[n]?.allowed === true) allowedBy.set(name, (allowedBy.get(name) ?? 0) + 1);
   });
-  assert.ok([...offered.values()].some((n) => n > 2 * LIMIT) && [...offered.values()].some((n) => n < LIMIT));
+  assert.ok(
+    [...offered.values()].some((n) => n > 2 * LIMIT) &&
+      [...offered.values()].some((n) => n < LIMIT),
+  );
   for (const [name, n] of offered) assert.equal(allowedBy.get(name), Math.min(n, LIMIT), name);
 }
 
@@ -144,7 +161,9 @@ describe('a primary under the load of four instances', { timeout: 90_000, concur
 
     it(`behind sentinels ${name}: limits hold during the failure, and exact counting resumes`, async (t) => {
       await using sentinel = await startRedisSentinel();
-      await using fleet = await fleetOn(GATEWAYS, sentinelAddress(sentinel), { timeoutMs: TIMEOUT_MS });
+      await using fleet = await fleetOn(GATEWAYS, sentinelAddress(sentinel), {
+        timeoutMs: TIMEOUT_MS,
+      });
       const { gateways } = fleet;
       await assertExact(gateways);
       const primary = await sentinel.primary();

@@ -19,7 +19,9 @@ interface LogLine {
 
 /** The log messages about Redis so far. */
 function redisLogs(gateway: RunningApp): readonly LogLine[] {
-  return (logLines(gateway) as unknown as readonly LogLine[]).filter(({ msg }) => msg.startsWith('redis'));
+  return (logLines(gateway) as unknown as readonly LogLine[]).filter(({ msg }) =>
+    msg.startsWith('redis'),
+  );
 }
 
 function config(redisUrl: string, upstream: string, limit: object = {}): object {
@@ -34,7 +36,10 @@ function config(redisUrl: string, upstream: string, limit: object = {}): object 
 }
 
 /** Sends requests one after another on one connection until `enough`. Returns their statuses. */
-async function statusesUntil(gateway: RunningApp, enough: () => boolean | Promise<boolean>): Promise<Set<number>> {
+async function statusesUntil(
+  gateway: RunningApp,
+  enough: () => boolean | Promise<boolean>,
+): Promise<Set<number>> {
   await using connection = await Connection.open(gateway.port);
   const statuses = new Set<number>();
   await eventually('the condition is met', async () => {
@@ -58,7 +63,11 @@ const FAILURES: readonly Failure[] = [
     args: ['--replicaof', '127.0.0.1 1'],
     reason: /server is a read-only replica \(READONLY\)/,
   },
-  { name: 'a server that is out of memory', args: ['--maxmemory', '1'], reason: /out of memory \(OOM\)/ },
+  {
+    name: 'a server that is out of memory',
+    args: ['--maxmemory', '1'],
+    reason: /out of memory \(OOM\)/,
+  },
   {
     name: 'a node of an incomplete cluster',
     args: ['--cluster-enabled', 'yes'],
@@ -75,7 +84,10 @@ describe('Redis responds but cannot count', () => {
       await using upstream = await startUpstream();
       await using gateway = await startApp(config(redis.url, upstream.url));
       const fallbacks = /^sluice_fallback_decisions_total\{limit="l",policy="local"\}/;
-      const statuses = await statusesUntil(gateway, async () => (await metric(gateway.adminUrl, fallbacks)) >= 30);
+      const statuses = await statusesUntil(
+        gateway,
+        async () => (await metric(gateway.adminUrl, fallbacks)) >= 30,
+      );
       assert.deepEqual([...statuses], [200]);
       assert.equal(await metric(gateway.adminUrl, /^sluice_store_roundtrip_seconds_count/), 0);
       assert.equal(
@@ -94,7 +106,9 @@ describe('Redis responds but cannot count', () => {
 
   it('another service on this port: logs the reason', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(`redis://127.0.0.1:${upstream.port}`, upstream.url));
+    await using gateway = await startApp(
+      config(`redis://127.0.0.1:${upstream.port}`, upstream.url),
+    );
     assert.equal((await request({ port: gateway.port })).status, 200);
     await gateway.stop();
     assert.match(redisLogs(gateway)[0]?.reason ?? '', /not a Redis server|ECONNRESET|EPIPE/);
@@ -110,7 +124,10 @@ describe('Redis fails and recovers', () => {
     await statusesUntil(gateway, () => true);
     const untilLogged = async (...all: string[]): Promise<unknown> =>
       statusesUntil(gateway, () => all.every((message) => messages().includes(message)));
-    const failures = ['redis: connection failed', 'redis: circuit breaker open, applying onFailure'];
+    const failures = [
+      'redis: connection failed',
+      'redis: circuit breaker open, applying onFailure',
+    ];
     const recoveries = ['redis: connected', 'redis: circuit breaker closed'];
     await redis.kill9();
     // If Redis were back before the first reconnection attempt, the log would report a failed check instead.
@@ -131,22 +148,32 @@ describe('Redis fails and recovers', () => {
     assert.equal(denied.header('content-type'), 'application/problem+json');
     assert.ok(Number(denied.header('retry-after')) >= 1);
     const body = denied.json() as { type: string; status: number; 'violated-policies': string[] };
-    assert.equal(body.type, 'https://iana.org/assignments/http-problem-types#temporary-reduced-capacity');
+    assert.equal(
+      body.type,
+      'https://iana.org/assignments/http-problem-types#temporary-reduced-capacity',
+    );
     assert.deepEqual([body.status, body['violated-policies']], [503, ['l']]);
     assert.equal(upstream.requests, 1);
     await redis.restart();
-    await statusesUntil(gateway, async () => (await request({ port: gateway.port })).status === 200);
+    await statusesUntil(
+      gateway,
+      async () => (await request({ port: gateway.port })).status === 200,
+    );
   });
 
   it('onFailure applies while Redis loads its data', async () => {
-    await using redis = await startRedis({ args: ['--save', '3600 1', '--key-load-delay', '2000'] });
+    await using redis = await startRedis({
+      args: ['--save', '3600 1', '--key-load-delay', '2000'],
+    });
     await redis.cli('DEBUG', 'POPULATE', '1000');
     await redis.cli('SAVE');
     await using upstream = await startUpstream();
     await redis.kill9();
     await using gateway = await startApp(config(redis.url, upstream.url));
     // A fast restart could end before the circuit breaker has opened.
-    await statusesUntil(gateway, () => redisLogs(gateway).some(({ msg }) => msg.includes('breaker open')));
+    await statusesUntil(gateway, () =>
+      redisLogs(gateway).some(({ msg }) => msg.includes('breaker open')),
+    );
     const restarted = redis.restart();
     const statuses = await statusesUntil(gateway, () =>
       redisLogs(gateway).some(({ msg }) => msg === 'redis: circuit breaker closed'),
@@ -161,7 +188,10 @@ describe('Redis fails and recovers', () => {
     const limit = { rate: '2/1h', algorithm: 'fixed-window' };
     await using gateway = await startApp(config(redis.url, upstream.url, limit));
     const status = async (): Promise<number> => (await request({ port: gateway.port })).status;
-    assert.deepEqual([await status(), await status(), await status(), await status()], [200, 200, 429, 429]);
+    assert.deepEqual(
+      [await status(), await status(), await status(), await status()],
+      [200, 200, 429, 429],
+    );
     await redis.cli('FLUSHALL');
     await eventually('the counter is restored', async () => {
       assert.equal(await status(), 429);

@@ -11,7 +11,8 @@ const TIMEOUTS = /^sluice_store_errors_total\{.*kind="timeout"/;
 async function metric(adminUrl: string, pattern: RegExp): Promise<number> {
   const text = await (await fetch(`${adminUrl}/metrics`)).text();
   let sum = 0;
-  for (const line of text.split('\n')) if (pattern.test(line)) sum += Number(line.split(' ').at(-1));
+  for (const line of text.split('\n'))
+    if (pattern.test(line)) sum += Number(line.split(' ').at(-1));
   return sum;
 }
 
@@ -37,7 +38,8 @@ describe('Redis frozen under load', { concurrency: false }, () => {
 
       redis.freeze();
       for (let i = 0; i < 20; i++) assert.equal(count(await fleet.offer(50, 'k'), 200), 50);
-      const fallbacks = (await metric(gateway.adminUrl, /^sluice_fallback_decisions_total\{/)) - fallbacksBefore;
+      const fallbacks =
+        (await metric(gateway.adminUrl, /^sluice_fallback_decisions_total\{/)) - fallbacksBefore;
       const timeouts = (await metric(gateway.adminUrl, TIMEOUTS)) - timeoutsBefore;
       assert.equal(fallbacks, 1_000);
       // The third timeout opens the circuit breaker. At most two come before a round of 50 checks that waits in as many
@@ -73,10 +75,14 @@ describe('Redis frozen under load', { concurrency: false }, () => {
       });
       assert.equal(count(await fleet.offer(20, 'k'), 200), 40);
       await redis.restart();
-      await eventually('the limit holds again', async () => count(await fleet.offer(1, 'k'), 429) === 2, {
-        within: 15_000,
-        every: 50,
-      });
+      await eventually(
+        'the limit holds again',
+        async () => count(await fleet.offer(1, 'k'), 429) === 2,
+        {
+          within: 15_000,
+          every: 50,
+        },
+      );
     } finally {
       await redis.stop();
     }

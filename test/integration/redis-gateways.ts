@@ -32,7 +32,15 @@ export function forever(limit: number): Policy {
 
 /** Nothing is allowed without Redis, so that its counters can be compared with the decisions. */
 export function checkOf(counter: string, policy: Policy): Check {
-  return { limit: 'test', counter, policy, cost: 1, shadow: false, onFailure: 'deny', lease: false };
+  return {
+    limit: 'test',
+    counter,
+    policy,
+    cost: 1,
+    shadow: false,
+    onFailure: 'deny',
+    lease: false,
+  };
 }
 
 export interface TestGateway extends AsyncDisposable {
@@ -68,7 +76,8 @@ export async function gatewayOn(
 ): Promise<TestGateway> {
   const { clock = systemClock, timeoutMs = 50, access = NO_CREDENTIALS } = options;
   const logs: string[] = [];
-  const log = (fields: object, text: string): void => void logs.push(`${text} ${JSON.stringify(fields)}`);
+  const log = (fields: object, text: string): void =>
+    void logs.push(`${text} ${JSON.stringify(fields)}`);
   const logger: Logger = { debug: () => {}, info: log, warn: log, error: log };
   const common = { access, timeoutMs, clientName: 'test', clock: systemClock, logger };
   const connection =
@@ -126,7 +135,14 @@ export async function fleetOn(...args: Parameters<typeof gatewaysOn>): Promise<T
 }
 
 export function sentinelAddress(sentinel: RedisSentinel): PrimaryAddress {
-  return { sentinel: { name: sentinel.name, nodes: sentinel.addresses, username: undefined, password: undefined } };
+  return {
+    sentinel: {
+      name: sentinel.name,
+      nodes: sentinel.addresses,
+      username: undefined,
+      password: undefined,
+    },
+  };
 }
 
 /** The result of one check. */
@@ -180,7 +196,12 @@ export function startLoad({ gateways, policy, counter, perSecond }: LoadOptions)
   };
 }
 
-async function ask(gateway: TestGateway, counter: string, policy: Policy, seen: CheckResult[]): Promise<void> {
+async function ask(
+  gateway: TestGateway,
+  counter: string,
+  policy: Policy,
+  seen: CheckResult[],
+): Promise<void> {
   const at = performance.now();
   const { allowed, failure } = await gateway.strategy.reserve([checkOf(counter, policy)]);
   const outcome = failure === undefined ? (allowed ? 'allowed' : 'denied') : codeOf(failure);
@@ -192,7 +213,10 @@ function codeOf(failure: unknown): string {
 }
 
 /** Reserves the units of the checks. @throws the error, if Redis has not decided */
-export async function reserveIn({ strategy }: TestGateway, ...checks: readonly Check[]): Promise<Reservation> {
+export async function reserveIn(
+  { strategy }: TestGateway,
+  ...checks: readonly Check[]
+): Promise<Reservation> {
   const reservation = await strategy.reserve(checks);
   if (reservation.failure !== undefined) throw reservation.failure;
   return reservation;
@@ -216,7 +240,8 @@ export async function stored(
 
 export function tally(seen: readonly CheckResult[], outcome: string): Map<string, number> {
   const out = new Map<string, number>();
-  for (const each of seen) if (each.outcome === outcome) out.set(each.counter, (out.get(each.counter) ?? 0) + 1);
+  for (const each of seen)
+    if (each.outcome === outcome) out.set(each.counter, (out.get(each.counter) ?? 0) + 1);
   return out;
 }
 
@@ -240,7 +265,10 @@ export interface CountDifferences {
 }
 
 /** Compares the decisions with the counters in Redis. */
-export function compareCounts(seen: readonly CheckResult[], held: ReadonlyMap<string, number>): CountDifferences {
+export function compareCounts(
+  seen: readonly CheckResult[],
+  held: ReadonlyMap<string, number>,
+): CountDifferences {
   const allowed = tally(seen, 'allowed');
   let [lost, extra] = [0, 0];
   for (const [counter, count] of held) {
@@ -253,12 +281,19 @@ export function compareCounts(seen: readonly CheckResult[], held: ReadonlyMap<st
 
 /** Every check got a decision or a documented error. */
 export function assertDocumentedOutcomes(seen: readonly CheckResult[]): void {
-  const strange = seen.filter(({ outcome }) => !/^(allowed|denied|SLUICE_STORE_\w+)$/.test(outcome));
+  const strange = seen.filter(
+    ({ outcome }) => !/^(allowed|denied|SLUICE_STORE_\w+)$/.test(outcome),
+  );
   assert.deepEqual(strange, []);
 }
 
 /** A one-line summary of an outage from `from` to `healedAt`: the outcomes of the checks, and how long it lasted. */
-export function summary(seen: readonly CheckResult[], from: number, limit: number, healedAt = from): string {
+export function summary(
+  seen: readonly CheckResult[],
+  from: number,
+  limit: number,
+  healedAt = from,
+): string {
   const since = seen.filter(({ at }) => at >= from);
   const failed = since.filter(({ outcome }) => outcome.startsWith('SLUICE'));
   const last = Math.max(healedAt, ...failed.map(({ at, ms }) => at + ms));
@@ -281,12 +316,17 @@ export function counter(n: number): string {
 }
 
 /** Waits until every instance gets a decision for every counter. */
-export async function untilDecided(gateways: readonly TestGateway[], policy = forever(1)): Promise<void> {
+export async function untilDecided(
+  gateways: readonly TestGateway[],
+  policy = forever(1),
+): Promise<void> {
   await eventually(
     'every counter gets a decision',
     async () => {
       for (const gateway of gateways) {
-        await Promise.all(COUNTERS.map((name) => reserveIn(gateway, checkOf(`ready:${name}`, policy))));
+        await Promise.all(
+          COUNTERS.map((name) => reserveIn(gateway, checkOf(`ready:${name}`, policy))),
+        );
       }
       return true;
     },

@@ -19,20 +19,36 @@ interface Counter {
   readonly present: boolean;
 }
 
-async function status(gateway: Pick<RunningApp, 'port' | 'adminPort'>, key: string): Promise<number> {
+async function status(
+  gateway: Pick<RunningApp, 'port' | 'adminPort'>,
+  key: string,
+): Promise<number> {
   return (await request({ port: gateway.port, headers: { 'x-api-key': key } })).status;
 }
 
-async function peek(gateway: Pick<RunningApp, 'port' | 'adminPort'>, key: string): Promise<Counter> {
-  const reply = await request({ port: gateway.adminPort, path: `/v1/limits/fleet/keys/${encodeURIComponent(key)}` });
+async function peek(
+  gateway: Pick<RunningApp, 'port' | 'adminPort'>,
+  key: string,
+): Promise<Counter> {
+  const reply = await request({
+    port: gateway.adminPort,
+    path: `/v1/limits/fleet/keys/${encodeURIComponent(key)}`,
+  });
   assert.equal(reply.status, 200);
   const [counter] = (reply.json() as { counters: Counter[] }).counters;
   assert.ok(counter);
   return counter;
 }
 
-async function reset(gateway: Pick<RunningApp, 'port' | 'adminPort'>, key: string): Promise<boolean> {
-  const reply = await request({ method: 'DELETE', port: gateway.adminPort, path: `/v1/limits/fleet/keys/${key}` });
+async function reset(
+  gateway: Pick<RunningApp, 'port' | 'adminPort'>,
+  key: string,
+): Promise<boolean> {
+  const reply = await request({
+    method: 'DELETE',
+    port: gateway.adminPort,
+    path: `/v1/limits/fleet/keys/${key}`,
+  });
   assert.equal(reply.status, 200);
   return (reply.json() as { existed: boolean }).existed;
 }
@@ -51,7 +67,12 @@ describe('instances on one Redis', () => {
 
   it('a key reset through one instance is reset on all of them within two seconds', async () => {
     const limit = { rate: '3/1h', algorithm: 'fixed-window' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, gateways: 2 });
+    await using fleet = await startFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+      gateways: 2,
+    });
     const [a, b] = fleet.gateways;
     assert.ok(a && b);
     assert.equal((await peek(a, 'reset-me')).present, false);
@@ -65,7 +86,11 @@ describe('instances on one Redis', () => {
     assert.equal(await reset(a, 'reset-me'), true);
     assert.equal(await status(a, 'reset-me'), 200, 'at once where it was reset');
     const resetAt = performance.now();
-    await eventually('the other instance allows it', async () => (await status(b, 'reset-me')) === 200, { every: 20 });
+    await eventually(
+      'the other instance allows it',
+      async () => (await status(b, 'reset-me')) === 200,
+      { every: 20 },
+    );
     assert.ok(performance.now() - resetAt < 2_500);
     assert.equal(await reset(b, 'never-seen'), false);
   });
@@ -78,12 +103,19 @@ describe('instances on one Redis', () => {
       { algorithm: 'token-bucket', rate: '5/1h' },
       { algorithm: 'concurrency', max: 5 },
     ]) {
-      await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 });
+      await using fleet = await startFleet({
+        redisUrl: redis.url,
+        upstream: upstream.url,
+        limit,
+        gateways: 1,
+      });
       assert.equal(count(await fleet.offer(3, limit.algorithm), 200), 3);
       hashes.push(hashText(limit.algorithm));
     }
     const keys = (await redis.cli('--scan')).split('\n');
-    const counters = keys.filter((key) => key.startsWith('fleet:c:') && hashes.some((hash) => key.endsWith(hash)));
+    const counters = keys.filter(
+      (key) => key.startsWith('fleet:c:') && hashes.some((hash) => key.endsWith(hash)),
+    );
     assert.ok(counters.length >= 4, keys.join(', '));
     for (const key of keys) {
       assert.match(key, /^fleet:/);
@@ -99,11 +131,17 @@ describe('instances on one Redis', () => {
 
   it('cached denials cost few round trips', async () => {
     const limit = { rate: '5/1h', algorithm: 'fixed-window' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 });
+    await using fleet = await startFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+      gateways: 1,
+    });
     const [gateway] = fleet.gateways;
     assert.ok(gateway);
     assert.equal(count(await fleet.offer(10, 'hammer'), 200), 5);
-    const roundtrips = (): Promise<number> => metric(gateway.adminUrl, /^sluice_store_roundtrip_seconds_count/);
+    const roundtrips = (): Promise<number> =>
+      metric(gateway.adminUrl, /^sluice_store_roundtrip_seconds_count/);
     const before = await roundtrips();
     // One after the other, because requests at the same time may share a check.
     for (let i = 0; i < 100; i++) assert.equal(count(await fleet.offer(1, 'hammer'), 429), 1);
@@ -116,7 +154,9 @@ describe('instances on one Redis', () => {
 
 /** When the first heartbeat of the live instances expires, in Unix ms. */
 async function firstLeaseEnd(redis: Redis): Promise<number> {
-  return Number((await redis.cli('ZRANGE', 'fleet:{fleet}:instances', '0', '0', 'WITHSCORES')).split('\n')[1]);
+  return Number(
+    (await redis.cli('ZRANGE', 'fleet:{fleet}:instances', '0', '0', 'WITHSCORES')).split('\n')[1],
+  );
 }
 
 describe('a failure', () => {
@@ -125,13 +165,20 @@ describe('a failure', () => {
     await using upstream = await startUpstream();
     const limit = { rate: '300/1h', algorithm: 'fixed-window', onFailure: 'local' };
     await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
-    await eventually('all are live', async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3');
+    await eventually(
+      'all are live',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
+    );
     // An instance learns the number of instances with its next heartbeat. A score is the expiry that the last heartbeat
     // set.
     const all = await firstLeaseEnd(redis);
-    await eventually('each has sent two more heartbeats', async () => (await firstLeaseEnd(redis)) - all > 1_500, {
-      every: 20,
-    });
+    await eventually(
+      'each has sent two more heartbeats',
+      async () => (await firstLeaseEnd(redis)) - all > 1_500,
+      {
+        every: 20,
+      },
+    );
     await redis.kill9();
     const answers = await fleet.offer(150, 'shared');
     assert.equal(count(answers, 200) + count(answers, 429), 450);
@@ -171,7 +218,10 @@ describe('a failure', () => {
       within: 15_000,
       every: 50,
     });
-    await eventually('all have joined', async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3');
+    await eventually(
+      'all have joined',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
+    );
   });
 
   it('sluice_live_instances is the number that each instance divides by', async () => {
@@ -186,7 +236,9 @@ describe('a failure', () => {
       assumed: 7,
     });
     const live = async (): Promise<number[]> =>
-      Promise.all(fleet.gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_live_instances /)));
+      Promise.all(
+        fleet.gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_live_instances /)),
+      );
     await eventually('both know of each other', async () => (await live()).every((n) => n === 2));
     await redis.cli('FLUSHALL');
     // The first to send a heartbeat after that counts only itself.
@@ -217,12 +269,21 @@ describe('a failure', () => {
     await doomed.kill9();
     assert.deepEqual(await Promise.all(lost), [0, 0, 0, 0]);
     open();
-    await eventually('its permits are free', async () => (await status(survivor, 'k')) === 200, { every: 20 });
-    await eventually('the survivor released its own', async () => (await peek(survivor, 'k')).remaining === 4);
-    await eventually('one is live', async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '1', {
-      within: 8_000,
-      every: 50,
+    await eventually('its permits are free', async () => (await status(survivor, 'k')) === 200, {
+      every: 20,
     });
+    await eventually(
+      'the survivor released its own',
+      async () => (await peek(survivor, 'k')).remaining === 4,
+    );
+    await eventually(
+      'one is live',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '1',
+      {
+        within: 8_000,
+        every: 50,
+      },
+    );
   });
 });
 
@@ -236,7 +297,12 @@ describe('a permit', () => {
     });
     const limit = { algorithm: 'concurrency', max: 1, leaseTime: '100ms' };
     // The shortest that the configuration allows.
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 });
+    await using fleet = await startFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+      gateways: 1,
+    });
     const [gateway] = fleet.gateways;
     assert.ok(gateway);
     const long = status(gateway, 'k');

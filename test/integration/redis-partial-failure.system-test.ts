@@ -7,7 +7,16 @@ import type { Redis } from '../support/redis.ts';
 import type { RedisCluster } from '../support/redis-cluster.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
 import type { TestFleet } from './redis-gateways.ts';
-import { COUNTERS, checkOf, fleetOn, forever, redisKey, reserveIn, stored, untilDecided } from './redis-gateways.ts';
+import {
+  COUNTERS,
+  checkOf,
+  fleetOn,
+  forever,
+  redisKey,
+  reserveIn,
+  stored,
+  untilDecided,
+} from './redis-gateways.ts';
 
 const TIMEOUT_MS = 250;
 
@@ -46,13 +55,19 @@ describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () =
       );
     for (let n = 0; n < 2; n++) await ask(n, well[0]);
     doomed.freeze();
-    const results = await Promise.all(Array.from({ length: 12 }, (_each, n) => ask(n, lost, ...well)));
+    const results = await Promise.all(
+      Array.from({ length: 12 }, (_each, n) => ask(n, lost, ...well)),
+    );
     for (const decision of results) {
       assert.ok(decision?.failure instanceof StoreError);
       // If a counter denies the request, no failure policy has to decide.
       assert.equal(decision.decisions[0]?.by, decision.allowed ? 'allow' : undefined);
     }
-    assert.equal(results.filter((decision) => decision?.allowed).length, 3, 'the remaining units of the first counter');
+    assert.equal(
+      results.filter((decision) => decision?.allowed).length,
+      3,
+      'the remaining units of the first counter',
+    );
     await eventually('the denied ones are refunded', async () => {
       const held = await stored(gateway, well, policy);
       assert.deepEqual(Object.fromEntries(held), { [well[0]]: 5, [well[1]]: 3 });
@@ -87,7 +102,9 @@ describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () =
     doomed.freeze();
     // The circuit breaker is open, so no check waits for the timeout.
     await eventually('its circuit breaker is open', async () => {
-      await assert.rejects(reserveIn(gateway, checkOf(lost, wide)), { code: 'SLUICE_STORE_CIRCUIT_OPEN' });
+      await assert.rejects(reserveIn(gateway, checkOf(lost, wide)), {
+        code: 'SLUICE_STORE_CIRCUIT_OPEN',
+      });
       return true;
     });
     await Promise.all(Array.from({ length: 200 }, ask));

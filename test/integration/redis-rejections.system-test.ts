@@ -36,7 +36,11 @@ async function runRejected(redis: object): Promise<CommandResult> {
 }
 
 async function assertRejected(redis: object, message: string): Promise<void> {
-  assert.deepEqual(await runRejected(redis), { code: 2, stdout: '', stderr: `sluice: redis: ${message}\n` });
+  assert.deepEqual(await runRejected(redis), {
+    code: 2,
+    stdout: '',
+    stderr: `sluice: redis: ${message}\n`,
+  });
 }
 
 const USER = ['on', '>pw', '~team:*', '+@all'];
@@ -60,7 +64,11 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
   });
 
   const DENIED: readonly (readonly [name: string, rules: readonly string[], message: string])[] = [
-    ['evalsha', ['-evalsha'], 'missing permission for evalsha (NOPERM): grant +evalsha, see docs/redis.md'],
+    [
+      'evalsha',
+      ['-evalsha'],
+      'missing permission for evalsha (NOPERM): grant +evalsha, see docs/redis.md',
+    ],
     ['zadd', ['-zadd'], 'missing permission for zadd (NOPERM): grant +zadd, see docs/redis.md'],
     [
       'writing',
@@ -88,7 +96,8 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
 
   it('the password is wrong', async () => {
     await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
-    const message = 'wrong username or password (WRONGPASS): check username and password under redis, or in the URL';
+    const message =
+      'wrong username or password (WRONGPASS): check username and password under redis, or in the URL';
     await assertRejected(as('bob:wr0ng', redis), message);
     await assertRejected({ url: redis.url, username: 'nobody', password: 'pw' }, message);
   });
@@ -140,16 +149,27 @@ describe('a cluster rejects the instance', { concurrency: 2 }, () => {
   });
 
   it('the password is wrong', async () => {
-    const { code, stderr } = await runRejected({ cluster: nodes, username: 'sluice', password: 'wr0ng' });
+    const { code, stderr } = await runRejected({
+      cluster: nodes,
+      username: 'sluice',
+      password: 'wr0ng',
+    });
     assert.equal(code, 2, stderr);
     assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
   });
 
   it('the user may not run CLUSTER SLOTS', async () => {
     await cluster.onPrimaries('ACL', 'SETUSER', 'blind', ...USER, '-cluster');
-    const { code, stderr } = await runRejected({ cluster: nodes, username: 'blind', password: 'pw' });
+    const { code, stderr } = await runRejected({
+      cluster: nodes,
+      username: 'blind',
+      password: 'pw',
+    });
     assert.equal(code, 2, stderr);
-    assert.match(stderr, /^sluice: redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*\n$/);
+    assert.match(
+      stderr,
+      /^sluice: redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*\n$/,
+    );
   });
 });
 
@@ -174,7 +194,11 @@ describe('a primary behind sentinels rejects the instance', () => {
   });
 
   it('the password is wrong', async () => {
-    const { code, stderr } = await runRejected({ sentinel: where(), username: 'sluice', password: 'wr0ng' });
+    const { code, stderr } = await runRejected({
+      sentinel: where(),
+      username: 'sluice',
+      password: 'wr0ng',
+    });
     assert.equal(code, 2, stderr);
     assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
   });
@@ -205,7 +229,9 @@ describe('sentinels reject the instance', () => {
   it('they monitor another primary: starts, and logs a warning', async () => {
     await using sentinel = await startRedisSentinel({ replicas: 0 });
     const nodes = sentinel.addresses.map(({ host, port }) => `${host}:${port}`);
-    await using gateway = await startGateway({ config: configOf({ sentinel: { name: 'other', nodes } }) });
+    await using gateway = await startGateway({
+      config: configOf({ sentinel: { name: 'other', nodes } }),
+    });
     await eventually('the message is logged', () =>
       gateway.stdout().includes('unknown primary: check redis.sentinel.name'),
     );
@@ -215,7 +241,11 @@ describe('sentinels reject the instance', () => {
 describe('Redis revokes access while the instance runs', { concurrency: 2 }, () => {
   const CHANGES: readonly (readonly [name: string, rules: readonly string[], message: RegExp])[] = [
     ['a command', ['-evalsha'], /missing permission for evalsha \(NOPERM\)/],
-    ['a command of the scripts', ['-mget'], /missing permission for a command or key of the Lua scripts/],
+    [
+      'a command of the scripts',
+      ['-mget'],
+      /missing permission for a command or key of the Lua scripts/,
+    ],
     ['the keys', ['resetkeys'], /missing permission for the keys \(NOPERM\)/],
   ];
   for (const [name, rules, message] of CHANGES) {
@@ -223,7 +253,9 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
       await using redis = await startRedis();
       await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
       await using upstream = await startUpstream();
-      await using gateway = await startGateway({ config: configOf(as('bob:pw', redis), upstream.url) });
+      await using gateway = await startGateway({
+        config: configOf(as('bob:pw', redis), upstream.url),
+      });
       assert.equal((await request({ port: gateway.port })).status, 200);
       await redis.cli('ACL', 'SETUSER', 'bob', ...rules);
       const lines = (): { msg: string; reason?: string }[] =>

@@ -61,7 +61,10 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
       load.seen.filter(({ outcome }) => outcome !== 'allowed'),
       [],
     );
-    assert.deepEqual(compareCounts(load.seen, await stored(gateway, COUNTERS, POLICY)), { lost: 0, extra: 0 });
+    assert.deepEqual(compareCounts(load.seen, await stored(gateway, COUNTERS, POLICY)), {
+      lost: 0,
+      extra: 0,
+    });
     gateways.forEach(({ logs }, i) => {
       assert.deepEqual(logs.slice(logsBefore[i]), []);
     });
@@ -81,9 +84,17 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     primary.freeze();
     await replica.cli('CLUSTER', 'FAILOVER', 'TAKEOVER');
     const owner = (): string | undefined => gateway.connection.nodeOf(0);
-    await eventually('the instance knows the new one', () => owner()?.endsWith(`:${replica.port}`), SOON);
+    await eventually(
+      'the instance knows the new one',
+      () => owner()?.endsWith(`:${replica.port}`),
+      SOON,
+    );
     primary.thaw();
-    await eventually('it has been demoted', async () => (await primary.cli('ROLE')).startsWith('slave'), SOON);
+    await eventually(
+      'it has been demoted',
+      async () => (await primary.cli('ROLE')).startsWith('slave'),
+      SOON,
+    );
     await primary.cli('CLIENT', 'UNPAUSE');
     assert.ok((await Promise.all(calls)).every(({ allowed }) => allowed));
   });

@@ -56,8 +56,12 @@ async function assertCounts(
   const { lost, extra } = compareCounts(seen, held);
   assert.equal(lost, 0);
   const unanswered = seen.filter(({ outcome }) => /TIMEOUT|CONNECTION/.test(outcome)).length;
-  assert.ok(extra <= unanswered, `${extra} charged without a decision, ${unanswered} checks without a reply`);
-  for (const [name, allowed] of tally(seen, 'allowed')) assert.ok(allowed <= policy.limit, `${name}: ${allowed}`);
+  assert.ok(
+    extra <= unanswered,
+    `${extra} charged without a decision, ${unanswered} checks without a reply`,
+  );
+  for (const [name, allowed] of tally(seen, 'allowed'))
+    assert.ok(allowed <= policy.limit, `${name}: ${allowed}`);
 }
 
 describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
@@ -100,7 +104,8 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     // Several counters of one slot, so that some have moved and some have not.
     const slot = hashSlot(redisKey('k0'));
     const mates: string[] = [];
-    for (let i = 0; mates.length < 4; i++) if (hashSlot(redisKey(`mate${i}`)) === slot) mates.push(`mate${i}`);
+    for (let i = 0; mates.length < 4; i++)
+      if (hashSlot(redisKey(`mate${i}`)) === slot) mates.push(`mate${i}`);
     const names = [...mates, ...COUNTERS];
     const logsBefore = gateways.map(({ logs }) => logs.length);
     const load = startLoad({
@@ -118,7 +123,10 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     t.diagnostic(summary(load.seen, from, POLICY.limit));
     assert.ok(Number(await to.cli('DBSIZE')) >= 5);
     const failed = load.seen.filter(({ outcome }) => outcome.startsWith('SLUICE'));
-    assert.ok(failed.length <= load.seen.length / 20, `${failed.length} of ${load.seen.length} failed`);
+    assert.ok(
+      failed.length <= load.seen.length / 20,
+      `${failed.length} of ${load.seen.length} failed`,
+    );
     gateways.forEach(({ logs }, i) => {
       assert.deepEqual(logs.slice(logsBefore[i]), []);
     });
@@ -148,7 +156,8 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     await load.stop();
     t.diagnostic(summary(load.seen, from, POLICY.limit, healedAt));
     assertDocumentedOutcomes(load.seen);
-    for (const [name, allowed] of tally(load.seen, 'allowed')) assert.ok(allowed <= POLICY.limit, name);
+    for (const [name, allowed] of tally(load.seen, 'allowed'))
+      assert.ok(allowed <= POLICY.limit, name);
   });
 
   it('scripts flushed on all nodes repeatedly: every check gets a decision and is counted once', async (t) => {
@@ -164,7 +173,9 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     await load.stop();
     t.diagnostic(summary(load.seen, 0, POLICY.limit));
     assert.deepEqual(
-      [...new Set(load.seen.map(({ outcome }) => outcome))].filter((outcome) => !DECIDED.includes(outcome)),
+      [...new Set(load.seen.map(({ outcome }) => outcome))].filter(
+        (outcome) => !DECIDED.includes(outcome),
+      ),
       [],
     );
     const held = await stored(
@@ -186,7 +197,9 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     const home = await homes(cluster);
     await full.cli('CONFIG', 'SET', 'maxmemory', '1');
     const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
-    await eventually('the failure is detected', () => gateway.logs.some((line) => line.includes('OOM')));
+    await eventually('the failure is detected', () =>
+      gateway.logs.some((line) => line.includes('OOM')),
+    );
     await sleep(500);
     await full.cli('CONFIG', 'SET', 'maxmemory', '0');
     const healedAt = performance.now();
@@ -195,10 +208,14 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     t.diagnostic(summary(load.seen, 0, POLICY.limit, healedAt));
     const fine = load.seen.filter((each) => home.get(each.counter) !== full);
     assert.deepEqual(
-      [...new Set(fine.map(({ outcome }) => outcome))].filter((outcome) => !DECIDED.includes(outcome)),
+      [...new Set(fine.map(({ outcome }) => outcome))].filter(
+        (outcome) => !DECIDED.includes(outcome),
+      ),
       [],
     );
-    const undecided = load.seen.filter((each) => home.get(each.counter) === full && each.at < healedAt);
+    const undecided = load.seen.filter(
+      (each) => home.get(each.counter) === full && each.at < healedAt,
+    );
     assert.ok(undecided.every(({ outcome }) => outcome.startsWith('SLUICE_STORE_')));
     await assertCounts(gateway, load.seen);
   });
@@ -238,7 +255,10 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
         return proxies.every(({ port }) => slots.includes(String(port)));
       };
       for (const node of cluster.nodes) {
-        await eventually('the new addresses have spread', () => heard(node), { within: 20_000, every: 50 });
+        await eventually('the new addresses have spread', () => heard(node), {
+          within: 20_000,
+          every: 50,
+        });
       }
       const far = proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
       await using fleet = await fleetOn(3, far, { timeoutMs: 2_000 });
@@ -246,7 +266,10 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
       const names = COUNTERS.slice(0, 10);
       const policy = forever(20);
       const group = (name: string) => [checkOf(name, policy), checkOf(`${name}:all`, forever(15))];
-      const counters = Array.from({ length: 30 * names.length }, (_, n) => names[n % names.length] ?? '');
+      const counters = Array.from(
+        { length: 30 * names.length },
+        (_, n) => names[n % names.length] ?? '',
+      );
       const decisions = await Promise.all(
         counters.map((name, n) => fleet.gateways[n % 3]?.strategy.reserve(group(name))),
       );
@@ -257,9 +280,15 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
       }
       // With one counter per request there are no refunds, so no request is denied unnecessarily.
       const alone = counters.map((name) => checkOf(`${name}:alone`, policy));
-      const each = await Promise.all(alone.map((one, n) => fleet.gateways[n % 3]?.strategy.reserve([one])));
+      const each = await Promise.all(
+        alone.map((one, n) => fleet.gateways[n % 3]?.strategy.reserve([one])),
+      );
       for (const name of names) {
-        assert.equal(counters.filter((other, n) => other === name && each[n]?.allowed).length, 20, name);
+        assert.equal(
+          counters.filter((other, n) => other === name && each[n]?.allowed).length,
+          20,
+          name,
+        );
       }
     } finally {
       await Promise.all(proxies.map((proxy) => proxy[Symbol.asyncDispose]()));

@@ -61,7 +61,9 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
     upstream = await startUpstream();
     gateways = await Promise.all(
       TEAMS.map((team) =>
-        Promise.all([0, 1].map(() => startGateway({ config: configOf(team, cluster, upstream.url) }))),
+        Promise.all(
+          [0, 1].map(() => startGateway({ config: configOf(team, cluster, upstream.url) })),
+        ),
       ),
     );
   });
@@ -95,7 +97,10 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
     for (const [team, prefix] of TEAMS.entries()) {
       const where = await cluster.primaryOf(`${prefix}:{fleet}:instances`);
       await eventually('each team sees its own instances', async () => {
-        return (await where.cli('ZCARD', `${prefix}:{fleet}:instances`)) === String(gateways[team]?.length);
+        return (
+          (await where.cli('ZCARD', `${prefix}:{fleet}:instances`)) ===
+          String(gateways[team]?.length)
+        );
       });
     }
   });
@@ -134,7 +139,11 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
       ['SHUTDOWN'],
     ];
     for (const command of forbidden) {
-      await assert.rejects(as(mine, node, ...command), /NOPERM|executing the script can't/, command.join(' '));
+      await assert.rejects(
+        as(mine, node, ...command),
+        /NOPERM|executing the script can't/,
+        command.join(' '),
+      );
     }
     assert.equal(await as(mine, node, 'SET', own, '1', 'PX', '1000'), 'OK', 'its own it may');
     assert.equal(await node.cli('GET', key), 's:1:1');

@@ -29,7 +29,9 @@ describe('Redis over TLS', () => {
   });
 
   /** A server with a plain port for the test and a TLS port for instances. */
-  async function startTlsRedis(...args: readonly string[]): Promise<{ redis: Redis; tlsPort: number }> {
+  async function startTlsRedis(
+    ...args: readonly string[]
+  ): Promise<{ redis: Redis; tlsPort: number }> {
     const tlsPort = await freePort();
     const { ca, cert, key } = certificates;
     const files = ['--tls-ca-cert-file', ca, '--tls-cert-file', cert, '--tls-key-file', key];
@@ -76,7 +78,10 @@ describe('Redis over TLS', () => {
     await using _ = redis;
     const { ca, cert, key } = certificates;
     await assertShared({ url: `rediss://127.0.0.1:${tlsPort}`, tls: { ca, cert, key } });
-    assert.match(await reasonOf({ url: `rediss://127.0.0.1:${tlsPort}`, tls: { ca } }), /certificate|ECONNRESET/);
+    assert.match(
+      await reasonOf({ url: `rediss://127.0.0.1:${tlsPort}`, tls: { ca } }),
+      /certificate|ECONNRESET/,
+    );
   });
 
   it('a server whose certificate does not match its address', async () => {
@@ -94,7 +99,10 @@ describe('Redis over TLS', () => {
     await using _ = redis;
     const unknown = await reasonOf({ url: `rediss://127.0.0.1:${tlsPort}` });
     assert.match(unknown, /^redis: certificate not trusted: set redis\.tls\.ca$/);
-    const plain = await reasonOf({ url: `rediss://127.0.0.1:${redis.port}`, tls: { ca: certificates.ca } });
+    const plain = await reasonOf({
+      url: `rediss://127.0.0.1:${redis.port}`,
+      tls: { ca: certificates.ca },
+    });
     assert.match(plain, /^redis: (server does not use TLS|.*ECONNRESET|connect ETIMEDOUT)/);
   });
 
@@ -114,7 +122,10 @@ describe('Redis over TLS', () => {
     try {
       const address = `127.0.0.1:${(strange.address() as AddressInfo).port}`;
       const tls = { ca: certificates.ca, servername: 'other.test' };
-      for (const redis of [{ url: `rediss://${address}` }, { sentinel: { name: 'main', nodes: [address] } }]) {
+      for (const redis of [
+        { url: `rediss://${address}` },
+        { sentinel: { name: 'main', nodes: [address] } },
+      ]) {
         connections = 0;
         await using _gateway = await start({ ...redis, tls });
         await eventually('it has tried several times', () => connections >= 8);
@@ -144,6 +155,9 @@ describe('Redis over TLS', () => {
     await eventually('the cluster is whole', async () =>
       (await redis.cli('CLUSTER', 'INFO')).includes('cluster_state:ok'),
     );
-    await assertShared({ cluster: [`rediss://127.0.0.1:${tlsPort}`], tls: { ca: certificates.ca } });
+    await assertShared({
+      cluster: [`rediss://127.0.0.1:${tlsPort}`],
+      tls: { ca: certificates.ca },
+    });
   });
 });

@@ -34,7 +34,10 @@ async function reload(gateway: Gateway): Promise<Report> {
 }
 
 /** Writes the configuration, and waits until a request or the file watcher has reloaded it, whichever comes first. */
-async function change(gateway: Gateway & { readonly configFile: string | undefined }, config: object): Promise<void> {
+async function change(
+  gateway: Gateway & { readonly configFile: string | undefined },
+  config: object,
+): Promise<void> {
   assert.ok(gateway.configFile);
   // A rename is atomic, unlike an edit in place.
   const written = `${gateway.configFile}.new`;
@@ -60,7 +63,9 @@ describe('a changed configuration', () => {
       log: { access: 'off' },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['l'] }],
-      limits: { l: { key: 'header:x-api-key', algorithm: 'fixed-window', sharing: 'local', ...limit } },
+      limits: {
+        l: { key: 'header:x-api-key', algorithm: 'fixed-window', sharing: 'local', ...limit },
+      },
       ...more,
     };
   }
@@ -80,9 +85,13 @@ describe('a changed configuration', () => {
     assert.equal(await reloads(gateway, 'success'), 2);
     assert.equal(await reloads(gateway, 'failure'), 0);
     // A log message waits up to a quarter of a second for its batch.
-    await eventually('it is logged', () => /"changes":\["limit l: rate 10\/1h → 20\/1h"\]/.test(gateway.stdout()));
+    await eventually('it is logged', () =>
+      /"changes":\["limit l: rate 10\/1h → 20\/1h"\]/.test(gateway.stdout()),
+    );
     gateway.signal('SIGHUP');
-    await eventually('SIGHUP finds nothing new', () => gateway.stdout().includes('reload: nothing has changed'));
+    await eventually('SIGHUP finds nothing new', () =>
+      gateway.stdout().includes('reload: nothing has changed'),
+    );
   });
 
   it('is applied when Kubernetes replaces the mounted volume', async () => {
@@ -110,7 +119,10 @@ describe('a changed configuration', () => {
     await using gateway = await startGateway({ config: config({ rate: '2/1h' }) });
     assert.ok(gateway.configFile);
     assert.equal(await status(gateway), 200);
-    writeFileSync(gateway.configFile, 'listen: 127.0.0.1:0\nlimits:\n  l: { key: ip, rate: lots }\n');
+    writeFileSync(
+      gateway.configFile,
+      'listen: 127.0.0.1:0\nlimits:\n  l: { key: ip, rate: lots }\n',
+    );
     await eventually('it is rejected', async () => (await reloads(gateway, 'failure')) === 1);
     await eventually('it is logged', () => gateway.stdout().includes('reload failed'));
     assert.match(
@@ -127,16 +139,26 @@ describe('a changed configuration', () => {
     rmSync(gateway.configFile);
     assert.match((await reload(gateway)).errors?.join('\n') ?? '', /the file does not exist/);
     writeFileSync(gateway.configFile, text('3/1h'));
-    await eventually('a valid one is applied', async () => (await policy(gateway)) === '"l";q=3;w=3600');
+    await eventually(
+      'a valid one is applied',
+      async () => (await policy(gateway)) === '"l";q=3;w=3600',
+    );
     assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 
   it('has its warnings logged, at start and after a change', async () => {
-    const routes = ['/login', '/login/'].map((path) => ({ match: { path }, upstream: 'app', limits: ['l'] }));
+    const routes = ['/login', '/login/'].map((path) => ({
+      match: { path },
+      upstream: 'app',
+      limits: ['l'],
+    }));
     await using gateway = await startGateway({ config: config({ rate: '5/1h' }, { routes }) });
     const warnings = (): number => gateway.stdout().split('"configuration warning"').length - 1;
     await eventually('a warning at start', () => warnings() > 0);
-    assert.match(gateway.stdout(), /sluice\.yaml:\d+:\d+: the paths of route 1 and route 2 differ only in case/);
+    assert.match(
+      gateway.stdout(),
+      /sluice\.yaml:\d+:\d+: the paths of route 1 and route 2 differ only in case/,
+    );
     const before = warnings();
     await change(gateway, config({ rate: '6/1h' }, { routes }));
     await eventually('a warning after the change', () => warnings() > before);
@@ -146,7 +168,10 @@ describe('a changed configuration', () => {
     await using gateway = await startApp(config({ rate: '2/1h' }));
     assert.ok(gateway.configFile);
     const redis = { url: 'redis://127.0.0.1:1' };
-    writeFileSync(gateway.configFile, JSON.stringify(config({ rate: '2/1h', sharing: 'redis' }, { redis })));
+    writeFileSync(
+      gateway.configFile,
+      JSON.stringify(config({ rate: '2/1h', sharing: 'redis' }, { redis })),
+    );
     const { status: reloadStatus, errors } = await reload(gateway);
     assert.equal(reloadStatus, 422);
     assert.match(errors?.[0] ?? '', /limit l is shared through Redis, which requires a restart/);
@@ -155,7 +180,10 @@ describe('a changed configuration', () => {
 
   it('reports which changes need a restart, and applies the others', async () => {
     await using gateway = await startApp(config({ rate: '10/1h' }));
-    await change(gateway, config({ rate: '20/1h' }, { listen: '127.0.0.1:1', memory: { maxKeys: 5_000 } }));
+    await change(
+      gateway,
+      config({ rate: '20/1h' }, { listen: '127.0.0.1:1', memory: { maxKeys: 5_000 } }),
+    );
     const line = await eventually('it is logged', () =>
       gateway
         .stdout()
@@ -178,7 +206,10 @@ describe('a changed configuration', () => {
     await using gateway = await startApp(config({ rate: '10/1h' }));
     await change(gateway, config({ rate: '10/1h' }, { headers: 'legacy' }));
     const reply = await request({ port: gateway.port, headers: KEY });
-    assert.deepEqual([reply.header('ratelimit'), reply.header('x-ratelimit-limit')], [undefined, '10']);
+    assert.deepEqual(
+      [reply.header('ratelimit'), reply.header('x-ratelimit-limit')],
+      [undefined, '10'],
+    );
   });
 
   it('keeps the counters, unless the window changes', async () => {
@@ -189,7 +220,11 @@ describe('a changed configuration', () => {
         {},
         {
           redis: { url: redis.url, timeout: '5s' },
-          routes: sharings.map((name) => ({ match: { path: `/${name}` }, upstream: 'app', limits: [name] })),
+          routes: sharings.map((name) => ({
+            match: { path: `/${name}` },
+            upstream: 'app',
+            limits: [name],
+          })),
           limits: Object.fromEntries(
             sharings.map((sharing) => [
               sharing,
@@ -204,7 +239,9 @@ describe('a changed configuration', () => {
       for (const sharing of sharings) {
         const seen: number[] = [];
         for (const _ of statuses) {
-          seen.push((await request({ port: gateway.port, path: `/${sharing}`, headers: KEY })).status);
+          seen.push(
+            (await request({ port: gateway.port, path: `/${sharing}`, headers: KEY })).status,
+          );
         }
         assert.deepEqual(seen, statuses, `${sharing}, ${when}`);
       }
@@ -242,7 +279,9 @@ describe('a changed configuration', () => {
         { rate: `${100_000 + i}/1m` },
         {
           upstreams: { [`app-${i % 3}`]: { servers: [servers[i % 2]] } },
-          routes: [{ match: { path: '/*' }, name: `r${i % 2}`, upstream: `app-${i % 3}`, limits: ['l'] }],
+          routes: [
+            { match: { path: '/*' }, name: `r${i % 2}`, upstream: `app-${i % 3}`, limits: ['l'] },
+          ],
         },
       );
     await using gateway = await startApp(at(0));
@@ -260,12 +299,18 @@ describe('a changed configuration', () => {
     for (let i = 1; i <= 4; i++) {
       const before = upstreams[i % 2]?.requests ?? 0;
       await change(gateway, at(i));
-      await eventually('the new upstream gets requests', () => (upstreams[i % 2]?.requests ?? 0) > before + 5);
+      await eventually(
+        'the new upstream gets requests',
+        () => (upstreams[i % 2]?.requests ?? 0) > before + 5,
+      );
     }
     over = true;
     await Promise.all(load);
     assert.deepEqual([...seen.keys()].sort(), ['200 a', '200 b']);
-    await eventually('connections to servers that left are closed', () => upstreams[1]?.connections === 0);
+    await eventually(
+      'connections to servers that left are closed',
+      () => upstreams[1]?.connections === 0,
+    );
     assert.equal(await metric(gateway.adminUrl, /^sluice_requests_total\{.*outcome="error"/), 0);
     const sent = [...seen.values()].reduce((sum, n) => sum + n, 0);
     assert.equal(await metric(gateway.adminUrl, /^sluice_requests_total\{/), sent);

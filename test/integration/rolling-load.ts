@@ -126,7 +126,8 @@ export class RollingLoad {
   }
 
   countAllowed(path: string, key: string): number {
-    return this.seen.filter((each) => each.status === 200 && each.path === path && each.key === key).length;
+    return this.seen.filter((each) => each.status === 200 && each.path === path && each.key === key)
+      .length;
   }
 
   async #ask(kind: Kind, more: Readonly<Record<string, string>> = {}): Promise<void> {
@@ -134,16 +135,24 @@ export class RollingLoad {
     const at = performance.now();
     try {
       const headers = { 'x-api-key': key, ...more };
-      const options = body === undefined ? ({ method: 'GET' } as const) : ({ method: 'POST', body } as const);
-      const reply = await request(this.#url + path, { dispatcher: this.#agent, headers, ...options });
+      const options =
+        body === undefined ? ({ method: 'GET' } as const) : ({ method: 'POST', body } as const);
+      const reply = await request(this.#url + path, {
+        dispatcher: this.#agent,
+        headers,
+        ...options,
+      });
       const text = await reply.body.text();
       this.seen.push({ path, key, at, status: reply.statusCode });
-      if (reply.statusCode === 200 && text !== response) this.failures.push(`${path}: incomplete response: ${text}`);
+      if (reply.statusCode === 200 && text !== response)
+        this.failures.push(`${path}: incomplete response: ${text}`);
       if (reply.statusCode !== 200 && reply.statusCode !== 429) {
         this.failures.push(`${path}: ${reply.statusCode} ${text.slice(0, 200)}`);
       }
     } catch (error) {
-      this.failures.push(`${path}: ${error instanceof Error ? `${error.name} ${error.message}` : String(error)}`);
+      this.failures.push(
+        `${path}: ${error instanceof Error ? `${error.name} ${error.message}` : String(error)}`,
+      );
     }
   }
 }

@@ -71,7 +71,12 @@ class Fleet {
   readonly #running = new Map<Slot, Gateway>();
   readonly counted = { allowed: 0, denied: 0, error: 0 };
 
-  constructor(haproxy: Haproxy, load: RollingLoad, service: Service, config: (slot: Slot) => object) {
+  constructor(
+    haproxy: Haproxy,
+    load: RollingLoad,
+    service: Service,
+    config: (slot: Slot) => object,
+  ) {
     this.#haproxy = haproxy;
     this.#load = load;
     this.#service = service;
@@ -83,8 +88,15 @@ class Fleet {
   }
 
   async add(slot: Slot): Promise<void> {
-    this.#running.set(slot, await startGateway({ config: this.#config(slot), readyWithin: 20_000 }));
-    await eventually(`${slot.name} is up`, async () => (await this.#haproxy.stats(slot.name)).up, WAIT);
+    this.#running.set(
+      slot,
+      await startGateway({ config: this.#config(slot), readyWithin: 20_000 }),
+    );
+    await eventually(
+      `${slot.name} is up`,
+      async () => (await this.#haproxy.stats(slot.name)).up,
+      WAIT,
+    );
   }
 
   /** Sends SIGTERM while a request is in progress that ends only when the load balancer has removed the instance. */
@@ -98,7 +110,11 @@ class Fleet {
       `${slot.name} gets no more requests`,
       async () => {
         const { up, current } = await this.#haproxy.stats(slot.name);
-        return !up && current === 1 && (await metric(gateway.adminUrl, /^sluice_requests_in_flight /)) === 1;
+        return (
+          !up &&
+          current === 1 &&
+          (await metric(gateway.adminUrl, /^sluice_requests_in_flight /)) === 1
+        );
       },
       WAIT,
     );
@@ -116,7 +132,11 @@ class Fleet {
   /** After the last response has been read, the remaining requests are counted within a moment. */
   async countRest(): Promise<void> {
     for (const gateway of this.gateways) {
-      await eventually('idle', async () => (await metric(gateway.adminUrl, /^sluice_requests_in_flight /)) === 0, WAIT);
+      await eventually(
+        'idle',
+        async () => (await metric(gateway.adminUrl, /^sluice_requests_in_flight /)) === 0,
+        WAIT,
+      );
       await this.#count(gateway);
     }
   }
@@ -136,7 +156,9 @@ class Fleet {
 }
 
 describe('behind HAProxy, under load', () => {
-  it('a reload, a rolling restart and scaling lose no request and no count', { timeout: 120_000 }, async (t) => {
+  it('a reload, a rolling restart and scaling lose no request and no count', {
+    timeout: 120_000,
+  }, async (t) => {
     const startedAt = Date.now();
     await using redis = await startRedis();
     const service = new Service();
@@ -158,7 +180,8 @@ describe('behind HAProxy, under load', () => {
     await Promise.all([fleet.add(one), fleet.add(two), fleet.add(three)]);
 
     load.start(PER_SECOND);
-    const usedUp = () => ['/exact', '/meshed'].every((path) => load.countAllowed(path, 'early') >= EARLY);
+    const usedUp = () =>
+      ['/exact', '/meshed'].every((path) => load.countAllowed(path, 'early') >= EARLY);
     await eventually('the first key has used up its limits', usedUp, WAIT);
 
     upstreams = [first.url, second.url];
@@ -168,7 +191,11 @@ describe('behind HAProxy, under load', () => {
       writeFileSync(gateway.configFile, JSON.stringify(configOf(slot, redis.url, upstreams)));
       gateway.signal('SIGHUP');
       const reloaded = /^sluice_config_reloads_total\{result="success"\} /;
-      await eventually('it has reloaded', async () => (await metric(gateway.adminUrl, reloaded)) === 1, WAIT);
+      await eventually(
+        'it has reloaded',
+        async () => (await metric(gateway.adminUrl, reloaded)) === 1,
+        WAIT,
+      );
     }
     for (const slot of [one, two]) {
       await fleet.remove(slot);
@@ -189,7 +216,10 @@ describe('behind HAProxy, under load', () => {
     assert.ok(second.requests > 0, 'the reload added the second server');
     for (const { name } of slots) {
       const { connectionErrors, responseErrors } = await haproxy.stats(name);
-      assert.deepEqual({ name, connectionErrors, responseErrors }, { name, connectionErrors: 0, responseErrors: 0 });
+      assert.deepEqual(
+        { name, connectionErrors, responseErrors },
+        { name, connectionErrors: 0, responseErrors: 0 },
+      );
     }
     const clientSaw = {
       allowed: load.seen.filter(({ status }) => status === 200).length,

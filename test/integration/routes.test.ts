@@ -26,7 +26,11 @@ describe('routes', () => {
       response.setHeader('X-Frame-Options', 'SAMEORIGIN');
       response.end(JSON.stringify({ url, headers }));
     });
-    const forwarded = (path: string, more: object): object => ({ match: { path }, upstream: 'app', ...more });
+    const forwarded = (path: string, more: object): object => ({
+      match: { path },
+      upstream: 'app',
+      ...more,
+    });
     const host = (name: string, more: object): object => ({ match: { host: name }, ...more });
     app = await startApp({
       trustedProxies: ['127.0.0.1/32'],
@@ -52,14 +56,27 @@ describe('routes', () => {
             },
             remove: ['X-Debug'],
           },
-          responseHeaders: { set: { ...HSTS, 'X-Frame-Options': 'DENY' }, remove: ['Server', 'Via'] },
+          responseHeaders: {
+            set: { ...HSTS, 'X-Frame-Options': 'DENY' },
+            remove: ['Server', 'Via'],
+          },
         }),
         { match: { path: '/down' }, upstream: 'down', responseHeaders: { set: HSTS } },
         forwarded('/limited', { limits: ['one'], responseHeaders: { set: { ...HSTS, ...CORS } } }),
-        host('www.example.com', { redirect: { to: 'https://example.com' }, responseHeaders: { set: HSTS } }),
+        host('www.example.com', {
+          redirect: { to: 'https://example.com' },
+          responseHeaders: { set: HSTS },
+        }),
         { match: { path: '/old' }, redirect: { to: '/new', status: 301 } },
-        { match: { path: '/docs/*' }, replacePrefix: '/handbook', redirect: { to: 'https://example.com' } },
-        { match: { path: '/search' }, redirect: { to: 'https://find.example.com/?from=old#top', status: 302 } },
+        {
+          match: { path: '/docs/*' },
+          replacePrefix: '/handbook',
+          redirect: { to: 'https://example.com' },
+        },
+        {
+          match: { path: '/search' },
+          redirect: { to: 'https://find.example.com/?from=old#top', status: 302 },
+        },
         {
           match: { path: '/closed' },
           respond: { status: 503, body: '<h1>Geschloßen</h1>', contentType: 'text/html' },
@@ -98,7 +115,8 @@ describe('routes', () => {
       '/one': '/two',
       '/exact/;x/y': '/;x/y',
     };
-    for (const [path, expected] of Object.entries(paths)) assert.equal((await received(path)).url, expected, path);
+    for (const [path, expected] of Object.entries(paths))
+      assert.equal((await received(path)).url, expected, path);
     assert.equal((await received('/', { Host: 'added.test' })).url, '/site/');
     assert.equal((await received('/x/../y', { Host: 'added.test' })).url, '/site/y');
   });
@@ -114,13 +132,23 @@ describe('routes', () => {
       ['/a%2F..', 'added.test'],
     ]) {
       const reply = await get(path ?? '', host === '' ? {} : { headers: { Host: host ?? '' } });
-      assert.deepEqual([reply.status, (reply.json() as { code: string }).code], [400, 'ambiguous_path'], path);
+      assert.deepEqual(
+        [reply.status, (reply.json() as { code: string }).code],
+        [400, 'ambiguous_path'],
+        path,
+      );
     }
     assert.equal(upstream.requests, before);
   });
 
   it('set and remove headers of requests, in every spelling that an application could confuse', async () => {
-    const forged = { 'X-Real-IP': '6.6.6.6', X_User: 'admin', 'x-user': 'admin', 'X-Debug': '1', 'X-Other': '2' };
+    const forged = {
+      'X-Real-IP': '6.6.6.6',
+      X_User: 'admin',
+      'x-user': 'admin',
+      'X-Debug': '1',
+      'X-Other': '2',
+    };
     const proxied = { 'X-Forwarded-For': '192.0.2.7', 'X-Forwarded-Proto': 'https' };
     const { headers } = await received('/headers', {
       ...forged,
@@ -132,7 +160,10 @@ describe('routes', () => {
     assert.equal(headers.via, 'https://shop.test');
     assert.equal(headers.host, 'internal.test:81');
     assert.equal(headers['x-forwarded-host'], 'Shop.test:8080');
-    assert.deepEqual([headers['x-user'], headers['x_user'], headers['x-debug']], ['anonymous', undefined, undefined]);
+    assert.deepEqual(
+      [headers['x-user'], headers['x_user'], headers['x-debug']],
+      ['anonymous', undefined, undefined],
+    );
     assert.equal(headers['x-other'], '2');
   });
 
@@ -150,7 +181,10 @@ describe('routes', () => {
       ['/limited', 429],
     ] as const) {
       const own = await get(path);
-      assert.deepEqual([own.status, own.header('strict-transport-security')], [status, 'max-age=31536000']);
+      assert.deepEqual(
+        [own.status, own.header('strict-transport-security')],
+        [status, 'max-age=31536000'],
+      );
     }
     const fromPage = await get('/limited', { headers: { Origin: 'https://other.test' } });
     assert.equal(fromPage.header('access-control-allow-origin'), 'https://shop.test');
@@ -165,7 +199,10 @@ describe('routes', () => {
     ];
     for (const [host, path, status, location] of targets) {
       const reply = await get(path, { headers: { Host: host }, method: 'POST', body: 'x' });
-      assert.deepEqual([reply.status, reply.header('location'), reply.body.length], [status, location, 0]);
+      assert.deepEqual(
+        [reply.status, reply.header('location'), reply.body.length],
+        [status, location, 0],
+      );
     }
     const options = await get('*', { method: 'OPTIONS', headers: { Host: 'www.example.com' } });
     assert.equal(options.header('location'), 'https://example.com/');
@@ -192,8 +229,13 @@ describe('routes', () => {
 
   it('without an upstream appear in the access log and in explanations', async () => {
     await get('/old?from=log');
-    const line = await eventually('the request is logged', () => logLines(app).find(({ path }) => path === '/old'));
-    assert.deepEqual([line['status'], line['outcome'], line['upstream']], [301, 'allowed', undefined]);
+    const line = await eventually('the request is logged', () =>
+      logLines(app).find(({ path }) => path === '/old'),
+    );
+    assert.deepEqual(
+      [line['status'], line['outcome'], line['upstream']],
+      [301, 'allowed', undefined],
+    );
     const explained = await fetch(`${app.adminUrl}/v1/explain`, {
       method: 'POST',
       headers: { 'Content-Type': 'application/json' },

@@ -83,7 +83,9 @@ describe('an instance that stops', () => {
     const signaledAt = performance.now();
     const reply = await request({ port: gateway.port });
     assert.deepEqual([reply.status, reply.header('connection')], [200, 'close']);
-    await eventually('a second has passed', () => performance.now() - signaledAt > 1_100, { every: 20 });
+    await eventually('a second has passed', () => performance.now() - signaledAt > 1_100, {
+      every: 20,
+    });
     assert.equal(gateway.exit(), undefined);
     gateway.signal('SIGTERM');
     assert.deepEqual(await eventually('it has exited', () => gateway.exit()), { code: 143 });
@@ -118,8 +120,14 @@ describe('an instance that stops', () => {
   it('does not wait for clients of the admin API', async () => {
     await using gateway = await startApp(config());
     await using client = await Connection.open(gateway.adminPort);
-    const headers = { 'Content-Type': 'application/json', 'Content-Length': '99', Expect: '100-continue' };
-    client.write(formatRequest({ method: 'POST', port: gateway.adminPort, path: '/v1/explain', headers }));
+    const headers = {
+      'Content-Type': 'application/json',
+      'Content-Length': '99',
+      Expect: '100-continue',
+    };
+    client.write(
+      formatRequest({ method: 'POST', port: gateway.adminPort, path: '/v1/explain', headers }),
+    );
     // It now waits for a body that never comes.
     assert.equal((await client.readHead()).status, 100);
     await gateway.stop();
@@ -138,7 +146,10 @@ describe('an instance that stops', () => {
     await using gateway = await startApp(config({ redis: { url: redis.url } }));
     // On a busy machine, the first heartbeat may miss its timeout.
     await eventually('the instance counts', async () => (await instances()) === '1');
-    for (const more of [{ listen: `127.0.0.1:${redis.port}` }, { admin: { listen: `127.0.0.1:${redis.port}` } }]) {
+    for (const more of [
+      { listen: `127.0.0.1:${redis.port}` },
+      { admin: { listen: `127.0.0.1:${redis.port}` } },
+    ]) {
       await assert.rejects(startApp(config({ redis: { url: redis.url }, ...more })), {
         message: new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${redis.port}: .*in use`),
       });

@@ -106,7 +106,10 @@ async function plain(): Promise<void> {
 
 async function closing(): Promise<void> {
   const { url, headers } = ask(['fast', 'slow']);
-  const response = await request(url, { dispatcher: agent, headers: { ...headers, connection: 'close' } });
+  const response = await request(url, {
+    dispatcher: agent,
+    headers: { ...headers, connection: 'close' },
+  });
   note(String(response.statusCode));
   await response.body.dump();
 }
@@ -192,16 +195,24 @@ async function mib(name: string): Promise<string> {
 
 /** Afterwards, there must be no requests in progress, no permits, and only idle connections to the upstream. */
 async function settle(): Promise<void> {
-  const inFlight = (g: Gateway): Promise<number> => metric(g.adminUrl, /^sluice_requests_in_flight /);
-  await eventually('nothing is in flight', async () => (await inFlight(gateway)) === 0, { within: 10_000, every: 100 });
+  const inFlight = (g: Gateway): Promise<number> =>
+    metric(g.adminUrl, /^sluice_requests_in_flight /);
+  await eventually('nothing is in flight', async () => (await inFlight(gateway)) === 0, {
+    within: 10_000,
+    every: 100,
+  });
   await eventually('all permits are released', async () => (await heldPermits()) === '', {
     within: 10_000,
     every: 100,
   });
-  await eventually('no client is connected', () => openFiles(gateway.pid) <= 60 + upstream.connections, {
-    within: 10_000,
-    every: 100,
-  });
+  await eventually(
+    'no client is connected',
+    () => openFiles(gateway.pid) <= 60 + upstream.connections,
+    {
+      within: 10_000,
+      every: 100,
+    },
+  );
   await report();
   stdout.write(`${[...seen].map(([what, n]) => `${what}: ${n}`).join(', ')}\n`);
   const complaints = gateway
@@ -215,7 +226,9 @@ async function settle(): Promise<void> {
 }
 
 async function heldPermits(): Promise<string> {
-  const keys = (await redis.cli('--scan', '--pattern', 'sluice:c:flight:*')).split('\n').filter((key) => key !== '');
+  const keys = (await redis.cli('--scan', '--pattern', 'sluice:c:flight:*'))
+    .split('\n')
+    .filter((key) => key !== '');
   return keys.join(' ');
 }
 

@@ -13,7 +13,12 @@ const STEPS = 150;
 const LIMIT = 100;
 const WINDOW_MS = 60_000;
 const BUCKET_MS = 1_715;
-const POLICY = { algorithm: 'sliding-window', limit: LIMIT, windowMs: WINDOW_MS, buckets: 36 } as const;
+const POLICY = {
+  algorithm: 'sliding-window',
+  limit: LIMIT,
+  windowMs: WINDOW_MS,
+  buckets: 36,
+} as const;
 
 const realTimers = {
   after: systemClock.after,
@@ -69,13 +74,21 @@ describe('a sliding window over three instances', () => {
     for (let step = 0; step < STEPS; step++) {
       // Bursts at the edges of buckets and of the window, and at random times.
       const toEdge = BUCKET_MS - (now % BUCKET_MS);
-      const moves = [toEdge - 1, toEdge, below(BUCKET_MS), below(10_000), WINDOW_MS - 1, BUCKET_MS * below(36)];
+      const moves = [
+        toEdge - 1,
+        toEdge,
+        below(BUCKET_MS),
+        below(10_000),
+        WINDOW_MS - 1,
+        BUCKET_MS * below(36),
+      ];
       now += Math.max(0, moves[below(20)] ?? below(2 * BUCKET_MS));
       await redis.cli('SET', TIME_KEY, String(now));
       const pending: Promise<void>[] = [];
       for (let client = 0; client < CLIENTS; client++) {
         if (below(6) > 0) continue;
-        for (let i = 0; i < 3; i++) pending.push(ask(client, i, [1, 10, 30, 1 + below(LIMIT)][below(4)] ?? 1));
+        for (let i = 0; i < 3; i++)
+          pending.push(ask(client, i, [1, 10, 30, 1 + below(LIMIT)][below(4)] ?? 1));
       }
       await Promise.all(pending);
     }
@@ -88,6 +101,9 @@ describe('a sliding window over three instances', () => {
         assert.ok(used <= LIMIT, `client ${client}: ${used} in the 60 s up to ${last.at}`);
       }
     }
-    assert.ok(Math.min(allowed, denied) > 10 * CLIENTS, `one-sided: ${allowed} allowed, ${denied} denied`);
+    assert.ok(
+      Math.min(allowed, denied) > 10 * CLIENTS,
+      `one-sided: ${allowed} allowed, ${denied} denied`,
+    );
   });
 });

@@ -60,8 +60,10 @@ describe('certificates in files', () => {
     const kept = new Agent({ keepAlive: true });
     const http2 = connectHttp2(`https://127.0.0.1:${app.port}`, { ca });
     const send = {
-      newConnection: () => statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: false })),
-      keptConnection: () => statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: kept })),
+      newConnection: () =>
+        statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: false })),
+      keptConnection: () =>
+        statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: kept })),
       http2: async () => {
         const stream = http2.request({ ':path': '/' });
         const [headers] = (await once(stream, 'response')) as [{ ':status': number }];

@@ -13,7 +13,9 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
   let app: RunningApp;
   before(async () => {
     issuer = stack.use(await startIssuer());
-    const upstream = stack.use(await startUpstream((_request, response) => void response.end('ok')));
+    const upstream = stack.use(
+      await startUpstream((_request, response) => void response.end('ok')),
+    );
     app = stack.use(
       await startApp({
         jwt: issuer.jwt,
@@ -64,8 +66,12 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
     const routes = [{ respond: {}, limits: ['shadow'] }];
     await using tried = await startApp({ jwt: issuer.jwt, limits: { shadow }, routes });
     const headers = { Authorization: `Bearer ${await issuer.sign()}` };
-    for (let i = 0; i < 2; i++) assert.equal((await request({ port: tried.port, headers })).status, 200);
-    const twice = [headers, headers].map((each): [string, string] => ['Authorization', each.Authorization]);
+    for (let i = 0; i < 2; i++)
+      assert.equal((await request({ port: tried.port, headers })).status, 200);
+    const twice = [headers, headers].map((each): [string, string] => [
+      'Authorization',
+      each.Authorization,
+    ]);
     assert.equal((await request({ port: tried.port, headers: twice })).status, 200);
     const metrics = await request({ port: tried.adminPort, path: '/metrics' });
     assert.match(metrics.text(), /^sluice_requests_total\{.*outcome="shadow_denied"\} 1$/m);
@@ -84,7 +90,10 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
     await using silent = await startIssuer();
     silent.works = false;
     const paths = ['deny', 'local', 'allow'];
-    const limits = paths.map((onFailure) => [onFailure, { key: 'jwt:sub', rate: '1/1h', onFailure }]);
+    const limits = paths.map((onFailure) => [
+      onFailure,
+      { key: 'jwt:sub', rate: '1/1h', onFailure },
+    ]);
     await using without = await startApp({
       jwt: silent.jwt,
       limits: Object.fromEntries(limits),

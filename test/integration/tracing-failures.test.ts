@@ -45,27 +45,37 @@ describe('tracing failures', () => {
     const tracing = { endpoint: `http://127.0.0.1:${port}`, timeout: '1s' };
     await using gateway = await startApp(config(upstream, tracing));
     await serve(gateway.port, 3);
-    const failed = (): Promise<number> => metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="failed"\}/);
-    await eventually('the spans are counted as failed', async () => (await failed()) === 6, { within: 10_000 });
+    const failed = (): Promise<number> =>
+      metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="failed"\}/);
+    await eventually('the spans are counted as failed', async () => (await failed()) === 6, {
+      within: 10_000,
+    });
     await eventually('one message is logged', () =>
       gateway.stdout().includes('tracing: export failed, spans are lost'),
     );
     await using collector = await startCollector({ port });
     await serve(gateway.port, 1);
     await eventually('spans arrive', () => collector.spans.length === 2, { within: 10_000 });
-    const exported = (): Promise<number> => metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="exported"\}/);
+    const exported = (): Promise<number> =>
+      metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="exported"\}/);
     await eventually('they are counted', async () => (await exported()) === 2);
     await gateway.stop();
   });
 
   it('the error message of a collector that rejects spans is logged', async () => {
     await using upstream = await startUpstream();
-    await using collector = await startCollector({ respond: (response) => response.writeHead(401).end() });
+    await using collector = await startCollector({
+      respond: (response) => response.writeHead(401).end(),
+    });
     await using gateway = await startApp(config(upstream, { endpoint: collector.url }));
     await serve(gateway.port, 1);
-    await eventually('the log has the reason', () => gateway.stdout().includes('"reason":"HTTP 401 Unauthorized"'), {
-      within: 10_000,
-    });
+    await eventually(
+      'the log has the reason',
+      () => gateway.stdout().includes('"reason":"HTTP 401 Unauthorized"'),
+      {
+        within: 10_000,
+      },
+    );
     assert.equal(await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="failed"\}/), 2);
   });
 
@@ -78,10 +88,19 @@ describe('tracing failures', () => {
     await eventually('a batch is sent', () => collector.exports() === 1, { within: 10_000 });
     await serve(gateway.port, 8);
     // Each request has two spans: two are being sent, eight wait, and eight are dropped.
-    assert.equal(await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="dropped"\}/), 8);
-    assert.equal(await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="(exported|failed)"\}/), 0);
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="dropped"\}/),
+      8,
+    );
+    assert.equal(
+      await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="(exported|failed)"\}/),
+      0,
+    );
     await gateway.stop();
-    assert.match(gateway.stdout(), /"spans":10,"msg":"tracing: collector too slow, the last spans are lost"/);
+    assert.match(
+      gateway.stdout(),
+      /"spans":10,"msg":"tracing: collector too slow, the last spans are lost"/,
+    );
   });
 
   it('a Redis that hangs has a span with an error, and the fallback is recorded', async () => {
@@ -99,7 +118,9 @@ describe('tracing failures', () => {
     await serve(gateway.port, 1);
     redis.thaw();
     const named = (name: string) => collector.spans.filter((span) => span.name === name);
-    await eventually('both requests are exported', () => named('sluice.ask redis').length === 2, { within: 10_000 });
+    await eventually('both requests are exported', () => named('sluice.ask redis').length === 2, {
+      within: 10_000,
+    });
     const [well, late] = named('sluice.ask redis');
     assert.deepEqual([well?.failed, late?.failed], [false, true]);
     assert.equal(late?.attributes['error.type'], 'SLUICE_STORE_TIMEOUT');
@@ -115,7 +136,11 @@ describe('tracing failures', () => {
     const exports: (string | undefined)[] = [];
     const files = { key: readFileSync(certificates.key), cert: readFileSync(certificates.cert) };
     const collector = createServer(files, (message, response) => {
-      exports.push(message.url, String(message.headers['x-team']), message.headers['content-encoding']);
+      exports.push(
+        message.url,
+        String(message.headers['x-team']),
+        message.headers['content-encoding'],
+      );
       message.resume().on('end', () => response.end());
     });
     try {
@@ -132,9 +157,13 @@ describe('tracing failures', () => {
       };
       await using trusting = await startGateway({ config: settings, env });
       await serve(distrusting.port, 1);
-      await eventually('the certificate is rejected', () => /"reason":"[^"]*certificate/.test(distrusting.stdout()), {
-        within: 10_000,
-      });
+      await eventually(
+        'the certificate is rejected',
+        () => /"reason":"[^"]*certificate/.test(distrusting.stdout()),
+        {
+          within: 10_000,
+        },
+      );
       assert.deepEqual(exports, []);
       await serve(trusting.port, 1);
       assert.equal(await trusting.stop(), 0);
@@ -167,7 +196,10 @@ describe('tracing failures', () => {
     assert.doesNotMatch(gateway.stderr(), /loaded/);
     assert.doesNotMatch(gateway.stdout(), /trace_id/);
     await using collector = await startCollector();
-    await using tracing = await startGateway({ config: config(upstream, { endpoint: collector.url }), env });
+    await using tracing = await startGateway({
+      config: config(upstream, { endpoint: collector.url }),
+      env,
+    });
     assert.match(tracing.stderr(), /loaded/, 'modules are not detected');
   });
 });

@@ -65,7 +65,12 @@ describe('tracing', { concurrency: 4 }, () => {
         half: { servers: [dead, upstream.url], ejectAfter: 1_000_000 },
       },
       routes: [
-        { name: 'orders', match: { path: '/v1/*' }, upstream: 'app', limits: ['shared', 'own', 'tried'] },
+        {
+          name: 'orders',
+          match: { path: '/v1/*' },
+          upstream: 'app',
+          limits: ['shared', 'own', 'tried'],
+        },
         { name: 'gone', match: { path: '/gone' }, upstream: 'gone' },
         { name: 'half', match: { path: '/half/*' }, upstream: 'half' },
         { name: 'plain', match: { path: '/plain/*' }, upstream: 'app' },
@@ -74,7 +79,13 @@ describe('tracing', { concurrency: 4 }, () => {
       limits: {
         shared: { key: 'header:x-api-key', rate: '1000/1h', sharing: 'redis' },
         own: { key: 'header:x-api-key', rate: '2/1h', algorithm: 'fixed-window', sharing: 'local' },
-        tried: { key: 'header:x-api-key', rate: '1/1h', algorithm: 'fixed-window', sharing: 'local', mode: 'shadow' },
+        tried: {
+          key: 'header:x-api-key',
+          rate: '1/1h',
+          algorithm: 'fixed-window',
+          sharing: 'local',
+          mode: 'shadow',
+        },
       },
     });
   });
@@ -83,9 +94,15 @@ describe('tracing', { concurrency: 4 }, () => {
     await Promise.all([collector, upstream, redis].map((one) => one[Symbol.asyncDispose]()));
   });
 
-  const spansOf = (traceId: string): readonly ReceivedSpan[] => collector.spans.filter((s) => s.traceId === traceId);
+  const spansOf = (traceId: string): readonly ReceivedSpan[] =>
+    collector.spans.filter((s) => s.traceId === traceId);
   const ask = (path: string, parent: string, more: Partial<RequestOptions> = {}): Promise<Reply> =>
-    request({ port: gateway.port, path, ...more, headers: { traceparent: parent, ...more.headers } });
+    request({
+      port: gateway.port,
+      path,
+      ...more,
+      headers: { traceparent: parent, ...more.headers },
+    });
   /** The spans of a trace by name, once it has this number of them. */
   const traced = async (traceId: string, count: number): Promise<readonly ReceivedSpan[]> => {
     await eventually(`${count} spans`, () => spansOf(traceId).length >= count, { within: 10_000 });
@@ -94,7 +111,9 @@ describe('tracing', { concurrency: 4 }, () => {
     return spans;
   };
   const one = (spans: readonly ReceivedSpan[], name: string, kind?: string): ReceivedSpan => {
-    const found = spans.filter((span) => span.name === name && (kind === undefined || span.kind === kind));
+    const found = spans.filter(
+      (span) => span.name === name && (kind === undefined || span.kind === kind),
+    );
     assert.equal(found.length, 1, `${found.length} spans are called ${name}`);
     return found[0] as ReceivedSpan;
   };
@@ -143,7 +162,10 @@ describe('tracing', { concurrency: 4 }, () => {
     });
     for (const span of spans) {
       assert.ok(span.start <= span.end && !span.failed && span.state === 'rojo=1');
-      assert.ok(span.start >= server.start && span.end <= server.end, `${span.name} is outside of its request`);
+      assert.ok(
+        span.start >= server.start && span.end <= server.end,
+        `${span.name} is outside of its request`,
+      );
     }
     assert.equal(server.resource['service.name'], 'edge');
     assert.doesNotMatch(JSON.stringify(collector.spans), /hush/);
@@ -151,7 +173,9 @@ describe('tracing', { concurrency: 4 }, () => {
     assert.equal(got?.['traceparent'], `00-${traceId}-${call.spanId}-01`);
     assert.equal(got?.['tracestate'], 'rojo=1');
     assert.equal(collector.fields()['authorization'], 'Bearer very secret');
-    await eventually('the access line', () => logLines(gateway).some((line) => line['trace_id'] === traceId));
+    await eventually('the access line', () =>
+      logLines(gateway).some((line) => line['trace_id'] === traceId),
+    );
   });
 
   it('an unsampled trace is not recorded, and is forwarded as unsampled', async () => {
@@ -161,7 +185,9 @@ describe('tracing', { concurrency: 4 }, () => {
     assert.match(got, new RegExp(`^00-${traceId}-[0-9a-f]{16}-00$`));
     assert.ok(!got.includes(CALLER), 'the parent is the instance');
     assert.equal(received.get('/plain/unsampled')?.['tracestate'], 'rojo=1');
-    await eventually('the access line', () => logLines(gateway).some((line) => line['trace_id'] === traceId));
+    await eventually('the access line', () =>
+      logLines(gateway).some((line) => line['trace_id'] === traceId),
+    );
     const next = caller('01');
     await ask('/plain/after', next.parent);
     await traced(next.traceId, 2);
@@ -170,13 +196,20 @@ describe('tracing', { concurrency: 4 }, () => {
 
   it('without a trace context, the instance decides: sample: 0 records none, and forwards that decision', async () => {
     await request({ port: gateway.port, path: '/plain/alone', headers: { tracestate: 'a=1' } });
-    assert.match(String(received.get('/plain/alone')?.['traceparent']), /^00-[0-9a-f]{32}-[0-9a-f]{16}-00$/);
+    assert.match(
+      String(received.get('/plain/alone')?.['traceparent']),
+      /^00-[0-9a-f]{32}-[0-9a-f]{16}-00$/,
+    );
     assert.equal(received.get('/plain/alone')?.['tracestate'], undefined);
   });
 
   it('a malformed trace context starts a new trace, and is not forwarded', async () => {
     const { traceId, parent } = caller('01');
-    const malformed = [parent.toUpperCase(), `${parent}-00`, parent.replace(CALLER, '0'.repeat(16))];
+    const malformed = [
+      parent.toUpperCase(),
+      `${parent}-00`,
+      parent.replace(CALLER, '0'.repeat(16)),
+    ];
     for (const [i, wrong] of malformed.entries()) {
       const path = `/plain/malformed-${i}`;
       await ask(path, wrong, { headers: { tracestate: 'a=1' } });
@@ -254,18 +287,24 @@ describe('tracing', { concurrency: 4 }, () => {
     const { traceId, parent } = caller('01');
     assert.equal((await ask('/fails', parent)).status, 503);
     const spans = await traced(traceId, 2);
-    for (const span of spans) assert.deepEqual([span.failed, span.attributes['error.type']], [true, '503']);
+    for (const span of spans)
+      assert.deepEqual([span.failed, span.attributes['error.type']], [true, '503']);
   });
 
   it('each attempt has a separate span, and the upstream receives the span ID of its attempt', async () => {
     // The servers take turns, so at least one of two requests in a row tries the one that is down first.
     const both = [caller('01'), caller('01')];
-    for (const { parent, traceId } of both) assert.equal((await ask(`/half/${traceId}`, parent)).status, 200);
+    for (const { parent, traceId } of both)
+      assert.equal((await ask(`/half/${traceId}`, parent)).status, 200);
     const calls = async (traceId: string): Promise<readonly ReceivedSpan[]> => {
-      await eventually('the server span', () => spansOf(traceId).some(({ kind }) => kind === 'server'));
+      await eventually('the server span', () =>
+        spansOf(traceId).some(({ kind }) => kind === 'server'),
+      );
       return spansOf(traceId).filter(({ kind }) => kind === 'client');
     };
-    const all = await Promise.all(both.map(async ({ traceId }) => ({ traceId, made: await calls(traceId) })));
+    const all = await Promise.all(
+      both.map(async ({ traceId }) => ({ traceId, made: await calls(traceId) })),
+    );
     const retried = all.find(({ made }) => made.length === 2);
     assert.ok(retried !== undefined, 'no request tried the server that is down');
     const [first, second] = retried.made;
@@ -281,7 +320,9 @@ describe('tracing', { concurrency: 4 }, () => {
   it('a client that disconnects ends the upstream call, which is not an error', async () => {
     const { traceId, parent } = caller('01');
     const connection = await Connection.open(gateway.port);
-    connection.write(formatRequest({ port: gateway.port, path: '/plain/slow', headers: { traceparent: parent } }));
+    connection.write(
+      formatRequest({ port: gateway.port, path: '/plain/slow', headers: { traceparent: parent } }),
+    );
     await eventually('the upstream gets the request', () => received.has('/plain/slow'));
     connection.socket.destroy();
     const spans = await traced(traceId, 2);
@@ -294,7 +335,9 @@ describe('tracing', { concurrency: 4 }, () => {
 
   it('a WebSocket is one request, which ends when it is closed', async () => {
     const { traceId, parent } = caller('01');
-    const socket = new WebSocket(`ws://127.0.0.1:${gateway.port}/plain/socket`, { headers: { traceparent: parent } });
+    const socket = new WebSocket(`ws://127.0.0.1:${gateway.port}/plain/socket`, {
+      headers: { traceparent: parent },
+    });
     await once(socket, 'open');
     socket.send('hello');
     await once(socket, 'message');

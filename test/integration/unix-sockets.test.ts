@@ -21,7 +21,10 @@ interface Reply {
 /** @param target `socketPath`, or the port of nginx and the address of the client */
 async function request(target: object, headers: Record<string, string> = {}): Promise<Reply> {
   const [response] = await once(get({ agent: false, headers, ...target }), 'response');
-  return { status: response.statusCode, text: (await response.setEncoding('utf8').toArray()).join('') };
+  return {
+    status: response.statusCode,
+    text: (await response.setEncoding('utf8').toArray()).join(''),
+  };
 }
 
 const APP = `
@@ -76,7 +79,8 @@ describe('Unix sockets', () => {
       program: requireServer('nginx'),
       args: ['-p', temp, '-c', 'nginx.conf', '-e', 'stderr'],
       dir: temp,
-      ready: async () => (await request({ port, host: '127.0.0.1', localAddress: '127.0.0.9' })).status === 200,
+      ready: async () =>
+        (await request({ port, host: '127.0.0.1', localAddress: '127.0.0.9' })).status === 200,
       withinMs: 30_000,
     });
     for (const localAddress of ['127.0.0.2', '127.0.0.2', '127.0.0.2', '127.0.0.3']) {
@@ -100,7 +104,9 @@ describe('Unix sockets', () => {
     );
     assert.equal(replies[0]?.text, 'localhost for None');
     const hints = await eventually('the warning', () => {
-      const found = logLines(gateway).flatMap(({ level, hint }) => (level === 'warn' ? [String(hint)] : []));
+      const found = logLines(gateway).flatMap(({ level, hint }) =>
+        level === 'warn' ? [String(hint)] : [],
+      );
       return found.length > 0 && found;
     });
     assert.equal(hints.length, 1);
@@ -116,7 +122,10 @@ describe('Unix sockets', () => {
     await once(child, 'exit');
     {
       await using _gateway = await start(socketPath);
-      await assert.rejects(start(socketPath), /cannot listen on unix:.*crashed\.sock: address in use/);
+      await assert.rejects(
+        start(socketPath),
+        /cannot listen on unix:.*crashed\.sock: address in use/,
+      );
       assert.equal((await request({ socketPath })).status, 200);
     }
     assert.equal(existsSync(socketPath), false);

@@ -19,7 +19,11 @@ const HOSTS = [`${NET}.1`, `${NET}.2`, `${NET}.3`] as const;
 async function startGrpcServers(t: TestContext): Promise<number> {
   let port = 0;
   for (const host of HOSTS) {
-    const started = await startGrpcServer({ unary: (_call, reply) => reply(null, host) }, port, host);
+    const started = await startGrpcServer(
+      { unary: (_call, reply) => reply(null, host) },
+      port,
+      host,
+    );
     t.after(() => started.server.forceShutdown());
     port = started.port;
   }
@@ -29,7 +33,10 @@ async function startGrpcServers(t: TestContext): Promise<number> {
 async function startHttpServers(t: TestContext): Promise<number> {
   let port = 0;
   for (const host of HOSTS) {
-    const server = createServer({ keepAliveTimeout: 60_000 }, (_req, res) => void res.end(host)).listen(port, host);
+    const server = createServer(
+      { keepAliveTimeout: 60_000 },
+      (_req, res) => void res.end(host),
+    ).listen(port, host);
     await once(server, 'listening');
     t.after(() => server.close().closeAllConnections());
     port = (server.address() as AddressInfo).port;
@@ -73,7 +80,9 @@ it('calls reach all addresses of a name, also new ones, and none that is removed
     for (const host of hosts) dns.records.set(`${host.replaceAll('.', '-')}.orders.test`, [host]);
     const targets = hosts.map((host) => `${host.replaceAll('.', '-')}.orders.test:${grpcPort}`);
     dns.records.set('_grpc._tcp.orders.test', targets);
-    dns.records.set('_http._tcp.orders.test', [`${b.replaceAll('.', '-')}.orders.test:${httpPort}`]);
+    dns.records.set('_http._tcp.orders.test', [
+      `${b.replaceAll('.', '-')}.orders.test:${httpPort}`,
+    ]);
   };
   dns.records.set('service.test', ['127.0.0.1']);
   dns.records.set('dead.test', [a, `${NET}.7`, `${NET}.8`, `${NET}.9`]);
@@ -123,7 +132,8 @@ it('calls reach all addresses of a name, also new ones, and none that is removed
   const options = { every: 200 };
   await eventually('both addresses', () => eachReaches(a, b).then(() => true), options);
   assert.deepEqual(await count(8, call('service')), { [a]: 4, [b]: 4 });
-  for (const name of ['dead', 'dual']) assert.deepEqual(await count(8, () => fetchFrom(name)), { [a]: 8 }, name);
+  for (const name of ['dead', 'dual'])
+    assert.deepEqual(await count(8, () => fetchFrom(name)), { [a]: 8 }, name);
   assert.match(await fetchFrom('moved'), /"status":502/);
   dns.records.set('moved.test', [a]);
   assert.deepEqual(await count(8, () => fetchFrom('moved')), { [a]: 8 }, 'a restarted container');
@@ -144,12 +154,21 @@ it('calls reach all addresses of a name, also new ones, and none that is removed
   await eventually('the end of the old address', () => eachReaches(b, c).then(() => true), options);
   assert.equal(await fetchFrom('target'), b);
   dns.fails = true;
-  await eventually('a failed lookup', () => gateway.stdout().includes('DNS lookup of orders.test failed'));
+  await eventually('a failed lookup', () =>
+    gateway.stdout().includes('DNS lookup of orders.test failed'),
+  );
   await eachReaches(b, c);
   assert.equal(await fetchFrom('single'), a, 'a new connection without DNS');
   const parallel = Array.from({ length: 8 }, async () => {
-    const [response] = await once(get({ port: gateway.port, agent: false, headers: { host: 'target' } }), 'response');
+    const [response] = await once(
+      get({ port: gateway.port, agent: false, headers: { host: 'target' } }),
+      'response',
+    );
     return response.resume().statusCode;
   });
-  assert.deepEqual(new Set(await Promise.all(parallel)), new Set([200]), 'new connections without DNS');
+  assert.deepEqual(
+    new Set(await Promise.all(parallel)),
+    new Set([200]),
+    'new connections without DNS',
+  );
 });

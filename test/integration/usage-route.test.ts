@@ -4,7 +4,11 @@ import { describe, it } from 'node:test';
 import { startApp } from '../support/app.ts';
 import { request } from '../support/http.ts';
 
-const MONTHLY = { key: 'header:x-api-key', rate: '1000/1mo', calendar: { timeZone: 'Europe/Berlin', firstDay: 15 } };
+const MONTHLY = {
+  key: 'header:x-api-key',
+  rate: '1000/1mo',
+  calendar: { timeZone: 'Europe/Berlin', firstDay: 15 },
+};
 
 describe('customers', () => {
   it('see their remaining quota', async () => {
@@ -15,7 +19,8 @@ describe('customers', () => {
       ],
       limits: { monthly: MONTHLY },
     });
-    const get = (path: string, key: string) => request({ port: app.port, path, headers: { 'x-api-key': key } });
+    const get = (path: string, key: string) =>
+      request({ port: app.port, path, headers: { 'x-api-key': key } });
     await get('/', 'a');
     for (const [key, remaining] of [
       ['a', 999],

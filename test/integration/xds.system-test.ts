@@ -26,7 +26,11 @@ async function start(t: TestContext) {
   const redis = resources.use(await startRedis());
   const { ca, cert, key } = certificates;
   const xds = { server: `127.0.0.1:${controlPlane.port}`, tls: { ca, cert, key } };
-  const config = { workers: 2, redis: { url: redis.url }, rateLimitService: { listen: '127.0.0.1:0', xds } };
+  const config = {
+    workers: 2,
+    redis: { url: redis.url },
+    rateLimitService: { listen: '127.0.0.1:0', xds },
+  };
   return { controlPlane, app: resources.use(await startApp(config)) };
 }
 
@@ -35,7 +39,9 @@ test('limits of an xDS server apply to all workers, and stay during a reload of 
   /** From several connections, which both workers accept. */
   const limits = async (): Promise<string> => {
     const get = () => request({ port: app.port, path: '/rlconfig' });
-    const bodies = (await Promise.all(Array.from({ length: 20 }, get))).map(({ body }) => String(body));
+    const bodies = (await Promise.all(Array.from({ length: 20 }, get))).map(({ body }) =>
+      String(body),
+    );
     return [...new Set(bodies)].join();
   };
   assert.equal(await limits(), '');
@@ -59,11 +65,14 @@ test("Envoy Gateway's dashboard shows the hits of all workers", async (t) => {
   const route = 'httproute/default/http-ratelimit/rule/0/match/0/ratelimit_example';
   const rule = 'rule-0-match-0';
   const limit = { requestsPerUnit: 10, unit: 'HOUR' as const };
-  const descriptors = [{ key: route, value: route, descriptors: [{ key: rule, value: rule, limit }] }];
+  const descriptors = [
+    { key: route, value: route, descriptors: [{ key: rule, value: rule, limit }] },
+  ];
   await controlPlane.publish('1', [{ domain: 'default/eg/http', descriptors }]);
   const entries = [route, rule].map((name) => ({ key: name, value: name }));
   const body = JSON.stringify({ domain: 'default/eg/http', descriptors: [{ entries }] });
-  for (let i = 0; i < 12; i++) await request({ port: app.port, path: '/json', method: 'POST', body });
+  for (let i = 0; i < 12; i++)
+    await request({ port: app.port, path: '/json', method: 'POST', body });
   const labels = `domain="default/eg/http", key1="${route}_${route}", key2="${rule}_${rule}"`;
   for (const [name, value] of Object.entries({ total_hits: 12, near_limit: 2, over_limit: 2 })) {
     await eventually(`${name} is ${value}`, async () => {

@@ -24,7 +24,9 @@ it('the documentation shows what the lab prints and draws', async (t) => {
     writeFileSync(join(copy, path), text.replace(/^(\$ npm run -s lab.*\n)[^`]*/gm, '$1'));
   }
 
-  await promisify(execFile)(process.execPath, [join(ROOT, 'tools/lab/update-docs.ts')], { cwd: copy });
+  await promisify(execFile)(process.execPath, [join(ROOT, 'tools/lab/update-docs.ts')], {
+    cwd: copy,
+  });
 
   for (const path of [...pages.map((page) => page.path), IMAGE]) {
     const generated = readFileSync(join(copy, path), 'utf8');

@@ -75,7 +75,9 @@ describe('the lab', () => {
     assert.equal(JSON.parse(readFileSync(json, 'utf8')).length, 6);
   });
 
-  it('compares the sharing strategies, with the same results for the same seed', { timeout: 60_000 }, async () => {
+  it('compares the sharing strategies, with the same results for the same seed', {
+    timeout: 60_000,
+  }, async () => {
     const [json, svg] = [join(folder, 'results.json'), join(folder, 'messages.svg')];
     const args = ['--instances', '4', '--seed', '7', '--duration', '1s', '--json', json];
     const read = (): (Run & Measures)[] => JSON.parse(readFileSync(json, 'utf8'));
@@ -99,14 +101,19 @@ describe('the lab', () => {
         continue;
       }
       assert.ok(excess <= (sharing === 'redis' ? 0 : 0.1), `${about}: ${excess}`);
-      assert.ok(allowedPerSecond > 850 && allowedPerSecond <= 1_500, `${about}: ${allowedPerSecond}`);
+      assert.ok(
+        allowedPerSecond > 850 && allowedPerSecond <= 1_500,
+        `${about}: ${allowedPerSecond}`,
+      );
       assert.ok(messagesPerSecond > 0, about);
       // Each instance sends to all others ten times per second, and sometimes runs a full sync.
       const more = messagesPerSecond - 10 * instances * (instances - 1);
-      if (sharing === 'mesh') assert.ok(Math.abs(more) <= 2 * instances, `${about}: ${messagesPerSecond}`);
+      if (sharing === 'mesh')
+        assert.ok(Math.abs(more) <= 2 * instances, `${about}: ${messagesPerSecond}`);
     }
     const picture = readFileSync(svg, 'utf8');
-    for (const sharing of SHARINGS.slice(1)) assert.match(picture, new RegExp(`>${sharing}</text>`));
+    for (const sharing of SHARINGS.slice(1))
+      assert.match(picture, new RegExp(`>${sharing}</text>`));
   });
 
   it('lists its scenarios', async () => {
@@ -126,7 +133,10 @@ describe('the lab', () => {
     [['--interval', '600ms'], /--interval: mesh needs at most 500ms, half the window of 1000\/1s/],
     [['--interval', '11s'], /--interval: "11s" is longer than 10s/],
     [['--json', '/nowhere/a', '--svg', '/nowhere/./a'], /--json and --svg name the same file/],
-    [['--json', '/nowhere/a.json', '--instances', '2', '--sharing', 'local'], /cannot write \/nowhere\/a.json/],
+    [
+      ['--json', '/nowhere/a.json', '--instances', '2', '--sharing', 'local'],
+      /cannot write \/nowhere\/a.json/,
+    ],
   ] as const) {
     it(`reports an error in one line: ${args.join(' ')}`, async () => {
       const { code, stderr } = await runLab(args);

@@ -38,7 +38,10 @@ function draw(seed: number): Drawn {
   const limit = pick(random, [5, 20, 100]);
   // A long window shows whether all instances know all counts in the end.
   const windowMs = pick(random, [1_000, 2_000, 3_600_000]);
-  const perSecond = Math.min(300, (limit / Math.min(windowMs, 5_000)) * 1_000 * pick(random, [0.5, 1, 2, 10]));
+  const perSecond = Math.min(
+    300,
+    (limit / Math.min(windowMs, 5_000)) * 1_000 * pick(random, [0.5, 1, 2, 10]),
+  );
   const loss = pick(random, [0, 0, 0.05]);
   const events: HistoryEvent[] = [];
   for (let at = 0; at < REQUESTS_MS; at += (1_000 / perSecond) * -Math.log(1 - random.next())) {
@@ -46,7 +49,8 @@ function draw(seed: number): Drawn {
   }
   if (random.next() < 0.5) events.push(disturbance(random, instances));
   const end = START_MS + REQUESTS_MS + REST_MS;
-  for (let on = 0; on < instances; on++) events.push({ at: end, do: 'read', on, limit: 'limit', client: 0 });
+  for (let on = 0; on < instances; on++)
+    events.push({ at: end, do: 'read', on, limit: 'limit', client: 0 });
   const history = {
     ...{ seed, instances, nodes: 0, delays: DELAYS, restMs: 100 },
     peers: { settings: { interval: `${intervalMs}ms` }, loss },
@@ -81,7 +85,10 @@ function mostWithin(requests: readonly PlayedRequest[], spanMs: number): number 
   return most;
 }
 
-function violationsOf({ history, sharing, intervalMs, limit, windowMs }: Drawn, played: PlayedHistory) {
+function violationsOf(
+  { history, sharing, intervalMs, limit, windowMs }: Drawn,
+  played: PlayedHistory,
+) {
   const { instances, peers, events } = history;
   const violations = [...played.problems];
   const failure = events.find((event) => event.do !== 'request' && event.do !== 'read');
@@ -92,7 +99,9 @@ function violationsOf({ history, sharing, intervalMs, limit, windowMs }: Drawn, 
   // During a failure, each instance may allow the whole limit. A restarted one may do so again.
   const alone = limit * (failure === undefined ? instances - 1 : instances);
   const excess = failure === undefined ? Math.min(usual, alone) : alone;
-  const allowed = played.requests.filter(({ decision }) => decision !== undefined && decision.response === undefined);
+  const allowed = played.requests.filter(
+    ({ decision }) => decision !== undefined && decision.response === undefined,
+  );
   for (const [index, all] of Map.groupBy(allowed, ({ sentAt }) => Math.floor(sentAt / windowMs))) {
     if (all.length > limit + excess)
       violations.push(`${all.length} allowed in window ${index}, at most ${limit + excess}`);

@@ -86,11 +86,15 @@ const FRAMEWORKS: Readonly<Record<string, (options: LimiterOptions) => Promise<A
     return App.start(app.routing);
   },
   Hono: async (options) => {
-    const app = new Hono().use(createLimiter(options).hono()).get('/', (context) => context.text('hello'));
+    const app = new Hono()
+      .use(createLimiter(options).hono())
+      .get('/', (context) => context.text('hello'));
     return App.start(getRequestListener(app.fetch));
   },
   fetch: async (options) => {
-    const handler = createLimiter(options).fetch(async () => new Response('hello'), { clientIp: () => '192.0.2.1' });
+    const handler = createLimiter(options).fetch(async () => new Response('hello'), {
+      clientIp: () => '192.0.2.1',
+    });
     return App.start(getRequestListener((request) => handler(request)));
   },
 };
@@ -126,7 +130,9 @@ describe('the client address', () => {
 
   it('is that of the connection without a trusted proxy, and a warning names the setting', async () => {
     const { lines, logger } = warnings();
-    await using app = await App.start(express().use(createLimiter({ rate: '5/1m', logger }).express(), hello));
+    await using app = await App.start(
+      express().use(createLimiter({ rate: '5/1m', logger }).express(), hello),
+    );
     const clients = [1, 2, 3, 4, 5, 6].map((last) => forwarded(`192.0.2.${last}`));
     assert.deepEqual(await app.statuses(...clients), [200, 200, 200, 200, 200, 429]);
     assert.deepEqual(lines, ['many clients behind one untrusted address share its rate limits']);
@@ -154,12 +160,15 @@ describe('the client address', () => {
   it('is unknown after the client has left, which is not reported as a Unix socket', async () => {
     const { lines, logger } = warnings();
     const left = Promise.withResolvers<void>();
-    const slow: Handler = ({ socket }, _, next) => void socket.once('close', () => setImmediate(next));
+    const slow: Handler = ({ socket }, _, next) =>
+      void socket.once('close', () => setImmediate(next));
     const handler: Handler = (_, response) => {
       response.end();
       left.resolve();
     };
-    await using app = await App.start(express().use(slow, createLimiter({ rate: '1/1m', logger }).express(), handler));
+    await using app = await App.start(
+      express().use(slow, createLimiter({ rate: '1/1m', logger }).express(), handler),
+    );
     {
       await using connection = await Connection.open(app.port);
       connection.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
@@ -200,7 +209,9 @@ describe('the client address', () => {
       else next();
     };
     const handler: Handler = (_, response) => void response.end(`${++handled}`);
-    await using app = await App.start(express().use(slow, createLimiter({ rate: '2/1h' }).express(), handler));
+    await using app = await App.start(
+      express().use(slow, createLimiter({ rate: '2/1h' }).express(), handler),
+    );
     await app.get();
 
     for (const expected of [1, 2]) {
@@ -213,8 +224,12 @@ describe('the client address', () => {
 
   it('can have a port, and is that of the connection if it is not an address', async () => {
     const trusting = express().set('trust proxy', 1);
-    await using app = await App.start(trusting.use(createLimiter({ rate: '1/1m' }).express(), hello));
-    const clients = ['192.0.2.1:5001', '192.0.2.1:5002', '192.0.2.2', 'unknown', 'hidden'].map(forwarded);
+    await using app = await App.start(
+      trusting.use(createLimiter({ rate: '1/1m' }).express(), hello),
+    );
+    const clients = ['192.0.2.1:5001', '192.0.2.1:5002', '192.0.2.2', 'unknown', 'hidden'].map(
+      forwarded,
+    );
     assert.deepEqual(await app.statuses(...clients), [200, 429, 200, 200, 429]);
   });
 
@@ -229,7 +244,9 @@ describe('the client address', () => {
   it('is a risk if Express trusts all proxies', async () => {
     const { lines, logger } = warnings();
     const trusting = express().set('trust proxy', true);
-    await using app = await App.start(trusting.use(createLimiter({ rate: '9/1m', logger }).express(), hello));
+    await using app = await App.start(
+      trusting.use(createLimiter({ rate: '9/1m', logger }).express(), hello),
+    );
     await app.statuses(...addresses);
     assert.deepEqual(lines, ['Express trusts all proxies, so clients can forge addresses']);
   });
@@ -268,9 +285,12 @@ describe('adapters', () => {
   });
 
   it('do not count preflights as requests', async () => {
-    await using app = await App.start(express().use(createLimiter({ rate: '1/1m' }).express(), hello));
+    await using app = await App.start(
+      express().use(createLimiter({ rate: '1/1m' }).express(), hello),
+    );
     const preflight = { Origin: 'https://app.example', 'Access-Control-Request-Method': 'POST' };
-    for (let i = 0; i < 3; i++) assert.equal((await app.get('/', preflight, 'OPTIONS')).status, 200);
+    for (let i = 0; i < 3; i++)
+      assert.equal((await app.get('/', preflight, 'OPTIONS')).status, 200);
     assert.deepEqual(await app.statuses({}, {}), [200, 429]);
   });
 
@@ -279,10 +299,15 @@ describe('adapters', () => {
       response.setHeader('Access-Control-Allow-Origin', 'https://app.example');
       next();
     };
-    await using app = await App.start(express().use(cors, createLimiter({ rate: '1/1m' }).express(), hello));
+    await using app = await App.start(
+      express().use(cors, createLimiter({ rate: '1/1m' }).express(), hello),
+    );
     await app.get();
     const denied = await app.get('/', { Origin: 'https://other.example' });
-    assert.deepEqual([denied.status, denied.header('Access-Control-Allow-Origin')], [429, 'https://app.example']);
+    assert.deepEqual(
+      [denied.status, denied.header('Access-Control-Allow-Origin')],
+      [429, 'https://app.example'],
+    );
   });
 
   it('refund failures, if asked for', async () => {
@@ -323,20 +348,25 @@ describe('adapters', () => {
 
   it('reject keys that a client has made invalid, as its error', async () => {
     const limiter = createLimiter({ rate: '1/1m' });
-    const key = ({ headers }: IncomingMessage): string => JSON.parse(String(headers['x-email'])) as string;
+    const key = ({ headers }: IncomingMessage): string =>
+      JSON.parse(String(headers['x-email'])) as string;
     await using app = await App.start(express().use(limiter.express({ key }), hello));
     const headers = ['"ada"', '""', '{"a":1}', '"ada"'].map((email) => ({ 'X-Email': email }));
     assert.deepEqual(await app.statuses(...headers), [200, 400, 400, 429]);
   });
 
   it('accept what the application accepts if their limits do not read it', async () => {
-    await using app = await App.start(express().use(createLimiter({ rate: '9/1m' }).express(), hello));
+    await using app = await App.start(
+      express().use(createLimiter({ rate: '9/1m' }).express(), hello),
+    );
     for (const path of ['/%', '/a%00b', '/#a']) assert.equal((await app.get(path)).status, 200);
     assert.equal((await app.get('/', { Host: '' })).status, 200);
   });
 
   it('reject requests whose path they cannot read, because their limits would not apply', async () => {
-    await using app = await App.start(express().use(createLimiter({ rate: '1/1m', key: 'path' }).express(), hello));
+    await using app = await App.start(
+      express().use(createLimiter({ rate: '1/1m', key: 'path' }).express(), hello),
+    );
     assert.equal((await app.get('/login#1')).status, 400);
   });
 
@@ -406,7 +436,14 @@ describe('a key function', () => {
 
   it('can return an ID object, which counts as its text', async () => {
     const [ada, bob] = [new UserId('ada'), new UserId('bob')];
-    const { statuses } = await resultOf(ada, bob, 'ada', { default: bob }, [ada, bob], ['ada', 'bob']);
+    const { statuses } = await resultOf(
+      ada,
+      bob,
+      'ada',
+      { default: bob },
+      [ada, bob],
+      ['ada', 'bob'],
+    );
     assert.deepEqual(statuses, [200, 200, 429, 429, 200, 429]);
   });
 
@@ -416,7 +453,15 @@ describe('a key function', () => {
   });
 
   it('cannot return objects without a text of their own', async () => {
-    const keys = [{ toString: 'ada' }, Object.create(null), new Map(), new Date(), new Error(), [{}], [['a']]];
+    const keys = [
+      { toString: 'ada' },
+      Object.create(null),
+      new Map(),
+      new Date(),
+      new Error(),
+      [{}],
+      [['a']],
+    ];
     assert.deepEqual((await resultOf(...keys)).statuses, Array(keys.length).fill(400));
   });
 

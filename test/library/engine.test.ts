@@ -15,7 +15,8 @@ const PATIENT = '5s';
 /** Collects warnings and errors. */
 function logger() {
   const lines: string[] = [];
-  const add = (fields: object, message: string): void => void lines.push(`${message} ${JSON.stringify(fields)}`);
+  const add = (fields: object, message: string): void =>
+    void lines.push(`${message} ${JSON.stringify(fields)}`);
   return { lines, debug() {}, info() {}, warn: add, error: add };
 }
 
@@ -24,15 +25,23 @@ function allowedOf(decisions: readonly Decision[]): number {
 }
 
 /** @param options with `timeout` for limiters that use a connection of their own, like another process */
-function limiterOn({ url }: Redis, { timeout = PATIENT, ...options }: LimiterOptions & { readonly timeout?: string }) {
+function limiterOn(
+  { url }: Redis,
+  { timeout = PATIENT, ...options }: LimiterOptions & { readonly timeout?: string },
+) {
   return createLimiter({ name: 'api', logger: logger(), redis: { url, timeout }, ...options });
 }
 
 describe('take', () => {
   it('admits exactly the limit, over all limiters, from the first call on', async () => {
     await using redis = await startRedis();
-    const limiters = [PATIENT, '6s', '7s'].map((timeout) => limiterOn(redis, { rate: '100/1m', timeout }));
-    const calls = Array.from({ length: 600 }, (_, i) => limiters[i % 3]?.take('user-1') as Promise<Decision>);
+    const limiters = [PATIENT, '6s', '7s'].map((timeout) =>
+      limiterOn(redis, { rate: '100/1m', timeout }),
+    );
+    const calls = Array.from(
+      { length: 600 },
+      (_, i) => limiters[i % 3]?.take('user-1') as Promise<Decision>,
+    );
     const decisions = await Promise.all(calls);
     assert.equal(allowedOf(decisions), 100);
     const denied = decisions.find(({ allowed }) => !allowed);
@@ -43,12 +52,22 @@ describe('take', () => {
 
   it('counts together with a gateway, by address, header and several parts', async () => {
     await using redis = await startRedis();
-    const keys = { address: 'ip', header: 'header:x-api-key', both: ['header:authorization', 'ip'] } as const;
-    const limits = Object.fromEntries(Object.entries(keys).map(([name, key]) => [name, { key, rate: '4/1m' }])) as {
+    const keys = {
+      address: 'ip',
+      header: 'header:x-api-key',
+      both: ['header:authorization', 'ip'],
+    } as const;
+    const limits = Object.fromEntries(
+      Object.entries(keys).map(([name, key]) => [name, { key, rate: '4/1m' }]),
+    ) as {
       [name: string]: { key: string | readonly string[]; rate: '4/1m' };
     };
     const config = { url: redis.url, timeout: PATIENT };
-    const routes = Object.keys(keys).map((name) => ({ match: { path: `/${name}` }, respond: {}, limits: [name] }));
+    const routes = Object.keys(keys).map((name) => ({
+      match: { path: `/${name}` },
+      respond: {},
+      limits: [name],
+    }));
     await using gateway = await startApp({ redis: config, routes, limits });
     const limiter = createLimiter({ limits, redis: config });
     const headers = { 'x-api-key': 'secret, with = signs', authorization: 'Bearer token' };
@@ -79,7 +98,11 @@ describe('take', () => {
       routes: [{ respond: {}, limits: ['api'] }],
     };
     await using gateway = await startApp(config);
-    const change = { method: 'PUT', headers: { 'content-type': 'application/json' }, body: '{"plan":"pro"}' };
+    const change = {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json' },
+      body: '{"plan":"pro"}',
+    };
     assert.equal((await fetch(`${gateway.adminUrl}/v1/customers/key-1`, change)).status, 200);
     const limiter = createLimiter(gateway.configFile);
     assert.equal((await limiter.take('key-1')).remaining, 49);
@@ -88,7 +111,9 @@ describe('take', () => {
   });
 
   it('charges all limits or none', async () => {
-    const limiter = createLimiter({ limits: { small: { rate: '1/1m' }, large: { rate: '10/1m' } } });
+    const limiter = createLimiter({
+      limits: { small: { rate: '1/1m' }, large: { rate: '10/1m' } },
+    });
     const key = { small: 'a', large: 'b' };
     assert.equal((await limiter.take(key)).allowed, true);
     assert.deepEqual((await limiter.take(key)).denied, ['small']);
@@ -97,9 +122,16 @@ describe('take', () => {
   });
 
   it('suggests no retry if the cost is above the limit', async () => {
-    const { take } = createLimiter({ limits: { small: { rate: '5/1m' }, large: { rate: '10/1m' } } });
+    const { take } = createLimiter({
+      limits: { small: { rate: '5/1m' }, large: { rate: '10/1m' } },
+    });
     const key = { small: 'a', large: 'a' };
-    const decision = { allowed: false, retryAfterMs: Number.POSITIVE_INFINITY, remaining: 5, denied: ['small'] };
+    const decision = {
+      allowed: false,
+      retryAfterMs: Number.POSITIVE_INFINITY,
+      remaining: 5,
+      denied: ['small'],
+    };
     assert.deepEqual(await take(key, { cost: 6 }), decision);
     assert.equal((await take(key, { cost: 5 })).allowed, true);
     assert.ok((await take(key, { cost: 5 })).retryAfterMs < 70_000);
@@ -118,8 +150,22 @@ describe('take', () => {
     const permits = createLimiter({ algorithm: 'concurrency', max: 1 });
     const named = createLimiter({ limits: { a: { rate: '10/1m' }, b: { rate: '10/1m' } } });
     const missing = undefined as unknown as string;
-    const objects = [{}, new Date(), Promise.resolve('a'), new Map([['default', 'a']])] as unknown as readonly string[];
-    const wrong = [missing, '', Number.NaN, [], ['a', ''], { other: 'a' }, { default: missing }, ...objects];
+    const objects = [
+      {},
+      new Date(),
+      Promise.resolve('a'),
+      new Map([['default', 'a']]),
+    ] as unknown as readonly string[];
+    const wrong = [
+      missing,
+      '',
+      Number.NaN,
+      [],
+      ['a', ''],
+      { other: 'a' },
+      { default: missing },
+      ...objects,
+    ];
     const calls = [
       ...wrong.map((key) => one.take(key)),
       ...[-1, 0.5, Number.NaN, 2 ** 40].map((cost) => one.take('a', { cost })),
@@ -159,7 +205,11 @@ describe('reserve', () => {
   it('charges an estimate, and settles what was used', async () => {
     const limiter = createLimiter({ rate: '100/1m' });
     const call = await limiter.reserve('a', { cost: 4_000 });
-    assert.deepEqual([call.allowed, call.remaining], [true, 0], 'an estimate above the limit is reduced to the limit');
+    assert.deepEqual(
+      [call.allowed, call.remaining],
+      [true, 0],
+      'an estimate above the limit is reduced to the limit',
+    );
     call.settle(30);
     call.settle(90);
     assert.equal((await limiter.take('a')).remaining, 69);
@@ -181,7 +231,9 @@ describe('reserve', () => {
 describe('several limiters', () => {
   it('share one connection and one heartbeat, until the last one is closed', async () => {
     await using redis = await startRedis();
-    const limiters = Array.from({ length: 10 }, (_, i) => limiterOn(redis, { name: `limit-${i}`, rate: '5/1m' }));
+    const limiters = Array.from({ length: 10 }, (_, i) =>
+      limiterOn(redis, { name: `limit-${i}`, rate: '5/1m' }),
+    );
     await Promise.all(limiters.map(({ take }) => take('a')));
     const clients = async (): Promise<number> =>
       (await redis.cli('CLIENT', 'LIST')).match(/name=sluice-/g)?.length ?? 0;
@@ -209,7 +261,9 @@ describe('several limiters', () => {
 describe('outages', { concurrency: true }, () => {
   it('Redis crashes under load: no call fails, and the excess is within its bound', async () => {
     await using redis = await startRedis();
-    const limiters = ['250ms', '251ms', '252ms'].map((timeout) => limiterOn(redis, { rate: '30/1h', timeout }));
+    const limiters = ['250ms', '251ms', '252ms'].map((timeout) =>
+      limiterOn(redis, { rate: '30/1h', timeout }),
+    );
     const takeAll = (): Promise<Decision[]> => Promise.all(limiters.map(({ take }) => take('a')));
     const scores = async (): Promise<readonly number[]> =>
       (await redis.cli('ZRANGE', 'sluice:{fleet}:instances', '0', '-1', 'WITHSCORES'))
@@ -219,9 +273,14 @@ describe('outages', { concurrency: true }, () => {
     let allowed = 0;
     for (let i = 0; i < 5; i++) allowed += allowedOf(await takeAll());
     const before = Math.max(
-      ...(await eventually('all are registered', async () => (await scores()).length === 3 && scores())),
+      ...(await eventually(
+        'all are registered',
+        async () => (await scores()).length === 3 && scores(),
+      )),
     );
-    await eventually('each knows the others', async () => (await scores()).every((score) => score > before));
+    await eventually('each knows the others', async () =>
+      (await scores()).every((score) => score > before),
+    );
     const crash = redis.kill9();
     for (let i = 0; i < 200; i++) allowed += allowedOf(await takeAll());
     await crash;
@@ -242,7 +301,10 @@ describe('outages', { concurrency: true }, () => {
       logger: log,
       redis: redis.url.replace('//', '//:wrong@'),
     });
-    assert.equal(allowedOf(await Promise.all(Array.from({ length: 9 }, () => limiter.take('a')))), 5);
+    assert.equal(
+      allowedOf(await Promise.all(Array.from({ length: 9 }, () => limiter.take('a')))),
+      5,
+    );
     await limiter.close();
     assert.match(log.lines.join('\n'), /limits are not shared, applying onFailure .*WRONGPASS/);
   });

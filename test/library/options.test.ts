@@ -26,7 +26,10 @@ function errorOf(options: object): string {
 function warningsOf(options: LimiterOptions): readonly string[] {
   const lines: string[] = [];
   const log = (_fields: object, message: string): unknown => lines.push(message);
-  readOptions({ ...options, logger: { debug: log, info: log, warn: log, error: log } satisfies Logger }, {});
+  readOptions(
+    { ...options, logger: { debug: log, info: log, warn: log, error: log } satisfies Logger },
+    {},
+  );
   return lines;
 }
 
@@ -43,7 +46,10 @@ describe('options of a limiter', () => {
 
   it('apply to all limits if they are beside them', () => {
     const { config, names } = readOptions(
-      { onFailure: 'deny', limits: { a: { rate: '1/1s' }, b: { rate: '2/1s', onFailure: 'allow' } } },
+      {
+        onFailure: 'deny',
+        limits: { a: { rate: '1/1s' }, b: { rate: '2/1s', onFailure: 'allow' } },
+      },
       {},
     );
     assert.deepEqual(names, ['a', 'b']);
@@ -59,7 +65,10 @@ describe('options of a limiter', () => {
   it('are not searched for variables', () => {
     // biome-ignore lint/suspicious/noTemplateCurlyInString: a password
     const redis = { url: REDIS, password: 'a${HOME}b' };
-    assert.equal(readOptions({ name: 'api', rate: '1/1s', redis }, {}).config.redis?.password, redis.password);
+    assert.equal(
+      readOptions({ name: 'api', rate: '1/1s', redis }, {}).config.redis?.password,
+      redis.password,
+    );
   });
 
   it('have errors with the name of the setting and the fix', () => {
@@ -71,7 +80,10 @@ describe('options of a limiter', () => {
       errorOf({ rate: '1/1s', windowMs: 1, skip: () => true }),
       /^unknown key "windowMs".*\nunknown key "skip"/,
     );
-    assert.match(errorOf({ limits: { a: { rate: '1/1s' }, b: {} } }), /^limits\.b: .* requires a rate/);
+    assert.match(
+      errorOf({ limits: { a: { rate: '1/1s' }, b: {} } }),
+      /^limits\.b: .* requires a rate/,
+    );
     assert.match(errorOf({ name: 'api', rate: '1/1s', redis: 'localhost' }), /^redis\.url: /);
     assert.match(errorOf({ name: 'api', rate: '1/1s', redis: null }), /^redis: redis has no value/);
   });
@@ -79,7 +91,10 @@ describe('options of a limiter', () => {
   it('need a name for what is shared', () => {
     assert.match(errorOf({ rate: '1/1s', redis: REDIS }), /^name: missing \(/);
     assert.equal(errorOf({ limits: { api: { rate: '1/1s' } }, redis: REDIS }), '');
-    assert.match(errorOf({ name: 'shop', limits: { api: { rate: '1/1s' } } }), /^name: has no effect/);
+    assert.match(
+      errorOf({ name: 'shop', limits: { api: { rate: '1/1s' } } }),
+      /^name: has no effect/,
+    );
   });
 
   it('cause a warning if the URL of Redis is undefined', () => {
@@ -91,7 +106,10 @@ describe('options of a limiter', () => {
   });
 
   it('can be a client of ioredis, which stays untouched', () => {
-    const client = new Redis('rediss://u:p%2F@redis.test:7000/3', { lazyConnect: true, tls: { ca: 'x' } });
+    const client = new Redis('rediss://u:p%2F@redis.test:7000/3', {
+      lazyConnect: true,
+      tls: { ca: 'x' },
+    });
     const { redis } = readOptions({ name: 'api', rate: '1/1s', redis: client }, {}).config;
     assert.deepEqual(redis?.url?.address, { host: 'redis.test', port: 7000 });
     assert.deepEqual([redis?.url?.database, redis?.username, redis?.password], [3, 'u', 'p/']);
@@ -111,8 +129,14 @@ describe('options of a limiter', () => {
     };
     const socket = { host: 'redis.test', port: 7000, tls: true, ca: 'x', keepAlive: 5000 };
     const expected = { host: 'redis.test', port: 7000, database: 3, password: 'p/' };
-    assert.deepEqual(accessOf({ socket, database: 3, password: 'p/' }), { ...expected, tls: { ca: 'x' } });
-    assert.deepEqual(accessOf({ url: 'redis://:p%2F@redis.test:7000/3' }), { ...expected, tls: undefined });
+    assert.deepEqual(accessOf({ socket, database: 3, password: 'p/' }), {
+      ...expected,
+      tls: { ca: 'x' },
+    });
+    assert.deepEqual(accessOf({ url: 'redis://:p%2F@redis.test:7000/3' }), {
+      ...expected,
+      tls: undefined,
+    });
     assert.partialDeepStrictEqual(accessOf({}), { host: 'localhost', port: 6379 });
   });
 
@@ -164,7 +188,10 @@ limits:
     t.after(() => rmSync(directory, { recursive: true }));
     const { config, names } = read(GATEWAY, { SLUICE_REDIS_URL: REDIS });
     assert.deepEqual([names, config.redis?.url?.address.port], [['per-client'], 6379]);
-    assert.throws(() => read(GATEWAY), /^TypeError: redis\.url: the environment variable SLUICE_REDIS_URL is not set/);
+    assert.throws(
+      () => read(GATEWAY),
+      /^TypeError: redis\.url: the environment variable SLUICE_REDIS_URL is not set/,
+    );
     const two = read('limits: { a: { key: ip, rate: 1/1s }, b: { key: global, rate: 1/1s } }');
     assert.deepEqual([two.names, [...two.config.limits.keys()]], [[], ['a', 'b']]);
   });
@@ -174,8 +201,11 @@ describe('the published types', () => {
   const text = readPage('src/library/types/index.d.ts').text;
   /** The names of the properties of an interface. */
   const propertiesOf = (name: string): string[] => {
-    const [, body = ''] = new RegExp(`^export interface ${name} .*?\\{\\n(.*?)^\\}`, 'ms').exec(text) ?? [];
-    return [...body.matchAll(/^ {2}readonly (\w+)\??:/gm)].map(([, property = '']) => property).sort();
+    const [, body = ''] =
+      new RegExp(`^export interface ${name} .*?\\{\\n(.*?)^\\}`, 'ms').exec(text) ?? [];
+    return [...body.matchAll(/^ {2}readonly (\w+)\??:/gm)]
+      .map(([, property = '']) => property)
+      .sort();
   };
   const settingsOf = (setting: Setting | undefined): Settings => {
     assert.ok(setting?.kind === 'section' || setting?.kind === 'map');
@@ -204,7 +234,10 @@ describe('the published types', () => {
       const setting = limit[name];
       assert.ok(setting?.kind === 'value');
       const [, type = ''] = new RegExp(`^ {2}readonly ${name}\\?: (.*);$`, 'm').exec(text) ?? [];
-      assert.deepEqual(type.replaceAll("'", '').split(' | ').sort(), [...(setting.rule.words ?? [])].sort());
+      assert.deepEqual(
+        type.replaceAll("'", '').split(' | ').sort(),
+        [...(setting.rule.words ?? [])].sort(),
+      );
     }
   });
 });

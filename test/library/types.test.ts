@@ -44,12 +44,13 @@ test('the published types compile in the strictest mode, as an ES module and as 
     copyFileSync(join(ROOT, 'src/library/types/index.d.ts'), join(published, file));
   writeFileSync(join(folder, 'app.mts'), ES_MODULE);
   writeFileSync(join(folder, 'app.cts'), COMMON_JS);
-  const flags = '--noEmit --strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --module nodenext';
+  const flags =
+    '--noEmit --strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --module nodenext';
   const files = ['--target', 'es2022', '--types', 'node', 'app.mts', 'app.cts'];
   const tsc = join(ROOT, 'node_modules/.bin/tsc');
   // Rejects if there are errors, which it prints.
-  const { stdout } = await promisify(execFile)(tsc, [...flags.split(' '), ...files], { cwd: folder }).catch(
-    (error: { readonly stdout: string }) => error,
-  );
+  const { stdout } = await promisify(execFile)(tsc, [...flags.split(' '), ...files], {
+    cwd: folder,
+  }).catch((error: { readonly stdout: string }) => error);
   assert.equal(stdout, '');
 });

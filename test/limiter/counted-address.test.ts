@@ -22,7 +22,8 @@ describe('the counted address', () => {
       ['1::4:5:6:7:8', '1:0:0:4::/64'],
       ['::2:3:4:5:6:7:8', '0:2:3:4::/64'],
     ];
-    for (const [address, expected] of cases) assert.equal(countedAddress(address, 64), expected, address);
+    for (const [address, expected] of cases)
+      assert.equal(countedAddress(address, 64), expected, address);
   });
 
   it('has the configured prefix length', () => {

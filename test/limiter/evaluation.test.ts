@@ -5,7 +5,10 @@ import type { Decision } from '../../src/sharing/strategy.ts';
 import { echo, exchange, RawClient, startGateway, startUpstream, until } from '../proxy/helpers.ts';
 import { bench, concurrency, facts, field, limit } from './setup.ts';
 
-const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({ count, windowMs });
+const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({
+  count,
+  windowMs,
+});
 const GET = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
 
 describe('an evaluation', () => {
@@ -42,8 +45,18 @@ describe('an evaluation', () => {
   });
 
   it('charges no strategy in memory if Redis would repeat a denial', async () => {
-    const denial: Decision = { allowed: false, remaining: 0, retryAfterMs: 7_000, resetMs: 7_000, at: 0, by: 'memory' };
-    const { set, local, redis, events } = bench([limit({ name: 'own' }), limit({ name: 'shared', sharing: 'redis' })]);
+    const denial: Decision = {
+      allowed: false,
+      remaining: 0,
+      retryAfterMs: 7_000,
+      resetMs: 7_000,
+      at: 0,
+      by: 'memory',
+    };
+    const { set, local, redis, events } = bench([
+      limit({ name: 'own' }),
+      limit({ name: 'shared', sharing: 'redis' }),
+    ]);
     redis.knownDenial = ({ counter }) => (counter.endsWith('.1') ? denial : undefined);
     const denied = set.decide(facts({ ip: '192.0.2.1' }));
     assert.ok(!(denied instanceof Promise), 'decided synchronously');

@@ -34,7 +34,10 @@ describe('while the counters of a limit are unavailable', () => {
     const denial = await set.decide(facts());
     assert.equal(denial.response?.status, 503);
     const body = JSON.parse(denial.response?.body ?? '');
-    assert.equal(body.type, 'https://iana.org/assignments/http-problem-types#temporary-reduced-capacity');
+    assert.equal(
+      body.type,
+      'https://iana.org/assignments/http-problem-types#temporary-reduced-capacity',
+    );
     assert.deepEqual(body['violated-policies'], ['down']);
     assert.equal(field(denial.headers, 'Retry-After'), '1');
     assert.deepEqual(events.slice(-2), ['fallback down deny', 'decision down redis denied']);
@@ -55,7 +58,10 @@ describe('while the counters of a limit are unavailable', () => {
 
   it('deny in shadow mode does not deny requests', async () => {
     const rates = [...per(8), { count: 8, windowMs: 1_000 }];
-    const { set, redis, events } = bench([{ ...down, onFailure: 'deny', mode: 'shadow', rates }, up]);
+    const { set, redis, events } = bench([
+      { ...down, onFailure: 'deny', mode: 'shadow', rates },
+      up,
+    ]);
     redis.lost = (counter) => isDown(counter) && counter.includes('1s');
     const outcome = await set.decide(facts());
     assert.equal(outcome.response, undefined);

@@ -73,7 +73,11 @@ const request = fc.record({
 });
 
 interface Running {
-  readonly parts: { readonly ip: string; readonly cost: number; readonly limits: readonly number[] };
+  readonly parts: {
+    readonly ip: string;
+    readonly cost: number;
+    readonly limits: readonly number[];
+  };
   readonly outcome: RequestDecision;
 }
 
@@ -117,8 +121,12 @@ describe('in any order of decisions and responses', () => {
               Promise.all(
                 requests.map(async (parts) => {
                   await scheduler.schedule(Promise.resolve(), 'arrives');
-                  const set = compiled.set(parts.limits.map((index) => ({ name: `limit-${index}` })));
-                  const outcome = await set.decide(facts({ ip: parts.ip, headers: { 'x-cost': String(parts.cost) } }));
+                  const set = compiled.set(
+                    parts.limits.map((index) => ({ name: `limit-${index}` })),
+                  );
+                  const outcome = await set.decide(
+                    facts({ ip: parts.ip, headers: { 'x-cost': String(parts.cost) } }),
+                  );
                   if (outcome.response !== undefined) {
                     assert.equal(outcome.charges, undefined);
                     return;
@@ -128,7 +136,10 @@ describe('in any order of decisions and responses', () => {
                   inFlight.add(running);
                   shapes.forEach((s, index) => {
                     const counted = s.concurrency ? inFlight : passed;
-                    assert.ok(unitsOf(counted, index, parts.ip) <= s.units, `limit-${index} allowed too much`);
+                    assert.ok(
+                      unitsOf(counted, index, parts.ip) <= s.units,
+                      `limit-${index} allowed too much`,
+                    );
                   });
                   await scheduler.schedule(Promise.resolve(), 'ends');
                   inFlight.delete(running);

@@ -49,13 +49,20 @@ describe('explain', () => {
     assert.equal(partner?.override, 'partner-*');
     assert.deepEqual(partner?.policies, ['5000/1m sliding-window, 36 buckets']);
     const [inside] = set.explain(facts({ ip: '10.1.2.3' }));
-    assert.deepEqual([inside?.applies, inside?.reason], [false, 'an override makes this key unlimited']);
+    assert.deepEqual(
+      [inside?.applies, inside?.reason],
+      [false, 'an override makes this key unlimited'],
+    );
   });
 
   it('does not let header values match overrides for addresses', () => {
     const { set } = bench([keyed]);
     for (const posed of ['10.1.2.3', 'ip=10.1.2.3']) {
-      assert.equal(set.explain(facts({ headers: { 'x-api-key': posed } }))[0]?.applies, true, posed);
+      assert.equal(
+        set.explain(facts({ headers: { 'x-api-key': posed } }))[0]?.applies,
+        true,
+        posed,
+      );
     }
   });
 
@@ -63,7 +70,10 @@ describe('explain', () => {
     const why = (extra: Parameters<typeof limit>[0], headers = {}): string | undefined =>
       bench([limit({ key: [[API_KEY]], ...extra })]).set.explain(facts({ headers }))[0]?.reason;
     assert.equal(why({}), 'the request has no header x-api-key');
-    assert.equal(why({ whenMissing: 'deny' }), 'the request has no header x-api-key: denied (whenMissing: deny)');
+    assert.equal(
+      why({ whenMissing: 'deny' }),
+      'the request has no header x-api-key: denied (whenMissing: deny)',
+    );
     assert.equal(
       why({ cost: { request: { header: 'x-cost' } } }, { 'x-api-key': 'a', 'x-cost': 'b' }),
       'the header x-cost is not a valid cost: rejected',
@@ -74,9 +84,13 @@ describe('explain', () => {
     const words = (extra: Parameters<typeof limit>[0]): readonly string[] | undefined =>
       bench([limit(extra)]).set.explain(facts())[0]?.policies;
     assert.deepEqual(words({ algorithm: 'fixed-window' }), ['3/1m fixed-window']);
-    assert.deepEqual(words({ algorithm: 'token-bucket', burst: 7 }), ['3/1m token-bucket, burst 7']);
+    assert.deepEqual(words({ algorithm: 'token-bucket', burst: 7 }), [
+      '3/1m token-bucket, burst 7',
+    ]);
     assert.deepEqual(words({ algorithm: 'token-bucket' }), ['3/1m token-bucket, burst 3']);
-    assert.deepEqual(bench([concurrency()]).set.explain(facts())[0]?.policies, ['2 at once, lease 30s']);
+    assert.deepEqual(bench([concurrency()]).set.explain(facts())[0]?.policies, [
+      '2 at once, lease 30s',
+    ]);
   });
 });
 
@@ -88,8 +102,20 @@ describe('the key administration', () => {
     const key = set.explain(request)[0]?.key ?? '';
     assert.equal(key, 'a%20b');
     const expected = [
-      { remaining: 2, resetMs: 40_000, present: true, policy: '3/1s sliding-window, 36 buckets', limit: 3 },
-      { remaining: 99, resetMs: 40_000, present: true, policy: '100/1m sliding-window, 36 buckets', limit: 100 },
+      {
+        remaining: 2,
+        resetMs: 40_000,
+        present: true,
+        policy: '3/1s sliding-window, 36 buckets',
+        limit: 3,
+      },
+      {
+        remaining: 99,
+        resetMs: 40_000,
+        present: true,
+        policy: '100/1m sliding-window, 36 buckets',
+        limit: 100,
+      },
     ];
     assert.deepEqual(await compiled.keys.peek('per-client', key), expected);
     assert.deepEqual(await compiled.keys.peek('per-client', 'a b'), expected);

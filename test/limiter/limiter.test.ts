@@ -50,7 +50,9 @@ describe('a request under one limit', () => {
       '13',
     ]);
     assert.deepEqual(denial.denied, ['per-client']);
-    assert.deepEqual(denial.keys, [{ limit: 'per-client', plain: '192.0.2.1', hashed: '192.0.2.1' }]);
+    assert.deepEqual(denial.keys, [
+      { limit: 'per-client', plain: '192.0.2.1', hashed: '192.0.2.1' },
+    ]);
     assert.equal(local.total, 3);
   });
 
@@ -69,7 +71,9 @@ describe('a request under one limit', () => {
   });
 
   it('is reported to telemetry, with the decision time', () => {
-    const { set, events, clock, local } = bench([limit({ rates: [{ count: 1, windowMs: 60_000 }] })]);
+    const { set, events, clock, local } = bench([
+      limit({ rates: [{ count: 1, windowMs: 60_000 }] }),
+    ]);
     const reserve = local.reserve.bind(local);
     local.reserve = (checks) => {
       clock.advance(2);
@@ -92,13 +96,22 @@ describe('a request under one limit', () => {
     ];
     const { set, local } = bench([limit({ rates })]);
     const [first] = [sync(set.decide(facts())), sync(set.decide(facts()))];
-    assert.equal(field(first.headers, 'RateLimit-Policy'), '"per-client/1s";q=2;w=1, "per-client/1m";q=100;w=60');
-    assert.equal(field(first.headers, 'RateLimit'), '"per-client/1s";a=1;w=1, "per-client/1m";a=99;w=60');
+    assert.equal(
+      field(first.headers, 'RateLimit-Policy'),
+      '"per-client/1s";q=2;w=1, "per-client/1m";q=100;w=60',
+    );
+    assert.equal(
+      field(first.headers, 'RateLimit'),
+      '"per-client/1s";a=1;w=1, "per-client/1m";a=99;w=60',
+    );
     const denial = sync(set.decide(facts()));
     assert.deepEqual(problemOf(denial)['violated-policies'], ['per-client/1s']);
     assert.deepEqual(denial.denied, ['per-client']);
     // The other rate was not charged either, as its header shows.
-    assert.equal(field(denial.headers, 'RateLimit'), '"per-client/1s";a=0;w=13, "per-client/1m";a=98;w=59');
+    assert.equal(
+      field(denial.headers, 'RateLimit'),
+      '"per-client/1s";a=0;w=13, "per-client/1m";a=98;w=59',
+    );
     assert.equal(local.total, 4);
   });
 
@@ -142,7 +155,9 @@ describe('a request under one limit', () => {
     const { set, local, events } = bench([other, blocking]);
     const denied = sync(set.decide(facts({ ip: '192.0.2.7' })));
     assert.equal(denied.response?.status, 403);
-    assert.deepEqual(denied.keys, [{ limit: denied.denied[0], plain: '192.0.2.7', hashed: '192.0.2.7' }]);
+    assert.deepEqual(denied.keys, [
+      { limit: denied.denied[0], plain: '192.0.2.7', hashed: '192.0.2.7' },
+    ]);
     assert.deepEqual(problemOf(denied), {
       type: 'about:blank',
       title: 'Forbidden',
@@ -153,7 +168,10 @@ describe('a request under one limit', () => {
     assert.deepEqual([denied.denied, denied.headers], [['per-client'], []]);
     assert.equal(local.total, 0);
     assert.deepEqual(events, ['decision per-client local denied']);
-    assert.equal(set.explain(facts({ ip: '192.0.2.7' }))[1]?.reason, 'an override blocks this key: 403');
+    assert.equal(
+      set.explain(facts({ ip: '192.0.2.7' }))[1]?.reason,
+      'an override blocks this key: 403',
+    );
     assert.equal(sync(set.decide(facts({ ip: '198.51.100.7' }))).response, undefined);
   });
 
@@ -166,7 +184,10 @@ describe('a request under one limit', () => {
 });
 
 describe('the cost of a request', () => {
-  const costly = limit({ cost: { request: { header: 'x-cost' } }, rates: [{ count: 10, windowMs: 60_000 }] });
+  const costly = limit({
+    cost: { request: { header: 'x-cost' } },
+    rates: [{ count: 10, windowMs: 60_000 }],
+  });
 
   it('is read from the header, and defaults to 1', () => {
     const { set, local } = bench([costly]);
@@ -178,7 +199,17 @@ describe('the cost of a request', () => {
   it('causes a 400 without charges if it is invalid', () => {
     const other = limit({ name: 'other' });
     const { set, local, events } = bench([other, costly]);
-    for (const text of ['', '0', '-1', '1.5', '1e3', 'many', '2147483649', '1, 2', '99999999999999999999']) {
+    for (const text of [
+      '',
+      '0',
+      '-1',
+      '1.5',
+      '1e3',
+      'many',
+      '2147483649',
+      '1, 2',
+      '99999999999999999999',
+    ]) {
       const denial = sync(set.decide(facts({ headers: { 'x-cost': text } })));
       assert.equal(denial.response?.status, 400, text);
       assert.match(String(problemOf(denial)['detail']), /x-cost/);
@@ -190,12 +221,16 @@ describe('the cost of a request', () => {
 
   it('causes a 429 without Retry-After if it is above the limit, because no retry can succeed', () => {
     const { set, local } = bench([costly]);
-    const decide = (cost: string, limits = set) => sync(limits.decide(facts({ headers: { 'x-cost': cost } })));
+    const decide = (cost: string, limits = set) =>
+      sync(limits.decide(facts({ headers: { 'x-cost': cost } })));
     for (const cost of ['11', '2147483648']) {
       const denial = decide(cost);
       assert.deepEqual([denial.response?.status, denial.denied], [429, ['per-client']]);
       assert.ok(!denial.headers.includes('Retry-After'));
-      assert.equal(problemOf(denial)['detail'], 'This request costs more than its rate limit allows.');
+      assert.equal(
+        problemOf(denial)['detail'],
+        'This request costs more than its rate limit allows.',
+      );
     }
     assert.equal(local.total, 0);
     assert.equal(decide('10').response, undefined);
@@ -245,7 +280,9 @@ describe('a request under several limits', () => {
       assert.ok(!(answer instanceof Promise));
       return {
         ...answer,
-        decisions: answer.decisions.map((v, i) => v && { ...v, retryAfterMs: i === 0 ? 59_001 : 100 }),
+        decisions: answer.decisions.map(
+          (v, i) => v && { ...v, retryAfterMs: i === 0 ? 59_001 : 100 },
+        ),
       };
     };
     const denial = sync(set.decide(facts()));
@@ -319,7 +356,10 @@ describe('concurrency', () => {
     const { set, local } = bench([concurrency({ max: 1 })]);
     const first = sync(set.decide(facts()));
     assert.equal(first.response, undefined);
-    assert.equal(field(first.headers, 'RateLimit-Policy'), '"in-flight";q=1;qu="concurrent-requests"');
+    assert.equal(
+      field(first.headers, 'RateLimit-Policy'),
+      '"in-flight";q=1;qu="concurrent-requests"',
+    );
     assert.equal(field(first.headers, 'RateLimit'), '"in-flight";a=0');
     const denial = sync(set.decide(facts()));
     assert.equal(denial.response?.status, 429);

@@ -1,7 +1,13 @@
 import type { Policy } from '../../src/algorithms/algorithm.ts';
 import { StoreError } from '../../src/core/errors.ts';
 import type { SharingName } from '../../src/core/types.ts';
-import type { Check, CounterView, Decision, Reservation, Strategy } from '../../src/sharing/strategy.ts';
+import type {
+  Check,
+  CounterView,
+  Decision,
+  Reservation,
+  Strategy,
+} from '../../src/sharing/strategy.ts';
 import { NOT_COUNTED, UNAVAILABLE } from '../../src/sharing/strategy.ts';
 
 /**
@@ -39,7 +45,9 @@ export class MemoryStrategy implements Strategy {
     this.groups.push(checks);
     if (this.failing !== undefined) throw this.failing;
     const decisions = checks.map((check) => this.#decide(check));
-    const allowed = decisions.every((decision, i) => decision.allowed || checks[i]?.shadow === true);
+    const allowed = decisions.every(
+      (decision, i) => decision.allowed || checks[i]?.shadow === true,
+    );
     for (const [i, check] of checks.entries()) {
       const decision = decisions[i];
       if (!allowed || decision?.allowed !== true || decision.by !== undefined) continue;
@@ -60,7 +68,10 @@ export class MemoryStrategy implements Strategy {
       retryAfterMs: allowed ? 0 : this.retryAfterMs,
       resetMs: this.resetMs,
       at: 1,
-      permit: allowed && policy.algorithm === 'concurrency' ? `permit-${this.groups.length}-${counter}` : undefined,
+      permit:
+        allowed && policy.algorithm === 'concurrency'
+          ? `permit-${this.groups.length}-${counter}`
+          : undefined,
     };
   }
 

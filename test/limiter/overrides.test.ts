@@ -50,7 +50,14 @@ describe('overrides', () => {
 
   it('with an address block match each address in it, for any prefix length', () => {
     const lookup = overrideLookup(
-      rules('10.1.0.0/16', '10.*', '2001:db8::/32', '2001:db9::1', '2001:db9:0:0::/64', '192.0.2.1'),
+      rules(
+        '10.1.0.0/16',
+        '10.*',
+        '2001:db8::/32',
+        '2001:db9::1',
+        '2001:db9:0:0::/64',
+        '192.0.2.1',
+      ),
       'none',
       compile([IP]),
     );

@@ -12,7 +12,14 @@ import { eventually } from '../support/eventually.ts';
 import type { FactParts } from './setup.ts';
 import { API_KEY, bench, facts, limit, OVERRIDE } from './setup.ts';
 
-const NUMBERS = { name: 'pro', unlimited: false, deny: false, rates: undefined, burst: undefined, max: undefined };
+const NUMBERS = {
+  name: 'pro',
+  unlimited: false,
+  deny: false,
+  rates: undefined,
+  burst: undefined,
+  max: undefined,
+};
 const rates = (...texts: string[]) => ({ rates: texts.flatMap((text) => parseRate(text) ?? []) });
 
 /** A limit for customers with plans. The caller of each request is `caller`. */
@@ -41,9 +48,14 @@ function plans(extra: Partial<LimitConfig> = {}) {
       return caller;
     },
   };
-  const set = all.limiter.compile([config], 'draft', callers as Callers).set([config], [config.name]);
+  const set = all.limiter
+    .compile([config], 'draft', callers as Callers)
+    .set([config], [config.name]);
   const request = (key: string, plan?: string, parts: FactParts = {}) =>
-    facts({ headers: { 'x-api-key': key, ...(plan === undefined ? {} : { 'x-plan': plan }) }, ...parts });
+    facts({
+      headers: { 'x-api-key': key, ...(plan === undefined ? {} : { 'x-plan': plan }) },
+      ...parts,
+    });
   const quotaOf = async (
     sent: LimitedRequest,
   ): Promise<{ rate: string; quota: number; remaining: number } | undefined> =>
@@ -106,10 +118,16 @@ describe('the plan of a customer', () => {
 
   it('warns once if no limit has it', async () => {
     const warned: object[] = [];
-    const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => void warned.push(fields) };
+    const logger = {
+      debug() {},
+      info() {},
+      error() {},
+      warn: (fields: object) => void warned.push(fields),
+    };
     const config = limit({ plan: [API_KEY], plans: new Map([['pro', NUMBERS]]) });
     const set = bench([config], { logger }).set;
-    for (const plan of ['pro', 'pr0', 'pr0']) await set.decide(facts({ headers: { 'x-api-key': plan } }));
+    for (const plan of ['pro', 'pr0', 'pr0'])
+      await set.decide(facts({ headers: { 'x-api-key': plan } }));
     assert.deepEqual(warned, [{ plan: 'pr0' }]);
   });
 });
@@ -159,10 +177,16 @@ describe('a monthly quota', () => {
   });
 
   it('resets once a month for a team whose members have other first days', async () => {
-    const { quota, clock, local } = plans({ ...monthly, key: [[{ kind: 'customer', name: 'team' }]] });
+    const { quota, clock, local } = plans({
+      ...monthly,
+      key: [[{ kind: 'customer', name: 'team' }]],
+    });
     clock.advance(Date.parse('2026-03-20T00:00:00Z') - clock.now());
-    for (const firstDay of [1, 25]) await quota('a', undefined, { customer: { team: 'x', firstDay } });
-    const ends = local.groups.map(([charge]) => (charge?.policy as { end?: number } | undefined)?.end);
+    for (const firstDay of [1, 25])
+      await quota('a', undefined, { customer: { team: 'x', firstDay } });
+    const ends = local.groups.map(
+      ([charge]) => (charge?.policy as { end?: number } | undefined)?.end,
+    );
     assert.deepEqual(new Set(ends), new Set([Date.parse('2026-04-14T22:00:00Z')]));
   });
 
@@ -182,9 +206,14 @@ describe('a monthly quota', () => {
     for (const _ of [1, 2, 3]) await quota('a');
     await quota('b', 'enterprise');
     await quota('c', undefined, { isExempt: true });
-    const preflight = { origin: 'https://a', 'access-control-request-method': 'GET', 'x-api-key': 'd' };
+    const preflight = {
+      origin: 'https://a',
+      'access-control-request-method': 'GET',
+      'x-api-key': 'd',
+    };
     (await set.decide(facts({ method: 'OPTIONS', headers: preflight }))).charges?.settle();
-    const add = (key: string) => `per-client:${period} ${compiled.recordId('per-client', key)?.split(':').at(-1)} 1`;
+    const add = (key: string) =>
+      `per-client:${period} ${compiled.recordId('per-client', key)?.split(':').at(-1)} 1`;
     assert.deepEqual(used, [add('a'), add('a'), add('b'), add('c')]);
   });
 

@@ -7,7 +7,8 @@ import type { FactParts } from './setup.ts';
 import { API_KEY, bench, concurrency, facts, limit, OVERRIDE } from './setup.ts';
 
 const HEADERS = { origin: 'https://app.example.com', 'access-control-request-method': 'PUT' };
-const preflight = (parts: FactParts = {}) => facts({ method: 'OPTIONS', headers: HEADERS, ...parts });
+const preflight = (parts: FactParts = {}) =>
+  facts({ method: 'OPTIONS', headers: HEADERS, ...parts });
 
 const ONCE: Partial<LimitConfig> = { rates: [{ count: 1, windowMs: 60_000 }] };
 
@@ -63,14 +64,23 @@ describe('a preflight', () => {
     assert.equal(isPreflight(preflight()), true);
     assert.equal(isPreflight(preflight({ method: 'GET' })), false);
     assert.equal(isPreflight(facts({ method: 'OPTIONS' })), false);
-    for (const extra of [{ cookie: 'a=b' }, { authorization: 'Basic eDp5' }, { 'content-length': '7' }]) {
+    for (const extra of [
+      { cookie: 'a=b' },
+      { authorization: 'Basic eDp5' },
+      { 'content-length': '7' },
+    ]) {
       assert.equal(isPreflight(preflight({ headers: { ...HEADERS, ...extra } })), false);
     }
   });
 });
 
 it('keeps a limit that cannot be multiplied without rounding errors', () => {
-  const large = { algorithm: 'sliding-window', limit: 2 ** 31, windowMs: 1_000, buckets: 36 } as const;
+  const large = {
+    algorithm: 'sliding-window',
+    limit: 2 ** 31,
+    windowMs: 1_000,
+    buckets: 36,
+  } as const;
   assert.equal(preflightPolicy(large), large);
   const bucket = { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 20 } as const;
   assert.deepEqual(preflightPolicy(bucket), { ...bucket, limit: 100, burst: 200 });

@@ -37,7 +37,10 @@ describe('the response to a request over the limit', () => {
       local.retryAfterMs = ms;
       await set.decide(facts());
       const { response } = await set.decide(facts());
-      assert.equal(JSON.parse(response?.body ?? '')['detail'], `Rate limit exceeded. Retry in ${time}.`);
+      assert.equal(
+        JSON.parse(response?.body ?? '')['detail'],
+        `Rate limit exceeded. Retry in ${time}.`,
+      );
     }
   });
 
@@ -70,7 +73,9 @@ describe('the response to a request over the limit', () => {
   });
 
   it('has the configured headers for requests without the key, but a body that names the cause', async () => {
-    const { response, headers } = await denied(limit({ key: [[API_KEY]], whenMissing: 'deny', response: OWN }));
+    const { response, headers } = await denied(
+      limit({ key: [[API_KEY]], whenMissing: 'deny', response: OWN }),
+    );
     assert.match(response?.body ?? '', /Missing from the request: header x-api-key/);
     assert.equal(field(headers, 'X-Docs'), 'https://example.com/limits');
   });

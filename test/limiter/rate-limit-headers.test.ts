@@ -26,7 +26,9 @@ function parseList(text: string): [string, Record<string, number | string>][] {
     const parameters: Record<string, number | string> = {};
     while (rest.startsWith(';')) {
       const name = take(/^;([a-z*][a-z0-9_*.-]*)=/);
-      parameters[name] = rest.startsWith('"') ? unquote(take(STRING)) : Number(take(/^(-?\d{1,15})(?!\d|\.)/));
+      parameters[name] = rest.startsWith('"')
+        ? unquote(take(STRING))
+        : Number(take(/^(-?\d{1,15})(?!\d|\.)/));
     }
     out.push([item, parameters]);
     if (rest === '') return out;
@@ -81,8 +83,16 @@ describe('the rate limit headers', () => {
   it('name each rate of a limit with several rates', () => {
     assert.equal(policyItem('per-client', PER_SECOND, true).name, 'per-client/1s');
     assert.equal(policyItem('per-client', PER_MINUTE, true).policy, '"per-client/1m";q=100;w=60');
-    const february: Policy = { algorithm: 'calendar-window', limit: 100, windowMs: 28 * 86_400_000, end: 0 };
-    assert.equal(policyItem('per-client', february, true).policy, '"per-client/1mo";q=100;w=2419200');
+    const february: Policy = {
+      algorithm: 'calendar-window',
+      limit: 100,
+      windowMs: 28 * 86_400_000,
+      end: 0,
+    };
+    assert.equal(
+      policyItem('per-client', february, true).policy,
+      '"per-client/1mo";q=100;w=2419200',
+    );
   });
 
   it('round windows to whole seconds, without overstating the rate', () => {
@@ -112,11 +122,18 @@ describe('the rate limit headers', () => {
       assert.equal(effective(policy, denied(0, 45)), 45);
     }
     const inFlight: Policy = { algorithm: 'concurrency', limit: 8, leaseMs: 30_000 };
-    assert.deepEqual([effective(inFlight, allowed(3, 0)), effective(inFlight, denied(0, 30))], [undefined, 1]);
+    assert.deepEqual(
+      [effective(inFlight, allowed(3, 0)), effective(inFlight, denied(0, 30))],
+      [undefined, 1],
+    );
   });
 
   it('contain a unit and no window for concurrency', () => {
-    const { policy } = policyItem('in-flight', { algorithm: 'concurrency', limit: 8, leaseMs: 30_000 }, false);
+    const { policy } = policyItem(
+      'in-flight',
+      { algorithm: 'concurrency', limit: 8, leaseMs: 30_000 },
+      false,
+    );
     assert.deepEqual(parseList(policy), [['in-flight', { q: 8, qu: 'concurrent-requests' }]]);
   });
 
@@ -125,7 +142,10 @@ describe('the rate limit headers', () => {
     const item = policyItem(name, { ...PER_MINUTE, limit: Number.MAX_SAFE_INTEGER }, false);
     assert.deepEqual(parseList(item.policy)[0]?.[1], { q: 999_999_999_999_999, w: 60 });
     assert.equal(parseList(policyItem('a"b\\c', PER_MINUTE, false).policy)[0]?.[0], 'a"b\\c');
-    const most = fieldsOf('draft', [PER_MINUTE, allowed(Number.MAX_SAFE_INTEGER, Number.POSITIVE_INFINITY)]);
+    const most = fieldsOf('draft', [
+      PER_MINUTE,
+      allowed(Number.MAX_SAFE_INTEGER, Number.POSITIVE_INFINITY),
+    ]);
     assert.deepEqual(parseList(field(most, 'RateLimit') ?? '')[0]?.[1], {
       a: 999_999_999_999_999,
       w: 999_999_999_999_999,
@@ -134,7 +154,14 @@ describe('the rate limit headers', () => {
 
   it('in the legacy style describe the limit with the smallest remaining share', () => {
     const headers = fieldsOf('legacy', [PER_MINUTE, allowed(50, 60)], [PER_SECOND, allowed(4, 1)]);
-    assert.deepEqual(headers, ['X-RateLimit-Limit', '10', 'X-RateLimit-Remaining', '4', 'X-RateLimit-Reset', '1']);
+    assert.deepEqual(headers, [
+      'X-RateLimit-Limit',
+      '10',
+      'X-RateLimit-Remaining',
+      '4',
+      'X-RateLimit-Reset',
+      '1',
+    ]);
   });
 
   it('in the legacy style describe the limit with the longest retry time after a denial', () => {

@@ -58,7 +58,11 @@ describe('with a real Redis', () => {
   });
 
   function compile(...limits: LimitConfig[]): CompiledLimits {
-    const local = new LocalStrategy({ clock: systemClock, maxKeys: 1_000, telemetry: silentTelemetry });
+    const local = new LocalStrategy({
+      clock: systemClock,
+      maxKeys: 1_000,
+      telemetry: silentTelemetry,
+    });
     const limiter = createLimiter({
       clock: systemClock,
       telemetry: silentTelemetry,
@@ -73,8 +77,16 @@ describe('with a real Redis', () => {
   }
 
   it('two instances with two sharing strategies allow exactly the limit, and denied requests are not charged', async () => {
-    const own = limit({ name: 'own', algorithm: 'fixed-window', rates: [{ count: 400, windowMs: AGE }] });
-    const shared = limit({ name: 'shared', sharing: 'redis', rates: [{ count: 100, windowMs: AGE }] });
+    const own = limit({
+      name: 'own',
+      algorithm: 'fixed-window',
+      rates: [{ count: 400, windowMs: AGE }],
+    });
+    const shared = limit({
+      name: 'shared',
+      sharing: 'redis',
+      rates: [{ count: 100, windowMs: AGE }],
+    });
     const held = concurrency({ name: 'held', sharing: 'redis', max: 1_000 });
     const instances = [compile(own, shared, held), compile(own, shared, held)];
     const outcomes = await Promise.all(
@@ -86,7 +98,8 @@ describe('with a real Redis', () => {
     const passed = outcomes.filter((outcome) => outcome.response === undefined);
     assert.equal(passed.length, 100);
     let taken = 0;
-    for (const { keys } of instances) taken += 400 - ((await keys.peek('own', '192.0.2.1'))?.[0]?.remaining ?? 0);
+    for (const { keys } of instances)
+      taken += 400 - ((await keys.peek('own', '192.0.2.1'))?.[0]?.remaining ?? 0);
     assert.equal(taken, 100);
     const keys = instances[0]?.keys;
     assert.equal((await keys?.peek('held', '192.0.2.1'))?.[0]?.remaining, 900);
@@ -98,12 +111,16 @@ describe('with a real Redis', () => {
   });
 
   it('a frozen Redis is replaced by the fallback within its timeout, and used again when it responds', async () => {
-    const compiled = compile(limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: AGE }] }));
+    const compiled = compile(
+      limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: AGE }] }),
+    );
     const set = compiled.set([{ name: 'frozen' }]);
     redis.freeze();
     try {
       const started = systemClock.monotonic();
-      const outcomes = await Promise.all(Array.from({ length: 20 }, async () => set.decide(facts())));
+      const outcomes = await Promise.all(
+        Array.from({ length: 20 }, async () => set.decide(facts())),
+      );
       assert.ok(systemClock.monotonic() - started < 2 * TIMEOUT_MS);
       assert.equal(outcomes.filter((outcome) => outcome.response === undefined).length, 5);
     } finally {

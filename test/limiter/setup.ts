@@ -47,7 +47,13 @@ export function concurrency(extra: Partial<LimitConfig> = {}): LimitConfig {
 }
 
 /** An override without effect, as a template. */
-export const OVERRIDE = { unlimited: false, deny: false, rates: undefined, burst: undefined, max: undefined };
+export const OVERRIDE = {
+  unlimited: false,
+  deny: false,
+  rates: undefined,
+  burst: undefined,
+  max: undefined,
+};
 
 export interface FactParts {
   readonly ip?: string;
@@ -61,7 +67,10 @@ export interface FactParts {
 }
 
 export function facts(parts: FactParts = {}): LimitedRequest {
-  const own = (record: Readonly<Record<string, string>> | undefined, name: string): string | undefined =>
+  const own = (
+    record: Readonly<Record<string, string>> | undefined,
+    name: string,
+  ): string | undefined =>
     record !== undefined && Object.hasOwn(record, name) ? record[name] : undefined;
   return {
     method: parts.method ?? 'GET',
@@ -80,7 +89,9 @@ export function facts(parts: FactParts = {}): LimitedRequest {
 
 /** The fields of a JSON body, as the gateway reads them. */
 export function jsonBody(content: Buffer, paths: readonly string[]): RequestFields | undefined {
-  return runAtOnce(readFields({ kind: 'json' }, content, { isRequired: false, paths, keyPaths: [] }));
+  return runAtOnce(
+    readFields({ kind: 'json' }, content, { isRequired: false, paths, keyPaths: [] }),
+  );
 }
 
 /** A call of an LLM API. */

@@ -48,7 +48,9 @@ describe('the busiest keys of a limit', () => {
     ]);
     await set.decide(ALICE);
     await set.decide(BOB);
-    assert.deepEqual(compiled.top('per-client')?.requested.keys, [{ key: hashText('alice'), count: 1, error: 0 }]);
+    assert.deepEqual(compiled.top('per-client')?.requested.keys, [
+      { key: hashText('alice'), count: 1, error: 0 },
+    ]);
   });
 
   it('are undefined for an unknown limit', () => {

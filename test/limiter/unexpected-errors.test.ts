@@ -22,7 +22,11 @@ test('an error in a key or cost is a 500 that is logged and charges nothing', as
     limit({ name: 'broken', cost: { request: { header: 'x-cost' } } }),
   ];
   for (const broken of brokenLimits) {
-    const { set, local, redis, logged } = bench([concurrency(), broken, { ...ADDRESS, sharing: 'redis' }]);
+    const { set, local, redis, logged } = bench([
+      concurrency(),
+      broken,
+      { ...ADDRESS, sharing: 'redis' },
+    ]);
     const { response, charges } = await set.decide(causingError());
     assert.deepEqual([response?.status, response?.code, charges], [500, 'internal', undefined]);
     assert.deepEqual([local.total, local.permits.size, redis.total, logged.length], [0, 0, 0, 1]);
@@ -36,7 +40,10 @@ test('the other limits still deny the request', async () => {
 });
 
 test('only the limit itself is skipped in shadow mode and with onFailure: allow', async () => {
-  for (const broken of [limit({ ...BROKEN, mode: 'shadow' }), limit({ ...BROKEN, onFailure: 'allow' })]) {
+  for (const broken of [
+    limit({ ...BROKEN, mode: 'shadow' }),
+    limit({ ...BROKEN, onFailure: 'allow' }),
+  ]) {
     const { set } = bench([broken, ADDRESS]);
     assert.equal((await set.decide(causingError())).response, undefined);
     assert.deepEqual((await set.decide(causingError())).denied, ['address']);

@@ -22,9 +22,17 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const { port, events } = await startGateway(t, {
       server: { maxHeaderBytes: 4_096, maxHeaderCount: 20 },
     });
-    const large = await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(5_000)}\r\n\r\n`);
+    const large = await exchange(
+      t,
+      port,
+      `GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(5_000)}\r\n\r\n`,
+    );
     assert.equal(large.status, 431);
-    const many = await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${'X: 1\r\n'.repeat(20)}\r\n`);
+    const many = await exchange(
+      t,
+      port,
+      `GET / HTTP/1.1\r\nHost: h\r\n${'X: 1\r\n'.repeat(20)}\r\n`,
+    );
     assert.equal(many.status, 431);
     assert.deepEqual(values(many.fields, 'content-type'), ['application/problem+json']);
     await until(() => events.length === 2, 'two events');
@@ -32,7 +40,11 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('rejects a declared body over the limit with 413, before the limiter is called', async (t) => {
     const { port } = await startGateway(t, { server: { maxBodyBytes: 1_000 } });
-    const response = await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1001\r\n\r\n');
+    const response = await exchange(
+      t,
+      port,
+      'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1001\r\n\r\n',
+    );
     assert.equal(response.status, 413);
   });
 
@@ -70,7 +82,11 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 408 if the header does not arrive in time', async (t) => {
     const { clock, skip } = stoppedClock();
-    const { port, event } = await startGateway(t, { clock, routes: [], server: { headersTimeoutMs: 100 } });
+    const { port, event } = await startGateway(t, {
+      clock,
+      routes: [],
+      server: { headersTimeoutMs: 100 },
+    });
     const raw = await RawClient.open(t, port);
     // The start of the second request has arrived once the first has its response.
     raw.send(`${GET}GET / HTTP/1.1\r\nHost:`);

@@ -48,7 +48,9 @@ describe('decisions', { concurrency: true }, () => {
   test('fields of the limiter replace fields of the upstream with the same name', async (t) => {
     const upstream = await startRawUpstream(
       t,
-      respondWith('HTTP/1.1 200 OK\r\nratelimit: theirs\r\nRATELIMIT: again\r\nX: 1\r\nContent-Length: 0\r\n\r\n'),
+      respondWith(
+        'HTTP/1.1 200 OK\r\nratelimit: theirs\r\nRATELIMIT: again\r\nX: 1\r\nContent-Length: 0\r\n\r\n',
+      ),
     );
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
     const { port } = await startGateway(t, { servers: [upstream.origin], limits });
@@ -106,7 +108,9 @@ describe('decisions', { concurrency: true }, () => {
       const outcome = facts.path === '/denied' ? DENIED : UNLIMITED;
       return {
         ...outcome,
-        charges: { settle: () => void releases.set(facts.path, (releases.get(facts.path) ?? 0) + 1) },
+        charges: {
+          settle: () => void releases.set(facts.path, (releases.get(facts.path) ?? 0) + 1),
+        },
       };
     });
     const { port, gateway } = await startGateway(t, {
@@ -114,7 +118,8 @@ describe('decisions', { concurrency: true }, () => {
       limits,
       upstream: { retries: 0 },
     });
-    for (const path of ['/ok', '/denied', '/die']) await exchange(t, port, `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
+    for (const path of ['/ok', '/denied', '/die'])
+      await exchange(t, port, `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
     for (const path of ['/half', '/hang']) {
       const raw = await RawClient.open(t, port);
       raw.send(`GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
@@ -125,7 +130,13 @@ describe('decisions', { concurrency: true }, () => {
       }
     }
     await until(() => gateway.inFlight === 0, 'all to end');
-    assert.deepEqual(Object.fromEntries(releases), { '/ok': 1, '/denied': 1, '/die': 1, '/half': 1, '/hang': 1 });
+    assert.deepEqual(Object.fromEntries(releases), {
+      '/ok': 1,
+      '/denied': 1,
+      '/die': 1,
+      '/half': 1,
+      '/hang': 1,
+    });
   });
 
   test('a client that disconnects during the check: the request is not forwarded, and its permits are released', async (t) => {
@@ -148,7 +159,10 @@ describe('decisions', { concurrency: true }, () => {
     await until(() => decide !== undefined, 'a check');
     raw.socket.destroy();
     const { outcome, error, status } = await event(0);
-    assert.deepEqual({ outcome, error, status }, { outcome: 'error', error: 'client_aborted', status: 499 });
+    assert.deepEqual(
+      { outcome, error, status },
+      { outcome: 'error', error: 'client_aborted', status: 499 },
+    );
     decide?.({ ...UNLIMITED, charges: { settle: () => void released++ } });
     await until(() => released === 1, 'the release');
     assert.equal(requests, 0);
@@ -183,7 +197,9 @@ describe('decisions', { concurrency: true }, () => {
     for (const framing of ['Content-Length: 100000000', 'Transfer-Encoding: chunked']) {
       const raw = await RawClient.open(t, port);
       raw.send(`POST / HTTP/1.1\r\nHost: h\r\n${framing}\r\n\r\n`);
-      const piece = framing.startsWith('C') ? 'x'.repeat(50_000) : `c350\r\n${'x'.repeat(50_000)}\r\n`;
+      const piece = framing.startsWith('C')
+        ? 'x'.repeat(50_000)
+        : `c350\r\n${'x'.repeat(50_000)}\r\n`;
       for (let i = 0; i < 4; i++) raw.send(piece);
       const response = parseResponse(await raw.until((text) => text.includes('over the limit')));
       assert.equal(response.status, 429);

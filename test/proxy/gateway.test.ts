@@ -127,7 +127,10 @@ test('a port in use is reported in one line', async (t) => {
   });
   await assert.rejects(second.listen({ host: '127.0.0.1', port }), (error: Error) => {
     assert.equal((error as Error & { code: string }).code, 'SLUICE_LISTEN');
-    assert.match(error.message, new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${port}: address in use`));
+    assert.match(
+      error.message,
+      new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${port}: address in use`),
+    );
     assert.ok(!error.message.includes('\n'));
     return true;
   });

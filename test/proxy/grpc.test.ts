@@ -16,11 +16,19 @@ interface Setup {
   readonly client: EchoClient;
 }
 
-async function start(t: TestContext, service: EchoService, options: GatewayOptions = {}): Promise<Setup> {
+async function start(
+  t: TestContext,
+  service: EchoService,
+  options: GatewayOptions = {},
+): Promise<Setup> {
   const { server, port } = await startGrpcServer(service);
   t.after(() => server.forceShutdown());
   const upstream = { http2: true, ...options.upstream };
-  const gateway = await startGateway(t, { servers: [`http://127.0.0.1:${port}`], ...options, upstream });
+  const gateway = await startGateway(t, {
+    servers: [`http://127.0.0.1:${port}`],
+    ...options,
+    upstream,
+  });
   const client = new EchoClient(gateway.port);
   t.after(() => client.close());
   return { gateway, client };
@@ -38,7 +46,11 @@ describe('gRPC calls', { concurrency: true }, () => {
       unary: (call, reply) => {
         const trailers = new Metadata();
         trailers.set('seen-bin', call.metadata.get('sent-bin')[0] ?? '');
-        reply({ code: status.FAILED_PRECONDITION, details: `${call.request}: 100 % é`, metadata: trailers });
+        reply({
+          code: status.FAILED_PRECONDITION,
+          details: `${call.request}: 100 % é`,
+          metadata: trailers,
+        });
       },
     });
     const metadata = new Metadata();
@@ -51,11 +63,15 @@ describe('gRPC calls', { concurrency: true }, () => {
   });
 
   test('transfer large messages, many at a time', async (t) => {
-    const { client } = await start(t, { unary: (call, reply) => reply(null, call.request.toUpperCase()) });
+    const { client } = await start(t, {
+      unary: (call, reply) => reply(null, call.request.toUpperCase()),
+    });
     const text = 'x'.repeat(1_000_000);
     const replies = await Promise.all(Array.from({ length: 4 }, () => client.unary(text)));
     for (const reply of replies) assert.ok(reply === text.toUpperCase());
-    const many = await Promise.all(Array.from({ length: 150 }, (_, i) => client.unary(`call ${i}`)));
+    const many = await Promise.all(
+      Array.from({ length: 150 }, (_, i) => client.unary(`call ${i}`)),
+    );
     assert.equal(many[149], 'CALL 149');
   });
 
@@ -114,7 +130,9 @@ describe('gRPC calls', { concurrency: true }, () => {
 
   test('are cancelled at the server when the client cancels or its deadline passes', async (t) => {
     let open = 0;
-    const begin = (call: ServerUnaryCall<string, string> | ServerDuplexStream<string, string>): void => {
+    const begin = (
+      call: ServerUnaryCall<string, string> | ServerDuplexStream<string, string>,
+    ): void => {
       open++;
       call.on('cancelled', () => open--);
     };
@@ -145,11 +163,16 @@ describe('errors of gRPC calls', { concurrency: true }, () => {
     const { client, gateway } = await start(t, {}, { limits: throttled });
     await assert.rejects(client.unary(''), ({ code, details, metadata }: ServiceError) => {
       assert.deepEqual([code, details], [status.RESOURCE_EXHAUSTED, 'Over the limit.']);
-      const fields = ['retry-after', 'grpc-retry-pushback-ms', 'ratelimit'].map((name) => metadata.get(name)[0]);
+      const fields = ['retry-after', 'grpc-retry-pushback-ms', 'ratelimit'].map(
+        (name) => metadata.get(name)[0],
+      );
       assert.deepEqual(fields, ['60', '60000', '"test";a=0;w=60']);
       const [info] = metadata.get('grpc-status-details-bin');
       const text = 'type.googleapis.com/google.rpc.RetryInfo';
-      assert.equal(String(info), `\x08\x08\x12\x0fOver the limit.\x1a\x30\x0a\x28${text}\x12\x04\x0a\x02\x08\x3c`);
+      assert.equal(
+        String(info),
+        `\x08\x08\x12\x0fOver the limit.\x1a\x30\x0a\x28${text}\x12\x04\x0a\x02\x08\x3c`,
+      );
       return true;
     });
     const { outcome, status: counted } = await gateway.event(0);
@@ -158,7 +181,10 @@ describe('errors of gRPC calls', { concurrency: true }, () => {
 
   test('have a status that says whether a retry helps', async (t) => {
     const { client } = await start(t, {}, { servers: ['http://127.0.0.1:9'] });
-    await assert.rejects(client.unary(''), { code: status.UNAVAILABLE, details: 'The upstream is unreachable.' });
+    await assert.rejects(client.unary(''), {
+      code: status.UNAVAILABLE,
+      details: 'The upstream is unreachable.',
+    });
     const other = await start(t, {}, { routes: [] });
     await assert.rejects(other.client.unary(''), {
       code: status.UNIMPLEMENTED,
@@ -217,7 +243,10 @@ describe('a gRPC stream', { concurrency: true }, () => {
     }
     clock.advance(200_000);
     const { code, details } = await failure(stream);
-    assert.deepEqual([code, details], [status.UNAVAILABLE, 'No data was transferred for too long.']);
+    assert.deepEqual(
+      [code, details],
+      [status.UNAVAILABLE, 'No data was transferred for too long.'],
+    );
     assert.equal((await gateway.event(0)).error, 'stream_idle');
   });
 
@@ -234,7 +263,10 @@ describe('a gRPC stream', { concurrency: true }, () => {
     clock.advance(9_000);
     assert.equal(gateway.gateway.inFlight, 1);
     clock.advance(55_000);
-    await assert.rejects(call, { code: status.DEADLINE_EXCEEDED, details: 'The deadline of the call has passed.' });
+    await assert.rejects(call, {
+      code: status.DEADLINE_EXCEEDED,
+      details: 'The deadline of the call has passed.',
+    });
   });
 });
 
@@ -250,7 +282,9 @@ function keepCalling(client: EchoClient): () => Promise<void> {
   };
 }
 
-const service: EchoService = { unary: (call, reply) => void setTimeout(() => reply(null, call.request), 5) };
+const service: EchoService = {
+  unary: (call, reply) => void setTimeout(() => reply(null, call.request), 5),
+};
 
 test('no gRPC call fails while servers restart one after the other', async (t) => {
   const servers = [await startGrpcServer(service), await startGrpcServer(service)];

@@ -43,7 +43,9 @@ export const UPSTREAM = {
 };
 
 /** A limiter that returns the decisions of `decide`. */
-export function limitSet(decide: (facts: LimitedRequest) => RequestDecision | Promise<RequestDecision>): LimitSet {
+export function limitSet(
+  decide: (facts: LimitedRequest) => RequestDecision | Promise<RequestDecision>,
+): LimitSet {
   return {
     names: ['test'],
     credentials: undefined,
@@ -66,7 +68,9 @@ export const DENIED: RequestDecision = {
   charges: undefined,
 };
 
-export function route(options: Partial<Omit<Route, 'match'>> & { match?: Partial<Route['match']> } = {}): Route {
+export function route(
+  options: Partial<Omit<Route, 'match'>> & { match?: Partial<Route['match']> } = {},
+): Route {
   return {
     name: 'all',
     upstream: 'main',
@@ -78,7 +82,13 @@ export function route(options: Partial<Omit<Route, 'match'>> & { match?: Partial
     responseHeaders: undefined,
     limits: noLimits,
     ...options,
-    match: { host: undefined, path: undefined, methods: undefined, paths: 'loose', ...options.match },
+    match: {
+      host: undefined,
+      path: undefined,
+      methods: undefined,
+      paths: 'loose',
+      ...options.match,
+    },
   };
 }
 
@@ -107,8 +117,17 @@ export interface RunningGateway {
 
 export function snapshotOf(options: GatewayOptions): ProxySnapshot {
   return {
-    routes: options.routes ?? [route(options.limits === undefined ? {} : { limits: options.limits })],
-    upstreams: [{ ...UPSTREAM, name: 'main', servers: options.servers ?? ['http://127.0.0.1:9'], ...options.upstream }],
+    routes: options.routes ?? [
+      route(options.limits === undefined ? {} : { limits: options.limits }),
+    ],
+    upstreams: [
+      {
+        ...UPSTREAM,
+        name: 'main',
+        servers: options.servers ?? ['http://127.0.0.1:9'],
+        ...options.upstream,
+      },
+    ],
     trustedProxies: options.trustedProxies ?? [],
     ipv6Prefix: 56,
     tls: options.tls,
@@ -116,12 +135,19 @@ export function snapshotOf(options: GatewayOptions): ProxySnapshot {
 }
 
 /** A proxy on a free port. It is drained when the test ends. */
-export async function startGateway(t: TestContext, options: GatewayOptions): Promise<RunningGateway> {
+export async function startGateway(
+  t: TestContext,
+  options: GatewayOptions,
+): Promise<RunningGateway> {
   const events: RequestEvent[] = [];
   const gateway = new Gateway({
     clock: options.clock ?? systemClock,
     random: seededRandom(1),
-    telemetry: { ...silentTelemetry, requestFinished: (event) => void events.push(event), ...options.telemetry },
+    telemetry: {
+      ...silentTelemetry,
+      requestFinished: (event) => void events.push(event),
+      ...options.telemetry,
+    },
     logger: options.logger ?? silentLogger,
     server: { ...SERVER, ...options.server },
     snapshot: snapshotOf(options),
@@ -184,7 +210,9 @@ export async function startRawUpstream(
 }
 
 /** An upstream that responds to each request header with the given bytes. */
-export function respondWith(response: string | ((head: string) => string)): (socket: Socket) => void {
+export function respondWith(
+  response: string | ((head: string) => string),
+): (socket: Socket) => void {
   return (socket) => {
     let text = '';
     socket.on('data', (chunk) => {
@@ -223,7 +251,8 @@ export interface Echoed {
 /** All values of a field in a flat list. */
 export function values(raw: readonly string[], name: string): string[] {
   const out: string[] = [];
-  for (let i = 0; i < raw.length; i += 2) if (raw[i]?.toLowerCase() === name) out.push(raw[i + 1] ?? '');
+  for (let i = 0; i < raw.length; i += 2)
+    if (raw[i]?.toLowerCase() === name) out.push(raw[i + 1] ?? '');
   return out;
 }
 
@@ -283,7 +312,11 @@ export interface RawResponse {
 }
 
 /** Sends bytes, and returns the first complete response. */
-export async function exchange(t: TestContext, port: number, request: string): Promise<RawResponse> {
+export async function exchange(
+  t: TestContext,
+  port: number,
+  request: string,
+): Promise<RawResponse> {
   const client = await RawClient.open(t, port);
   client.send(request);
   await until(
@@ -317,7 +350,12 @@ export function parseResponse(text: string): RawResponse {
   }
   const status = Number(text.slice(9, 12));
   const body = end === -1 ? '' : text.slice(end + 4);
-  return { status: text.startsWith('HTTP/1.1 ') ? status : 0, head, body: dechunk(head, body), fields };
+  return {
+    status: text.startsWith('HTTP/1.1 ') ? status : 0,
+    head,
+    body: dechunk(head, body),
+    fields,
+  };
 }
 
 function dechunk(head: string, body: string): string {
@@ -361,7 +399,8 @@ export async function until(
   for (;;) {
     await nudge?.();
     if (condition()) return;
-    if (Date.now() > end) assert.fail(`timeout while waiting for ${typeof what === 'string' ? what : what()}`);
+    if (Date.now() > end)
+      assert.fail(`timeout while waiting for ${typeof what === 'string' ? what : what()}`);
     await new Promise((resolve) => setTimeout(resolve, 3));
   }
 }

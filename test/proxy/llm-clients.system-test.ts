@@ -58,15 +58,25 @@ describe('LLM clients', () => {
   });
 
   it('Anthropic: responses with and without streaming, and a denied request', async () => {
-    const client = new Anthropic({ authToken: 'anthropic', apiKey: null, baseURL: app.url, maxRetries: 0 });
+    const client = new Anthropic({
+      authToken: 'anthropic',
+      apiKey: null,
+      baseURL: app.url,
+      maxRetries: 0,
+    });
     const whole = await client.messages.create({ model, messages, max_tokens: 100 });
     assert.deepEqual(whole.content, [{ type: 'text', text: RESPONSE }]);
     assert.equal(whole.usage.output_tokens, LLM_WORDS.length + 1);
 
-    const streamed = await client.messages.stream({ model, messages, max_tokens: 3 }).finalMessage();
+    const streamed = await client.messages
+      .stream({ model, messages, max_tokens: 3 })
+      .finalMessage();
     assert.deepEqual([streamed.stop_reason, streamed.usage.output_tokens], ['max_tokens', 3]);
 
-    await assert.rejects(client.messages.create({ model, messages, max_tokens: 3 }), Anthropic.RateLimitError);
+    await assert.rejects(
+      client.messages.create({ model, messages, max_tokens: 3 }),
+      Anthropic.RateLimitError,
+    );
   });
 
   it('the recipe for LLM APIs charges the tokens that the server reports', async () => {
@@ -77,16 +87,23 @@ describe('LLM clients', () => {
     const whole = await openai.chat.completions.create({ model, messages });
     const stream = await openai.chat.completions.create({ model, messages, stream: true });
     // The client has not requested the usage of the stream.
-    for await (const { choices, usage } of stream) assert.deepEqual([choices.length, usage ?? null], [1, null]);
+    for await (const { choices, usage } of stream)
+      assert.deepEqual([choices.length, usage ?? null], [1, null]);
     // This header is not counted, so the server must not accept it.
     const headers = { 'X-Api-Key': apiKey };
-    const hidden = await fetch(`${limited.url}/v1/embeddings`, { method: 'POST', headers, body: '{}' });
+    const hidden = await fetch(`${limited.url}/v1/embeddings`, {
+      method: 'POST',
+      headers,
+      body: '{}',
+    });
     assert.equal(hidden.status, 401);
     let tokens = 2 * (whole.usage?.total_tokens ?? Number.NaN);
 
     const anthropic = new Anthropic({ apiKey, baseURL: limited.url, maxRetries: 0 });
     const message = await anthropic.messages.create({ model, messages, max_tokens: 100 });
-    const streamed = await anthropic.messages.stream({ model, messages, max_tokens: 3 }).finalMessage();
+    const streamed = await anthropic.messages
+      .stream({ model, messages, max_tokens: 3 })
+      .finalMessage();
     for (const { usage } of [message, streamed]) {
       tokens += usage.input_tokens + (usage.cache_read_input_tokens ?? 0) + usage.output_tokens;
     }

@@ -13,7 +13,16 @@ import type { LimitedRequest } from '../../src/request/key.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import { LOGIN_SPELLINGS } from '../support/path-spellings.ts';
 import type { Echoed } from './helpers.ts';
-import { DENIED, echo, exchange, limitSet, original, route, startGateway, startUpstream } from './helpers.ts';
+import {
+  DENIED,
+  echo,
+  exchange,
+  limitSet,
+  original,
+  route,
+  startGateway,
+  startUpstream,
+} from './helpers.ts';
 
 /** A login with an exhausted limit, and a route for everything else. `counted` gets the paths that the limit counts. */
 function routes(counted: string[], paths: 'loose' | 'exact' = 'loose'): Route[] {
@@ -64,8 +73,14 @@ describe('a limit on /login', () => {
   test('is the same for explain and forward auth', async () => {
     const router = new Router(routes([]), []);
     const explain = (target: string): Explanation =>
-      explainRequest(router, { method: 'GET', url: `http://h${target}`, headers: {}, clientIp: undefined });
-    const decide = async (uri: string): Promise<RequestDecision> => decideForProxy(router, original({ uri }));
+      explainRequest(router, {
+        method: 'GET',
+        url: `http://h${target}`,
+        headers: {},
+        clientIp: undefined,
+      });
+    const decide = async (uri: string): Promise<RequestDecision> =>
+      decideForProxy(router, original({ uri }));
     for (const target of LOGIN_SPELLINGS.limited) {
       const { route: name, path } = explain(target);
       assert.deepEqual([name, path], ['login', '/login'], target);
@@ -116,8 +131,18 @@ describe('the limits of a route also apply without its format or front controlle
     limit({ name: 'login', key: key({ kind: 'cookie', name: 'sid' }), whenMissing: 'deny' }),
     limit({ name: 'all', key: key({ kind: 'path' }) }),
   ]);
-  const routeOf = (name: string, path: string | undefined, limits: readonly string[], upstream = 'main'): Route =>
-    route({ name, match: { path }, upstream, limits: compiled.set(limits.map((name) => ({ name }))) });
+  const routeOf = (
+    name: string,
+    path: string | undefined,
+    limits: readonly string[],
+    upstream = 'main',
+  ): Route =>
+    route({
+      name,
+      match: { path },
+      upstream,
+      limits: compiled.set(limits.map((name) => ({ name }))),
+    });
   const router = new Router(
     [
       routeOf('login', '/login', ['shared', 'login']),
@@ -156,7 +181,12 @@ describe('the limits of a route also apply without its format or front controlle
   for (const [target, expected] of Object.entries(CASES)) {
     test(target, () => {
       const headers = { cookie: 'sid=7' };
-      const found = explainRequest(router, { method: 'POST', url: `http://h${target}`, headers, clientIp: undefined });
+      const found = explainRequest(router, {
+        method: 'POST',
+        url: `http://h${target}`,
+        headers,
+        clientIp: undefined,
+      });
       const limits = found.limits.map((each) => `${each.limit}=${each.key}`);
       assert.equal([found.route, ...limits].join(' '), expected);
     });

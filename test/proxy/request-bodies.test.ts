@@ -29,7 +29,11 @@ interface Limited extends RunningGateway {
 }
 
 /** A gateway whose limits read `username`, and deny `mallory`. */
-async function startLimited(t: TestContext, options: GatewayOptions = {}, isRequired = true): Promise<Limited> {
+async function startLimited(
+  t: TestContext,
+  options: GatewayOptions = {},
+  isRequired = true,
+): Promise<Limited> {
   const users: unknown[] = [];
   const decide = ({ body }: LimitedRequest): RequestDecision => {
     const user = body?.field('username');
@@ -37,7 +41,10 @@ async function startLimited(t: TestContext, options: GatewayOptions = {}, isRequ
     return user === 'mallory' ? DENIED : UNLIMITED;
   };
   const { origin } = await startUpstream(t, echo);
-  const limits = { ...limitSet(decide), body: { isRequired, paths: ['username'], keyPaths: ['username'] } };
+  const limits = {
+    ...limitSet(decide),
+    body: { isRequired, paths: ['username'], keyPaths: ['username'] },
+  };
   return { ...(await startGateway(t, { servers: [origin], limits, ...options })), users };
 }
 
@@ -143,7 +150,11 @@ test('sends 100 Continue only if the body can be read', async (t) => {
   client.send('{"username":"ann"}');
   await client.until((text) => text.includes('HTTP/1.1 200'));
   assert.equal(client.text.match(/100 Continue/g)?.length, 1);
-  const { status } = await exchange(t, port, `${HEAD}Expect: 100-continue\r\nContent-Length: 9000000\r\n\r\n`);
+  const { status } = await exchange(
+    t,
+    port,
+    `${HEAD}Expect: 100-continue\r\nContent-Length: 9000000\r\n\r\n`,
+  );
   assert.equal(status, 413);
 });
 
@@ -166,7 +177,10 @@ test('sends the whole body again in a retry', async (t) => {
     });
   });
   const { origin } = await startUpstream(t, echo);
-  const { port } = await startLimited(t, { servers: [broken.origin, origin], upstream: { retries: 1 } });
+  const { port } = await startLimited(t, {
+    servers: [broken.origin, origin],
+    upstream: { retries: 1 },
+  });
   const body = ofSize(1_000_000);
   for (let i = 0; i < 2; i++) {
     const response = await exchange(t, port, post(body).replace('POST', 'PUT'));
@@ -215,8 +229,14 @@ test('reads bodies of HTTP/2 requests', async (t) => {
   const session = connectHttp2(`http://127.0.0.1:${port}`);
   t.after(() => session.destroy());
   const send = async (body: string): Promise<unknown> => {
-    const stream = session.request({ ':method': 'POST', ':path': '/', 'content-type': 'application/json' });
-    const status = new Promise((resolve) => stream.on('response', (fields) => resolve(fields[':status'])));
+    const stream = session.request({
+      ':method': 'POST',
+      ':path': '/',
+      'content-type': 'application/json',
+    });
+    const status = new Promise((resolve) =>
+      stream.on('response', (fields) => resolve(fields[':status'])),
+    );
     stream.on('error', () => {});
     stream.resume();
     stream.write(body.slice(0, 5));

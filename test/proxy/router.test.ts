@@ -85,7 +85,13 @@ const CASES: readonly {
   },
   {
     name: 'if patterns differ only in spelling, an exact match takes precedence over the first route',
-    routes: [{ path: '/login' }, { path: '/LOGIN' }, { path: '/login/' }, { path: '/v1/*' }, { path: '/V1/*' }],
+    routes: [
+      { path: '/login' },
+      { path: '/LOGIN' },
+      { path: '/login/' },
+      { path: '/v1/*' },
+      { path: '/V1/*' },
+    ],
     requests: {
       'GET h /login': 1,
       'GET h /LOGIN': 2,
@@ -120,7 +126,12 @@ const CASES: readonly {
   },
   {
     name: 'an identifier in a path is one segment',
-    routes: [{ path: '/users/me' }, { path: '/users/{id}/orders' }, { path: '/users/{id}' }, { path: '/{a}/{b}/*' }],
+    routes: [
+      { path: '/users/me' },
+      { path: '/users/{id}/orders' },
+      { path: '/users/{id}' },
+      { path: '/{a}/{b}/*' },
+    ],
     requests: {
       'GET h /users/me': 1,
       'GET h /users/42/orders': 2,
@@ -160,13 +171,20 @@ const CASES: readonly {
 for (const { name, routes, requests } of CASES) {
   test(name, () => {
     const table = tableOf(routes);
-    const found = Object.fromEntries(Object.keys(requests).map((request) => [request, find(table, request)]));
+    const found = Object.fromEntries(
+      Object.keys(requests).map((request) => [request, find(table, request)]),
+    );
     assert.deepEqual(found, requests);
   });
 }
 
 /** The same rules without an index. */
-function expected(routes: readonly Partial<Match>[], method: string, host: string, path: string): number | undefined {
+function expected(
+  routes: readonly Partial<Match>[],
+  method: string,
+  host: string,
+  path: string,
+): number | undefined {
   const accepts = ({ methods, host: pattern }: Partial<Match>): boolean =>
     (methods?.some((one) => one === method || (one === 'GET' && method === 'HEAD')) ?? true) &&
     matchesHost(pattern, host);
@@ -177,10 +195,14 @@ function expected(routes: readonly Partial<Match>[], method: string, host: strin
   const first = routes.find(
     (match) =>
       accepts(match) &&
-      (match.paths === 'exact' ? matchesPath(match.path, path) : matchesPath(spelled(match.path), loosePath(path))),
+      (match.paths === 'exact'
+        ? matchesPath(match.path, path)
+        : matchesPath(spelled(match.path), loosePath(path))),
   );
   if (first === undefined) return undefined;
-  const alike = routes.filter((match) => match.host === first.host && spelled(match.path) === spelled(first.path));
+  const alike = routes.filter(
+    (match) => match.host === first.host && spelled(match.path) === spelled(first.path),
+  );
   const exact = alike.find((match) => accepts(match) && matchesPath(match.path, path));
   return routes.indexOf(exact ?? first) + 1;
 }
@@ -216,7 +238,23 @@ test('the index finds the same routes as a linear search', () => {
   const method = fc.constantFrom('GET', 'POST', 'HEAD');
   const host = fc.constantFrom('a.com', 'b.a.com', 'c.b.a.com', 'com', '');
   const path = fc.constantFrom(
-    ...['/', '/x', '/X', '/x/', '/x;a', '/x;a/y', '/x/y', '/x/Y', '/x/Y/', '/x/y/z', '/xy', '/xy/z', '/xyz', '/y', '*'],
+    ...[
+      '/',
+      '/x',
+      '/X',
+      '/x/',
+      '/x;a',
+      '/x;a/y',
+      '/x/y',
+      '/x/Y',
+      '/x/Y/',
+      '/x/y/z',
+      '/xy',
+      '/xy/z',
+      '/xyz',
+      '/y',
+      '*',
+    ],
   );
   fc.assert(
     fc.property(fc.array(match, { maxLength: 8 }), method, host, path, (routes, m, h, p) => {
@@ -228,8 +266,13 @@ test('the index finds the same routes as a linear search', () => {
 
 test('lookup time does not depend on the position of the route, or on whether any route matches', () => {
   const number = (i: number): string => String(i).padStart(5, '0');
-  const shared = Array.from({ length: 10_000 }, (_, i) => ({ path: `/api/v1/service-${number(i)}/*` }));
-  const hosts = Array.from({ length: 10_000 }, (_, i) => ({ host: `*.tenant-${number(i)}.com`, path: '/x' }));
+  const shared = Array.from({ length: 10_000 }, (_, i) => ({
+    path: `/api/v1/service-${number(i)}/*`,
+  }));
+  const hosts = Array.from({ length: 10_000 }, (_, i) => ({
+    host: `*.tenant-${number(i)}.com`,
+    path: '/x',
+  }));
   const same = Array.from({ length: 10_000 }, () => ({ path: '/same', methods: ['GET'] }));
   const table = tableOf([...shared, ...hosts, ...same]);
   const lookups = (request: string): number => countLookups(() => find(table, request));

@@ -7,7 +7,14 @@ import { serverSettings, upstreamSettings } from '../../src/config/schema.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { GatewayOptions, RunningGateway } from './helpers.ts';
-import { parseResponse, RawClient, respondWith, startGateway, startRawUpstream, until } from './helpers.ts';
+import {
+  parseResponse,
+  RawClient,
+  respondWith,
+  startGateway,
+  startRawUpstream,
+  until,
+} from './helpers.ts';
 
 const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -29,7 +36,13 @@ async function start(
 }
 
 /** Uploads `bytes` per minute for `minutes`, or until the connection is closed. */
-async function upload(raw: RawClient, pass: (ms: number) => void, minutes: number, bytes: number, read: () => number) {
+async function upload(
+  raw: RawClient,
+  pass: (ms: number) => void,
+  minutes: number,
+  bytes: number,
+  read: () => number,
+) {
   for (let i = 1; i <= minutes; i++) {
     const before = read();
     raw.send(`${bytes.toString(16)}\r\n${'x'.repeat(bytes)}\r\n`);
@@ -53,7 +66,8 @@ describe('with the default time limits', () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', (chunk) => {
         received += chunk.length;
-        if (chunk.toString('latin1').endsWith('0\r\n\r\n')) respond = (text) => void socket.write(text);
+        if (chunk.toString('latin1').endsWith('0\r\n\r\n'))
+          respond = (text) => void socket.write(text);
       }),
     );
     const { port, pass } = await start(t, [upstream.origin]);
@@ -116,7 +130,10 @@ describe('with the default time limits', () => {
     );
     assert.ok(passed >= 120_000);
     const { status, upstreamError } = await event(0);
-    assert.deepEqual([status, upstreamError?.cause], [504, 'the server read nothing of the request body for 2m']);
+    assert.deepEqual(
+      [status, upstreamError?.cause],
+      [504, 'the server read nothing of the request body for 2m'],
+    );
   });
 
   test('a server that hangs gets a trial every 10 seconds while another one answers, also if clients give up', async (t) => {

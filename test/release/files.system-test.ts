@@ -15,7 +15,9 @@ import { copyLibraries } from '../support/libraries.ts';
 import { requireServer } from '../support/servers.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
+const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
+  version: string;
+};
 
 const isRoot = process.getuid?.() === 0;
 
@@ -24,7 +26,10 @@ describe('the files of a release', () => {
   after(() => rmSync(dir, { recursive: true, force: true }));
 
   async function run(script: string, env: Readonly<Record<string, string>> = {}): Promise<void> {
-    await promisify(execFile)(process.execPath, [script, dir], { cwd: ROOT, env: { ...process.env, ...env } });
+    await promisify(execFile)(process.execPath, [script, dir], {
+      cwd: ROOT,
+      env: { ...process.env, ...env },
+    });
   }
 
   let executable: Promise<void>;
@@ -45,7 +50,9 @@ describe('the files of a release', () => {
     before(() => build({ GITHUB_REPOSITORY: 'Example/Sluice' }));
 
     it('name the repository that publishes them', () => {
-      const manifest = JSON.parse(inArchive(`sluice-gateway-${version}.tgz`, 'package/package.json'));
+      const manifest = JSON.parse(
+        inArchive(`sluice-gateway-${version}.tgz`, 'package/package.json'),
+      );
       assert.equal(manifest.repository.url, 'git+https://github.com/Example/Sluice.git');
       const values = parse(inArchive(`sluice-${version}.tgz`, 'sluice/values.yaml'));
       assert.equal(values.image.repository, 'ghcr.io/example/sluice');
@@ -84,7 +91,8 @@ describe('the files of a release', () => {
       );
     configure(204, '2/1h');
 
-    const isolate = 'for folder in proc dev; do mount --rbind /$folder "$0/$folder"; done; exec chroot "$0" "$@"';
+    const isolate =
+      'for folder in proc dev; do mount --rbind /$folder "$0/$folder"; done; exec chroot "$0" "$@"';
     await using gateway = await startGateway({
       program: ['unshare', '--mount', 'sh', '-ec', isolate, root, '/sluice'],
       args: ['/sluice.yaml'],
@@ -102,7 +110,14 @@ describe('the files of a release', () => {
 it('npm version replaces the start from a clone in all pages', () => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-version-test-'));
   try {
-    for (const path of ['package.json', 'README.md', 'Dockerfile', 'docs', 'helm/sluice/Chart.yaml', 'tools/release'])
+    for (const path of [
+      'package.json',
+      'README.md',
+      'Dockerfile',
+      'docs',
+      'helm/sluice/Chart.yaml',
+      'tools/release',
+    ])
       cpSync(join(ROOT, path), join(dir, path), { recursive: true });
     writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
     execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });

@@ -8,6 +8,9 @@ import { requireServer } from '../support/servers.ts';
 it('the workflows on GitHub are valid', () => {
   const cwd = fileURLToPath(new URL('../..', import.meta.url));
   const files = globSync('.github/workflows/*', { cwd });
-  const { status, stdout } = spawnSync(requireServer('actionlint'), files, { cwd, encoding: 'utf8' });
+  const { status, stdout } = spawnSync(requireServer('actionlint'), files, {
+    cwd,
+    encoding: 'utf8',
+  });
   assert.equal(status, 0, stdout);
 });

@@ -10,7 +10,10 @@ function split(bytes: Buffer, cuts: readonly number[]): string[] {
   const splitter = new LineSplitter();
   const lines: string[] = [];
   let from = 0;
-  for (const cut of [...cuts.map((at) => at % (bytes.length + 1)).sort((a, b) => a - b), bytes.length]) {
+  for (const cut of [
+    ...cuts.map((at) => at % (bytes.length + 1)).sort((a, b) => a - b),
+    bytes.length,
+  ]) {
     lines.push(...splitter.push(bytes.subarray(from, cut)));
     from = cut;
   }
@@ -20,16 +23,23 @@ function split(bytes: Buffer, cuts: readonly number[]): string[] {
 describe('lines', () => {
   it('do not depend on how the bytes are split', () => {
     const text = fc.array(
-      fc.oneof(fc.string(), fc.constantFrom('ä€😀', '', '\uFEFF')).map((each) => each.replace(/[\r\n]/g, '')),
+      fc
+        .oneof(fc.string(), fc.constantFrom('ä€😀', '', '\uFEFF'))
+        .map((each) => each.replace(/[\r\n]/g, '')),
     );
     fc.assert(
-      fc.property(text, fc.array(fc.nat(500), { maxLength: 8 }), fc.constantFrom('\n', '\r\n'), (lines, cuts, end) => {
-        const bytes = Buffer.from(lines.map((line) => line + end).join(''));
-        // Lone surrogates have no UTF-8 encoding, and a leading byte order mark is not part of the text.
-        const expected = lines.map((line) => Buffer.from(line).toString());
-        if (expected[0] !== undefined) expected[0] = expected[0].replace(/^\uFEFF/, '');
-        assert.deepEqual(split(bytes, cuts), expected);
-      }),
+      fc.property(
+        text,
+        fc.array(fc.nat(500), { maxLength: 8 }),
+        fc.constantFrom('\n', '\r\n'),
+        (lines, cuts, end) => {
+          const bytes = Buffer.from(lines.map((line) => line + end).join(''));
+          // Lone surrogates have no UTF-8 encoding, and a leading byte order mark is not part of the text.
+          const expected = lines.map((line) => Buffer.from(line).toString());
+          if (expected[0] !== undefined) expected[0] = expected[0].replace(/^\uFEFF/, '');
+          assert.deepEqual(split(bytes, cuts), expected);
+        },
+      ),
     );
   });
 
@@ -49,18 +59,38 @@ describe('lines', () => {
 });
 
 function entry(atMs: number, wholeSecond = false): LogEntry {
-  const rest = { durationMs: undefined, client: '192.0.2.7', method: 'GET', target: '/', host: undefined, status: 200 };
-  return { ...rest, atMs, wholeSecond, headers: {}, known: NO_NAMES, masked: NO_NAMES, hasQuery: true };
+  const rest = {
+    durationMs: undefined,
+    client: '192.0.2.7',
+    method: 'GET',
+    target: '/',
+    host: undefined,
+    status: 200,
+  };
+  return {
+    ...rest,
+    atMs,
+    wholeSecond,
+    headers: {},
+    known: NO_NAMES,
+    masked: NO_NAMES,
+    hasQuery: true,
+  };
 }
 
-function ordered(entries: readonly LogEntry[], held: number): { timed: TimedRequest[]; order: RequestSorter } {
+function ordered(
+  entries: readonly LogEntry[],
+  held: number,
+): { timed: TimedRequest[]; order: RequestSorter } {
   const order = new RequestSorter(held);
   const timed = entries.flatMap((each, i) => order.push({ entry: each, file: 'f', line: i + 1 }));
   return { timed: [...timed, ...order.end()], order };
 }
 
 describe('requests in order', () => {
-  const times = fc.array(fc.record({ at: fc.nat(20_000), whole: fc.boolean() }), { maxLength: 200 });
+  const times = fc.array(fc.record({ at: fc.nat(20_000), whole: fc.boolean() }), {
+    maxLength: 200,
+  });
 
   it('are all included, and their times never decrease', () => {
     fc.assert(
@@ -71,7 +101,9 @@ describe('requests in order', () => {
           timed.map(({ line }) => line).sort((a, b) => a - b),
           entries.map((_, i) => i + 1),
         );
-        assert.ok(timed.every(({ at }, i) => Number.isInteger(at) && at >= (timed[i - 1]?.at ?? 0)));
+        assert.ok(
+          timed.every(({ at }, i) => Number.isInteger(at) && at >= (timed[i - 1]?.at ?? 0)),
+        );
       }),
     );
   });

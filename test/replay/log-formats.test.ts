@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { LogEntry } from '../../src/replay/log-formats.ts';
-import { knowsHeader, logTimeOf, parseLogLine, parseLogTime } from '../../src/replay/log-formats.ts';
+import {
+  knowsHeader,
+  logTimeOf,
+  parseLogLine,
+  parseLogTime,
+} from '../../src/replay/log-formats.ts';
 
 function entryOf(line: string | object): LogEntry {
   const read = parseLogLine(typeof line === 'string' ? line : JSON.stringify(line));
@@ -27,9 +32,21 @@ describe('times', () => {
     assert.deepEqual(parseLogTime('2026-07-01T14:00:05+02:00'), whole);
     assert.deepEqual(parseLogTime('2026-07-01 12:00:05'), whole, 'without a zone: UTC');
     assert.deepEqual(parseLogTime(String(AT / 1_000)), whole);
-    assert.deepEqual(parseLogTime('2026-07-01T12:00:05.250Z'), { ms: AT + 250, wholeSecond: false });
-    assert.deepEqual(parseLogTime('01/Jul/2026:12:00:05.5 +0000'), { ms: AT + 500, wholeSecond: false });
-    for (const text of ['', 'yesterday', '01/Juli/2026:12:00:05 +0000', '2026-13-45T99:00:00Z', '-5']) {
+    assert.deepEqual(parseLogTime('2026-07-01T12:00:05.250Z'), {
+      ms: AT + 250,
+      wholeSecond: false,
+    });
+    assert.deepEqual(parseLogTime('01/Jul/2026:12:00:05.5 +0000'), {
+      ms: AT + 500,
+      wholeSecond: false,
+    });
+    for (const text of [
+      '',
+      'yesterday',
+      '01/Juli/2026:12:00:05 +0000',
+      '2026-13-45T99:00:00Z',
+      '-5',
+    ]) {
       assert.equal(parseLogTime(text), undefined, text);
     }
   });
@@ -37,24 +54,41 @@ describe('times', () => {
   it('as numbers are seconds to nanoseconds, depending on their size', () => {
     for (const scale of [1, 1e3, 1e6, 1e9]) {
       const time = logTimeOf((AT / 1_000 + 0.25) * scale);
-      assert.ok(time !== undefined && Math.abs(time.ms - AT - 250) < 0.01 && !time.wholeSecond, String(scale));
+      assert.ok(
+        time !== undefined && Math.abs(time.ms - AT - 250) < 0.01 && !time.wholeSecond,
+        String(scale),
+      );
     }
     assert.deepEqual([logTimeOf(-1), logTimeOf(Number.NaN)], [undefined, undefined]);
   });
 });
 
 describe('the combined format', () => {
-  const common = '192.0.2.7 - frank smith [01/Jul/2026:12:00:05 +0000] "get /a%20b?x=1 HTTP/1.1" 200 512';
+  const common =
+    '192.0.2.7 - frank smith [01/Jul/2026:12:00:05 +0000] "get /a%20b?x=1 HTTP/1.1" 200 512';
 
   it('has the request, the referer and the user agent', () => {
     const entry = entryOf(`${common} "https://example.org/" "a \\"quoted\\" agent"`);
     assert.deepEqual(
-      [entry.atMs, entry.client, entry.method, entry.target, entry.status, entry.host, entry.durationMs],
+      [
+        entry.atMs,
+        entry.client,
+        entry.method,
+        entry.target,
+        entry.status,
+        entry.host,
+        entry.durationMs,
+      ],
       [AT, '192.0.2.7', 'GET', '/a%20b?x=1', 200, undefined, undefined],
     );
-    assert.deepEqual(entry.headers, { referer: 'https://example.org/', 'user-agent': 'a "quoted" agent' });
+    assert.deepEqual(entry.headers, {
+      referer: 'https://example.org/',
+      'user-agent': 'a "quoted" agent',
+    });
     assert.ok(
-      knowsHeader(entry, 'referer') && !knowsHeader(entry, 'x-api-key') && !knowsHeader(entry, 'x-forwarded-for'),
+      knowsHeader(entry, 'referer') &&
+        !knowsHeader(entry, 'x-api-key') &&
+        !knowsHeader(entry, 'x-forwarded-for'),
     );
   });
 
@@ -66,14 +100,20 @@ describe('the combined format', () => {
     assert.ok(knowsHeader(entryOf(`${common} "-" "-" "-"`), 'x-forwarded-for'));
     const traefik = entryOf(`${common} "-" "curl" 42 "router@file" "http://10.0.0.9:80" 137ms`);
     assert.deepEqual([traefik.durationMs, traefik.headers], [137, { 'user-agent': 'curl' }]);
-    assert.equal(entryOf('2001:DB8::7 - - [01/Jul/2026:12:00:05 +0000] "GET / HTTP/2.0" 200 1').client, '2001:db8::7');
+    assert.equal(
+      entryOf('2001:DB8::7 - - [01/Jul/2026:12:00:05 +0000] "GET / HTTP/2.0" 200 1').client,
+      '2001:db8::7',
+    );
   });
 
   it('has an error for each invalid line', () => {
     assert.match(errorOf('hello'), /neither JSON nor the combined format/);
     assert.match(errorOf(common.replace('192.0.2.7', 'client.example')), /client address/);
     assert.match(errorOf(common.replace('Jul', 'Jux')), /invalid time: \[01\/Jux/);
-    assert.match(errorOf(common.replace('get /a%20b?x=1 HTTP/1.1', '\\x16\\x03\\x01')), /invalid request/);
+    assert.match(
+      errorOf(common.replace('get /a%20b?x=1 HTTP/1.1', '\\x16\\x03\\x01')),
+      /invalid request/,
+    );
     assert.match(errorOf(common.replace('HTTP/1.1" 200 512', '')), /unterminated "request"/);
     for (const line of ['', '   ', '#Version: 1.0']) assert.equal(parseLogLine(line), 'other');
   });
@@ -97,13 +137,33 @@ describe('JSON lines', () => {
       msg: 'request',
     });
     assert.deepEqual(
-      [entry.atMs, entry.wholeSecond, entry.client, entry.target, entry.status, entry.durationMs, entry.hasQuery],
+      [
+        entry.atMs,
+        entry.wholeSecond,
+        entry.client,
+        entry.target,
+        entry.status,
+        entry.durationMs,
+        entry.hasQuery,
+      ],
       [AT + 200, false, '192.0.2.7', '/v1/a', 429, 50, false],
     );
-    assert.equal(parseLogLine('{"level":"info","time":"2026-07-01T12:00:05.250Z","msg":"reloaded"}'), 'other');
+    assert.equal(
+      parseLogLine('{"level":"info","time":"2026-07-01T12:00:05.250Z","msg":"reloaded"}'),
+      'other',
+    );
     // Rejected before any limit was charged
-    const rejected = { time: '2026-07-01T12:00:05.250Z', route: '', method: 'post', path: '/a', client: '192.0.2.7' };
-    assert.equal(parseLogLine(JSON.stringify({ ...rejected, error: 'method_not_supported' })), 'other');
+    const rejected = {
+      time: '2026-07-01T12:00:05.250Z',
+      route: '',
+      method: 'post',
+      path: '/a',
+      client: '192.0.2.7',
+    };
+    assert.equal(
+      parseLogLine(JSON.stringify({ ...rejected, error: 'method_not_supported' })),
+      'other',
+    );
     assert.equal(typeof parseLogLine(JSON.stringify({ ...rejected, error: 'no_route' })), 'object');
   });
 
@@ -150,11 +210,22 @@ describe('JSON lines', () => {
         method: 'GET',
         host: 'a.example',
         uri: '/q?z=1',
-        headers: { 'X-Forwarded-For': ['198.51.100.1'], Authorization: ['REDACTED'], 'X-Api-Key': ['k'] },
+        headers: {
+          'X-Forwarded-For': ['198.51.100.1'],
+          Authorization: ['REDACTED'],
+          'X-Api-Key': ['k'],
+        },
       },
     });
     assert.deepEqual(
-      [entry.atMs, entry.client, entry.target, entry.host, entry.headers['x-api-key'], entry.headers['authorization']],
+      [
+        entry.atMs,
+        entry.client,
+        entry.target,
+        entry.host,
+        entry.headers['x-api-key'],
+        entry.headers['authorization'],
+      ],
       [AT, '10.0.0.1', '/q?z=1', 'a.example', 'k', undefined],
     );
     assert.ok(knowsHeader(entry, 'x-other') && !knowsHeader(entry, 'authorization'));
@@ -176,7 +247,10 @@ describe('JSON lines', () => {
       msg: '',
     });
     assert.ok(Math.abs(traefik.atMs - AT - 123.457) < 0.01);
-    assert.deepEqual([traefik.durationMs, traefik.target, traefik.headers['x-api-key']], [2, '/t?u=v', 'k']);
+    assert.deepEqual(
+      [traefik.durationMs, traefik.target, traefik.headers['x-api-key']],
+      [2, '/t?u=v', 'k'],
+    );
     const envoy = entryOf({
       start_time: '2026-07-01T12:00:05.100Z',
       method: 'GET',
@@ -213,7 +287,12 @@ describe('any line', () => {
       path: '/',
       request: { headers: { a: ['b', 1] } },
     });
-    const damaged = fc.tuple(fc.constantFrom(line, json), fc.nat(150), fc.nat(20), fc.string({ maxLength: 9 }));
+    const damaged = fc.tuple(
+      fc.constantFrom(line, json),
+      fc.nat(150),
+      fc.nat(20),
+      fc.string({ maxLength: 9 }),
+    );
     const values = fc.dictionary(
       fc.constantFrom(
         'time',
@@ -235,7 +314,8 @@ describe('any line', () => {
     fc.assert(
       fc.property(
         damaged,
-        ([text, at, cut, more]) => void parseLogLine(text.slice(0, at) + more + text.slice(at + cut)),
+        ([text, at, cut, more]) =>
+          void parseLogLine(text.slice(0, at) + more + text.slice(at + cut)),
       ),
     );
     fc.assert(fc.property(fc.string(), (text) => void parseLogLine(text)));

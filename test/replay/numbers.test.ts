@@ -27,7 +27,13 @@ describe('rounded numbers', () => {
       '1M',
       '3.46G',
     ]);
-    assert.deepEqual([0, 0.00012, 0.045, 1.2, 999].map(showPart), ['0 %', '0.012 %', '4.5 %', '120 %', '99.9k %']);
+    assert.deepEqual([0, 0.00012, 0.045, 1.2, 999].map(showPart), [
+      '0 %',
+      '0.012 %',
+      '4.5 %',
+      '120 %',
+      '99.9k %',
+    ]);
     assert.deepEqual([0, 4.5e-7, 1.23e-5, 0.0045, 0.9996, 1.2, 150].map(showSeconds), [
       '0',
       '450 ns',
@@ -48,10 +54,14 @@ describe('rounded numbers', () => {
       assert.ok(text.length <= 8, text);
     };
     fc.assert(
-      fc.property(fc.double({ min: 1e-2, max: 9e16, noNaN: true }), (value) => isNear(showCount(value), value)),
+      fc.property(fc.double({ min: 1e-2, max: 9e16, noNaN: true }), (value) =>
+        isNear(showCount(value), value),
+      ),
     );
     fc.assert(
-      fc.property(fc.double({ min: 1e-8, max: 1e5, noNaN: true }), (value) => isNear(showSeconds(value), value)),
+      fc.property(fc.double({ min: 1e-8, max: 1e5, noNaN: true }), (value) =>
+        isNear(showSeconds(value), value),
+      ),
     );
   });
 });

@@ -13,7 +13,15 @@ import {
 } from '../../src/request/credential-spellings.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import type { Echoed } from '../proxy/helpers.ts';
-import { echo, exchange, original, route, startGateway, startUpstream, values } from '../proxy/helpers.ts';
+import {
+  echo,
+  exchange,
+  original,
+  route,
+  startGateway,
+  startUpstream,
+  values,
+} from '../proxy/helpers.ts';
 import type { CredentialKind, CredentialRequest } from '../support/credential-spellings.ts';
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/credential-spellings.ts';
 
@@ -44,18 +52,30 @@ function headersOf({ headers }: CredentialRequest): Record<string, string[]> {
 
 function explain(router: Router, request: CredentialRequest): Explanation {
   const url = `http://h/${request.query}`;
-  return explainRequest(router, { method: 'GET', url, headers: headersOf(request), clientIp: '192.0.2.1' });
+  return explainRequest(router, {
+    method: 'GET',
+    url,
+    headers: headersOf(request),
+    clientIp: '192.0.2.1',
+  });
 }
 
 describe('a credential has one counter, however it is spelled', () => {
   for (const kind of KINDS) {
     it(`${kind} through the proxy`, async (t) => {
       const upstream = await startUpstream(t, echo);
-      const { port, events } = await startGateway(t, { servers: [upstream.origin], limits: limitsBy(kind) });
+      const { port, events } = await startGateway(t, {
+        servers: [upstream.origin],
+        limits: limitsBy(kind),
+      });
       const spellings = CREDENTIAL_SPELLINGS[kind];
       for (const [i, { title, expected, request }] of spellings.entries()) {
         const value = `k3y${i}x`;
-        const plain = await exchange(t, port, headOf(spellings[0]?.request(value, '') ?? request(value, '')));
+        const plain = await exchange(
+          t,
+          port,
+          headOf(spellings[0]?.request(value, '') ?? request(value, '')),
+        );
         assert.equal(plain.status, 200);
         const response = await exchange(t, port, headOf(request(value, `other${i}`)));
         if (expected === 'removed') {
@@ -79,8 +99,12 @@ describe('a credential has one counter, however it is spelled', () => {
         if (expected === 'bad-request') {
           assert.throws(() => explain(router, sent), /a rate limit depends on it/, title);
           assert.equal(
-            (await decideForProxy(router, original({ uri: `/${sent.query}`, headers: headersOf(sent) }))).response
-              ?.status,
+            (
+              await decideForProxy(
+                router,
+                original({ uri: `/${sent.query}`, headers: headersOf(sent) }),
+              )
+            ).response?.status,
             400,
             title,
           );
@@ -94,7 +118,8 @@ describe('a credential has one counter, however it is spelled', () => {
 
   it('a cookie whose value contains an equals sign', () => {
     const router = new Router([{ ...route(), limits: limitsBy('cookie:sid') }], []);
-    const keyOf = (cookie: string) => explain(router, { query: '', headers: ['Cookie', cookie] }).limits[0]?.key;
+    const keyOf = (cookie: string) =>
+      explain(router, { query: '', headers: ['Cookie', cookie] }).limits[0]?.key;
     for (const value of [' YWJj=', '"YWJj="', '\xa0YWJj=', '\xe3\x80\x80YWJj=', ' "YWJj=" ']) {
       assert.equal(keyOf(`a=1; sid=${value}; b=2`), 'YWJj%3D', value);
     }
@@ -136,12 +161,18 @@ describe('requests are not changed', () => {
 
   it('except for the credentials that a limit depends on', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin], limits: limitsBy('cookie:sid') });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      limits: limitsBy('cookie:sid'),
+    });
     const cookies = ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'Sid=2', 'f; sid=3; g="h; i"; '];
     const lines = cookies.map((value) => `Cookie: ${value}\r\n`).join('');
     const { body } = await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${lines}\r\n`);
     const { rawHeaders } = JSON.parse(body) as Echoed;
-    assert.deepEqual(values(rawHeaders, 'cookie'), ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'f; g="h; i"; '.trimEnd()]);
+    assert.deepEqual(values(rawHeaders, 'cookie'), [
+      'a={"b": "c=d"}; x=1,y="z="; sid=1; e',
+      'f; g="h; i"; '.trimEnd(),
+    ]);
   });
 
   it('quickly, for any input', () => {

@@ -12,7 +12,8 @@ function read(text: string, paths: readonly string[], size = 1_000_000): JsonFie
 }
 
 test('finds fields at their path only', () => {
-  const text = '{"choices":[{"usage":1,"text":"\\"usage\\":2"}],"usage":{"total_tokens":3,"x":{"usage":4}}}';
+  const text =
+    '{"choices":[{"usage":1,"text":"\\"usage\\":2"}],"usage":{"total_tokens":3,"x":{"usage":4}}}';
   for (const size of [1, 2, 3, 7, 1_000]) {
     const fields = read(text, ['usage.total_tokens', 'usage', 'total_tokens'], size);
     assert.equal(fields.state, 'complete');
@@ -64,9 +65,16 @@ test('counts names and values, in every spelling', () => {
 });
 
 test('does not keep long values', () => {
-  const fields = read(`{"a":"${'x'.repeat(1_022)}","b":"${'x'.repeat(1_023)}","c":1}`, ['a', 'b', 'c'], 100);
+  const fields = read(
+    `{"a":"${'x'.repeat(1_022)}","b":"${'x'.repeat(1_023)}","c":1}`,
+    ['a', 'b', 'c'],
+    100,
+  );
   assert.equal(String(fields.field('a').value).length, 1_022);
-  assert.deepEqual([fields.field('b').value, fields.field('b').values, fields.field('c').value], [undefined, 1, 1]);
+  assert.deepEqual(
+    [fields.field('b').value, fields.field('b').values, fields.field('c').value],
+    [undefined, 1, 1],
+  );
 });
 
 test('reports texts that are invalid or incomplete', () => {
@@ -83,7 +91,15 @@ test('reports texts that are invalid or incomplete', () => {
     '{]',
     '{"a":/**/1}',
   ];
-  invalid.push('{"a":1 "b":2}', '{"a":[1,2}}', '{"a":"\\x"}', '{"a":NaN}', '{"a":01}', '{"a":"\n"}', '\ufeff{}');
+  invalid.push(
+    '{"a":1 "b":2}',
+    '{"a":[1,2}}',
+    '{"a":"\\x"}',
+    '{"a":NaN}',
+    '{"a":01}',
+    '{"a":"\n"}',
+    '\ufeff{}',
+  );
   invalid.push(`{"b":${'['.repeat(2_000)}`);
   for (const text of invalid) assert.equal(read(text, ['a']).state, 'invalid', text.slice(0, 20));
   for (const text of ['', ' ', '{', '{"a', '{"a":', '{"a":1', '{"a":"\\']) {
@@ -137,7 +153,8 @@ test('accepts every JSON object', () => {
 });
 
 test('reads several objects with other text between them', () => {
-  const text = 'event: a\ndata: {"a":{"b":1}}\n\n: comment\n\ndata:{"a":{}}{"a":{"b":2}}\n\ndata: [DONE]\n\n';
+  const text =
+    'event: a\ndata: {"a":{"b":1}}\n\n: comment\n\ndata:{"a":{}}{"a":{"b":2}}\n\ndata: [DONE]\n\n';
   for (const size of [1, 5, 1_000]) {
     const values: unknown[] = [];
     const fields = new JsonFields(['a.b'], () => values.push(fields.field('a.b').value));

@@ -8,7 +8,8 @@ import { API_KEY, facts, IP } from '../limiter/setup.ts';
 import { anyCharacter } from '../support/any-character.ts';
 import { randomRuns } from '../support/random-runs.ts';
 
-const read = (key: KeySource[][], parts: FactParts): string | undefined => new KeyReader(key, 56).read(facts(parts));
+const read = (key: KeySource[][], parts: FactParts): string | undefined =>
+  new KeyReader(key, 56).read(facts(parts));
 
 describe('a key', () => {
   it('supports all sources', () => {
@@ -34,12 +35,17 @@ describe('a key', () => {
       [{ kind: 'query', name: 'tenant' }, 'acme'],
     ];
     for (const [source, expected] of sources) assert.equal(read([[source]], parts), expected);
-    assert.equal(read([[{ kind: 'query', name: 'tenant' }], [{ kind: 'method' }]], parts), 'acme,POST');
+    assert.equal(
+      read([[{ kind: 'query', name: 'tenant' }], [{ kind: 'method' }]], parts),
+      'acme,POST',
+    );
   });
 
   it('counts methods that clients invent as one', () => {
     const method = [[{ kind: 'method' }]] satisfies KeySource[][];
-    const seen = ['GET', 'LIST', 'PROPFIND', 'BREW', 'BREW2'].map((name) => read(method, { method: name }));
+    const seen = ['GET', 'LIST', 'PROPFIND', 'BREW', 'BREW2'].map((name) =>
+      read(method, { method: name }),
+    );
     assert.deepEqual(seen, ['GET', 'LIST', 'PROPFIND', 'OTHER', 'OTHER']);
   });
 
@@ -50,7 +56,8 @@ describe('a key', () => {
         ...facts({ query }),
         body: { json: undefined, content: Buffer.of(), textBytes: 0, field: () => value },
       });
-    for (const value of ['ada', 'Ada ', 'ＡＤＡ', 'a\u200bda', 'ádà']) assert.equal(readBody(value), 'ada');
+    for (const value of ['ada', 'Ada ', 'ＡＤＡ', 'a\u200bda', 'ádà'])
+      assert.equal(readBody(value), 'ada');
     assert.equal(readBody(42), '42');
     assert.equal(readBody(undefined), undefined);
     assert.equal(readBody(undefined, { username: 'Ada' }), 'ada');
@@ -85,15 +92,28 @@ describe('a key', () => {
     ];
     const key = [[API_KEY, visitor, authorization, inQuery]];
     for (const parts of sent) assert.equal(read(key, parts), 'k');
-    assert.equal(read(key, { cookies: { visitor: 'k' } }), 'cookie:visitor=k', 'clients choose what others contain');
+    assert.equal(
+      read(key, { cookies: { visitor: 'k' } }),
+      'cookie:visitor=k',
+      'clients choose what others contain',
+    );
     const later = [[IP], [visitor, authorization, inQuery]];
-    for (const parts of sent.slice(1)) assert.equal(read(later, parts), '192.0.2.1,header:authorization=k');
-    assert.equal(read([[authorization, visitor]], { headers: { authorization: 'Bearer k' } }), 'Bearer%20k');
+    for (const parts of sent.slice(1))
+      assert.equal(read(later, parts), '192.0.2.1,header:authorization=k');
+    assert.equal(
+      read([[authorization, visitor]], { headers: { authorization: 'Bearer k' } }),
+      'Bearer%20k',
+    );
   });
 
   it('matches the credentials in overrides as they were written before they had one counter', () => {
     const reader = new KeyReader([[API_KEY, { kind: 'header', name: 'authorization' }, IP]], 56);
-    for (const written of ['k', 'Bearer k', 'header:authorization=k', 'header:authorization=Bearer k']) {
+    for (const written of [
+      'k',
+      'Bearer k',
+      'header:authorization=k',
+      'header:authorization=Bearer k',
+    ]) {
       assert.equal(reader.normalize(written), 'k');
     }
     assert.equal(reader.normalize('ip=10.0.0.1'), 'ip=10.0.0.1');
@@ -101,14 +121,23 @@ describe('a key', () => {
 
   it('does not let a header value match an address', () => {
     const key = [[API_KEY, IP]];
-    assert.notEqual(read(key, { headers: { 'x-api-key': 'ip=10.0.0.1' } }), read(key, { ip: '10.0.0.1' }));
-    assert.notEqual(read(key, { headers: { 'x-api-key': '10.0.0.1' } }), read(key, { ip: '10.0.0.1' }));
+    assert.notEqual(
+      read(key, { headers: { 'x-api-key': 'ip=10.0.0.1' } }),
+      read(key, { ip: '10.0.0.1' }),
+    );
+    assert.notEqual(
+      read(key, { headers: { 'x-api-key': '10.0.0.1' } }),
+      read(key, { ip: '10.0.0.1' }),
+    );
   });
 
   it('contains the block of an IPv6 address', () => {
     assert.equal(read([[IP]], { ip: '2001:db8:1:2ab::1' }), '2001:db8:1:200::/56');
     assert.equal(read([[IP]], { ip: '2001:db8:1:2ff:b::9' }), '2001:db8:1:200::/56');
-    assert.notEqual(read([[IP]], { ip: '2001:db8:1:300::1' }), read([[IP]], { ip: '2001:db8:1:2ff::1' }));
+    assert.notEqual(
+      read([[IP]], { ip: '2001:db8:1:300::1' }),
+      read([[IP]], { ip: '2001:db8:1:2ff::1' }),
+    );
   });
 
   it('consists of printable ASCII characters without spaces, for any values', () => {
@@ -185,9 +214,18 @@ describe('the id of a key', () => {
     const hash = 'sha256=ungWv48Bz-pBQUDeXa4iIw'; // printf abc | openssl dgst -sha256 -binary | head -c 16 | basenc --base64url
     assert.deepEqual(ids([[API_KEY, IP]], 'abc', 'ip=10.0.0.1', hash), [hash, 'ip=10.0.0.1', hash]);
     assert.deepEqual(ids([[IP, API_KEY], [{ kind: 'path' }]], '10.0.0.1,/v1'), ['10.0.0.1,/v1']);
-    const joined = [[API_KEY], [{ kind: 'route' }, { kind: 'cookie', name: 'session' }]] satisfies KeySource[][];
-    assert.deepEqual(ids(joined, 'abc,orders', `${hash},orders`), [`${hash},orders`, `${hash},orders`]);
-    assert.match(ids(joined, 'abc,cookie:session=s1')[0] ?? '', /^sha256=[\w-]{22},sha256=[\w-]{22}$/);
+    const joined = [
+      [API_KEY],
+      [{ kind: 'route' }, { kind: 'cookie', name: 'session' }],
+    ] satisfies KeySource[][];
+    assert.deepEqual(ids(joined, 'abc,orders', `${hash},orders`), [
+      `${hash},orders`,
+      `${hash},orders`,
+    ]);
+    assert.match(
+      ids(joined, 'abc,cookie:session=s1')[0] ?? '',
+      /^sha256=[\w-]{22},sha256=[\w-]{22}$/,
+    );
   });
 
   it('is the same when its hash is cached, and after it was dropped from the cache', () => {
@@ -233,7 +271,11 @@ describe('a key that an operator types', () => {
   it('can be the plain value if it is unambiguous', () => {
     const one = new KeyReader([[API_KEY, IP]], 56);
     for (const value of ['YWJj==', 'a b', '50%', 'ünï', 'x,y', 'foo=bar']) {
-      assert.equal(one.normalize(value), one.read(facts({ headers: { 'x-api-key': value } })), value);
+      assert.equal(
+        one.normalize(value),
+        one.read(facts({ headers: { 'x-api-key': value } })),
+        value,
+      );
     }
     assert.equal(one.normalize('a%2cb'), 'a%2Cb');
   });

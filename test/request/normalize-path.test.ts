@@ -102,9 +102,11 @@ function respell(path: string, choices: readonly number[]): string {
   let i = 0;
   for (const char of path) {
     const choice = choices[i++ % choices.length] ?? 0;
-    if (char === '/') out += ['/', '//', '/./', '/x/../', '/%2e/', '/y/%2E./', '/', '/'][choice % 8];
+    if (char === '/')
+      out += ['/', '//', '/./', '/x/../', '/%2e/', '/y/%2E./', '/', '/'][choice % 8];
     else if (choice % 3 === 1) out += `%${char.charCodeAt(0).toString(16).padStart(2, '0')}`;
-    else if (choice % 3 === 2) out += `%${char.charCodeAt(0).toString(16).padStart(2, '0').toUpperCase()}`;
+    else if (choice % 3 === 2)
+      out += `%${char.charCodeAt(0).toString(16).padStart(2, '0').toUpperCase()}`;
     else out += char;
   }
   return out;
@@ -112,12 +114,16 @@ function respell(path: string, choices: readonly number[]): string {
 
 test('every spelling of a path is matched and counted as the path itself', () => {
   fc.assert(
-    fc.property(canonicalPath, fc.array(fc.nat(100), { minLength: 1, maxLength: 40 }), (path, choices) => {
-      const spelled = respell(path, choices);
-      const normal = normalizePath(spelled);
-      assert.equal(normal?.match, path, spelled);
-      assert.equal(normal.decoded, path);
-    }),
+    fc.property(
+      canonicalPath,
+      fc.array(fc.nat(100), { minLength: 1, maxLength: 40 }),
+      (path, choices) => {
+        const spelled = respell(path, choices);
+        const normal = normalizePath(spelled);
+        assert.equal(normal?.match, path, spelled);
+        assert.equal(normal.decoded, path);
+      },
+    ),
     { numRuns: randomRuns(2_000) },
   );
 });
@@ -157,10 +163,16 @@ test('Sluice reads a forwarded path like the upstream', () => {
       for (const mode of ['exact', 'loose'] as const) {
         const first = pathFor(mode, once);
         const second = pathFor(mode, again);
-        assert.deepEqual([second.forward, second.match, second.decoded], [first.forward, first.match, first.decoded]);
+        assert.deepEqual(
+          [second.forward, second.match, second.decoded],
+          [first.forward, first.match, first.decoded],
+        );
       }
       assert.ok(!/\/\.\.?(\/|$)/.test(once.forward), 'a dot segment is left');
-      assert.ok(!/\/\.\.?(\/|$)|\/\//.test(once.decoded), 'a dot segment is left in what is counted');
+      assert.ok(
+        !/\/\.\.?(\/|$)|\/\//.test(once.decoded),
+        'a dot segment is left in what is counted',
+      );
     }),
     { numRuns: randomRuns(5_000) },
   );
@@ -168,10 +180,12 @@ test('Sluice reads a forwarded path like the upstream', () => {
 
 /** The paths that frameworks with special rules serve for a target. */
 function frameworkReadings(forward: string): string[] {
-  const servlet = forward.replace(/;[^/]*/g, '').replace(/%([0-9a-f]{2})/gi, (whole, hex: string) => {
-    const char = String.fromCharCode(Number.parseInt(hex, 16));
-    return /[\w./!;-]/.test(char) ? char : whole;
-  });
+  const servlet = forward
+    .replace(/;[^/]*/g, '')
+    .replace(/%([0-9a-f]{2})/gi, (whole, hex: string) => {
+      const char = String.fromCharCode(Number.parseInt(hex, 16));
+      return /[\w./!;-]/.test(char) ? char : whole;
+    });
   return [
     new URL(forward, 'http://base').pathname,
     new URL(servlet.replace(/\/{2,}/g, '/'), 'http://base').pathname,

@@ -6,7 +6,11 @@ import type { HttpVersion } from '../../src/http/http-message.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { fieldKind, HOP_BY_HOP, PLAIN } from '../../src/http/http-syntax.ts';
 import { requestFraming } from '../../src/http/http1/http1-parser.ts';
-import { NormalizedRequest, normalizeHost, parseTarget } from '../../src/request/normalized-request.ts';
+import {
+  NormalizedRequest,
+  normalizeHost,
+  parseTarget,
+} from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 
 describe('hosts', () => {
@@ -39,8 +43,16 @@ describe('hosts', () => {
 
 describe('targets', () => {
   test('are accepted in origin, absolute and asterisk form', () => {
-    assert.deepEqual(parseTarget('GET', '/a?b?c'), { authority: undefined, path: '/a', query: '?b?c' });
-    assert.deepEqual(parseTarget('GET', 'HTTP://h:1/a?x'), { authority: 'h:1', path: '/a', query: '?x' });
+    assert.deepEqual(parseTarget('GET', '/a?b?c'), {
+      authority: undefined,
+      path: '/a',
+      query: '?b?c',
+    });
+    assert.deepEqual(parseTarget('GET', 'HTTP://h:1/a?x'), {
+      authority: 'h:1',
+      path: '/a',
+      query: '?x',
+    });
     assert.deepEqual(parseTarget('GET', 'http://h?x'), { authority: 'h', path: '/', query: '?x' });
     assert.deepEqual(parseTarget('OPTIONS', 'http://h'), { authority: 'h', path: '*', query: '' });
     assert.deepEqual(parseTarget('OPTIONS', '*'), { authority: undefined, path: '*', query: '' });
@@ -73,7 +85,10 @@ describe('framing', () => {
     ]) {
       assert.equal(framing(['transfer-encoding', coding]), 'malformed', coding);
     }
-    assert.equal(framing(['transfer-encoding', 'chunked', 'transfer-encoding', 'chunked']), 'malformed');
+    assert.equal(
+      framing(['transfer-encoding', 'chunked', 'transfer-encoding', 'chunked']),
+      'malformed',
+    );
     assert.equal(framing(['transfer-encoding', '', 'content-length', '5']), 'malformed');
     assert.equal(framing(['transfer-encoding', 'chunked', 'content-length', '5']), 'malformed');
     assert.equal(framing(['content-length', '5', 'content-length', '5']), 'malformed');
@@ -92,7 +107,10 @@ test('a field matches in any case, but not with underscores instead of hyphens',
 });
 
 function requestOf(target: string, fields: readonly string[]): NormalizedRequest {
-  return new NormalizedRequest({ method: 'GET', target, version: '1.1', head: new RequestHead(fields) }, '1.1.1.1');
+  return new NormalizedRequest(
+    { method: 'GET', target, version: '1.1', head: new RequestHead(fields) },
+    '1.1.1.1',
+  );
 }
 
 describe('the normalized request', () => {
@@ -125,9 +143,9 @@ test('does not keep the whole header in memory', () => {
   const before = heapBytes();
   for (let i = 0; i < 100; i++) {
     const name = `a-name-that-is-long-${i}`;
-    const head = Buffer.from(`/${name}|${name}|c=${name}|?q=${name}|203.0.113.${100 + i}|${'x'.repeat(size)}`).toString(
-      'latin1',
-    );
+    const head = Buffer.from(
+      `/${name}|${name}|c=${name}|?q=${name}|203.0.113.${100 + i}|${'x'.repeat(size)}`,
+    ).toString('latin1');
     const [path = '', header = '', cookie = '', query = '', client = ''] = head.split('|', 5);
     const facts = requestOf(path + query, ['host', 'h', 'x-key', header, 'cookie', cookie]);
     kept.push(facts.path, facts.header('x-key'), facts.cookie('c'), facts.query('q'));

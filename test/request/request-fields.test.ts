@@ -8,7 +8,12 @@ const FORM = 'application/x-www-form-urlencoded';
 const MULTIPART = 'multipart/form-data; boundary=XX';
 
 /** What the body has at `path`: a value; or `415`, `400`, `ambiguous`. */
-function read(type: string, body: string | Buffer, path = 'username', fields: readonly string[] = []): unknown {
+function read(
+  type: string,
+  body: string | Buffer,
+  path = 'username',
+  fields: readonly string[] = [],
+): unknown {
   const format = formatOf(['Content-Type', type, ...fields]);
   if (format === undefined) return 415;
   const needed = { isRequired: true, paths: [path], keyPaths: [path] };
@@ -28,7 +33,10 @@ function part(name: string, value: string, more = ''): string {
 
 test('reads fields of JSON, URL-encoded and multipart bodies', () => {
   assert.equal(read('application/json', '{"username":"ann","x":{"username":1}}'), 'ann');
-  assert.equal(read('application/vnd.api+json; charset=UTF-8', '{"data":{"id":42}}', 'data.id'), 42);
+  assert.equal(
+    read('application/vnd.api+json; charset=UTF-8', '{"data":{"id":42}}', 'data.id'),
+    42,
+  );
   assert.equal(read(FORM, 'a=1&username=ann+b%C3%A9&c'), 'ann bé');
   assert.equal(read(FORM, 'user%5Bname%5D=ann', 'user.name'), 'ann');
   assert.equal(read(MULTIPART, `${part('a', '1')}${part('username', 'bé')}--XX--\r\n`), 'bé');
@@ -62,7 +70,10 @@ test('rejects fields that servers could read differently', () => {
   ]) {
     assert.equal(read(FORM, body), 'ambiguous', body.slice(0, 50));
   }
-  assert.equal(read(MULTIPART, `${part('username', 'x')}${part('Username', 'ann')}--XX--`), 'ambiguous');
+  assert.equal(
+    read(MULTIPART, `${part('username', 'x')}${part('Username', 'ann')}--XX--`),
+    'ambiguous',
+  );
   assert.equal(
     read(MULTIPART, `${part('username', 'x')}${part('username', 'ann', '; filename=""')}--XX--`),
     'ambiguous',
@@ -146,7 +157,11 @@ test('reads the forms of common clients', async () => {
   for (const body of [form, new URLSearchParams({ a: '"{<', username: 'bé\nn' })]) {
     const request = new Request('http://a', { method: 'POST', body });
     const type = request.headers.get('content-type') ?? '';
-    assert.equal(read(type, Buffer.from(await request.arrayBuffer())), body === form ? 'bé\r\nn' : 'bé\nn', type);
+    assert.equal(
+      read(type, Buffer.from(await request.arrayBuffer())),
+      body === form ? 'bé\r\nn' : 'bé\nn',
+      type,
+    );
   }
   const value = '\r\n\r\nann\r\n--XX--\r\n';
   for (const head of [
@@ -182,19 +197,39 @@ test('rejects a decoy next to a field that only some parsers find', () => {
     [FORM, 'username=decoy&username[]x=ann'],
     [FORM, 'username=decoy&[username]x=ann'],
     [FORM, '/*&username=decoy&*/{"username":"ann"}'],
-    [FORM, Buffer.concat([Buffer.from('{"username":"ann"}', 'utf16le').swap16(), Buffer.from('&username=decoy')])],
-    [FORM, Buffer.concat([Buffer.from('\ufeff{"username":"ann"}', 'utf16le'), Buffer.from('&username=decoy')])],
+    [
+      FORM,
+      Buffer.concat([
+        Buffer.from('{"username":"ann"}', 'utf16le').swap16(),
+        Buffer.from('&username=decoy'),
+      ]),
+    ],
+    [
+      FORM,
+      Buffer.concat([
+        Buffer.from('\ufeff{"username":"ann"}', 'utf16le'),
+        Buffer.from('&username=decoy'),
+      ]),
+    ],
     [FORM, `${' '.repeat(20_000)}${json}`],
     ['application/json', '{"username":"decoy","x":"&username=ann&"}'],
-    ['application/json', `{"username":"decoy","x":"${' '.repeat(STEP_BYTES - 30)}&user%6eame=ann&"}`],
+    [
+      'application/json',
+      `{"username":"decoy","x":"${' '.repeat(STEP_BYTES - 30)}&user%6eame=ann&"}`,
+    ],
     ['application/json+x-www-form-urlencoded', 'username=decoy'],
     ['application/x-www-form-urlencoded+json', '{"username":"decoy"}'],
     ['multipart/form-data; boundary=XX,Y', `${decoy}--XX--`.replaceAll('XX', 'XX,Y')],
     [
       'multipart/form-data; boundary=XX=Y',
-      `${decoy}${part('a', '#')}--XX--`.replaceAll('XX', 'XX=Y').replace('#', `\r\n--XX\r\n${hidden}`),
+      `${decoy}${part('a', '#')}--XX--`
+        .replaceAll('XX', 'XX=Y')
+        .replace('#', `\r\n--XX\r\n${hidden}`),
     ],
-    ['multipart/form-data; boundary="XXboundary=Y"', `${decoy}--XX--`.replaceAll('XX', 'XXboundary=Y')],
+    [
+      'multipart/form-data; boundary="XXboundary=Y"',
+      `${decoy}--XX--`.replaceAll('XX', 'XXboundary=Y'),
+    ],
     [MULTIPART, `${decoy}${part('user%6eame', 'ann')}--XX--`],
     [MULTIPART, `${decoy}${part('=?utf-8?b?dXNlcm5hbWU=?=', 'ann')}--XX--`],
     [MULTIPART, `${decoy}${part('a', 'ann', '; filename=""; name*0="username"')}--XX--`],
@@ -202,13 +237,21 @@ test('rejects a decoy next to a field that only some parsers find', () => {
     [MULTIPART, `${part('username', 'anndecoy', '\r\nContent-Length: 3')}--XX--`],
   ];
   for (const [type, body] of cases) {
-    assert.match(String(read(type, body)), /^(400|415|ambiguous)$/, `${type} ${String(body).slice(0, 200)}`);
+    assert.match(
+      String(read(type, body)),
+      /^(400|415|ambiguous)$/,
+      `${type} ${String(body).slice(0, 200)}`,
+    );
   }
 });
 
 test('reads bodies that only resemble those with a decoy', () => {
   for (const next of ['/a?b=1&username=ann&c=2', '/a?b=1&username=bob', '/a?username=bob&c=2']) {
-    assert.equal(read('application/json', JSON.stringify({ username: 'ann', next, x: '&' })), 'ann', next);
+    assert.equal(
+      read('application/json', JSON.stringify({ username: 'ann', next, x: '&' })),
+      'ann',
+      next,
+    );
   }
   const body = `${part('file', '--\r\n', '; filename="my name.txt"')}${part('username', 'ann')}--XX--`;
   assert.equal(read('multipart/form-data; boundary=--=_1', body.replaceAll('XX', '--=_1')), 'ann');

@@ -7,7 +7,10 @@ import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 /** The client of a request that the trusted proxy 10.0.0.1 has sent, with these values of a header. */
 function clientOf(header: string, ...values: readonly string[]): string {
   const proxies = new TrustedProxies(['10.0.0.0/8', '2001:db8::/32'], header);
-  return proxies.clientOf('10.0.0.1', new RequestHead(values.flatMap((value) => [header.toUpperCase(), value])));
+  return proxies.clientOf(
+    '10.0.0.1',
+    new RequestHead(values.flatMap((value) => [header.toUpperCase(), value])),
+  );
 }
 
 describe('X-Forwarded-For', () => {
@@ -35,7 +38,9 @@ describe('X-Forwarded-For', () => {
     const entry = fc.oneof(fc.ipV4(), fc.ipV6(), fc.string({ maxLength: 8 }));
     const sent = fc.array(entry);
     fc.assert(
-      fc.property(sent, (made) => assert.equal(client([...made, '1.2.3.4', '10.0.0.9'].join(', ')), '1.2.3.4')),
+      fc.property(sent, (made) =>
+        assert.equal(client([...made, '1.2.3.4', '10.0.0.9'].join(', ')), '1.2.3.4'),
+      ),
     );
   });
 });
@@ -45,7 +50,8 @@ test('the header of a CDN names the client', () => {
   assert.equal(clientOf('cf-connecting-ip', '2001:DB9::1'), '2001:db9::1');
   // A proxy that adds the header to one of the client.
   assert.equal(clientOf('x-real-ip', '6.6.6.6', '1.2.3.4'), '1.2.3.4');
-  for (const values of [[], [''], ['unknown']]) assert.equal(clientOf('x-real-ip', ...values), '10.0.0.1');
+  for (const values of [[], [''], ['unknown']])
+    assert.equal(clientOf('x-real-ip', ...values), '10.0.0.1');
 });
 
 describe('Forwarded', () => {
@@ -53,13 +59,20 @@ describe('Forwarded', () => {
 
   test('names the client in the parameter for', () => {
     assert.equal(client('for=1.2.3.4'), '1.2.3.4');
-    assert.equal(client('proto=https;host="a;b";For="[2001:db9::1]:4711" ; by=10.0.0.9, for=10.0.0.9'), '2001:db9::1');
+    assert.equal(
+      client('proto=https;host="a;b";For="[2001:db9::1]:4711" ; by=10.0.0.9, for=10.0.0.9'),
+      '2001:db9::1',
+    );
     assert.equal(client('for=6.6.6.6', 'for=1.2.3.4;proto=http'), '1.2.3.4');
-    for (const value of ['', 'for=unknown', 'for="_hidden"', 'proto=http']) assert.equal(client(value), '10.0.0.1');
+    for (const value of ['', 'for=unknown', 'for="_hidden"', 'proto=http'])
+      assert.equal(client(value), '10.0.0.1');
   });
 
   test('is ignored in what the client sends, also as the host', () => {
-    const text = fc.string({ unit: fc.constantFrom('"', '\\', ',', ';', ' ', 'for=6.6.6.6', 'x'), maxLength: 12 });
+    const text = fc.string({
+      unit: fc.constantFrom('"', '\\', ',', ';', ' ', 'for=6.6.6.6', 'x'),
+      maxLength: 12,
+    });
     fc.assert(
       fc.property(text, text, (sent, host) => {
         const quoted = `"${host.replace(/["\\]/g, '\\$&')}"`;

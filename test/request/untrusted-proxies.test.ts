@@ -11,7 +11,8 @@ const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
 
 function warnings(): { logger: Logger; hints: string[] } {
   const hints: string[] = [];
-  const warn = (fields: object): void => void hints.push('hint' in fields ? String(fields.hint) : '');
+  const warn = (fields: object): void =>
+    void hints.push('hint' in fields ? String(fields.hint) : '');
   return { logger: { ...silentLogger, warn }, hints };
 }
 
@@ -50,13 +51,21 @@ describe('an untrusted address that forwards requests of many clients', () => {
 
   test('is reported behind a trusted proxy', async (t) => {
     const { logger, hints } = warnings();
-    const { port, gateway } = await startGateway(t, { routes: [], logger, trustedProxies: ['127.0.0.1'] });
+    const { port, gateway } = await startGateway(t, {
+      routes: [],
+      logger,
+      trustedProxies: ['127.0.0.1'],
+    });
     const from = (forwardedFor: string): string =>
       `GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: ${forwardedFor}\r\n\r\n`;
     const clients = Array.from({ length: 9 }, (_, i) => `192.0.2.${i}`);
     await exchange(t, port, clients.map((client) => from(client)).join('') + CLOSE);
     assert.deepEqual(hints, []);
-    await exchange(t, port, clients.map((client) => from(`${client}, 198.51.100.7`)).join('') + CLOSE);
+    await exchange(
+      t,
+      port,
+      clients.map((client) => from(`${client}, 198.51.100.7`)).join('') + CLOSE,
+    );
     assert.deepEqual(gateway.untrustedProxies, ['198.51.100.7']);
   });
 
@@ -103,7 +112,10 @@ describe('a trusted proxy that does not name its clients', () => {
     assert.deepEqual(hints, []);
     await send('', 150);
     assert.equal(hints.length, 1);
-    assert.match(hints[0] ?? '', /nginx: proxy_set_header X-Forwarded-For \$proxy_add_x_forwarded_for;/);
+    assert.match(
+      hints[0] ?? '',
+      /nginx: proxy_set_header X-Forwarded-For \$proxy_add_x_forwarded_for;/,
+    );
   });
 
   test('is not reported for health checks', () => {

@@ -27,7 +27,10 @@ const rules = groups.flatMap((group) => group.rules);
 const alerts = rules.filter((rule) => rule.alert !== undefined);
 
 function promtool(...args: string[]): void {
-  const { status, stdout, stderr } = spawnSync(requireServer('promtool'), args, { cwd: ROOT, encoding: 'utf8' });
+  const { status, stdout, stderr } = spawnSync(requireServer('promtool'), args, {
+    cwd: ROOT,
+    encoding: 'utf8',
+  });
   assert.equal(status, 0, stdout + stderr);
 }
 
@@ -38,11 +41,14 @@ describe('alerts and recording rules', () => {
 
   it('have a test for each alert', () => {
     const tested = readFileSync(ROOT + TESTS, 'utf8');
-    for (const { alert } of alerts) assert.match(tested, new RegExp(`alertname: ${alert}\\b`), alert);
+    for (const { alert } of alerts)
+      assert.match(tested, new RegExp(`alertname: ${alert}\\b`), alert);
   });
 
   it('have a section in the runbook for each alert, in the same order', () => {
-    const sections = [...readFileSync(`${ROOT}docs/runbook.md`, 'utf8').matchAll(/^## (\w+)$/gm)].map((m) => m[1]);
+    const sections = [
+      ...readFileSync(`${ROOT}docs/runbook.md`, 'utf8').matchAll(/^## (\w+)$/gm),
+    ].map((m) => m[1]);
     assert.deepEqual(
       sections,
       alerts.map(({ alert }) => alert),
@@ -58,14 +64,19 @@ describe('alerts and recording rules', () => {
     const body = await scrapeText(metrics);
     metrics.close();
     const exported = new Set(
-      [...body.matchAll(/^# TYPE (\S+) (\w+)/gm)].flatMap(([, name = '', type]) => seriesOf(name, type)),
+      [...body.matchAll(/^# TYPE (\S+) (\w+)/gm)].flatMap(([, name = '', type]) =>
+        seriesOf(name, type),
+      ),
     );
     for (const family of Object.values(createFamilies()))
       for (const name of seriesOf(family.name, 'histogram')) exported.add(name);
     const recorded = new Set(rules.flatMap(({ record }) => record ?? []));
     for (const { expr, alert, record } of rules) {
       for (const [name] of expr.matchAll(/\b(?:sluice|nodejs|process)[\w:]+(?=[{[ )]|$)/g)) {
-        assert.ok(exported.has(name) || recorded.has(name), `${alert ?? record} queries ${name}, which does not exist`);
+        assert.ok(
+          exported.has(name) || recorded.has(name),
+          `${alert ?? record} queries ${name}, which does not exist`,
+        );
       }
     }
   });

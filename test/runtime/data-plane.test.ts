@@ -33,7 +33,13 @@ test('a reload compiles at most 500 limits in one step', async () => {
     },
   };
   const logs = createLogger({ level: 'silent' });
-  const dataPlane = await DataPlane.create({ config, version: '1', clock, random: systemRandom, logs });
+  const dataPlane = await DataPlane.create({
+    config,
+    version: '1',
+    clock,
+    random: systemRandom,
+    logs,
+  });
   try {
     // Records when the rates of a limit are read.
     const limits = Array.from(config.limits, ([name, limit]) => {
@@ -42,7 +48,10 @@ test('a reload compiles at most 500 limits in one step', async () => {
         steps.at(-1)?.add(name);
         return rates;
       };
-      return [name, Object.defineProperty({ ...limit }, 'rates', { get, enumerable: true })] as const;
+      return [
+        name,
+        Object.defineProperty({ ...limit }, 'rates', { get, enumerable: true }),
+      ] as const;
     });
     await dataPlane.apply({ ...config, limits: new Map(limits) });
     const sizes = steps.map(({ size }) => size);

@@ -31,7 +31,9 @@ for (const [name, workers] of [
         listen: '127.0.0.1:0',
         admin: { listen: '127.0.0.1:0' },
         log: { level: 'debug' },
-        upstreams: { app: { servers: [`http://127.0.0.1:${(upstream.address() as AddressInfo).port}`] } },
+        upstreams: {
+          app: { servers: [`http://127.0.0.1:${(upstream.address() as AddressInfo).port}`] },
+        },
         routes: [{ upstream: 'app', limits: ['all'] }],
         limits: { all: { key: 'global', rate: '2/1h' } },
       },
@@ -51,7 +53,10 @@ for (const [name, workers] of [
     await eventually('three lines in the access log', () => lines('"msg":"request"').length === 3);
     const sum = async (): Promise<number> => {
       const text = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
-      return [...text.matchAll(/^sluice_requests_total\{.* (\d+)$/gm)].reduce((total, [, n]) => total + Number(n), 0);
+      return [...text.matchAll(/^sluice_requests_total\{.* (\d+)$/gm)].reduce(
+        (total, [, n]) => total + Number(n),
+        0,
+      );
     };
     await eventually('three requests in the metrics', async () => (await sum()) === 3);
   });

@@ -33,9 +33,19 @@ function folder(t: TestContext): string {
 async function start(directory: string) {
   const warnings: string[] = [];
   const log = (_fields: object, message: string): void => void warnings.push(message);
-  const strategy = new LocalStrategy({ clock: systemClock, maxKeys: 100_000, telemetry: silentTelemetry });
+  const strategy = new LocalStrategy({
+    clock: systemClock,
+    maxKeys: 100_000,
+    telemetry: silentTelemetry,
+  });
   const file = new DataFile({
-    ...{ content: 'counters', directory, name: 'local-8080', clock: systemClock, read: () => strategy.read() },
+    ...{
+      content: 'counters',
+      directory,
+      name: 'local-8080',
+      clock: systemClock,
+      read: () => strategy.read(),
+    },
     logger: { ...silentLogger, warn: log, error: log },
   });
   await file.start(async (_, counters) => strategy.restore(counters));
@@ -61,7 +71,11 @@ test('counters survive a restart, with each algorithm', async (t) => {
   await first.file.close();
   const second = await start(directory);
   assert.deepEqual(await Promise.all(checks.map((c) => remainingOf(second, c))), [60, 60, 60]);
-  assert.equal(second.strategy.reserve([permit]).allowed, true, 'the request of the permit has ended');
+  assert.equal(
+    second.strategy.reserve([permit]).allowed,
+    true,
+    'the request of the permit has ended',
+  );
   assert.deepEqual([...first.warnings, ...second.warnings], []);
   assert.deepEqual(readdirSync(directory), ['local-8080']);
   assert.equal(statSync(join(directory, 'local-8080')).mode & 0o777, 0o600);
@@ -108,7 +122,9 @@ test('a bug while a file is loaded is logged as one', async (t) => {
   assert.deepEqual(warnings, ['unexpected error', 'data: some counters cannot be loaded']);
 });
 
-test('a damaged file does not stay open', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {
+test('a damaged file does not stay open', {
+  skip: process.platform !== 'linux' && 'needs /proc',
+}, async (t) => {
   const directory = folder(t);
   const path = join(directory, 'local-8080');
   writeFileSync(path, 'damaged\n'.repeat(100_000));
@@ -126,7 +142,10 @@ test('a directory that cannot be written causes one warning, and no other effect
   writeFileSync(path, '');
   const { file, warnings } = await start(path);
   await file.close();
-  assert.deepEqual(warnings, ['data: some counters cannot be loaded', 'data: counters cannot be saved']);
+  assert.deepEqual(warnings, [
+    'data: some counters cannot be loaded',
+    'data: counters cannot be saved',
+  ]);
 });
 
 test('a directory that the system does not create causes a warning', async () => {

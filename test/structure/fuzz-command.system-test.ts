@@ -11,7 +11,9 @@ const CRASH_WITH_SEED_9 = `
 
 it('npm run fuzz tries one seed after another, and says how to repeat the one that failed', () => {
   const { status, stdout } = spawnSync(process.execPath, [FUZZ, 'responses', '--seed', '7'], {
-    env: { NODE_OPTIONS: `--import="data:text/javascript,${encodeURIComponent(CRASH_WITH_SEED_9)}"` },
+    env: {
+      NODE_OPTIONS: `--import="data:text/javascript,${encodeURIComponent(CRASH_WITH_SEED_9)}"`,
+    },
     encoding: 'utf8',
   });
 

@@ -3,7 +3,9 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 
 interface Lockfile {
-  readonly packages: Readonly<Record<string, { readonly optionalDependencies?: Readonly<Record<string, string>> }>>;
+  readonly packages: Readonly<
+    Record<string, { readonly optionalDependencies?: Readonly<Record<string, string>> }>
+  >;
 }
 
 describe('package-lock.json', () => {
@@ -21,7 +23,11 @@ describe('package-lock.json', () => {
 
 /** Whether the package in folder `at` can import `name`: from its own node_modules or those of a parent folder. */
 function isInstalledFor(packages: Lockfile['packages'], at: string, name: string): boolean {
-  for (let folder = at; ; folder = folder.slice(0, Math.max(0, folder.lastIndexOf('/node_modules/')))) {
+  for (
+    let folder = at;
+    ;
+    folder = folder.slice(0, Math.max(0, folder.lastIndexOf('/node_modules/')))
+  ) {
     const prefix = folder === '' ? '' : `${folder}/`;
     if (Object.hasOwn(packages, `${prefix}node_modules/${name}`)) return true;
     if (folder === '') return false;

@@ -2,7 +2,13 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempDisposableSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempDisposableSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -19,7 +25,10 @@ const IMPORTS = `
 `;
 
 /** Runs `source` as the only test file, with short deadlines. PATH has no servers. */
-async function run(source: string, env: NodeJS.ProcessEnv = {}): Promise<{ status: number; output: string }> {
+async function run(
+  source: string,
+  env: NodeJS.ProcessEnv = {},
+): Promise<{ status: number; output: string }> {
   using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-test-scripts-'));
   mkdirSync(join(project.path, 'test'));
   symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
@@ -37,13 +46,19 @@ async function run(source: string, env: NodeJS.ProcessEnv = {}): Promise<{ statu
 
 const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
   'a test throws': [`it('a', () => { throw new Error('wrong'); });`, /Error: wrong/],
-  'a test never ends': [`it('a', () => new Promise(() => setInterval(() => {}, 100)));`, /timed out/],
+  'a test never ends': [
+    `it('a', () => new Promise(() => setInterval(() => {}, 100)));`,
+    /timed out/,
+  ],
   'a test blocks the thread': [`it('a', () => { for (;;); });`, /hangs in or after the test "a"/],
   'a file never declares its tests': [
     'await new Promise(() => setInterval(() => {}, 100));',
     /hangs before its first test/,
   ],
-  'a test leaks a server': [`it('a', () => { createServer().listen(0, '127.0.0.1'); });`, /leaks.*TCPServer/],
+  'a test leaks a server': [
+    `it('a', () => { createServer().listen(0, '127.0.0.1'); });`,
+    /leaks.*TCPServer/,
+  ],
   'a test leaks a process that shares its output': [
     `it('a', () => { spawn('/bin/sleep', ['600'], { stdio: 'inherit' }); });`,
     /leaks.*Process/,

@@ -23,9 +23,13 @@ export interface RunningApp
 }
 
 /** The parsed log of an instance. */
-export function logLines({ stdout }: Pick<Gateway, 'stdout'>): readonly Readonly<Record<string, unknown>>[] {
+export function logLines({
+  stdout,
+}: Pick<Gateway, 'stdout'>): readonly Readonly<Record<string, unknown>>[] {
   const lines = stdout().split('\n');
-  return lines.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as Record<string, unknown>);
+  return lines
+    .filter((line) => line.startsWith('{'))
+    .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
 // Tests do not need a second of compilation.
@@ -35,7 +39,10 @@ process.env['SLUICE_WARM_UP'] = 'off';
 export async function startApp(config: object, clock: Clock = systemClock): Promise<RunningApp> {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-app-'));
   const [file, logFile] = [join(folder, 'sluice.yaml'), join(folder, 'log')];
-  writeFileSync(file, JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }));
+  writeFileSync(
+    file,
+    JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }),
+  );
   const loaded = loadConfigFile(file, {});
   if (!('config' in loaded)) throw new Error(loaded.errors.map(formatConfigError).join('\n'));
   const logs = createLogger({ level: loaded.config.log.level, destination: logFile });

@@ -37,7 +37,9 @@ export async function openPage(
   page.on('request', (request) => {
     if (new URL(request.url()).host !== host) errors.push(`request to ${request.url()}`);
   });
-  await page.exposeFunction('reportViolation', (violation: string) => errors.push(`CSP: ${violation}`));
+  await page.exposeFunction('reportViolation', (violation: string) =>
+    errors.push(`CSP: ${violation}`),
+  );
   await page.addInitScript(
     "addEventListener('securitypolicyviolation', (e) => reportViolation(e.violatedDirective + ' ' + e.blockedURI));",
   );

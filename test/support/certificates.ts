@@ -43,16 +43,48 @@ export async function createCertificates(): Promise<Certificates> {
     promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: 20_000 });
   const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
   await openssl(
-    ...['req', '-x509', ...newKey, '-keyout', 'ca.key', '-out', 'ca.pem', '-days', '2', '-subj', '/CN=test authority'],
+    ...[
+      'req',
+      '-x509',
+      ...newKey,
+      '-keyout',
+      'ca.key',
+      '-out',
+      'ca.pem',
+      '-days',
+      '2',
+      '-subj',
+      '/CN=test authority',
+    ],
   );
   const file = (name: string): string => join(dir, name);
   let serial = 0;
   const issue = async (name: string, hosts: string, days = 2): Promise<KeyPair> => {
     const number = String(++serial);
-    await openssl('req', ...newKey, '-keyout', `${name}.key`, '-out', `${name}.csr`, '-subj', `/CN=${name}`);
+    await openssl(
+      'req',
+      ...newKey,
+      '-keyout',
+      `${name}.key`,
+      '-out',
+      `${name}.csr`,
+      '-subj',
+      `/CN=${name}`,
+    );
     writeFileSync(file(`${name}.hosts`), `subjectAltName=${hosts}\n`);
     await openssl(
-      ...['x509', '-req', '-in', `${name}.csr`, '-CA', 'ca.pem', '-CAkey', 'ca.key', '-set_serial', number],
+      ...[
+        'x509',
+        '-req',
+        '-in',
+        `${name}.csr`,
+        '-CA',
+        'ca.pem',
+        '-CAkey',
+        'ca.key',
+        '-set_serial',
+        number,
+      ],
       ...['-out', `${name}.pem`, '-days', String(days), '-extfile', `${name}.hosts`],
     );
     return { cert: file(`${name}.pem`), key: file(`${name}.key`) };

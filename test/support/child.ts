@@ -19,8 +19,14 @@ const KILL_WITH_PARENT = ['/usr/bin/setpriv', '--pdeathsig', 'KILL', '--'] as co
 const canKillWithParent = process.platform === 'linux' && exists(KILL_WITH_PARENT[0]);
 
 /** Starts `program`, and kills it when this process ends. */
-export function spawnOwned(program: string, args: readonly string[], options: SpawnOptions): ChildProcess {
-  const [head = program, ...rest] = canKillWithParent ? [...KILL_WITH_PARENT, program, ...args] : [program, ...args];
+export function spawnOwned(
+  program: string,
+  args: readonly string[],
+  options: SpawnOptions,
+): ChildProcess {
+  const [head = program, ...rest] = canKillWithParent
+    ? [...KILL_WITH_PARENT, program, ...args]
+    : [program, ...args];
   const child = spawn(head, rest, options);
   running.add(child);
   child.once('exit', () => running.delete(child));
@@ -42,7 +48,8 @@ export function freeze(child: ChildProcess): void {
   const deadline = performance.now() + FREEZE_TIMEOUT_MS;
   while (performance.now() < deadline) {
     const threads = readdirSync(`/proc/${child.pid}/task`);
-    if (threads.every((thread) => stateOf(`/proc/${child.pid}/task/${thread}/stat`) === 'T')) return;
+    if (threads.every((thread) => stateOf(`/proc/${child.pid}/task/${thread}/stat`) === 'T'))
+      return;
   }
 }
 
@@ -50,7 +57,11 @@ export function freeze(child: ChildProcess): void {
  * Sends `signal`, and SIGKILL if the process still runs after `graceMs`. Resolves with the exit code, or null if a
  * signal ended the process.
  */
-export async function end(child: ChildProcess, signal: NodeJS.Signals, graceMs = 10_000): Promise<number | null> {
+export async function end(
+  child: ChildProcess,
+  signal: NodeJS.Signals,
+  graceMs = 10_000,
+): Promise<number | null> {
   if (hasEnded(child)) return child.exitCode;
   const ended = once(child, 'exit');
   child.kill(signal);

@@ -54,7 +54,9 @@ export class DnsServer {
     }
     const type = query.readUInt16BE(at + 1);
     const addresses = this.records.get(labels.join('.').toLowerCase());
-    const answers = this.fails ? [] : (addresses ?? []).filter((address) => type === typeOf(address));
+    const answers = this.fails
+      ? []
+      : (addresses ?? []).filter((address) => type === typeOf(address));
     const code = this.fails ? SERVER_FAILURE : addresses === undefined ? NAME_ERROR : NO_ERROR;
     const head = Buffer.alloc(12);
     query.copy(head, 0, 0, 2);
@@ -62,7 +64,11 @@ export class DnsServer {
     head.writeUInt16BE(0x8180 | code, 2);
     head.writeUInt16BE(1, 4);
     head.writeUInt16BE(answers.length, 6);
-    return Buffer.concat([head, query.subarray(12, at + 5), ...answers.map((address) => record(type, address))]);
+    return Buffer.concat([
+      head,
+      query.subarray(12, at + 5),
+      ...answers.map((address) => record(type, address)),
+    ]);
   }
 }
 
@@ -97,7 +103,11 @@ function v6Bytes(address: string): Buffer {
   const [left = '', right = ''] = address.split('::');
   const groups = (text: string): string[] => (text === '' ? [] : text.split(':'));
   const [first, last] = [groups(left), groups(right)];
-  const all = [...first, ...Array.from({ length: 8 - first.length - last.length }, () => '0'), ...last];
+  const all = [
+    ...first,
+    ...Array.from({ length: 8 - first.length - last.length }, () => '0'),
+    ...last,
+  ];
   return Buffer.from(all.map((group) => group.padStart(4, '0')).join(''), 'hex');
 }
 

@@ -55,7 +55,9 @@ export async function startEnvoy(options: EnvoyOptions): Promise<Envoy> {
     if (hasEnded(child)) throw new Error('Envoy exited');
   } catch (error) {
     await stop();
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${log.slice(-4_000)}`);
+    throw new Error(
+      `${error instanceof Error ? error.message : String(error)}\n${log.slice(-4_000)}`,
+    );
   }
   return { ports, [Symbol.asyncDispose]: stop };
 }
@@ -65,7 +67,9 @@ function bootstrap({ services, ...options }: EnvoyOptions, ports: readonly numbe
     static_resources: {
       listeners: services.map((_, i) => ({
         address: address(ports[i] ?? 0),
-        filter_chains: [{ filters: [{ name: 'http', typed_config: connectionManager(options, `limiter-${i}`) }] }],
+        filter_chains: [
+          { filters: [{ name: 'http', typed_config: connectionManager(options, `limiter-${i}`) }] },
+        ],
       })),
       clusters: [
         cluster('upstream', options.upstreamPort, { http_protocol_options: {} }),
@@ -92,7 +96,10 @@ function connectionManager(options: Omit<EnvoyOptions, 'services'>, limiter: str
       enable_x_ratelimit_headers: 'DRAFT_VERSION_03',
       // Unlike those of a route, these can have `hits_addend`.
       rate_limits: options.rateLimits,
-      rate_limit_service: { transport_api_version: 'V3', grpc_service: { envoy_grpc: { cluster_name: limiter } } },
+      rate_limit_service: {
+        transport_api_version: 'V3',
+        grpc_service: { envoy_grpc: { cluster_name: limiter } },
+      },
     },
     router: { '@type': `${TYPES}.filters.http.router.v3.Router` },
   };

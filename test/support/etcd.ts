@@ -46,7 +46,12 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-etcd-'));
   try {
     for (let attempt = 1; ; attempt++) {
-      const settings: Settings = { dir, port: await freePort(), peerPort: await freePort(), options };
+      const settings: Settings = {
+        dir,
+        port: await freePort(),
+        peerPort: await freePort(),
+        options,
+      };
       const started = await launch(settings);
       if (!(started instanceof Error)) return etcdAt(settings, started);
       if (attempt >= MAX_ATTEMPTS) throw started;
@@ -108,9 +113,25 @@ async function launch(settings: Settings): Promise<ChildProcess | Error> {
   const child = spawnOwned(
     requireServer('etcd'),
     [
-      ...['--name', 'test', '--data-dir', dataOf(settings), '--logger', 'zap', '--log-level', 'warn'],
+      ...[
+        '--name',
+        'test',
+        '--data-dir',
+        dataOf(settings),
+        '--logger',
+        'zap',
+        '--log-level',
+        'warn',
+      ],
       ...['--listen-client-urls', client, '--advertise-client-urls', client],
-      ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer, '--initial-cluster', `test=${peer}`],
+      ...[
+        '--listen-peer-urls',
+        peer,
+        '--initial-advertise-peer-urls',
+        peer,
+        '--initial-cluster',
+        `test=${peer}`,
+      ],
       // Data must survive a crash of the process, not of the machine.
       '--unsafe-no-fsync',
       // Password checks with the default cost take long while other tests run.
@@ -133,7 +154,9 @@ async function launch(settings: Settings): Promise<ChildProcess | Error> {
     await new Promise((resume) => setTimeout(resume, 20));
   }
   await end(child, 'SIGKILL');
-  return new Error(`etcd on port ${settings.port} did not become ready; its log ends: ${log.trim()}`);
+  return new Error(
+    `etcd on port ${settings.port} did not become ready; its log ends: ${log.trim()}`,
+  );
 }
 
 async function isHealthy(settings: Settings): Promise<boolean> {
@@ -148,7 +171,8 @@ async function isHealthy(settings: Settings): Promise<boolean> {
 
 async function ctl(settings: Settings, args: readonly string[]): Promise<string> {
   const { tls } = settings.options;
-  const identity = tls === undefined ? [] : [`--cacert=${tls.ca}`, `--cert=${tls.cert}`, `--key=${tls.key}`];
+  const identity =
+    tls === undefined ? [] : [`--cacert=${tls.ca}`, `--cert=${tls.cert}`, `--key=${tls.key}`];
   const { stdout } = await promisify(execFile)(
     requireServer('etcdctl'),
     [`--endpoints=${endpointOf(settings)}`, ...identity, ...args],

@@ -38,9 +38,23 @@ const COMMANDS = {
   WSGI: () => [requireServer('python3'), source('app.py')],
   Tomcat: (dir) => {
     const classes = `${requireServer('tomcat')}:${requireServer('jakarta-annotation-api')}`;
-    const compiler = ['-cp', requireServer('java-compiler'), 'org.eclipse.jdt.internal.compiler.batch.Main'];
+    const compiler = [
+      '-cp',
+      requireServer('java-compiler'),
+      'org.eclipse.jdt.internal.compiler.batch.Main',
+    ];
     const java = requireServer('java');
-    execFileSync(java, [...compiler, '-nowarn', '-17', '-proc:none', '-cp', classes, '-d', dir, source('App.java')]);
+    execFileSync(java, [
+      ...compiler,
+      '-nowarn',
+      '-17',
+      '-proc:none',
+      '-cp',
+      classes,
+      '-d',
+      dir,
+      source('App.java'),
+    ]);
     return [java, '-cp', `${classes}:${dir}`, 'App', dir];
   },
 } as const satisfies Readonly<Record<string, Command>>;

@@ -73,9 +73,16 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const configFile = options.config === undefined ? undefined : join(dir, 'sluice.yaml');
   if (configFile !== undefined) {
     const config = options.config;
-    writeFileSync(configFile, typeof config === 'string' ? config : JSON.stringify(config, undefined, 2));
+    writeFileSync(
+      configFile,
+      typeof config === 'string' ? config : JSON.stringify(config, undefined, 2),
+    );
   }
-  const args = ['run', ...(configFile === undefined ? [] : ['--config', configFile]), ...(options.args ?? [])];
+  const args = [
+    'run',
+    ...(configFile === undefined ? [] : ['--config', configFile]),
+    ...(options.args ?? []),
+  ];
   const child = spawnSluice(args, options);
   const output = collect(child);
   if (options.onLogLine !== undefined && child.stdout !== null) {
@@ -131,8 +138,14 @@ export async function runSluice(
 }
 
 /** Runs `npm run -s lab -- …` until it exits. */
-export function runLab(args: readonly string[], options: Pick<GatewayOptions, 'env'> = {}): Promise<CommandResult> {
-  return runSluice(args, { ...options, program: [process.execPath, join(ROOT, 'tools/lab/main.ts')] });
+export function runLab(
+  args: readonly string[],
+  options: Pick<GatewayOptions, 'env'> = {},
+): Promise<CommandResult> {
+  return runSluice(args, {
+    ...options,
+    program: [process.execPath, join(ROOT, 'tools/lab/main.ts')],
+  });
 }
 
 function spawnSluice(
@@ -141,13 +154,21 @@ function spawnSluice(
 ): ChildProcess {
   const command = [...(options.program ?? [process.execPath, join(ROOT, 'src/main.ts')]), ...args];
   // Each of these programs calls exec, so the process ID stays the same.
-  const inNamespace = options.netns === undefined ? [] : [requireServer('ip'), 'netns', 'exec', options.netns];
+  const inNamespace =
+    options.netns === undefined ? [] : [requireServer('ip'), 'netns', 'exec', options.netns];
   const { memory } = options;
-  const inGroup = memory === undefined ? [] : ['/bin/sh', '-c', 'echo $$ > "$0" && exec "$@"', memory.processes];
+  const inGroup =
+    memory === undefined ? [] : ['/bin/sh', '-c', 'echo $$ > "$0" && exec "$@"', memory.processes];
   const [program = process.execPath, ...rest] = [...inGroup, ...inNamespace, ...command];
   return spawnOwned(program, rest, {
     cwd: options.cwd ?? ROOT,
-    env: { ...process.env, NODE_OPTIONS: '', SLUICE_WARM_UP: 'off', ...options.env, ...fakeClock(options.faketime) },
+    env: {
+      ...process.env,
+      NODE_OPTIONS: '',
+      SLUICE_WARM_UP: 'off',
+      ...options.env,
+      ...fakeClock(options.faketime),
+    },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
 }
@@ -155,7 +176,9 @@ function spawnSluice(
 /** Loads the library of `faketime` directly, because the command does not forward signals. */
 function fakeClock(offset: string | undefined): Record<string, string> {
   if (offset === undefined) return {};
-  const library = execFileSync(requireServer('faketime'), ['-f', '+0', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' });
+  const library = execFileSync(requireServer('faketime'), ['-f', '+0', 'printenv', 'LD_PRELOAD'], {
+    encoding: 'utf8',
+  });
   return { LD_PRELOAD: library.trim(), FAKETIME: offset };
 }
 
@@ -189,12 +212,17 @@ async function readyUrls(
   for (;;) {
     // `npm run bench -- --before` also starts older versions, which greet on standard output.
     const line = (GREETING.exec(output.stderr) ?? GREETING.exec(output.stdout))?.[0];
-    const urls = [...(line ?? '').matchAll(/https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+/g)].map((match) => match[0]);
+    const urls = [...(line ?? '').matchAll(/https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+/g)].map(
+      (match) => match[0],
+    );
     const [url, adminUrl] = urls;
-    if (url !== undefined && adminUrl !== undefined) return { url: reachable(url), adminUrl: reachable(adminUrl) };
+    if (url !== undefined && adminUrl !== undefined)
+      return { url: reachable(url), adminUrl: reachable(adminUrl) };
     const logs = `stdout: ${output.stdout.trim()}\nstderr: ${output.stderr.trim()}`;
-    if (hasEnded(child)) throw new Error(`sluice exited (code ${child.exitCode}) before it was ready\n${logs}`);
-    if (performance.now() > deadline) throw new Error(`sluice was not ready within ${withinMs} ms\n${logs}`);
+    if (hasEnded(child))
+      throw new Error(`sluice exited (code ${child.exitCode}) before it was ready\n${logs}`);
+    if (performance.now() > deadline)
+      throw new Error(`sluice was not ready within ${withinMs} ms\n${logs}`);
     await new Promise((resume) => setTimeout(resume, 5));
   }
 }

@@ -16,10 +16,20 @@ import { Client, credentials, Metadata, Server, ServerCredentials } from '@grpc/
 const toBytes = (text: string): Buffer => Buffer.from(text);
 const toText = (bytes: Buffer): string => bytes.toString();
 
-function method(name: string, requestStream: boolean, responseStream: boolean): MethodDefinition<string, string> {
+function method(
+  name: string,
+  requestStream: boolean,
+  responseStream: boolean,
+): MethodDefinition<string, string> {
   const path = `/test.Echo/${name}`;
   const request = { requestStream, requestSerialize: toBytes, requestDeserialize: toText };
-  return { path, ...request, responseStream, responseSerialize: toBytes, responseDeserialize: toText };
+  return {
+    path,
+    ...request,
+    responseStream,
+    responseSerialize: toBytes,
+    responseDeserialize: toText,
+  };
 }
 
 const METHODS = {
@@ -67,21 +77,37 @@ export class EchoClient {
   unary(text: string, metadata = new Metadata(), options: CallOptions = {}): Promise<string> {
     const { path } = METHODS.unary;
     return new Promise((resolve, reject) => {
-      this.#client.makeUnaryRequest(path, toBytes, toText, text, metadata, options, (error, reply) =>
-        error === null ? resolve(reply ?? '') : reject(error),
+      this.#client.makeUnaryRequest(
+        path,
+        toBytes,
+        toText,
+        text,
+        metadata,
+        options,
+        (error, reply) => (error === null ? resolve(reply ?? '') : reject(error)),
       );
     });
   }
 
   download(text: string, options: CallOptions = {}): ClientReadableStream<string> {
     const { path } = METHODS.download;
-    return this.#client.makeServerStreamRequest(path, toBytes, toText, text, new Metadata(), options);
+    return this.#client.makeServerStreamRequest(
+      path,
+      toBytes,
+      toText,
+      text,
+      new Metadata(),
+      options,
+    );
   }
 
   upload(): { readonly stream: ClientWritableStream<string>; readonly reply: Promise<string> } {
     const { promise: reply, resolve, reject } = Promise.withResolvers<string>();
-    const stream = this.#client.makeClientStreamRequest(METHODS.upload.path, toBytes, toText, (error, text) =>
-      error === null ? resolve(text ?? '') : reject(error),
+    const stream = this.#client.makeClientStreamRequest(
+      METHODS.upload.path,
+      toBytes,
+      toText,
+      (error, text) => (error === null ? resolve(text ?? '') : reject(error)),
     );
     return { stream, reply };
   }

@@ -36,7 +36,10 @@ export interface ServerStats {
 const READY_WITHIN_MS = 10_000;
 
 /** Retries are disabled, so clients see every request that a server drops. */
-export async function startHaproxy(servers: readonly BalancedServer[], checkEveryMs: number): Promise<Haproxy> {
+export async function startHaproxy(
+  servers: readonly BalancedServer[],
+  checkEveryMs: number,
+): Promise<Haproxy> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-haproxy-'));
   const port = await freePort();
   const statsSocket = join(dir, 'stats');
@@ -107,7 +110,9 @@ async function runCommand(path: string, command: string): Promise<string | undef
 function statsOf(csv: string, name: string): ServerStats {
   const [header = '', ...rows] = csv.trim().split('\n');
   const names = header.replace(/^# /, '').split(',');
-  const row = rows.map((line) => line.split(',')).find((cells) => cells[0] === 'gateways' && cells[1] === name);
+  const row = rows
+    .map((line) => line.split(','))
+    .find((cells) => cells[0] === 'gateways' && cells[1] === name);
   if (row === undefined) throw new Error(`haproxy has no server ${name}`);
   const cell = (column: string): string => row[names.indexOf(column)] ?? '';
   return {

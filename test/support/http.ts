@@ -42,7 +42,9 @@ export interface RequestOptions {
 export async function request(options: RequestOptions): Promise<Reply> {
   await using connection = await Connection.open(options.port);
   const method = options.method ?? 'GET';
-  connection.write(formatRequest({ ...options, headers: [...toFields(options.headers), ['Connection', 'close']] }));
+  connection.write(
+    formatRequest({ ...options, headers: [...toFields(options.headers), ['Connection', 'close']] }),
+  );
   return await connection.readReply(method);
 }
 
@@ -55,7 +57,10 @@ export function formatRequest(options: RequestOptions): Buffer {
   if (options.body !== undefined && !has('content-length') && !has('transfer-encoding')) {
     fields.push(['Content-Length', String(body.length)]);
   }
-  const lines = [`${options.method ?? 'GET'} ${options.path ?? '/'} HTTP/1.1`, ...fields.map(([n, v]) => `${n}: ${v}`)];
+  const lines = [
+    `${options.method ?? 'GET'} ${options.path ?? '/'} HTTP/1.1`,
+    ...fields.map(([n, v]) => `${n}: ${v}`),
+  ];
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]);
 }
 
@@ -127,7 +132,9 @@ export class Connection implements AsyncDisposable {
   async readHead(): Promise<Head> {
     const block = await this.#readUntil('\r\n\r\n');
     if (block === undefined) {
-      throw new Error(`the connection ended within a response header (${this.#error?.message ?? 'clean end'})`);
+      throw new Error(
+        `the connection ended within a response header (${this.#error?.message ?? 'clean end'})`,
+      );
     }
     const [start = '', ...lines] = block.split('\r\n');
     const match = /^HTTP\/1\.[01] (\d{3}) ?(.*)$/.exec(start);
@@ -164,12 +171,16 @@ export class Connection implements AsyncDisposable {
     await closed;
   }
 
-  async #readBody(reply: Head, method: string): Promise<{ body: Buffer; trailers: Fields; complete: boolean }> {
+  async #readBody(
+    reply: Head,
+    method: string,
+  ): Promise<{ body: Buffer; trailers: Fields; complete: boolean }> {
     const { status } = reply;
     if (method === 'HEAD' || status < 200 || status === 204 || status === 304) {
       return { body: Buffer.alloc(0), trailers: [], complete: true };
     }
-    if (/(^|,)\s*chunked\s*$/i.test(reply.header('transfer-encoding') ?? '')) return await this.#readChunks();
+    if (/(^|,)\s*chunked\s*$/i.test(reply.header('transfer-encoding') ?? ''))
+      return await this.#readChunks();
     const length = reply.header('content-length');
     if (length === undefined) {
       return { body: await this.readToEnd(), trailers: [], complete: this.#error === undefined };
@@ -188,7 +199,8 @@ export class Connection implements AsyncDisposable {
       const line = await this.#readUntil('\r\n');
       if (line === undefined) return incomplete();
       const size = Number.parseInt(line, 16);
-      if (!/^[0-9a-f]+\s*(;|$)/i.test(line)) throw new Error(`not a chunk size: ${JSON.stringify(line)}`);
+      if (!/^[0-9a-f]+\s*(;|$)/i.test(line))
+        throw new Error(`not a chunk size: ${JSON.stringify(line)}`);
       if (size === 0) break;
       while (this.#buffer.length < size + 2 && (await this.#more()));
       if (this.#buffer.length < size + 2) {
@@ -196,13 +208,15 @@ export class Connection implements AsyncDisposable {
         return incomplete();
       }
       pieces.push(this.#take(size));
-      if (this.#take(2).toString('latin1') !== '\r\n') throw new Error('a chunk does not end with CRLF');
+      if (this.#take(2).toString('latin1') !== '\r\n')
+        throw new Error('a chunk does not end with CRLF');
     }
     const lines: string[] = [];
     for (;;) {
       const line = await this.#readUntil('\r\n');
       if (line === undefined) return incomplete();
-      if (line === '') return { body: Buffer.concat(pieces), trailers: parseFields(lines), complete: true };
+      if (line === '')
+        return { body: Buffer.concat(pieces), trailers: parseFields(lines), complete: true };
       lines.push(line);
     }
   }
@@ -254,12 +268,18 @@ export type Handler = (request: IncomingMessage, response: ServerResponse) => vo
 const ok: Handler = (_request, response) => void response.end('ok\n');
 
 /** A node:http server on `fixedPort` of `host`, or on a free port. Responds with 200 `ok` by default. */
-export async function startUpstream(handler: Handler = ok, host = '127.0.0.1', fixedPort = 0): Promise<Upstream> {
+export async function startUpstream(
+  handler: Handler = ok,
+  host = '127.0.0.1',
+  fixedPort = 0,
+): Promise<Upstream> {
   let requests = 0;
   let connections = 0;
   const server = createServer({ keepAliveTimeout: 60_000 }, (message, response) => {
     requests++;
-    void (async () => handler(message, response))().catch((error: unknown) => response.destroy(error as Error));
+    void (async () => handler(message, response))().catch((error: unknown) =>
+      response.destroy(error as Error),
+    );
   });
   server.on('connection', (socket: Socket) => {
     connections++;
@@ -296,7 +316,9 @@ function head(status: number, reason: string, fields: Fields): Head {
     reason,
     fields,
     header: (field) => {
-      const values = fields.filter(([name]) => name.toLowerCase() === field.toLowerCase()).map(([, value]) => value);
+      const values = fields
+        .filter(([name]) => name.toLowerCase() === field.toLowerCase())
+        .map(([, value]) => value);
       return values.length === 0 ? undefined : values.join(', ');
     },
   };

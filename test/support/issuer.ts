@@ -39,7 +39,9 @@ export async function startIssuer(now: () => number = Date.now): Promise<Issuer>
     },
     sign: (claims, key = first, kid = 'first') => {
       const valid = { sub: '42', iss: url, aud: 'api', exp: Math.floor(now() / 1_000) + 3_600 };
-      return new SignJWT({ ...valid, ...claims }).setProtectedHeader({ alg: 'ES256', kid }).sign(key.privateKey);
+      return new SignJWT({ ...valid, ...claims })
+        .setProtectedHeader({ alg: 'ES256', kid })
+        .sign(key.privateKey);
     },
     [Symbol.asyncDispose]: async () => {
       server.closeAllConnections();

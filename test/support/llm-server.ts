@@ -14,7 +14,18 @@ export interface LlmServer extends AsyncDisposable {
 const READY_WITHIN_MS = 20_000;
 
 /** The response to every prompt. Each word is a token, and one more token ends the response. */
-export const LLM_WORDS = ['one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', 'ten'] as const;
+export const LLM_WORDS = [
+  'one',
+  'two',
+  'three',
+  'four',
+  'five',
+  'six',
+  'seven',
+  'eight',
+  'nine',
+  'ten',
+] as const;
 
 /** @param args - more arguments; `['--embeddings', '--pooling', 'mean']` serves embeddings, and nothing else */
 export async function startLlmServer(args: readonly string[] = []): Promise<LlmServer> {
@@ -28,7 +39,16 @@ export async function startLlmServer(args: readonly string[] = []): Promise<LlmS
     name: 'llama-server',
     program,
     args: [
-      ...['--model', model, '--host', '127.0.0.1', '--port', String(port), '--offline', '--no-webui'],
+      ...[
+        '--model',
+        model,
+        '--host',
+        '127.0.0.1',
+        '--port',
+        String(port),
+        '--offline',
+        '--no-webui',
+      ],
       ...['--threads', '1', '--parallel', '4', '--ctx-size', '16384', ...args],
     ],
     dir,
@@ -47,14 +67,27 @@ const [NORMAL, UNKNOWN, CONTROL, BYTE] = [1, 2, 3, 6];
  * a prompt (one per byte), and the others for the words. Each vector selects the next word.
  */
 function countingModel(): Buffer {
-  const bytes = Array.from({ length: 256 }, (_, byte) => `<0x${byte.toString(16).toUpperCase().padStart(2, '0')}>`);
+  const bytes = Array.from(
+    { length: 256 },
+    (_, byte) => `<0x${byte.toString(16).toUpperCase().padStart(2, '0')}>`,
+  );
   // U+2581 is a space.
-  const tokens = ['<unk>', '<s>', '</s>', ...bytes, '\u2581', ...LLM_WORDS.map((word) => `\u2581${word}`)];
+  const tokens = [
+    '<unk>',
+    '<s>',
+    '</s>',
+    ...bytes,
+    '\u2581',
+    ...LLM_WORDS.map((word) => `\u2581${word}`),
+  ];
   const firstWord = tokens.length - LLM_WORDS.length;
-  const types = tokens.map((_, id) => [UNKNOWN, CONTROL, CONTROL][id] ?? (id < firstWord - 1 ? BYTE : NORMAL));
+  const types = tokens.map(
+    (_, id) => [UNKNOWN, CONTROL, CONTROL][id] ?? (id < firstWord - 1 ? BYTE : NORMAL),
+  );
   const embeddings = new Float32Array(tokens.length * WIDTH);
   const output = new Float32Array(tokens.length * WIDTH);
-  for (let id = 0; id < tokens.length; id++) embeddings[id * WIDTH + Math.max(0, id - firstWord + 1)] = 1;
+  for (let id = 0; id < tokens.length; id++)
+    embeddings[id * WIDTH + Math.max(0, id - firstWord + 1)] = 1;
   for (let step = 0; step <= LLM_WORDS.length; step++) {
     const next = step < LLM_WORDS.length ? firstWord + step : tokens.indexOf('</s>');
     output[next * WIDTH + step] = 100;
@@ -99,14 +132,23 @@ interface Tensor {
 }
 
 /** See https://github.com/ggml-org/ggml/blob/master/docs/gguf.md. Tensors are aligned, because {@link WIDTH} is even. */
-function gguf(metadata: Readonly<Record<string, Value>>, tensors: Readonly<Record<string, Tensor>>): Buffer {
+function gguf(
+  metadata: Readonly<Record<string, Value>>,
+  tensors: Readonly<Record<string, Tensor>>,
+): Buffer {
   const values = Object.entries(metadata);
   const named = Object.entries(tensors);
   let offset = 0;
   const header = [Buffer.from('GGUF'), uint32(3).data, uint64(named.length), uint64(values.length)];
   for (const [key, { type, data }] of values) header.push(text(key).data, uint32(type).data, data);
   for (const [name, { shape, data }] of named) {
-    header.push(text(name).data, uint32(shape.length).data, ...shape.map(uint64), uint32(0).data, uint64(offset));
+    header.push(
+      text(name).data,
+      uint32(shape.length).data,
+      ...shape.map(uint64),
+      uint32(0).data,
+      uint64(offset),
+    );
     offset += data.byteLength;
   }
   const head = Buffer.concat(header);
@@ -137,5 +179,8 @@ function text(value: string): Value {
 
 function array(values: readonly Value[]): Value {
   const type = uint32(values[0]?.type ?? 0).data;
-  return { type: 9, data: Buffer.concat([type, uint64(values.length), ...values.map(({ data }) => data)]) };
+  return {
+    type: 9,
+    data: Buffer.concat([type, uint64(values.length), ...values.map(({ data }) => data)]),
+  };
 }

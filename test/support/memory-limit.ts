@@ -1,5 +1,13 @@
 /** Limits the memory of processes with control groups (version 1 or 2), like a container runtime. Needs root. */
-import { accessSync, constants, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 
 export interface MemoryLimit extends Disposable {
@@ -16,7 +24,11 @@ interface Version {
 }
 
 const VERSIONS: readonly Version[] = [
-  { parent: '/sys/fs/cgroup/memory', limit: 'memory.limit_in_bytes', peak: 'memory.max_usage_in_bytes' },
+  {
+    parent: '/sys/fs/cgroup/memory',
+    limit: 'memory.limit_in_bytes',
+    peak: 'memory.max_usage_in_bytes',
+  },
   { parent: '/sys/fs/cgroup', limit: 'memory.max', peak: 'memory.peak' },
 ];
 

@@ -10,8 +10,10 @@ export function scrapeText(metrics: Metrics): Promise<string> {
 export async function metric(adminUrl: string, pattern: RegExp): Promise<number> {
   const response = await fetch(`${adminUrl}/metrics`);
   const text = await response.text();
-  if (!response.ok) throw new Error(`${adminUrl}/metrics: ${response.status} ${text.slice(0, 200)}`);
+  if (!response.ok)
+    throw new Error(`${adminUrl}/metrics: ${response.status} ${text.slice(0, 200)}`);
   let sum = 0;
-  for (const line of text.split('\n')) if (pattern.test(line)) sum += Number(line.split(' ').at(-1));
+  for (const line of text.split('\n'))
+    if (pattern.test(line)) sum += Number(line.split(' ').at(-1));
   return sum;
 }

@@ -43,9 +43,9 @@ export function startNetwork(count: number): Network {
     }
   };
   // Clean up after killed tests. Names contain the process ID of the test.
-  for (const [netns, , pid = ''] of execFileSync(ip, ['netns', 'list'], { encoding: 'utf8' }).matchAll(
-    /^(slc([0-9a-z]+)n\d+)/gm,
-  )) {
+  for (const [netns, , pid = ''] of execFileSync(ip, ['netns', 'list'], {
+    encoding: 'utf8',
+  }).matchAll(/^(slc([0-9a-z]+)n\d+)/gm)) {
     if (!existsSync(`/proc/${Number.parseInt(pid, 36)}`)) tryRun('netns', 'del', netns);
   }
   for (const [, link = '', pid = ''] of execFileSync(ip, ['-o', 'link', 'show', 'type', 'bridge'], {
@@ -53,7 +53,10 @@ export function startNetwork(count: number): Network {
   }).matchAll(/^\d+: (slc([0-9a-z]+)):/gm)) {
     if (!existsSync(`/proc/${Number.parseInt(pid, 36)}`)) tryRun('link', 'del', link);
   }
-  const hosts = Array.from({ length: count }, (_, i) => ({ netns: `${tag}n${i}`, ip: `${net}.${10 + i}` }));
+  const hosts = Array.from({ length: count }, (_, i) => ({
+    netns: `${tag}n${i}`,
+    ip: `${net}.${10 + i}`,
+  }));
   const end = (): void => {
     for (const { netns } of hosts) tryRun('netns', 'del', netns);
     tryRun('link', 'del', tag);
@@ -71,7 +74,10 @@ export function startNetwork(count: number): Network {
       '}',
       '}',
     ].join('\n');
-    execFileSync(ip, ['netns', 'exec', host.netns, nft, '-f', '-'], { input: text, stdio: ['pipe', 'ignore', 'pipe'] });
+    execFileSync(ip, ['netns', 'exec', host.netns, nft, '-f', '-'], {
+      input: text,
+      stdio: ['pipe', 'ignore', 'pipe'],
+    });
   };
   const others = (host: NetworkHost): readonly string[] =>
     hosts.filter((other) => other !== host).map((other) => other.ip);
@@ -81,7 +87,18 @@ export function startNetwork(count: number): Network {
     run('link', 'set', tag, 'up');
     for (const [i, host] of hosts.entries()) {
       run('netns', 'add', host.netns);
-      run('link', 'add', `${tag}v${i}`, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', host.netns);
+      run(
+        'link',
+        'add',
+        `${tag}v${i}`,
+        'type',
+        'veth',
+        'peer',
+        'name',
+        'eth0',
+        'netns',
+        host.netns,
+      );
       run('link', 'set', `${tag}v${i}`, 'master', tag, 'up');
       run('-n', host.netns, 'addr', 'add', `${host.ip}/24`, 'dev', 'eth0');
       run('-n', host.netns, 'link', 'set', 'eth0', 'up');
@@ -97,8 +114,13 @@ export function startNetwork(count: number): Network {
     partition(...sides) {
       for (const [i, host] of hosts.entries()) {
         const side = sides.find((each) => each.includes(i)) ?? [i];
-        const unreachable = hosts.filter((_, k) => k !== i && !side.includes(k)).map((other) => other.ip);
-        filter(host, unreachable.length === 0 ? [] : [`ip saddr { ${unreachable.join(', ')} } drop`]);
+        const unreachable = hosts
+          .filter((_, k) => k !== i && !side.includes(k))
+          .map((other) => other.ip);
+        filter(
+          host,
+          unreachable.length === 0 ? [] : [`ip saddr { ${unreachable.join(', ')} } drop`],
+        );
       }
     },
     lose(probability) {

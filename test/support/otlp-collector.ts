@@ -39,7 +39,10 @@ export interface CollectorOptions {
   readonly respond?: (response: ServerResponse) => void;
 }
 
-export async function startCollector({ port = 0, respond }: CollectorOptions = {}): Promise<Collector> {
+export async function startCollector({
+  port = 0,
+  respond,
+}: CollectorOptions = {}): Promise<Collector> {
   const spans: ReceivedSpan[] = [];
   let fields: IncomingMessage['headers'] = {};
   let exports = 0;
@@ -81,7 +84,9 @@ function readExport(bytes: Buffer): ReceivedSpan[] {
     .messages(1)
     .flatMap((resourceSpans) => {
       const resource = attributes(resourceSpans.messages(1)[0]?.messages(1) ?? []);
-      return resourceSpans.messages(2).flatMap((scope) => scope.messages(2).map((span) => readSpan(span, resource)));
+      return resourceSpans
+        .messages(2)
+        .flatMap((scope) => scope.messages(2).map((span) => readSpan(span, resource)));
     });
 }
 
@@ -102,7 +107,9 @@ function readSpan(span: Message, resource: Readonly<Record<string, unknown>>): R
 }
 
 function attributes(pairs: readonly Message[]): Record<string, unknown> {
-  return Object.fromEntries(pairs.map((pair) => [pair.text(1) ?? '', anyValue(pair.messages(2)[0])]));
+  return Object.fromEntries(
+    pairs.map((pair) => [pair.text(1) ?? '', anyValue(pair.messages(2)[0])]),
+  );
 }
 
 function anyValue(value: Message | undefined): unknown {

@@ -44,14 +44,17 @@ export class PeerNet {
 
   /** Adds these peers to each other's membership. */
   meet(...hosts: readonly NetHost[]): void {
-    for (const host of hosts) host.membership.update(hosts.filter((each) => each !== host).map((each) => each.self));
+    for (const host of hosts)
+      host.membership.update(hosts.filter((each) => each !== host).map((each) => each.self));
   }
 
   /** Drops all messages between peers of `a` and peers of `b`. */
   partition(a: readonly NetHost[], b: readonly NetHost[]): void {
     for (const x of a)
       for (const y of b)
-        this.#blockedLinks.add(link(x.self.address, y.self.address)).add(link(y.self.address, x.self.address));
+        this.#blockedLinks
+          .add(link(x.self.address, y.self.address))
+          .add(link(y.self.address, x.self.address));
   }
 
   heal(): void {
@@ -59,7 +62,12 @@ export class PeerNet {
   }
 
   send(from: Peer, to: string, payload: Uint8Array): void {
-    this.sent.push({ at: this.clock.monotonic(), from: from.address, to, message: decodeCounters(payload) });
+    this.sent.push({
+      at: this.clock.monotonic(),
+      from: from.address,
+      to,
+      message: decodeCounters(payload),
+    });
     if (this.#blockedLinks.has(link(from.address, to)) || this.random.next() < this.loss) return;
     const copies = this.random.next() < this.duplication ? 2 : 1;
     for (let i = 0; i < copies; i++) {

@@ -46,7 +46,11 @@ export async function startPrometheus(options: PrometheusOptions): Promise<Prome
   const server = await startReadyServer({
     name: 'prometheus',
     program: requireServer('prometheus'),
-    args: [`--config.file=${file}`, `--storage.tsdb.path=${dir}`, `--web.listen-address=127.0.0.1:${port}`],
+    args: [
+      `--config.file=${file}`,
+      `--storage.tsdb.path=${dir}`,
+      `--web.listen-address=127.0.0.1:${port}`,
+    ],
     dir,
     ready: () => respondsOk(`${url}/-/ready`),
     withinMs: READY_WITHIN_MS,
@@ -57,7 +61,10 @@ export async function startPrometheus(options: PrometheusOptions): Promise<Prome
       const response = await fetch(`${url}/api/v1/query?query=${encodeURIComponent(expr)}`);
       const body = (await response.json()) as QueryResponse;
       if (body.status !== 'success') throw new Error(`${expr}: ${body.error ?? 'no response'}`);
-      return (body.data?.result ?? []).map(({ metric, value }) => ({ metric, value: Number(value[1]) }));
+      return (body.data?.result ?? []).map(({ metric, value }) => ({
+        metric,
+        value: Number(value[1]),
+      }));
     },
     [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
   };

@@ -56,7 +56,8 @@ export function readMessage(bytes: Buffer): Message {
     return typeof value === 'bigint' ? undefined : value;
   };
   return {
-    messages: (field) => (fields.get(field) ?? []).flatMap((v) => (typeof v === 'bigint' ? [] : [readMessage(v)])),
+    messages: (field) =>
+      (fields.get(field) ?? []).flatMap((v) => (typeof v === 'bigint' ? [] : [readMessage(v)])),
     bytes: bytesOf,
     text: (field) => bytesOf(field)?.toString('utf8'),
     number: (field) => {

@@ -24,7 +24,16 @@ import type { Message } from './protobuf.ts';
 import { readMessage, writeMessage } from './protobuf.ts';
 
 /** In the numbers of the protocol. */
-export const UNITS = { UNKNOWN: 0, SECOND: 1, MINUTE: 2, HOUR: 3, DAY: 4, MONTH: 5, YEAR: 6, WEEK: 7 } as const;
+export const UNITS = {
+  UNKNOWN: 0,
+  SECOND: 1,
+  MINUTE: 2,
+  HOUR: 3,
+  DAY: 4,
+  MONTH: 5,
+  YEAR: 6,
+  WEEK: 7,
+} as const;
 export type Unit = keyof typeof UNITS;
 
 export interface Descriptor {
@@ -46,7 +55,9 @@ type Code = 'OK' | 'OVER_LIMIT' | 'UNKNOWN';
 
 export interface Status {
   readonly code: Code;
-  readonly limit: { readonly requestsPerUnit: number; readonly unit: string; readonly name: string } | undefined;
+  readonly limit:
+    | { readonly requestsPerUnit: number; readonly unit: string; readonly name: string }
+    | undefined;
   readonly remaining: number;
   readonly secondsUntilReset: number | undefined;
 }
@@ -94,7 +105,10 @@ export interface RateLimitService extends AsyncDisposable {
  * Resolves when the service reports that it is healthy. A program of Node.js is started by a link named `ratelimit`, as in
  * Sluice's image.
  */
-export async function startRateLimitService(program: string, options: ServiceOptions): Promise<RateLimitService> {
+export async function startRateLimitService(
+  program: string,
+  options: ServiceOptions,
+): Promise<RateLimitService> {
   const root = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
   for (const [path, files] of Object.entries(options.mounts)) mount(join(root, path), files);
   const [httpPort, grpcPort, debugPort] = [await freePort(), await freePort(), await freePort()];
@@ -114,7 +128,10 @@ export async function startRateLimitService(program: string, options: ServiceOpt
     env: {
       PATH: process.env['PATH'],
       ...Object.fromEntries(
-        Object.entries(env).map(([name, value]) => [name, value.startsWith('/') ? join(root, value) : value]),
+        Object.entries(env).map(([name, value]) => [
+          name,
+          value.startsWith('/') ? join(root, value) : value,
+        ]),
       ),
       ...{ PORT: String(httpPort), GRPC_PORT: String(grpcPort), DEBUG_PORT: String(debugPort) },
       PROMETHEUS_ADDR: `127.0.0.1:${metricsPort}`,
@@ -129,7 +146,9 @@ export async function startRateLimitService(program: string, options: ServiceOpt
       output += text;
     });
   const security =
-    options.ca === undefined ? credentials.createInsecure() : credentials.createSsl(readFileSync(options.ca));
+    options.ca === undefined
+      ? credentials.createInsecure()
+      : credentials.createSsl(readFileSync(options.ca));
   const client = new Client(`127.0.0.1:${grpcPort}`, security, {
     ...(options.ca !== undefined && { 'grpc.ssl_target_name_override': 'redis.test' }),
   });
@@ -146,7 +165,9 @@ export async function startRateLimitService(program: string, options: ServiceOpt
     if (hasEnded(child) || child.pid === undefined) throw new Error(`${program} exited`);
   } catch (error) {
     await stop();
-    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${output.slice(-4_000)}`);
+    throw new Error(
+      `${error instanceof Error ? error.message : String(error)}\n${output.slice(-4_000)}`,
+    );
   }
   return {
     pid: child.pid,
@@ -162,7 +183,9 @@ export async function startRateLimitService(program: string, options: ServiceOpt
           new Metadata(),
           { deadline: Date.now() + 10_000 },
           (error, response) =>
-            error === null && response !== undefined ? resolve(response) : reject(error ?? new Error('no response')),
+            error === null && response !== undefined
+              ? resolve(response)
+              : reject(error ?? new Error('no response')),
         );
       }),
     replace: (path, files) => mount(join(root, path), files),
@@ -228,7 +251,9 @@ function decodeResponse(bytes: Buffer): RateLimitResponse {
         code: codeOf(status),
         limit: limit && {
           requestsPerUnit: numberOf(limit, 1),
-          unit: Object.entries(UNITS).find(([, number]) => number === numberOf(limit, 2))?.[0] ?? 'UNKNOWN',
+          unit:
+            Object.entries(UNITS).find(([, number]) => number === numberOf(limit, 2))?.[0] ??
+            'UNKNOWN',
           name: limit.text(3) ?? '',
         },
         remaining: numberOf(status, 3),

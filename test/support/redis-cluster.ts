@@ -54,7 +54,9 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
   const replicas = options.replicas ?? 1;
   const count = primaries * (1 + replicas) + (options.empty ?? 0);
   const results = await Promise.allSettled(Array.from({ length: count }, () => startNode(options)));
-  const started = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  const started = results.flatMap((result) =>
+    result.status === 'fulfilled' ? [result.value] : [],
+  );
   const nodes = started.map(({ redis }) => redis);
   const stop = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.stop()));
@@ -78,7 +80,12 @@ async function startNode(options: RedisClusterOptions): Promise<StartedNode> {
     const cluster = ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)];
     const nodeTimeoutMs = options.nodeTimeoutMs ?? (options.replicas === 0 ? 15_000 : 1_500);
     const timeout = ['--cluster-node-timeout', String(nodeTimeoutMs)];
-    const quickFailover = ['--cluster-replica-validity-factor', '0', '--repl-diskless-sync-delay', '0'];
+    const quickFailover = [
+      '--cluster-replica-validity-factor',
+      '0',
+      '--repl-diskless-sync-delay',
+      '0',
+    ];
     const coverage = ['--cluster-require-full-coverage', 'no'];
     try {
       const args = [...cluster, ...timeout, ...quickFailover, ...coverage, ...(options.args ?? [])];
@@ -114,7 +121,10 @@ async function joinNodes(started: readonly StartedNode[], primaries: number): Pr
         'all nodes have joined',
         async () => {
           const lines = await nodeLines(redis);
-          return lines.length === started.length && lines.every((line) => !line.flags.includes('handshake'));
+          return (
+            lines.length === started.length &&
+            lines.every((line) => !line.flags.includes('handshake'))
+          );
         },
         { within: 20_000, every: 50 },
       ),
@@ -139,10 +149,14 @@ async function replicate(nodes: readonly Redis[], primaries: number, end: number
 
 function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisCluster {
   const primaryOfSlot = (slot: number): Promise<Redis> =>
-    eventually(`slot ${slot} has a primary`, () => findPrimary(slot), { within: 20_000, every: 100 });
+    eventually(`slot ${slot} has a primary`, () => findPrimary(slot), {
+      within: 20_000,
+      every: 100,
+    });
   const findPrimary = async (slot: number): Promise<Redis | undefined> => {
     for (const line of await latestNodes(nodes)) {
-      if (!line.flags.includes('master') || line.flags.some((flag) => flag.startsWith('fail'))) continue;
+      if (!line.flags.includes('master') || line.flags.some((flag) => flag.startsWith('fail')))
+        continue;
       if (!line.slots.some(([from, to]) => slot >= from && slot <= to)) continue;
       const node = nodes.find(({ port }) => port === line.port);
       if (node !== undefined) return node;
@@ -161,7 +175,9 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
         ({ flags }) => flags.includes('master') && !flags.some((flag) => flag.startsWith('fail')),
       );
       const ports = new Set(primaries.map(({ port }) => port));
-      return Promise.all(nodes.filter(({ port }) => ports.has(port)).map((node) => node.cli(...command)));
+      return Promise.all(
+        nodes.filter(({ port }) => ports.has(port)).map((node) => node.cli(...command)),
+      );
     },
     ready: async () => {
       await Promise.all(
@@ -171,7 +187,9 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
             async () => {
               // A new node reports a healthy cluster before it has received the slots of the others.
               const info = await node.cli('CLUSTER', 'INFO');
-              return info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`);
+              return (
+                info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`)
+              );
             },
             { within: 20_000, every: 50 },
           ),
@@ -183,9 +201,17 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
   };
 }
 
-async function moveSlot(slot: number, from: Redis, to: Redis, afterStep?: () => Promise<unknown>): Promise<void> {
+async function moveSlot(
+  slot: number,
+  from: Redis,
+  to: Redis,
+  afterStep?: () => Promise<unknown>,
+): Promise<void> {
   if (from === to) return;
-  const [fromId, toId] = await Promise.all([from.cli('CLUSTER', 'MYID'), to.cli('CLUSTER', 'MYID')]);
+  const [fromId, toId] = await Promise.all([
+    from.cli('CLUSTER', 'MYID'),
+    to.cli('CLUSTER', 'MYID'),
+  ]);
   await to.cli('CLUSTER', 'SETSLOT', String(slot), 'IMPORTING', fromId);
   await from.cli('CLUSTER', 'SETSLOT', String(slot), 'MIGRATING', toId);
   await afterStep?.();
@@ -216,7 +242,9 @@ async function latestNodes(nodes: readonly Redis[]): Promise<readonly NodeLine[]
           return { epoch, lines: await nodeLines(node) };
         };
         // A frozen node does not respond.
-        const timeout = new Promise<undefined>((resolve) => setTimeout(resolve, 3_000, undefined).unref());
+        const timeout = new Promise<undefined>((resolve) =>
+          setTimeout(resolve, 3_000, undefined).unref(),
+        );
         return await Promise.race([state(), timeout]);
       } catch {
         return undefined;

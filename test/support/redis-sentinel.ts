@@ -46,7 +46,9 @@ const SENTINELS = 3;
 const QUORUM = 2;
 const MAX_ATTEMPTS = 10;
 
-export async function startRedisSentinel(options: RedisSentinelOptions = {}): Promise<RedisSentinel> {
+export async function startRedisSentinel(
+  options: RedisSentinelOptions = {},
+): Promise<RedisSentinel> {
   const running: { stop(): Promise<void> }[] = [];
   const stop = async (): Promise<void> => {
     await Promise.all(running.map((each) => each.stop()));
@@ -60,13 +62,19 @@ export async function startRedisSentinel(options: RedisSentinelOptions = {}): Pr
     const args = ['--repl-diskless-sync-delay', '0', ...(options.args ?? [])];
     const first = await start(args);
     const replicas = await Promise.all(
-      Array.from({ length: options.replicas ?? 1 }, () => start([...args, '--replicaof', `127.0.0.1 ${first.port}`])),
+      Array.from({ length: options.replicas ?? 1 }, () =>
+        start([...args, '--replicaof', `127.0.0.1 ${first.port}`]),
+      ),
     );
     const synced = (replica: Redis): Promise<unknown> =>
-      eventually('the replica is in sync', async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected', {
-        within: 20_000,
-        every: 20,
-      });
+      eventually(
+        'the replica is in sync',
+        async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected',
+        {
+          within: 20_000,
+          every: 20,
+        },
+      );
     await Promise.all(replicas.map(synced));
     const sentinels = await Promise.all(
       Array.from({ length: SENTINELS }, async () => {
@@ -90,7 +98,9 @@ export async function startRedisSentinel(options: RedisSentinelOptions = {}): Pr
           reply.status === 'fulfilled' ? Number(reply.value.split('\n')[1]) : Number.NaN,
         );
         // The majority decides, because a sentinel may not have received the latest failover yet.
-        const primary = servers.find(({ port }) => ports.filter((each) => each === port).length >= QUORUM);
+        const primary = servers.find(
+          ({ port }) => ports.filter((each) => each === port).length >= QUORUM,
+        );
         if (primary === undefined) throw new Error('the sentinels do not agree on a primary');
         return primary;
       },
@@ -118,12 +128,16 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
       `sentinel failover-timeout ${NAME} 3000`,
     ];
     writeFileSync(file, `${lines.join('\n')}\n`);
-    const child = spawnOwned(requireServer('redis-server'), [file, '--sentinel'], { stdio: 'ignore' });
+    const child = spawnOwned(requireServer('redis-server'), [file, '--sentinel'], {
+      stdio: 'ignore',
+    });
     const sentinel: Sentinel = {
       port,
       cli: async (...command) => {
         const args = ['-h', '127.0.0.1', '-p', String(port), '-e', ...command];
-        const { stdout } = await promisify(execFile)(requireServer('redis-cli'), args, { timeout: 10_000 });
+        const { stdout } = await promisify(execFile)(requireServer('redis-cli'), args, {
+          timeout: 10_000,
+        });
         return stdout.replace(/\n$/, '');
       },
       freeze: () => freeze(child),
@@ -140,7 +154,16 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
       });
       if (hasEnded(child)) throw new Error(`the sentinel on port ${port} ended`);
       // By default, sentinels exchange state every 2 s and query replicas every 10 s.
-      await sentinel.cli('SENTINEL', 'DEBUG', 'PUBLISH-PERIOD', '100', 'INFO-PERIOD', '500', 'ASK-PERIOD', '200');
+      await sentinel.cli(
+        'SENTINEL',
+        'DEBUG',
+        'PUBLISH-PERIOD',
+        '100',
+        'INFO-PERIOD',
+        '500',
+        'ASK-PERIOD',
+        '200',
+      );
       // By default, a sentinel that stalls for 2 s suspends failovers for 30 s (TILT mode).
       await sentinel.cli(
         'SENTINEL',
@@ -166,7 +189,9 @@ async function waitForDiscovery(sentinel: Sentinel, replicas: number): Promise<v
     'the sentinel has discovered the others',
     async () => {
       const [, info = ''] = /^master0:(.*)$/m.exec(await sentinel.cli('INFO', 'sentinel')) ?? [];
-      return info.includes(`status=ok`) && info.includes(`slaves=${replicas},sentinels=${SENTINELS}`);
+      return (
+        info.includes(`status=ok`) && info.includes(`slaves=${replicas},sentinels=${SENTINELS}`)
+      );
     },
     { within: 20_000, every: 50 },
   );

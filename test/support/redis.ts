@@ -43,7 +43,11 @@ export interface Redis extends AsyncDisposable {
 }
 
 /** Connection settings for a test server: no user, no password, plain TCP. */
-export const NO_CREDENTIALS: RedisAccess = { username: undefined, password: undefined, tls: undefined };
+export const NO_CREDENTIALS: RedisAccess = {
+  username: undefined,
+  password: undefined,
+  tls: undefined,
+};
 
 const MAX_ATTEMPTS = 10;
 const READY_WITHIN_MS = 10_000;
@@ -114,7 +118,11 @@ function redisOn(port: number, dir: string, args: readonly string[], first: Chil
 }
 
 /** The ready process, or the error if it exits first, such as for a port in use or an invalid option. */
-async function launch(port: number, dir: string, args: readonly string[]): Promise<ChildProcess | Error> {
+async function launch(
+  port: number,
+  dir: string,
+  args: readonly string[],
+): Promise<ChildProcess | Error> {
   const child = spawnOwned(
     requireServer('redis-server'),
     [
@@ -136,7 +144,9 @@ async function launch(port: number, dir: string, args: readonly string[]): Promi
     if ((await respondsToPing(port)) && log.includes('Ready to accept connections')) return child;
   }
   await end(child, 'SIGKILL');
-  return new Error(`redis-server on port ${port} did not become ready; its log ends: ${log.trim()}`);
+  return new Error(
+    `redis-server on port ${port} did not become ready; its log ends: ${log.trim()}`,
+  );
 }
 
 async function respondsToPing(port: number): Promise<boolean> {

@@ -49,11 +49,19 @@ export async function startTokenServer(options: TokenServerOptions): Promise<Tok
       if (response.destroyed) return;
       sent += piece;
       tokens += piece;
-      if (!response.write(event({ choices: [{ index: 0, delta: { content: ' token' } }] }).repeat(piece))) {
+      if (
+        !response.write(
+          event({ choices: [{ index: 0, delta: { content: ' token' } }] }).repeat(piece),
+        )
+      ) {
         await Promise.race([once(response, 'drain'), once(response, 'close')]);
       }
     }
-    const usage = { prompt_tokens: PROMPT_TOKENS, completion_tokens: most, total_tokens: PROMPT_TOKENS + most };
+    const usage = {
+      prompt_tokens: PROMPT_TOKENS,
+      completion_tokens: most,
+      total_tokens: PROMPT_TOKENS + most,
+    };
     if (asked.stream_options?.include_usage === true) response.write(event({ choices: [], usage }));
     response.end('data: [DONE]\n\n');
   });
@@ -79,7 +87,8 @@ function event(fields: object): string {
  */
 export function realLengths(random: Random, median = 150): () => number {
   return () => {
-    const normal = Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next());
+    const normal =
+      Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next());
     return Math.ceil(median * Math.min(27, Math.exp(normal)));
   };
 }

@@ -76,8 +76,10 @@ export async function startControlPlane({ ca, cert, key }: Certificates): Promis
   );
   const pair = { private_key: readFileSync(key), cert_chain: readFileSync(cert) };
   const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync('127.0.0.1:0', ServerCredentials.createSsl(readFileSync(ca), [pair], true), (error, bound) =>
-      error === null ? resolve(bound) : reject(error),
+    server.bindAsync(
+      '127.0.0.1:0',
+      ServerCredentials.createSsl(readFileSync(ca), [pair], true),
+      (error, bound) => (error === null ? resolve(bound) : reject(error)),
     );
   });
   return {
@@ -121,10 +123,20 @@ function decodeRequest(bytes: Buffer): XdsRequest {
 }
 
 function encodeDomain({ domain, descriptors }: XdsDomain): Buffer {
-  return writeMessage([[1, domain], [2, domain], ...descriptors.map((each) => [3, encodeDescriptor(each)] as const)]);
+  return writeMessage([
+    [1, domain],
+    [2, domain],
+    ...descriptors.map((each) => [3, encodeDescriptor(each)] as const),
+  ]);
 }
 
-function encodeDescriptor({ key, value, limit, descriptors = [], shadowMode }: XdsDescriptor): Buffer {
+function encodeDescriptor({
+  key,
+  value,
+  limit,
+  descriptors = [],
+  shadowMode,
+}: XdsDescriptor): Buffer {
   return writeMessage([
     [1, key],
     [2, value],

@@ -17,11 +17,17 @@ function recorder() {
     get lines(): Record<string, unknown>[] {
       return texts.map((text) => {
         const { level, time, msg, ...fields } = JSON.parse(text);
-        assert.deepEqual({ level, time, msg }, { level: 'info', time: '2026-12-23T10:20:30.045Z', msg: 'request' });
+        assert.deepEqual(
+          { level, time, msg },
+          { level: 'info', time: '2026-12-23T10:20:30.045Z', msg: 'request' },
+        );
         return fields;
       });
     },
-    options: (access: AccessLogOptions['access'], keys: AccessLogOptions['keys'] = 'hashed'): AccessLogOptions => ({
+    options: (
+      access: AccessLogOptions['access'],
+      keys: AccessLogOptions['keys'] = 'hashed',
+    ): AccessLogOptions => ({
       access,
       keys,
       write: (line) => void texts.push(line),
@@ -79,7 +85,10 @@ describe('the access log', () => {
       traceId: fc.constantFrom(undefined, '4bf92f3577b34da6a3ce929d0e0e4736'),
     });
     const expected: string[] = [];
-    const reference = pino({ base: null, timestamp: false }, { write: (line: string) => void expected.push(line) });
+    const reference = pino(
+      { base: null, timestamp: false },
+      { write: (line: string) => void expected.push(line) },
+    );
     fc.assert(
       fc.property(event, (changes) => {
         const out = recorder();
@@ -99,7 +108,10 @@ describe('the access log', () => {
     const out = recorder();
     const log = createAccessLog(out.options(0.1));
     for (let i = 0; i < 2000; i++) log?.(requestEvent());
-    assert.ok(out.lines.length > 120 && out.lines.length < 290, `${out.lines.length} of 2000 at 0.1`);
+    assert.ok(
+      out.lines.length > 120 && out.lines.length < 290,
+      `${out.lines.length} of 2000 at 0.1`,
+    );
     out.texts.length = 0;
     for (let i = 0; i < 20; i++) {
       log?.(requestEvent({ outcome: 'denied', status: 429, violated: ['per-client'] }));

@@ -1,6 +1,14 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { closeSync, constants, mkdtempSync, openSync, readFileSync, readSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  readSync,
+  rmSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -31,19 +39,28 @@ describe('the logger', () => {
   it('writes JSON lines with the level as a word and the time in ISO 8601', async () => {
     const [line] = written('info', ({ logger }) => logger.info({ route: 'orders' }, 'hello'));
     assert.match(String(line?.['time']), /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
-    assert.deepEqual({ ...line, time: '' }, { level: 'info', time: '', route: 'orders', msg: 'hello' });
+    assert.deepEqual(
+      { ...line, time: '' },
+      { level: 'info', time: '', route: 'orders', msg: 'hello' },
+    );
   });
 
   it('masks secrets', async () => {
     const [line] = written('info', ({ logger }) =>
-      logger.info({ token: 't0p', admin: { token: 't0p' }, key: 'k3y', headers: { a: 'b' }, fine: 1 }, 'x'),
+      logger.info(
+        { token: 't0p', admin: { token: 't0p' }, key: 'k3y', headers: { a: 'b' }, fine: 1 },
+        'x',
+      ),
     );
     assert.doesNotMatch(JSON.stringify(line), /t0p|k3y|"a"/);
     assert.equal(line?.['fine'], 1);
   });
 
   it('writes an error in one line, without stack and without passwords in URLs', async () => {
-    const error = new SluiceError('SLUICE_STORE_CONNECTION', 'cannot reach redis://user:pa55@10.0.0.1:6379');
+    const error = new SluiceError(
+      'SLUICE_STORE_CONNECTION',
+      'cannot reach redis://user:pa55@10.0.0.1:6379',
+    );
     const [line] = written('info', ({ logger }) => logger.error({ err: error }, 'store'));
     assert.deepEqual(line?.['err'], {
       type: 'SluiceError',
@@ -90,14 +107,18 @@ describe('the logger', () => {
       process.exit(0);
     `;
     const [toPipe, toFile] = await Promise.all(
-      [script(count, 1, held), script(count, join(dir, 'counted'))].map(({ stderr }) => stderr && text(stderr)),
+      [script(count, 1, held), script(count, join(dir, 'counted'))].map(
+        ({ stderr }) => stderr && text(stderr),
+      ),
     );
     assert.equal(readSync(held, Buffer.alloc(100_000)), 200 * 300);
     closeSync(held);
     assert.deepEqual({ toPipe, toFile }, { toPipe: '0', toFile: '1' });
   });
 
-  it('continues without a log when the disk is full', { skip: process.platform !== 'linux' }, async () => {
+  it('continues without a log when the disk is full', {
+    skip: process.platform !== 'linux',
+  }, async () => {
     const child = script(
       `
       for (let i = 0; i < 500; i++) sink.writeAccess(i + '\\n');
@@ -183,5 +204,7 @@ describe('the logger', () => {
 function script(body: string, destination: string | number = 1, stdout: 'pipe' | number = 'pipe') {
   const logger = new URL('../../src/telemetry/log.ts', import.meta.url).href;
   const code = `import { createLogger } from ${JSON.stringify(logger)}; const sink = createLogger({ level: 'info', destination: ${JSON.stringify(destination)} }); ${body}`;
-  return spawnOwned(process.execPath, ['--input-type=module', '-e', code], { stdio: ['pipe', stdout, 'pipe'] });
+  return spawnOwned(process.execPath, ['--input-type=module', '-e', code], {
+    stdio: ['pipe', stdout, 'pipe'],
+  });
 }

@@ -126,7 +126,10 @@ describe('metrics', () => {
       ]) {
         assert.equal(await readValue(each, series), 0, series);
       }
-      assert.equal(await readValue(each, 'sluice_requests_total{route="orders",outcome="allowed"}'), 1);
+      assert.equal(
+        await readValue(each, 'sluice_requests_total{route="orders",outcome="allowed"}'),
+        1,
+      );
       assert.equal(each.totals().requests.successful, 1);
       assert.equal(each.totals().limits.get('per-client')?.allowed, 1);
       assert.equal(each.totals().upstreams.get('shop')?.responses['2xx'], 1);
@@ -137,7 +140,10 @@ describe('metrics', () => {
     const metrics = started();
     metrics.requestFinished(requestEvent({ route: 'a "quoted"\\ name' }));
     assert.equal(
-      await readValue(metrics, 'sluice_requests_total{route="a \\"quoted\\"\\\\ name",outcome="allowed"}'),
+      await readValue(
+        metrics,
+        'sluice_requests_total{route="a \\"quoted\\"\\\\ name",outcome="allowed"}',
+      ),
       1,
     );
   });
@@ -146,10 +152,17 @@ describe('metrics', () => {
     const responses = async (code: string): Promise<number | undefined> =>
       readValue(metrics, `sluice_upstream_responses_total{upstream="shop",code="${code}"}`);
     const metrics = started();
-    for (const status of [200, 204, 302, 404, 503]) metrics.requestFinished(requestEvent({ status }));
-    metrics.requestFinished(requestEvent({ status: 504, error: 'upstream_timeout', outcome: 'error' }));
-    metrics.requestFinished(requestEvent({ status: 200, error: 'upstream_truncated', outcome: 'error' }));
-    metrics.requestFinished(requestEvent({ status: 499, error: 'client_aborted', outcome: 'error' }));
+    for (const status of [200, 204, 302, 404, 503])
+      metrics.requestFinished(requestEvent({ status }));
+    metrics.requestFinished(
+      requestEvent({ status: 504, error: 'upstream_timeout', outcome: 'error' }),
+    );
+    metrics.requestFinished(
+      requestEvent({ status: 200, error: 'upstream_truncated', outcome: 'error' }),
+    );
+    metrics.requestFinished(
+      requestEvent({ status: 499, error: 'client_aborted', outcome: 'error' }),
+    );
     metrics.requestFinished(requestEvent({ status: 429, upstream: undefined, outcome: 'denied' }));
     assert.deepEqual(
       [
@@ -168,25 +181,49 @@ describe('metrics', () => {
     for (const part of [0.1, 0.5, 0.92, 1, 1.01]) metrics.limitUsed('per-client', part);
     const upTo = (le: string): Promise<number | undefined> =>
       readValue(metrics, `sluice_limit_used_ratio_bucket{le="${le}",limit="per-client"}`);
-    assert.deepEqual([await upTo('0.5'), await upTo('0.95'), await upTo('1'), await upTo('+Inf')], [2, 3, 4, 5]);
+    assert.deepEqual(
+      [await upTo('0.5'), await upTo('0.95'), await upTo('1'), await upTo('+Inf')],
+      [2, 3, 4, 5],
+    );
   });
 
   it('count a request under its route, outcome, status class and upstream', async () => {
     const metrics = started();
     metrics.requestFinished(requestEvent());
     metrics.requestFinished(
-      requestEvent({ outcome: 'denied', status: 429, upstream: undefined, upstreamMs: undefined, durationMs: 0.3 }),
+      requestEvent({
+        outcome: 'denied',
+        status: 429,
+        upstream: undefined,
+        upstreamMs: undefined,
+        durationMs: 0.3,
+      }),
     );
-    assert.equal(await readValue(metrics, 'sluice_requests_total{route="orders",outcome="allowed"}'), 1);
-    assert.equal(await readValue(metrics, 'sluice_requests_total{route="orders",outcome="denied"}'), 1);
+    assert.equal(
+      await readValue(metrics, 'sluice_requests_total{route="orders",outcome="allowed"}'),
+      1,
+    );
+    assert.equal(
+      await readValue(metrics, 'sluice_requests_total{route="orders",outcome="denied"}'),
+      1,
+    );
     const duration = (code: string, le: string) =>
-      readValue(metrics, `sluice_request_duration_seconds_bucket{le="${le}",route="orders",code="${code}"}`);
+      readValue(
+        metrics,
+        `sluice_request_duration_seconds_bucket{le="${le}",route="orders",code="${code}"}`,
+      );
     assert.equal(await duration('2xx', '0.01'), 0);
     assert.equal(await duration('2xx', '0.025'), 1);
     assert.equal(await duration('2xx', '+Inf'), 1);
     assert.equal(await duration('4xx', '0.001'), 1);
-    assert.equal(await readValue(metrics, 'sluice_upstream_duration_seconds_count{upstream="shop"}'), 1);
-    assert.equal(await readValue(metrics, 'sluice_upstream_duration_seconds_sum{upstream="shop"}'), 0.011125);
+    assert.equal(
+      await readValue(metrics, 'sluice_upstream_duration_seconds_count{upstream="shop"}'),
+      1,
+    );
+    assert.equal(
+      await readValue(metrics, 'sluice_upstream_duration_seconds_sum{upstream="shop"}'),
+      0.011125,
+    );
   });
 
   it('count a cached denial as a denial and also separately', async () => {
@@ -208,7 +245,12 @@ describe('metrics', () => {
       readValue(metrics, `sluice_lease_units_total{limit="per-client",result="${result}"}`);
     assert.equal(await readValue(metrics, 'sluice_lease_decisions_total{limit="per-client"}'), 2);
     assert.deepEqual(
-      [await units('acquired'), await units('used'), await units('returned'), await units('expired')],
+      [
+        await units('acquired'),
+        await units('used'),
+        await units('returned'),
+        await units('expired'),
+      ],
       [20, 4, 16, 0],
     );
   });
@@ -220,10 +262,25 @@ describe('metrics', () => {
     metrics.peerMessage('membership', 'received', 80);
     metrics.peerMessageRejected('unauthenticated');
     metrics.staleness('mesh', 0.15);
-    assert.equal(await readValue(metrics, 'sluice_peer_messages_total{sharing="mesh",direction="sent"}'), 2);
-    assert.equal(await readValue(metrics, 'sluice_peer_bytes_total{sharing="mesh",direction="sent"}'), 1_000);
-    assert.equal(await readValue(metrics, 'sluice_peer_bytes_total{sharing="membership",direction="received"}'), 80);
-    assert.equal(await readValue(metrics, 'sluice_peer_rejections_total{reason="unauthenticated"}'), 1);
+    assert.equal(
+      await readValue(metrics, 'sluice_peer_messages_total{sharing="mesh",direction="sent"}'),
+      2,
+    );
+    assert.equal(
+      await readValue(metrics, 'sluice_peer_bytes_total{sharing="mesh",direction="sent"}'),
+      1_000,
+    );
+    assert.equal(
+      await readValue(
+        metrics,
+        'sluice_peer_bytes_total{sharing="membership",direction="received"}',
+      ),
+      80,
+    );
+    assert.equal(
+      await readValue(metrics, 'sluice_peer_rejections_total{reason="unauthenticated"}'),
+      1,
+    );
     const staleness = (le: string) =>
       readValue(metrics, `sluice_peer_staleness_seconds_bucket{le="${le}",sharing="mesh"}`);
     assert.deepEqual([await staleness('0.1'), await staleness('0.2')], [0, 1]);
@@ -243,7 +300,9 @@ describe('metrics', () => {
     const metrics = started();
     const lines = async () => (await scrapeText(metrics)).split('\n').length;
     const seen = (name: string): void => {
-      metrics.requestFinished(requestEvent({ route: name, upstream: name, status: 404, outcome: 'error' }));
+      metrics.requestFinished(
+        requestEvent({ route: name, upstream: name, status: 404, outcome: 'error' }),
+      );
       metrics.decision(name, 'redis', 'denied');
       metrics.fallback(name, 'local');
       metrics.leased(name, 2);
@@ -256,17 +315,26 @@ describe('metrics', () => {
     const before = await lines();
     for (let i = 0; i < 100; i++) seen(`unheard-of-${i}`);
     assert.equal(await lines(), before);
-    assert.equal(await readValue(metrics, 'sluice_requests_total{route="none",outcome="error"}'), 101);
+    assert.equal(
+      await readValue(metrics, 'sluice_requests_total{route="none",outcome="error"}'),
+      101,
+    );
     assert.equal(await readValue(metrics, 'sluice_upstream_retries_total{upstream="none"}'), 101);
   });
 
   it('keep their values after a reload, and follow a limit to another sharing strategy', async () => {
     const metrics = started();
     metrics.decision('per-client', 'redis', 'allowed');
-    metrics.declare({ ...NAMES, limits: [{ name: 'per-client', sharing: 'local', onFailure: 'allow' }] });
+    metrics.declare({
+      ...NAMES,
+      limits: [{ name: 'per-client', sharing: 'local', onFailure: 'allow' }],
+    });
     metrics.decision('per-client', 'local', 'allowed');
     const allowed = (sharing: string) =>
-      readValue(metrics, `sluice_decisions_total{limit="per-client",sharing="${sharing}",result="allowed"}`);
+      readValue(
+        metrics,
+        `sluice_decisions_total{limit="per-client",sharing="${sharing}",result="allowed"}`,
+      );
     assert.equal(await allowed('redis'), 1);
     assert.equal(await allowed('local'), 1);
   });
@@ -275,7 +343,9 @@ describe('metrics', () => {
     const metrics = started();
     const states = () =>
       Promise.all(
-        ['closed', 'open', 'half_open'].map((s) => readValue(metrics, `sluice_store_circuit_state{state="${s}"}`)),
+        ['closed', 'open', 'half_open'].map((s) =>
+          readValue(metrics, `sluice_store_circuit_state{state="${s}"}`),
+        ),
       );
     assert.deepEqual(await states(), [1, 0, 0]);
     metrics.circuit('half_open');
@@ -305,7 +375,12 @@ describe('metrics', () => {
 
   it('show which servers get requests', async () => {
     const metrics = started();
-    const server = { failures: 0, isUnhealthy: false, ejectedUntil: undefined, lastError: undefined };
+    const server = {
+      failures: 0,
+      isUnhealthy: false,
+      ejectedUntil: undefined,
+      lastError: undefined,
+    };
     const servers = [
       { ...server, origin: 'http://a' },
       { ...server, origin: 'http://b', isUnhealthy: true },
@@ -358,7 +433,9 @@ describe('metrics', () => {
     await metrics.takeProcessSnapshot();
     const snapshot = await metrics.takeProcessSnapshot();
     for (const statistic of ['min', 'mean', 'stddev']) {
-      const metric = snapshot.find(({ name }) => name === `nodejs_eventloop_lag_${statistic}_seconds`);
+      const metric = snapshot.find(
+        ({ name }) => name === `nodejs_eventloop_lag_${statistic}_seconds`,
+      );
       assert.equal(metric?.values[0]?.value, 0, statistic);
     }
   });
@@ -387,10 +464,14 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, 'process_start_time_seconds'), startTime);
     assert.ok(Number(await readValue(metrics, 'process_resident_memory_bytes')) > 3e12);
 
-    for (const exited of workers.splice(1)) metrics.workerExited({ process: exited, logLinesDropped: 3 });
+    for (const exited of workers.splice(1))
+      metrics.workerExited({ process: exited, logLinesDropped: 3 });
     assert.equal(await readValue(metrics, 'sluice_worker_exits_total'), 2);
     assert.ok(Number(await readValue(metrics, 'process_resident_memory_bytes')) < 2e12);
-    assert.equal(Math.round(Number(await readValue(metrics, 'process_cpu_seconds_total')) / 1_000), 3);
+    assert.equal(
+      Math.round(Number(await readValue(metrics, 'process_cpu_seconds_total')) / 1_000),
+      3,
+    );
     assert.equal(await readValue(metrics, 'sluice_log_lines_dropped_total'), 6);
     assert.deepEqual(await checkWithPromtool(await scrapeText(metrics)), { status: 0, output: '' });
   });
@@ -465,34 +546,49 @@ describe('a scrape', () => {
 describe('a histogram', () => {
   it('has buckets that only grow, end at the count, and match the sum', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.double({ noNaN: true, min: 0, max: 400 }), { maxLength: 50 }), async (seconds) => {
-        const metrics = started();
-        for (const s of seconds) metrics.decisionTime('local', s);
-        const body = await scrapeText(metrics);
-        const buckets = [
-          ...body.matchAll(/^sluice_decision_duration_seconds_bucket\{le="([^"]+)",sharing="local"\} (\d+)$/gm),
-        ];
-        let below = 0;
-        for (const [, le, count] of buckets) {
-          const bound = le === '+Inf' ? Number.POSITIVE_INFINITY : Number(le);
-          assert.equal(Number(count), seconds.filter((s) => s <= bound).length);
-          assert.ok(Number(count) >= below);
-          below = Number(count);
-        }
-        assert.equal(below, seconds.length);
-        const sum = await readValue(metrics, 'sluice_decision_duration_seconds_sum{sharing="local"}');
-        const expected = seconds.reduce((a, b) => a + b, 0);
-        assert.ok(Math.abs((sum ?? Number.NaN) - expected) <= 1e-9 * Math.max(1, expected));
-      }),
+      fc.asyncProperty(
+        fc.array(fc.double({ noNaN: true, min: 0, max: 400 }), { maxLength: 50 }),
+        async (seconds) => {
+          const metrics = started();
+          for (const s of seconds) metrics.decisionTime('local', s);
+          const body = await scrapeText(metrics);
+          const buckets = [
+            ...body.matchAll(
+              /^sluice_decision_duration_seconds_bucket\{le="([^"]+)",sharing="local"\} (\d+)$/gm,
+            ),
+          ];
+          let below = 0;
+          for (const [, le, count] of buckets) {
+            const bound = le === '+Inf' ? Number.POSITIVE_INFINITY : Number(le);
+            assert.equal(Number(count), seconds.filter((s) => s <= bound).length);
+            assert.ok(Number(count) >= below);
+            below = Number(count);
+          }
+          assert.equal(below, seconds.length);
+          const sum = await readValue(
+            metrics,
+            'sluice_decision_duration_seconds_sum{sharing="local"}',
+          );
+          const expected = seconds.reduce((a, b) => a + b, 0);
+          assert.ok(Math.abs((sum ?? Number.NaN) - expected) <= 1e-9 * Math.max(1, expected));
+        },
+      ),
       { numRuns: 40 },
     );
   });
 
   it('accepts durations of a clock that jumps', async () => {
     const metrics = started();
-    for (const seconds of [Number.NaN, Number.POSITIVE_INFINITY, -1]) metrics.decisionTime('local', seconds);
-    assert.equal(await readValue(metrics, 'sluice_decision_duration_seconds_count{sharing="local"}'), 1);
-    assert.equal(await readValue(metrics, 'sluice_decision_duration_seconds_sum{sharing="local"}'), 0);
+    for (const seconds of [Number.NaN, Number.POSITIVE_INFINITY, -1])
+      metrics.decisionTime('local', seconds);
+    assert.equal(
+      await readValue(metrics, 'sluice_decision_duration_seconds_count{sharing="local"}'),
+      1,
+    );
+    assert.equal(
+      await readValue(metrics, 'sluice_decision_duration_seconds_sum{sharing="local"}'),
+      0,
+    );
   });
 });
 
@@ -551,7 +647,9 @@ describe('metrics of the rate limit service', () => {
 
   it('count values of requests separately, up to 10,000', () => {
     const metrics = started(undefined, true);
-    const all = Array.from({ length: 20_000 }, (_, i) => metrics.limitHits('shop', `user_${i}`, 'user'));
+    const all = Array.from({ length: 20_000 }, (_, i) =>
+      metrics.limitHits('shop', `user_${i}`, 'user'),
+    );
     assert.equal(new Set(all).size, 10_001);
     assert.equal(all.at(-1), metrics.limitHits('shop', 'user'));
   });

@@ -7,7 +7,9 @@ import { mergeSummaries, SpaceSaving } from '../../src/telemetry/top-keys.ts';
 
 const CAPACITY = 5;
 /** A few frequent keys and many rare ones: the typical input of a small summary. */
-const stream = fc.array(fc.oneof(fc.integer({ min: 0, max: 3 }), fc.integer({ min: 0, max: 40 })), { maxLength: 300 });
+const stream = fc.array(fc.oneof(fc.integer({ min: 0, max: 3 }), fc.integer({ min: 0, max: 40 })), {
+  maxLength: 300,
+});
 
 function summaryOf(keys: readonly (number | string)[], capacity = CAPACITY): Summary {
   const counter = new SpaceSaving(capacity);
@@ -25,10 +27,14 @@ function countsOf(keys: readonly number[]): Map<string, number> {
 function assertBounds({ keys, floor }: Summary, counts: ReadonlyMap<string, number>): void {
   for (const { key, count, error } of keys) {
     const truth = counts.get(key) ?? 0;
-    assert.ok(count >= truth && count - error <= truth, `${key}: ${count - error} <= ${truth} <= ${count}`);
+    assert.ok(
+      count >= truth && count - error <= truth,
+      `${key}: ${count - error} <= ${truth} <= ${count}`,
+    );
   }
   const held = new Set(keys.map(({ key }) => key));
-  for (const [key, truth] of counts) if (!held.has(key)) assert.ok(truth <= floor, `${key}: ${truth} <= ${floor}`);
+  for (const [key, truth] of counts)
+    if (!held.has(key)) assert.ok(truth <= floor, `${key}: ${truth} <= ${floor}`);
   assert.deepEqual(
     keys.map(({ count }) => count),
     keys.map(({ count }) => count).sort((a, b) => b - a),
@@ -59,9 +65,12 @@ describe('a summary of the most frequent keys', () => {
   });
 
   it('keeps its bounds for keys that are added many times at once', () => {
-    const uses = fc.array(fc.tuple(fc.integer({ min: 0, max: 20 }), fc.integer({ min: 1, max: 2 ** 40 })), {
-      maxLength: 100,
-    });
+    const uses = fc.array(
+      fc.tuple(fc.integer({ min: 0, max: 20 }), fc.integer({ min: 1, max: 2 ** 40 })),
+      {
+        maxLength: 100,
+      },
+    );
     fc.assert(
       fc.property(uses, (all) => {
         const counter = new SpaceSaving(CAPACITY);
@@ -81,7 +90,10 @@ describe('a summary of the most frequent keys', () => {
   it('keeps its bounds after merging several', () => {
     fc.assert(
       fc.property(fc.array(stream, { maxLength: 4 }), (streams) => {
-        assertBounds(mergeSummaries(streams.map((keys) => summaryOf(keys))), countsOf(streams.flat()));
+        assertBounds(
+          mergeSummaries(streams.map((keys) => summaryOf(keys))),
+          countsOf(streams.flat()),
+        );
       }),
     );
   });

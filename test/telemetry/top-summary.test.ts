@@ -16,7 +16,9 @@ describe('a summary sent to another instance', () => {
       seconds: 83.2,
       requested: counted(['a', 'a', 'b', '<i>']).summary(),
       denied: {
-        keys: [{ key: 'a', count: 1, error: 0, denials: { since: 1_700_000_000_000, routes: ['x'] } }],
+        keys: [
+          { key: 'a', count: 1, error: 0, denials: { since: 1_700_000_000_000, routes: ['x'] } },
+        ],
         floor: 0,
       },
       used: counted(['b', 'b', 'b']).summary(),
@@ -25,9 +27,17 @@ describe('a summary sent to another instance', () => {
   });
 
   it('is cut to 100 keys, and the floor includes the rest', () => {
-    const keys = Array.from({ length: 200 }, (_, i) => Array.from({ length: 200 - i }, () => `k${i}`)).flat();
+    const keys = Array.from({ length: 200 }, (_, i) =>
+      Array.from({ length: 200 - i }, () => `k${i}`),
+    ).flat();
     const none = counted([]).summary();
-    const sent = { host: 'h', seconds: 1, requested: counted(keys).summary(), denied: none, used: none };
+    const sent = {
+      host: 'h',
+      seconds: 1,
+      requested: counted(keys).summary(),
+      denied: none,
+      used: none,
+    };
     const read = readTop(writeTop(sent));
     assert.equal(read?.requested.keys.length, 100);
     assert.equal(read?.requested.keys[0]?.count, 200);
@@ -53,7 +63,14 @@ describe('a summary sent to another instance', () => {
       '[1,"h",1,[0,[["",1,0]]],[0,[]],[0,[]]]',
       '[1,"h",1,[0,[]],[0,[["k",1,0,1,["\\u001b[2J"]]]],[0,[]]]',
       `[1,"h",1,[0,[["${'k'.repeat(129)}",1,0]]],[0,[]],[0,[]]]`,
-      JSON.stringify([1, 'h', 1, [0, Array.from({ length: 101 }, (_, i) => [`k${i}`, 1, 0])], [0, []], [0, []]]),
+      JSON.stringify([
+        1,
+        'h',
+        1,
+        [0, Array.from({ length: 101 }, (_, i) => [`k${i}`, 1, 0])],
+        [0, []],
+        [0, []],
+      ]),
     ];
     for (const text of bad) assert.equal(readTop(text), undefined, text);
     fc.assert(fc.property(fc.json(), (text) => readTop(text) === undefined));

@@ -20,7 +20,11 @@ export interface ClientAccuracy {
  *
  * @param tolerance number of requests by which the client may be ahead or behind without an error
  */
-export function clientAccuracy(responses: readonly ClientResponse[], limit: number, tolerance: number): ClientAccuracy {
+export function clientAccuracy(
+  responses: readonly ClientResponse[],
+  limit: number,
+  tolerance: number,
+): ClientAccuracy {
   let [excess, falseDenials, lastErrorAt] = [0, 0, Number.NEGATIVE_INFINITY];
   const inOrder = [...responses].sort((a, b) => a.sentAt - b.sentAt);
   for (const [before, { at, isAllowed }] of inOrder.entries()) {

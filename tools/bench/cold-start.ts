@@ -64,14 +64,19 @@ mkdirSync(join(dir, 'upstream'));
 const upstream = await startUpstream(join(dir, 'upstream'));
 const rounds: Record<'on' | 'off', number[][]> = { on: [], off: [] };
 for (let i = 0; i < Number(values.rounds); i++) {
-  for (const warmUp of ['on', 'off'] as const) rounds[warmUp].push(await measure(upstream.origin, warmUp));
+  for (const warmUp of ['on', 'off'] as const)
+    rounds[warmUp].push(await measure(upstream.origin, warmUp));
 }
-process.stdout.write(`| warm-up | ${GROUPS.map((count) => `next ${count}`).join(' | ')} |\n|${' --- |'.repeat(6)}\n`);
+process.stdout.write(
+  `| warm-up | ${GROUPS.map((count) => `next ${count}`).join(' | ')} |\n|${' --- |'.repeat(6)}\n`,
+);
 for (const [name, all] of Object.entries(rounds)) {
   const medians = GROUPS.map(
     (_, group) => all.map((micros) => micros[group] ?? 0).sort((a, b) => a - b)[all.length >> 1],
   );
-  process.stdout.write(`| ${name} | ${medians.map((micros) => micros?.toFixed(0)).join(' | ')} |\n`);
+  process.stdout.write(
+    `| ${name} | ${medians.map((micros) => micros?.toFixed(0)).join(' | ')} |\n`,
+  );
 }
 await upstream.stop();
 rmSync(dir, { recursive: true });

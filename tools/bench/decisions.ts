@@ -34,12 +34,22 @@ const ROUNDS = 60;
 const PEERS = 16;
 
 const INTERVAL = 100;
-const SLIDING = { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 60_000, buckets: 36 } as const;
+const SLIDING = {
+  algorithm: 'sliding-window',
+  limit: 1_000_000,
+  windowMs: 60_000,
+  buckets: 36,
+} as const;
 
 const POLICIES: Readonly<Record<string, WindowedPolicy>> = {
   'sliding window': SLIDING,
   'fixed window': { algorithm: 'fixed-window', limit: 1_000_000, windowMs: 60_000 },
-  'token bucket': { algorithm: 'token-bucket', limit: 1_000_000, windowMs: 60_000, burst: 1_000_000 },
+  'token bucket': {
+    algorithm: 'token-bucket',
+    limit: 1_000_000,
+    windowMs: 60_000,
+    burst: 1_000_000,
+  },
 };
 
 function options(): ReplicatedOptions {
@@ -57,7 +67,8 @@ function options(): ReplicatedOptions {
 }
 
 const WAYS: Readonly<Record<string, () => Strategy>> = {
-  local: () => new LocalStrategy({ clock: systemClock, maxKeys: 1_000_000, telemetry: silentTelemetry }),
+  local: () =>
+    new LocalStrategy({ clock: systemClock, maxKeys: 1_000_000, telemetry: silentTelemetry }),
   mesh: () => new MeshStrategy(options()),
   gossip: () => new GossipStrategy({ ...options(), fanout: 3 }),
 };
@@ -76,14 +87,30 @@ function time(strategy: Strategy, groups: readonly (readonly Check[])[], into: F
   }
 }
 
-function countsOf(counters: readonly string[], policy: WindowedPolicy, charged: number): CounterMessage {
+function countsOf(
+  counters: readonly string[],
+  policy: WindowedPolicy,
+  charged: number,
+): CounterMessage {
   const { bucketMs, bucketCount } = algorithmOf(policy).replicaBuckets(policy, INTERVAL);
-  const origins = Array.from({ length: PEERS }, (_, i) => ({ address: `peer${i}:1`, incarnation: 1, ageMs: 0 }));
+  const origins = Array.from({ length: PEERS }, (_, i) => ({
+    address: `peer${i}:1`,
+    incarnation: 1,
+    ageMs: 0,
+  }));
   const index = Math.floor(systemClock.now() / bucketMs);
   const counts = origins.map((_, origin) => ({ origin, charged, refunded: 0, requested: charged }));
   return {
     origins,
-    records: counters.map((counter) => ({ counter, bucketMs, bucketCount, epoch: 0, depth: 0, index, counts })),
+    records: counters.map((counter) => ({
+      counter,
+      bucketMs,
+      bucketCount,
+      epoch: 0,
+      depth: 0,
+      index,
+      counts,
+    })),
   };
 }
 
@@ -93,7 +120,15 @@ async function decisions(): Promise<void> {
     if (!label.includes(wanted)) continue;
     for (const shared of [false, true]) {
       const groups = Array.from({ length: KEYS }, (_, i): Check[] => [
-        { limit: 'bench', counter: `bench:k${i}`, policy, cost: 1, shadow: false, onFailure: 'local', lease: false },
+        {
+          limit: 'bench',
+          counter: `bench:k${i}`,
+          policy,
+          cost: 1,
+          shadow: false,
+          onFailure: 'local',
+          lease: false,
+        },
       ]);
       const strategies = Object.entries(WAYS).map(([name, make]) => ({ name, strategy: make() }));
       const times = new Map(strategies.map(({ name }) => [name, [] as Float64Array[]]));
@@ -124,7 +159,9 @@ async function decisions(): Promise<void> {
         return { name, p50: quantile(all, 0.5), p99: quantile(all, 0.99) };
       });
       const [local] = rows;
-      process.stdout.write(`\n${label}, ${shared ? `counters of ${PEERS} peers` : 'no requests at other instances'}\n`);
+      process.stdout.write(
+        `\n${label}, ${shared ? `counters of ${PEERS} peers` : 'no requests at other instances'}\n`,
+      );
       for (const { name, p50, p99 } of rows) {
         const ratio = (a: number, b = 1): string => `${(a / b).toFixed(2)} × local`;
         process.stdout.write(
@@ -197,12 +234,21 @@ function identifying(): void {
     for (const count of [0, keys.length]) {
       const records = new Records(systemClock);
       const deps = { records, listedKinds: new ListedKinds(records) };
-      const callers = new Callers({ block: [], exempt: [], customers: count === 0 ? [] : customers }, deps);
-      records.merge(keys.slice(0, count).map((key) => [`c:${idOf(`header:x-api-key=${key}`)}`, 1, { plan: 'pro' }]));
+      const callers = new Callers(
+        { block: [], exempt: [], customers: count === 0 ? [] : customers },
+        deps,
+      );
+      records.merge(
+        keys
+          .slice(0, count)
+          .map((key) => [`c:${idOf(`header:x-api-key=${key}`)}`, 1, { plan: 'pro' }]),
+      );
       if (blocked !== undefined) records.merge([[`b:${idOf(blocked)}`, 1, {}]]);
       const times = ['x-api-key', 'authorization'].map((name) => {
         const value = (key: string): string => (name === 'authorization' ? `Bearer ${key}` : key);
-        const requests = keys.slice(0, KEYS).map((key) => facts({ headers: { [name]: value(key) } }));
+        const requests = keys
+          .slice(0, KEYS)
+          .map((key) => facts({ headers: { [name]: value(key) } }));
         const rounds = Array.from({ length: 4 * ROUNDS }, () => {
           const from = process.hrtime.bigint();
           for (const request of requests) void callers.find(request, NO_LIMITS);
@@ -210,7 +256,9 @@ function identifying(): void {
         });
         return `${name} ${quantile(new Float64Array(rounds).sort(), 0.5).toFixed(0)} ns`;
       });
-      process.stdout.write(`${count} customers, blocked: ${blocked ?? 'none'}: ${times.join(', ')}\n`);
+      process.stdout.write(
+        `${count} customers, blocked: ${blocked ?? 'none'}: ${times.join(', ')}\n`,
+      );
     }
   }
 }
@@ -234,8 +282,17 @@ function memory(): void {
     const keys = Math.floor(20_000 / peers) + 1_000;
     const newest = Math.floor(now / bucketMs);
     for (let key = 0; key < keys; key++) {
-      const origins = Array.from({ length: peers }, (_, i) => ({ address: `p${i}:1`, incarnation: 1, ageMs: 0 }));
-      const counts = origins.map((_, origin) => ({ origin, charged: key, refunded: 0, requested: key }));
+      const origins = Array.from({ length: peers }, (_, i) => ({
+        address: `p${i}:1`,
+        incarnation: 1,
+        ageMs: 0,
+      }));
+      const counts = origins.map((_, origin) => ({
+        origin,
+        charged: key,
+        refunded: 0,
+        requested: key,
+      }));
       const counter = `bench:k${key}`;
       for (let index = newest - bucketCount + 1; index <= newest; index++) {
         const records = [{ counter, bucketMs, bucketCount, epoch: 0, depth: 0, index, counts }];

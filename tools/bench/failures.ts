@@ -45,7 +45,9 @@ const FAILURE_MS = 10_000;
 const RESTART_MS = 2_000;
 const AFTER_MS = 9_000;
 
-const { values } = parseArgs({ options: { only: { type: 'string', default: '' }, json: { type: 'string' } } });
+const { values } = parseArgs({
+  options: { only: { type: 'string', default: '' }, json: { type: 'string' } },
+});
 if (noNetwork !== undefined) throw new Error(`this benchmark ${noNetwork}`);
 using network = startNetwork(INSTANCES);
 await using upstream = await startUpstream(undefined, network.gatewayIp);
@@ -55,19 +57,33 @@ await using stack = new AsyncDisposableStack();
 const relayTo = async ({ port }: { port: number }): Promise<Relay> =>
   stack.use(await startRelay(port, network.gatewayIp));
 /** Between each instance and Redis, and between each instance and etcd. */
-const relays = await Promise.all(network.hosts.map(() => Promise.all([relayTo(redis), relayTo(etcd)])));
+const relays = await Promise.all(
+  network.hosts.map(() => Promise.all([relayTo(redis), relayTo(etcd)])),
+);
 await using fleet = await startPeerFleet({
   ...{ sharing: 'mesh', limit: {}, upstream: upstream.url, instances: INSTANCES, network },
   more: {
     limits: Object.fromEntries(
-      SHARINGS.map((sharing) => [sharing, { key: 'header:x-api-key', rate: `${LIMIT}/${WINDOW_MS}ms`, sharing }]),
+      SHARINGS.map((sharing) => [
+        sharing,
+        { key: 'header:x-api-key', rate: `${LIMIT}/${WINDOW_MS}ms`, sharing },
+      ]),
     ),
-    routes: SHARINGS.map((sharing) => ({ match: { path: `/${sharing}` }, upstream: 'app', limits: [sharing] })),
+    routes: SHARINGS.map((sharing) => ({
+      match: { path: `/${sharing}` },
+      upstream: 'app',
+      limits: [sharing],
+    })),
   },
   moreOf: (instance) => {
-    const [toRedis, toEtcd] = (relays[instance] ?? []).map(({ port }) => `${network.gatewayIp}:${port}`);
+    const [toRedis, toEtcd] = (relays[instance] ?? []).map(
+      ({ port }) => `${network.gatewayIp}:${port}`,
+    );
     // A longer timeout than the default, so that a busy machine does not look like a slow Redis.
-    return { redis: { url: `redis://${toRedis}`, timeout: '250ms' }, etcd: { endpoints: [`http://${toEtcd}`] } };
+    return {
+      redis: { url: `redis://${toRedis}`, timeout: '250ms' },
+      etcd: { endpoints: [`http://${toEtcd}`] },
+    };
   },
 });
 const { instances } = fleet;
@@ -192,7 +208,10 @@ interface Client {
  * Starts new clients of each strategy until `signal` aborts. A third uses all instances in turn, a third only one, like
  * clients that keep a connection, and a third changes to another instance after as many requests as the limit allows.
  */
-async function sendRequests(sharings: readonly Sharing[], signal: AbortSignal): Promise<readonly Client[]> {
+async function sendRequests(
+  sharings: readonly Sharing[],
+  signal: AbortSignal,
+): Promise<readonly Client[]> {
   const agent = new Agent({ connections: 64, pipelining: 1, headersTimeout: 3_000 });
   const clients: Client[] = [];
   const pending: Promise<void>[] = [];
@@ -204,7 +223,8 @@ async function sendRequests(sharings: readonly Sharing[], signal: AbortSignal): 
       const { gateway } = instances[instance % INSTANCES] as PeerInstance;
       const sentAt = performance.now();
       const respond = ({ status }: { status: number }): void => {
-        if (status !== 200 && status !== 429) throw new Error(`${sharing}: unexpected response ${status}`);
+        if (status !== 200 && status !== 429)
+          throw new Error(`${sharing}: unexpected response ${status}`);
         responses.push({ sentAt, at: performance.now(), isAllowed: status === 200 });
       };
       // A crashed instance does not respond.
@@ -240,7 +260,9 @@ async function measure(failure: Failure, sharings: readonly Sharing[]): Promise<
   const leader = await eventually('a leader is elected', async () => {
     const { leaders } = await peersOf(instances[0] as PeerInstance);
     const elected = leaders.find(({ sharing }) => sharing === 'leader')?.address;
-    return elected !== undefined && instances.findIndex(({ peerAddress }) => peerAddress === elected);
+    return (
+      elected !== undefined && instances.findIndex(({ peerAddress }) => peerAddress === elected)
+    );
   });
   const stop = new AbortController();
   const load = sendRequests(sharings, stop.signal);
@@ -256,8 +278,12 @@ async function measure(failure: Failure, sharings: readonly Sharing[]): Promise<
   stop.abort();
   const clients = await load;
   return sharings.map((sharing) => {
-    const own = clients.filter((client) => client.sharing === sharing).map(({ responses }) => responses);
-    const each = own.map((responses) => clientAccuracy(responses, LIMIT, usual(sharing) + IN_PROGRESS));
+    const own = clients
+      .filter((client) => client.sharing === sharing)
+      .map(({ responses }) => responses);
+    const each = own.map((responses) =>
+      clientAccuracy(responses, LIMIT, usual(sharing) + IN_PROGRESS),
+    );
     return {
       ...{ failure: name, sharing, bound: bound(sharing) },
       allowed: own.flat().filter(({ isAllowed }) => isAllowed).length,
@@ -269,8 +295,13 @@ async function measure(failure: Failure, sharings: readonly Sharing[]): Promise<
   });
 }
 
-function formatRow({ failure, sharing, bound, ...measured }: Result, i: number, all: readonly Result[]): string {
-  const seconds = (ms: number): string => (ms === WINDOW_MS ? '1 h' : `${Number((ms / 1_000).toFixed(1))} s`);
+function formatRow(
+  { failure, sharing, bound, ...measured }: Result,
+  i: number,
+  all: readonly Result[],
+): string {
+  const seconds = (ms: number): string =>
+    ms === WINDOW_MS ? '1 h' : `${Number((ms / 1_000).toFixed(1))} s`;
   const cells = [
     all[i - 1]?.failure === failure ? '' : failure,
     `\`${sharing}\``,
@@ -284,14 +315,19 @@ function formatRow({ failure, sharing, bound, ...measured }: Result, i: number, 
 
 const results: Result[] = [];
 for (const failure of FAILURES) {
-  const sharings = failure.sharings.filter((each) => failure.name.includes(values.only) || each.includes(values.only));
+  const sharings = failure.sharings.filter(
+    (each) => failure.name.includes(values.only) || each.includes(values.only),
+  );
   if (sharings.length === 0) continue;
   process.stderr.write(`${failure.name}: ${sharings.join(', ')}\n`);
   results.push(...(await measure(failure, sharings)));
 }
-process.stdout.write('| failure | `sharing` | excess | of all clients | false denials | recovery time |\n');
+process.stdout.write(
+  '| failure | `sharing` | excess | of all clients | false denials | recovery time |\n',
+);
 process.stdout.write(`|${' --- |'.repeat(6)}\n${results.map(formatRow).join('')}`);
-if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(results, undefined, 2)}\n`);
+if (values.json !== undefined)
+  writeFileSync(values.json, `${JSON.stringify(results, undefined, 2)}\n`);
 const isAbove = ({ bound, ...measured }: Result): boolean =>
   (['excess', 'falseDenials', 'recoveryMs'] as const).some((name) => measured[name] > bound[name]);
 if (results.some(isAbove)) process.exitCode = 1;

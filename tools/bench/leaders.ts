@@ -19,7 +19,10 @@ import { metric } from '../../test/support/metrics.ts';
 import { startRedis } from '../../test/support/redis.ts';
 
 const { values } = parseArgs({
-  options: { sharing: { type: 'string', default: 'random-leaders' }, only: { type: 'string', default: '' } },
+  options: {
+    sharing: { type: 'string', default: 'random-leaders' },
+    only: { type: 'string', default: '' },
+  },
 });
 const sharing = values.sharing as PeerSharingName;
 
@@ -41,7 +44,12 @@ await using upstream = await startUpstream();
 await using redis = await startRedis();
 await using etcd = sharing === 'leader' ? await startEtcd() : undefined;
 const limits = {
-  busy: { key: 'header:x-api-key', rate: `${BUSY_LIMIT}/${WINDOW_MS}ms`, algorithm: 'fixed-window', sharing },
+  busy: {
+    key: 'header:x-api-key',
+    rate: `${BUSY_LIMIT}/${WINDOW_MS}ms`,
+    algorithm: 'fixed-window',
+    sharing,
+  },
   moderate: { key: 'header:x-api-key', rate: `${MODERATE_LIMIT}/1m`, sharing },
   strict: { key: 'header:x-api-key', rate: '10/1m', sharing, onFailure: 'deny' },
   leaders: { key: 'header:x-api-key', rate: '1000/1s', sharing },
@@ -56,7 +64,11 @@ await using fleet = await startPeerFleet({
     redis: { url: redis.url, timeout: '1s' },
     ...(etcd && { etcd: { endpoints: [etcd.endpoint] } }),
     limits,
-    routes: Object.keys(limits).map((name) => ({ match: { path: `/${name}` }, upstream: 'app', limits: [name] })),
+    routes: Object.keys(limits).map((name) => ({
+      match: { path: `/${name}` },
+      upstream: 'app',
+      limits: [name],
+    })),
   },
 });
 const { instances } = fleet;
@@ -75,7 +87,9 @@ async function start(instance: PeerInstance): Promise<void> {
 }
 
 const [first, second] = instances as [PeerInstance, PeerInstance];
-const EVENTS: Readonly<Record<string, { before?: () => Promise<void>; during?: () => Promise<void> }>> = {
+const EVENTS: Readonly<
+  Record<string, { before?: () => Promise<void>; during?: () => Promise<void> }>
+> = {
   none: {},
   'an instance joins': {
     before: async () => {
@@ -99,7 +113,11 @@ const EVENTS: Readonly<Record<string, { before?: () => Promise<void>; during?: (
 };
 
 /** The status; undefined: the instance has stopped. */
-async function send(instance: PeerInstance | undefined, path: string, key: string): Promise<number | undefined> {
+async function send(
+  instance: PeerInstance | undefined,
+  path: string,
+  key: string,
+): Promise<number | undefined> {
   if (instance === undefined || stopped.has(instance)) return undefined;
   try {
     return (await ask(agent, instance.gateway.url, key, path)).status;
@@ -108,7 +126,8 @@ async function send(instance: PeerInstance | undefined, path: string, key: strin
   }
 }
 
-const running = (): readonly PeerInstance[] => instances.filter((instance) => !stopped.has(instance));
+const running = (): readonly PeerInstance[] =>
+  instances.filter((instance) => !stopped.has(instance));
 const random = <T>(all: readonly T[]): T | undefined => all[Math.floor(Math.random() * all.length)];
 
 async function measure(name: string): Promise<string> {
@@ -138,9 +157,10 @@ async function measure(name: string): Promise<string> {
     return allowed - WINDOWS * BUSY_LIMIT;
   });
   const moderate = Array.from({ length: MODERATE }, async (_, user) => {
-    const times = Array.from({ length: MODERATE_LIMIT }, () => Math.random() * (end - began - 500)).sort(
-      (a, b) => a - b,
-    );
+    const times = Array.from(
+      { length: MODERATE_LIMIT },
+      () => Math.random() * (end - began - 500),
+    ).sort((a, b) => a - b);
     let denied = 0;
     for (const time of times) {
       await sleep(Math.max(0, began + time - Date.now()));
@@ -193,7 +213,9 @@ async function latency(): Promise<void> {
   await fleet.together();
   const paths = ['/leaders', '/redis'] as const;
   for (let sent = 0; sent < DECISIONS; sent += 20) {
-    const round = Array.from({ length: 20 }, (_, i) => send(first, paths[i % 2] ?? '', `${(sent + i) % 997}`));
+    const round = Array.from({ length: 20 }, (_, i) =>
+      send(first, paths[i % 2] ?? '', `${(sent + i) % 997}`),
+    );
     await Promise.all([...round, sleep(10)]);
   }
   await sleep(500);
@@ -204,8 +226,11 @@ async function latency(): Promise<void> {
       .map((line) => Number(/"decisionMs":([\d.]+)/.exec(line)?.[1]))
       .slice(1_000)
       .sort((a, b) => a - b);
-    const quantile = (q: number): string => (times[Math.floor(q * times.length)] ?? Number.NaN).toFixed(2);
-    process.stdout.write(`${path}: p50 ${quantile(0.5)} ms, p99 ${quantile(0.99)} ms, ${times.length} decisions\n`);
+    const quantile = (q: number): string =>
+      (times[Math.floor(q * times.length)] ?? Number.NaN).toFixed(2);
+    process.stdout.write(
+      `${path}: p50 ${quantile(0.5)} ms, p99 ${quantile(0.99)} ms, ${times.length} decisions\n`,
+    );
   }
 }
 
@@ -215,6 +240,7 @@ else {
     `| ${sharing} | excess of a busy client | highest | falsely denied | unavailable for | by onFailure |\n`,
   );
   process.stdout.write(`|${' --- |'.repeat(6)}\n`);
-  for (const name of Object.keys(EVENTS)) if (name.includes(values.only)) process.stdout.write(await measure(name));
+  for (const name of Object.keys(EVENTS))
+    if (name.includes(values.only)) process.stdout.write(await measure(name));
 }
 await agent.close();

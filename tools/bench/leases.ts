@@ -17,7 +17,11 @@ const sliding = (limit: number, windowMs: number, buckets = 36): Windowed => ({
   windowMs,
   buckets,
 });
-const fixed = (limit: number, windowMs: number): Windowed => ({ algorithm: 'fixed-window', limit, windowMs });
+const fixed = (limit: number, windowMs: number): Windowed => ({
+  algorithm: 'fixed-window',
+  limit,
+  windowMs,
+});
 
 const CASES: readonly (readonly [perGateway: number, policy: Windowed])[] = [
   [50, sliding(OUT_OF_REACH, 1_000)],
@@ -41,13 +45,19 @@ const CASES: readonly (readonly [perGateway: number, policy: Windowed])[] = [
 ];
 
 /** Whole windows, if the limit is reached. */
-const runMsOf = ({ limit, windowMs }: Windowed): number => (limit < OUT_OF_REACH ? Math.max(RUN_MS, windowMs) : RUN_MS);
+const runMsOf = ({ limit, windowMs }: Windowed): number =>
+  limit < OUT_OF_REACH ? Math.max(RUN_MS, windowMs) : RUN_MS;
 
 interface Sample extends Pressed {
   readonly checks: number;
 }
 
-async function run(redis: Redis, perGateway: number, policy: Windowed, lease: boolean): Promise<Sample> {
+async function run(
+  redis: Redis,
+  perGateway: number,
+  policy: Windowed,
+  lease: boolean,
+): Promise<Sample> {
   const members: Member[] = [];
   for (let i = 0; i < GATEWAYS; i++) members.push(await member(redis, GATEWAYS));
   const counter = `${lease}:${Math.round(performance.now())}`;
@@ -62,7 +72,12 @@ async function run(redis: Redis, perGateway: number, policy: Windowed, lease: bo
   };
   // The limit is reached from the second window on.
   const isReached = policy.limit < OUT_OF_REACH;
-  await pressure(members, check, GATEWAYS * perGateway, isReached ? 1.5 * policy.windowMs : WARM_UP_MS);
+  await pressure(
+    members,
+    check,
+    GATEWAYS * perGateway,
+    isReached ? 1.5 * policy.windowMs : WARM_UP_MS,
+  );
   for (const each of members) each.checks = 0;
   const pressed = await pressure(members, check, GATEWAYS * perGateway, runMsOf(policy));
   const checks = members.reduce((sum, each) => sum + each.checks, 0);
@@ -75,7 +90,9 @@ const span = (ms: number): string => (ms < 60_000 ? `${ms / 1_000}s` : `${ms / 6
 const name = (policy: Windowed): string => {
   const { algorithm, limit, windowMs } = policy;
   const text =
-    limit >= OUT_OF_REACH ? `not reached, ${span(windowMs)}` : `${plain(limit)}/${span(windowMs)}, \`${algorithm}\``;
+    limit >= OUT_OF_REACH
+      ? `not reached, ${span(windowMs)}`
+      : `${plain(limit)}/${span(windowMs)}, \`${algorithm}\``;
   return 'buckets' in policy && policy.buckets !== 36 ? `${text}, ${policy.buckets} buckets` : text;
 };
 
@@ -88,7 +105,9 @@ for (const [perGateway, policy] of CASES) {
   const none = await run(redis, perGateway, policy, false);
   const auto = await run(redis, perGateway, policy, true);
   const ratio = ({ admitted, checks }: Sample): string =>
-    admitted / checks < 10 ? (admitted / checks).toPrecision(2) : Math.round(admitted / checks).toString();
+    admitted / checks < 10
+      ? (admitted / checks).toPrecision(2)
+      : Math.round(admitted / checks).toString();
   const rate = ({ checks }: Sample): string => plain(checks / (runMsOf(policy) / 1_000));
   const cells = [
     `${GATEWAYS} × ${plain(perGateway)}`,

@@ -45,7 +45,11 @@ const CLIENTS = 1_000;
 /** Each uses ioredis. Imports are dynamic, because their time is measured. */
 const LIBRARIES = {
   /** Only its store, because the middleware needs a request. */
-  'express-rate-limit': async ({ limit, windowSeconds, redisUrl }: LibrarySetting): Promise<Check> => {
+  'express-rate-limit': async ({
+    limit,
+    windowSeconds,
+    redisUrl,
+  }: LibrarySetting): Promise<Check> => {
     const { rateLimit } = await import('express-rate-limit');
     const { RedisStore } = await import('rate-limit-redis');
     const { Redis } = await import('ioredis');
@@ -57,10 +61,18 @@ const LIBRARIES = {
     return async (key) => (await store.increment(key)).totalHits <= limit;
   },
 
-  'rate-limiter-flexible': async ({ limit, windowSeconds, redisUrl }: LibrarySetting): Promise<Check> => {
+  'rate-limiter-flexible': async ({
+    limit,
+    windowSeconds,
+    redisUrl,
+  }: LibrarySetting): Promise<Check> => {
     const { RateLimiterRedis, RateLimiterRes } = await import('rate-limiter-flexible');
     const { Redis } = await import('ioredis');
-    const limiter = new RateLimiterRedis({ storeClient: new Redis(redisUrl), points: limit, duration: windowSeconds });
+    const limiter = new RateLimiterRedis({
+      storeClient: new Redis(redisUrl),
+      points: limit,
+      duration: windowSeconds,
+    });
     const denied = (error: unknown): boolean => {
       if (error instanceof RateLimiterRes) return false;
       throw error;

@@ -45,7 +45,9 @@ const { values } = parseArgs({
 
 await using redis = await startRedis();
 const wanted = Object.entries(ALGORITHMS)
-  .flatMap(([library, algorithms]) => algorithms.map((algorithm) => ({ library, algorithm }) as LibrarySetting))
+  .flatMap(([library, algorithms]) =>
+    algorithms.map((algorithm) => ({ library, algorithm }) as LibrarySetting),
+  )
   .filter((setting) => values.only.split(',').some((word) => nameOf(setting).includes(word)));
 
 function nameOf({ library, algorithm }: LibrarySetting): string {
@@ -57,9 +59,14 @@ async function start(setting: LibrarySetting): Promise<Library> {
   const child = spawnOwned(
     process.execPath,
     ['--expose-gc', file, JSON.stringify({ ...setting, redisUrl: redis.url })],
-    { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], env: { ...process.env, NODE_ENV: 'production' } },
+    {
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      env: { ...process.env, NODE_ENV: 'production' },
+    },
   );
-  const ended = once(child, 'exit').then(() => Promise.reject(new Error(`${nameOf(setting)} ended`)));
+  const ended = once(child, 'exit').then(() =>
+    Promise.reject(new Error(`${nameOf(setting)} ended`)),
+  );
   ended.catch(() => {});
   const reply = async <T>(): Promise<T> => {
     const [message] = (await Promise.race([once(child, 'message'), ended])) as [T];
@@ -79,7 +86,8 @@ async function start(setting: LibrarySetting): Promise<Library> {
 /** CPU microseconds and script calls of Redis so far. */
 async function redisUsage(): Promise<readonly [micros: number, calls: number]> {
   const info = await redis.cli('INFO', 'everything');
-  const read = (field: string): number => Number(new RegExp(`^${field}([\\d.]+)`, 'm').exec(info)?.[1] ?? 0);
+  const read = (field: string): number =>
+    Number(new RegExp(`^${field}([\\d.]+)`, 'm').exec(info)?.[1] ?? 0);
   return [
     1e6 * (read('used_cpu_user:') + read('used_cpu_sys:')),
     read('cmdstat_evalsha:calls=') + read('cmdstat_eval:calls='),
@@ -88,9 +96,13 @@ async function redisUsage(): Promise<readonly [micros: number, calls: number]> {
 
 async function measure(library: Library, atOnce: number): Promise<Sample> {
   const [microsBefore, callsBefore] = await redisUsage();
-  const { checks, allowed, micros, p99Ms } = await library.apply({ atOnce, ms: 1_000 * Number(values.duration) });
+  const { checks, allowed, micros, p99Ms } = await library.apply({
+    atOnce,
+    ms: 1_000 * Number(values.duration),
+  });
   const [microsAfter, callsAfter] = await redisUsage();
-  if (allowed < checks) throw new Error(`${library.name}: ${checks - allowed} of ${checks} checks were denied`);
+  if (allowed < checks)
+    throw new Error(`${library.name}: ${checks - allowed} of ${checks} checks were denied`);
   return {
     processMicros: micros / checks,
     redisMicros: (microsAfter - microsBefore) / checks,
@@ -108,7 +120,8 @@ function print(head: readonly string[], rows: readonly (readonly string[])[]): v
 async function compareCosts(): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const libraries: Library[] = [];
-  for (const setting of wanted) libraries.push(stack.use(await start({ ...setting, ...UNREACHED })));
+  for (const setting of wanted)
+    libraries.push(stack.use(await start({ ...setting, ...UNREACHED })));
   for (const atOnce of AT_ONCE) {
     const samples = libraries.map((): Sample[] => []);
     for (let round = 0; round <= Number(values.rounds); round++) {
@@ -119,7 +132,8 @@ async function compareCosts(): Promise<void> {
       }
     }
     const total = ({ processMicros, redisMicros }: Sample): number => processMicros + redisMicros;
-    const middle = (of: readonly Sample[], value: (sample: Sample) => number): number => median(of.map(value));
+    const middle = (of: readonly Sample[], value: (sample: Sample) => number): number =>
+      median(of.map(value));
     const others = samples.filter((_, i) => !libraries[i]?.name.startsWith('Sluice'));
     const [fastest = []] = others.toSorted((a, b) => middle(a, total) - middle(b, total));
     print(
@@ -148,7 +162,9 @@ async function compareCosts(): Promise<void> {
 }
 
 /** Sends parallel checks within a window, and others, for another key, before and after its end. */
-async function admitted(library: Library): Promise<readonly [atOnce: number, aroundTheEnd: number]> {
+async function admitted(
+  library: Library,
+): Promise<readonly [atOnce: number, aroundTheEnd: number]> {
   const windowMs = 1_000 * REACHED.windowSeconds;
   // All algorithms share this time, because some windows begin at multiples of their length, and others at the first check.
   const begin = Math.ceil((Date.now() + 100) / windowMs) * windowMs;
@@ -176,7 +192,12 @@ async function compareAccuracy(): Promise<void> {
     const [atOnce, aroundTheEnd] = await admitted(library);
     rows.push([
       library.name,
-      ...[atOnce, aroundTheEnd, median(startTimes).toFixed(0), (library.heapBytes / 1e6).toFixed(1)].map(String),
+      ...[
+        atOnce,
+        aroundTheEnd,
+        median(startTimes).toFixed(0),
+        (library.heapBytes / 1e6).toFixed(1),
+      ].map(String),
     ]);
   }
   print(

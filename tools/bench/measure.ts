@@ -40,7 +40,9 @@ const REACHED_IN_WARM_UP = 300;
 function paths({ large, throttled }: Scenario): string[] {
   const path = large === true ? '/64k' : '/';
   return Array.from({ length: 1_000 }, (_, client) => [
-    ...(throttled === true ? Array.from({ length: 9 }, (_, i) => `${path}?busy-${(client * 9 + i) % 10}`) : []),
+    ...(throttled === true
+      ? Array.from({ length: 9 }, (_, i) => `${path}?busy-${(client * 9 + i) % 10}`)
+      : []),
     `${path}?client-${client}`,
   ]).flat();
 }
@@ -54,13 +56,34 @@ export interface Prepared {
   stop(): Promise<void>;
 }
 
-export async function prepare(bench: Bench, scenario: Scenario, start: StartProxy): Promise<Prepared> {
+export async function prepare(
+  bench: Bench,
+  scenario: Scenario,
+  start: StartProxy,
+): Promise<Prepared> {
   const { redis, upstream, certificate, seconds } = bench;
-  const { counters, http2 = false, tls = false, connections = 64, rate, throttled = false, upload = false } = scenario;
+  const {
+    counters,
+    http2 = false,
+    tls = false,
+    connections = 64,
+    rate,
+    throttled = false,
+    upload = false,
+  } = scenario;
   const dir = join(bench.dir, String(++started));
   mkdirSync(dir);
   const limit = throttled ? REACHED_IN_WARM_UP : UNREACHED;
-  const setting = { dir, upstream, redisPort: redis.port, certificate, counters, limit, http2, tls };
+  const setting = {
+    dir,
+    upstream,
+    redisPort: redis.port,
+    certificate,
+    counters,
+    limit,
+    http2,
+    tls,
+  };
   const proxy = await start(setting);
   const load = {
     dir,
@@ -80,7 +103,10 @@ export async function prepare(bench: Bench, scenario: Scenario, start: StartProx
   return {
     async sample() {
       const [proxyBefore, redisBefore] = cpuTimes();
-      const result = await runLoad({ ...load, rate }, rate === undefined ? seconds : seconds + STEADY_SECONDS);
+      const result = await runLoad(
+        { ...load, rate },
+        rate === undefined ? seconds : seconds + STEADY_SECONDS,
+      );
       const [proxyAfter, redisAfter] = cpuTimes();
       const { requests, failed, denied } = result;
       // Proxies deny requests if Redis fails, so none looks fast because it decided without Redis.

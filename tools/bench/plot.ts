@@ -19,8 +19,13 @@ const STYLE = `
   }`;
 
 export function formatPlot(results: Results): string {
-  const scenarios = results.scenarios.map((scenario) => ({ title: scenario.title, proxies: summarize(scenario) }));
-  const longest = Math.max(...scenarios.flatMap(({ proxies }) => proxies.map(({ micros }) => micros)));
+  const scenarios = results.scenarios.map((scenario) => ({
+    title: scenario.title,
+    proxies: summarize(scenario),
+  }));
+  const longest = Math.max(
+    ...scenarios.flatMap(({ proxies }) => proxies.map(({ micros }) => micros)),
+  );
   const elements: string[] = [];
   let y = 0;
   const text = (x: number, kind: string, content: string): void => {
@@ -34,9 +39,15 @@ export function formatPlot(results: Results): string {
       const length = (micros / longest) * BARS.width;
       text(BARS.left - 10, 'name', name);
       const kind = name.startsWith('Sluice') ? ' class="sluice"' : '';
-      elements.push(`<rect x="${BARS.left}" y="${y - 13}" width="${length.toFixed(1)}" height="16" rx="2"${kind}/>`);
+      elements.push(
+        `<rect x="${BARS.left}" y="${y - 13}" width="${length.toFixed(1)}" height="16" rx="2"${kind}/>`,
+      );
       const compared = i === 0 ? '' : ` (× ${ratio.toFixed(2)})`;
-      text(Math.round(BARS.left + length + 8), 'value', `${micros.toFixed(micros < 100 ? 1 : 0)} µs${compared}`);
+      text(
+        Math.round(BARS.left + length + 8),
+        'value',
+        `${micros.toFixed(micros < 100 ? 1 : 0)} µs${compared}`,
+      );
     }
   }
   const height = y + LINE / 2;

@@ -22,7 +22,10 @@ export async function startServer(
   port: number,
   env: Readonly<Record<string, string>> = {},
 ): Promise<Running> {
-  const child = spawnOwned(program, args, { stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, ...env } });
+  const child = spawnOwned(program, args, {
+    stdio: ['ignore', 'ignore', 'pipe'],
+    env: { ...process.env, ...env },
+  });
   const { pid } = child;
   if (pid === undefined) throw new Error(`${program} could not be started`);
   started.add(pid);
@@ -69,7 +72,9 @@ export function cpuMicroseconds(pid: number): number {
 /** The process and its descendants, parents first; empty if it has ended. */
 function processTree(pid: number): number[] {
   try {
-    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1').split(' ').filter(Boolean);
+    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1')
+      .split(' ')
+      .filter(Boolean);
     return [pid, ...children.flatMap((child) => processTree(Number(child)))];
   } catch {
     return [];

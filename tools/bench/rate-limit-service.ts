@@ -9,11 +9,22 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { END_HEADERS, END_STREAM, FRAMES, frame, PREFACE, uint32 } from '../../test/http/http2/raw-client.ts';
+import {
+  END_HEADERS,
+  END_STREAM,
+  FRAMES,
+  frame,
+  PREFACE,
+  uint32,
+} from '../../test/http/http2/raw-client.ts';
 import { eventually } from '../../test/support/eventually.ts';
 import { installServers } from '../../test/support/install-servers.ts';
 import type { RateLimitService } from '../../test/support/rate-limit-service.ts';
-import { encodeRequest, SLUICE, startRateLimitService } from '../../test/support/rate-limit-service.ts';
+import {
+  encodeRequest,
+  SLUICE,
+  startRateLimitService,
+} from '../../test/support/rate-limit-service.ts';
 import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';
 import { requireServer } from '../../test/support/servers.ts';
@@ -38,7 +49,10 @@ descriptors:
 `;
 /** More than what services keep for repeated requests. */
 const MESSAGES = Array.from({ length: 10_000 }, (_, i) => {
-  const message = encodeRequest({ domain: 'bench', descriptors: [{ entries: [['client', `client-${i}`]] }] });
+  const message = encodeRequest({
+    domain: 'bench',
+    descriptors: [{ entries: [['client', `client-${i}`]] }],
+  });
   return `\0${uint32(message.length)}${message.toString('latin1')}`;
 });
 
@@ -52,7 +66,9 @@ const FIELDS = HEADER.length / 2;
 const FIRST_HEADER = HEADER.map(
   (text, i) => `${i % 2 === 0 ? '@' : ''}${String.fromCharCode(text.length)}${text}`,
 ).join('');
-const NEXT_HEADER = Array.from({ length: FIELDS }, (_, i) => String.fromCharCode(128 + 61 + FIELDS - i)).join('');
+const NEXT_HEADER = Array.from({ length: FIELDS }, (_, i) =>
+  String.fromCharCode(128 + 61 + FIELDS - i),
+).join('');
 
 interface Sample {
   readonly serviceMicros: number;
@@ -90,12 +106,19 @@ class Caller {
   constructor(port: number) {
     this.#socket = connect(port, '127.0.0.1').setNoDelay();
     this.#socket.on('data', (chunk) => this.#read(chunk));
-    this.#write(PREFACE + frame(FRAMES.settings, 0, 0) + frame(FRAMES.windowUpdate, 0, 0, uint32(2 ** 30)));
+    this.#write(
+      PREFACE + frame(FRAMES.settings, 0, 0) + frame(FRAMES.windowUpdate, 0, 0, uint32(2 ** 30)),
+    );
   }
 
   call(message: string): void {
     const stream = 2 * this.#sentAt.length + 1;
-    const header = frame(FRAMES.headers, END_HEADERS, stream, stream === 1 ? FIRST_HEADER : NEXT_HEADER);
+    const header = frame(
+      FRAMES.headers,
+      END_HEADERS,
+      stream,
+      stream === 1 ? FIRST_HEADER : NEXT_HEADER,
+    );
     this.#sentAt.push(performance.now());
     this.#write(header + frame(FRAMES.data, END_STREAM, stream, message));
   }
@@ -118,7 +141,8 @@ class Caller {
       if (type === FRAMES.data && input[9 + 6] === 1)
         this.latencies.push(performance.now() - (this.#sentAt[(stream - 1) / 2] ?? 0));
       if (type === FRAMES.settings && flags === 0) this.#write(frame(type, 1, 0));
-      if (type === FRAMES.ping && flags === 0) this.#write(frame(type, 1, 0, input.toString('latin1', 9, end)));
+      if (type === FRAMES.ping && flags === 0)
+        this.#write(frame(type, 1, 0, input.toString('latin1', 9, end)));
       input = input.subarray(end);
     }
     this.#input = input;
@@ -133,7 +157,8 @@ async function load(port: number): Promise<readonly number[]> {
   const startedAt = performance.now();
   for (let sent = 0; sent < total; await sleep(1)) {
     const due = Math.min(total, ((performance.now() - startedAt) / 1_000) * rate);
-    for (; sent < due; sent++) callers[sent % CONNECTIONS]?.call(MESSAGES[sent % MESSAGES.length] ?? '');
+    for (; sent < due; sent++)
+      callers[sent % CONNECTIONS]?.call(MESSAGES[sent % MESSAGES.length] ?? '');
   }
   const latencies = () => callers.flatMap((caller) => caller.latencies);
   await eventually('all calls are allowed', () => latencies().length === total);
@@ -161,7 +186,8 @@ installServers(['redis-server', 'ratelimit']);
 const programs = { 'envoyproxy/ratelimit': requireServer('ratelimit'), Sluice: SLUICE };
 const others = positionals.map((path) => [path, resolve(path)] as const);
 const contestants: Contestant[] = [];
-for (const [name, program] of [...Object.entries(programs), ...others]) contestants.push(await start(name, program));
+for (const [name, program] of [...Object.entries(programs), ...others])
+  contestants.push(await start(name, program));
 try {
   // The first round warms them up.
   for (let round = 0; round <= Number(values.rounds); round++)
@@ -169,13 +195,17 @@ try {
       const sample = await measure(contestant);
       if (round > 0) contestant.samples.push(sample);
     }
-  process.stdout.write(`| ${values.rate} requests/s | service µs | Redis µs | both | p50 ms | p99 ms |\n`);
+  process.stdout.write(
+    `| ${values.rate} requests/s | service µs | Redis µs | both | p50 ms | p99 ms |\n`,
+  );
   process.stdout.write('| --- | ---: | ---: | ---: | ---: | ---: |\n');
   for (const { name, samples } of contestants) {
     const columns = [
       median(samples.map(({ serviceMicros }) => serviceMicros)).toFixed(1),
       median(samples.map(({ redisMicros }) => redisMicros)).toFixed(1),
-      median(samples.map(({ serviceMicros, redisMicros }) => serviceMicros + redisMicros)).toFixed(1),
+      median(samples.map(({ serviceMicros, redisMicros }) => serviceMicros + redisMicros)).toFixed(
+        1,
+      ),
       median(samples.map(({ p50Ms }) => p50Ms)).toFixed(2),
       median(samples.map(({ p99Ms }) => p99Ms)).toFixed(2),
     ];

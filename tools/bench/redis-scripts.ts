@@ -21,7 +21,8 @@ const MINUTE = 60_000;
 const BUCKET_MS = 1_715;
 
 const [before, bucketsBefore = '36'] = process.argv.slice(2);
-if (before === undefined) throw new Error('usage: node tools/bench/redis-scripts.ts FOLDER [BUCKETS]');
+if (before === undefined)
+  throw new Error('usage: node tools/bench/redis-scripts.ts FOLDER [BUCKETS]');
 
 const sliding = (buckets: number, limit = 1_000_000): Policy => ({
   algorithm: 'sliding-window',
@@ -30,7 +31,12 @@ const sliding = (buckets: number, limit = 1_000_000): Policy => ({
   buckets,
 });
 const fixed: Policy = { algorithm: 'fixed-window', limit: 1_000_000, windowMs: MINUTE };
-const bucket: Policy = { algorithm: 'token-bucket', limit: 1_000, windowMs: MINUTE, burst: 1_000_000 };
+const bucket: Policy = {
+  algorithm: 'token-bucket',
+  limit: 1_000,
+  windowMs: MINUTE,
+  burst: 1_000_000,
+};
 
 interface Side extends Version {
   readonly name: string;
@@ -43,7 +49,8 @@ let now = 1_700_000_000_000;
 
 async function cpuMicroseconds(): Promise<number> {
   const text = await client.info('cpu');
-  const read = (field: string): number => Number(new RegExp(`^${field}:([\\d.]+)`, 'm').exec(text)?.[1]);
+  const read = (field: string): number =>
+    Number(new RegExp(`^${field}:([\\d.]+)`, 'm').exec(text)?.[1]);
   return 1e6 * (read('used_cpu_user') + read('used_cpu_sys'));
 }
 
@@ -53,7 +60,9 @@ type Version = Awaited<ReturnType<typeof loadVersion>>;
 async function loadVersion(folder: string) {
   const load = (file: string): Promise<unknown> => import(join(folder, file));
   const { encodeBatch } = (await load('src/sharing/redis/check-batch.ts')) as typeof CheckBatch;
-  const { virtualScripts } = (await load('test/algorithms/support/virtual-scripts.ts')) as typeof VirtualScripts;
+  const { virtualScripts } = (await load(
+    'test/algorithms/support/virtual-scripts.ts',
+  )) as typeof VirtualScripts;
   const scripts = virtualScripts();
   for (const { source } of Object.values(scripts)) await client.script('LOAD', source);
   return { encodeBatch, scripts };
@@ -84,7 +93,12 @@ async function cost(
           lease: false,
         };
         // Earlier versions expect lists of checks.
-        return Object.assign([check], { checks: [check], permits: undefined, leases: undefined, deadline: undefined });
+        return Object.assign([check], {
+          checks: [check],
+          permits: undefined,
+          leases: undefined,
+          deadline: undefined,
+        });
       });
       const { script, keys, args } = encodeBatch(groups, 'sluice:c:');
       calls.push(client.evalsha(scripts[script].sha, keys.length, ...keys, ...args));
@@ -108,9 +122,27 @@ process.stdout.write('| | before, µs | after, µs | ratio |\n| --- | ---: | ---
 for (const [label, policyBefore, policy, size, stepMs, keyCount = CHECKS] of [
   ['sliding-window, 26 per call, same bucket', sliding(Number(bucketsBefore)), sliding(36), 26, 0],
   ['sliding-window, 26 per call, one key', sliding(Number(bucketsBefore)), sliding(36), 26, 0, 1],
-  ['sliding-window, 26 per call, throttled', sliding(Number(bucketsBefore), 10), sliding(36, 10), 26, 0],
-  ['sliding-window, 26 per call, every tenth bucket', sliding(Number(bucketsBefore)), sliding(36), 26, 10 * BUCKET_MS],
-  ['sliding-window, 26 per call, every bucket', sliding(Number(bucketsBefore)), sliding(36), 26, BUCKET_MS],
+  [
+    'sliding-window, 26 per call, throttled',
+    sliding(Number(bucketsBefore), 10),
+    sliding(36, 10),
+    26,
+    0,
+  ],
+  [
+    'sliding-window, 26 per call, every tenth bucket',
+    sliding(Number(bucketsBefore)),
+    sliding(36),
+    26,
+    10 * BUCKET_MS,
+  ],
+  [
+    'sliding-window, 26 per call, every bucket',
+    sliding(Number(bucketsBefore)),
+    sliding(36),
+    26,
+    BUCKET_MS,
+  ],
   ['sliding-window, 1 per call', sliding(Number(bucketsBefore)), sliding(36), 1, 0],
   ['fixed-window, 26 per call', fixed, fixed, 26, 0],
   ['fixed-window, 1 per call', fixed, fixed, 1, 0],
@@ -134,6 +166,8 @@ for (const [label, policyBefore, policy, size, stepMs, keyCount = CHECKS] of [
     median(costs.map((each) => each.after)),
     median(costs.map((each) => each.after / each.before)),
   ];
-  process.stdout.write(`| ${label} | ${numbers.map((number) => number.toFixed(2)).join(' | ')} |\n`);
+  process.stdout.write(
+    `| ${label} | ${numbers.map((number) => number.toFixed(2)).join(' | ')} |\n`,
+  );
 }
 client.disconnect();

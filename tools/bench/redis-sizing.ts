@@ -13,7 +13,10 @@ import { startRedis } from '../../test/support/redis.ts';
 
 const POLICIES: readonly (readonly [name: string, policy: Policy])[] = [
   ['fixed-window', { algorithm: 'fixed-window', limit: 1_000_000, windowMs: 3_600_000 }],
-  ['sliding-window', { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 3_600_000, buckets: 36 }],
+  [
+    'sliding-window',
+    { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 3_600_000, buckets: 36 },
+  ],
   ['token-bucket', { algorithm: 'token-bucket', limit: 1_000, windowMs: 3_600_000, burst: 1_000 }],
   ['concurrency, 1 in flight', { algorithm: 'concurrency', limit: 1_000_000, leaseMs: 3_600_000 }],
 ];
@@ -42,13 +45,23 @@ function group(policy: Policy, key: number): Group {
 
 async function info(redis: Redis, section: string, ...fields: readonly string[]): Promise<number> {
   const text = await redis.cli('INFO', section);
-  return fields.reduce((sum, field) => sum + Number(new RegExp(`^${field}:([\\d.]+)`, 'm').exec(text)?.[1]), 0);
+  return fields.reduce(
+    (sum, field) => sum + Number(new RegExp(`^${field}:([\\d.]+)`, 'm').exec(text)?.[1]),
+    0,
+  );
 }
 
-const cpuSeconds = (redis: Redis): Promise<number> => info(redis, 'cpu', 'used_cpu_user', 'used_cpu_sys');
+const cpuSeconds = (redis: Redis): Promise<number> =>
+  info(redis, 'cpu', 'used_cpu_user', 'used_cpu_sys');
 
 /** Sends `count` checks, `size` per call, with keys in turn. Returns CPU microseconds of Redis per check. */
-async function cost(redis: Redis, client: Client, policy: Policy, count: number, size: number): Promise<number> {
+async function cost(
+  redis: Redis,
+  client: Client,
+  policy: Policy,
+  count: number,
+  size: number,
+): Promise<number> {
   let n = 0;
   const before = await cpuSeconds(redis);
   const worker = async (): Promise<void> => {
@@ -88,5 +101,7 @@ const head = [
   'checks/s per core',
   'bytes per key',
 ];
-process.stdout.write(`| algorithm | ${head.join(' | ')} |\n| --- | ${head.map(() => '---:').join(' | ')} |\n`);
+process.stdout.write(
+  `| algorithm | ${head.join(' | ')} |\n| --- | ${head.map(() => '---:').join(' | ')} |\n`,
+);
 for (const [name, policy] of POLICIES) process.stdout.write(`${await measure(name, policy)}\n`);

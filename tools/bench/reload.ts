@@ -22,7 +22,10 @@ const ROUNDS = 9;
 const REQUESTS = 10_000;
 
 const { values } = parseArgs({
-  options: { routes: { type: 'string', default: '10000' }, reloads: { type: 'string', default: '5' } },
+  options: {
+    routes: { type: 'string', default: '10000' },
+    reloads: { type: 'string', default: '5' },
+  },
 });
 const routes = Number(values.routes);
 
@@ -42,11 +45,17 @@ const configOf = (version: number): string =>
     limits: {
       a: { key: 'ip', rate: '1000000000/1h' },
       b: { key: 'ip', rate: '1000000001/1h' },
-      ...Object.fromEntries(Array.from({ length: routes }, (_, i) => [`own-${i}`, { key: 'ip', rate: '1000000/1h' }])),
+      ...Object.fromEntries(
+        Array.from({ length: routes }, (_, i) => [`own-${i}`, { key: 'ip', rate: '1000000/1h' }]),
+      ),
     },
     routes: [
       // Every version uses both limits.
-      ...['a', 'b'].map((limit) => ({ match: { path: `/${limit}` }, upstream: 'backend', limits: [limit] })),
+      ...['a', 'b'].map((limit) => ({
+        match: { path: `/${limit}` },
+        upstream: 'backend',
+        limits: [limit],
+      })),
       ...Array.from({ length: routes }, (_, i) => ({
         match: { path: `${pathOf(i)}/*` },
         upstream: 'backend',
@@ -55,7 +64,11 @@ const configOf = (version: number): string =>
     ],
   });
 
-await using gateway = await startGateway({ config: configOf(0), env: { NODE_ENV: 'production' }, readyWithin: 60_000 });
+await using gateway = await startGateway({
+  config: configOf(0),
+  env: { NODE_ENV: 'production' },
+  readyWithin: 60_000,
+});
 const { port, pid, adminUrl, configFile = '' } = gateway;
 
 /** Sends requests on every connection, one after another, until `work` is done. */
@@ -116,7 +129,8 @@ async function costOf(route: number): Promise<number> {
 }
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const median = (numbers: readonly number[]): number => numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
+const median = (numbers: readonly number[]): number =>
+  numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 
 print(`${routes} routes, ${CONNECTIONS} connections\n`);
 print('| | longest delay of a request |\n| --- | ---: |');

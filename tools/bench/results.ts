@@ -36,7 +36,9 @@ export function summarize({ proxies }: ScenarioResult): Summary[] {
     const relative = (value: (sample: Sample) => number): number[] =>
       rounds.flatMap((sample, round) => {
         const first = baseline[round];
-        return sample === null || first === null || first === undefined ? [] : [value(sample) / value(first)];
+        return sample === null || first === null || first === undefined
+          ? []
+          : [value(sample) / value(first)];
       });
     const ratios = relative(totalMicros);
     return [
@@ -85,5 +87,7 @@ function totalMicros({ proxyMicros, redisMicros }: Sample): number {
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
   const middle = (sorted.length - 1) / 2;
-  return ((sorted[Math.floor(middle)] ?? Number.NaN) + (sorted[Math.ceil(middle)] ?? Number.NaN)) / 2;
+  return (
+    ((sorted[Math.floor(middle)] ?? Number.NaN) + (sorted[Math.ceil(middle)] ?? Number.NaN)) / 2
+  );
 }

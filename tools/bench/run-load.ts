@@ -58,19 +58,40 @@ async function runWrk(
   ]);
   const numbers = /^BENCH (.*)$/m.exec(stdout)?.[1]?.split(' ').map(Number) ?? [];
   const [requests = 0, microseconds = 0, denied = 0, failed = 0, p50 = 0, p99 = 0] = numbers;
-  return { requests, seconds: microseconds / 1e6, denied, failed, p50Ms: p50 / 1e3, p99Ms: p99 / 1e3 };
+  return {
+    requests,
+    seconds: microseconds / 1e6,
+    denied,
+    failed,
+    p50Ms: p50 / 1e3,
+    p99Ms: p99 / 1e3,
+  };
 }
 
-async function runH2load({ dir, connections }: Load, list: string, seconds: number): Promise<LoadResult> {
+async function runH2load(
+  { dir, connections }: Load,
+  list: string,
+  seconds: number,
+): Promise<LoadResult> {
   const log = join(dir, 'responses');
   writeFileSync(log, '');
   await promisify(execFile)(requireServer('h2load'), [
-    ...['--clients', String(connections), '--max-concurrent-streams', '10', '--duration', String(seconds)],
+    ...[
+      '--clients',
+      String(connections),
+      '--max-concurrent-streams',
+      '10',
+      '--duration',
+      String(seconds),
+    ],
     ...['--log-file', log, '--input-file', list, '--header', 'x-api-key: client'],
   ]);
   // One line per request: start, status (-1 if it failed), microseconds.
   const rows = readFileSync(log, 'latin1').matchAll(/^\d+\t(-?\d+)\t(\d+)$/gm);
-  const responses = Array.from(rows, ([, status, micros]) => ({ status: Number(status), ms: Number(micros) / 1e3 }));
+  const responses = Array.from(rows, ([, status, micros]) => ({
+    status: Number(status),
+    ms: Number(micros) / 1e3,
+  }));
   const times = responses.map(({ ms }) => ms).sort((a, b) => a - b);
   return {
     requests: responses.length,

@@ -49,24 +49,34 @@ function chosen(): readonly Scenario[] {
   const only = values.only.split(',').filter(Boolean);
   const ids = only.filter((word) => SCENARIOS.some(({ id }) => id === word));
   const names = only.filter((word) => !ids.includes(word)).map((word) => word.toLowerCase());
-  const scenarios = SCENARIOS.filter(({ id }) => ids.length === 0 || ids.includes(id)).map((scenario) => ({
-    ...scenario,
-    proxies:
-      before === undefined
-        ? Object.fromEntries(
-            Object.entries(scenario.proxies).filter(
-              ([name]) => names.length === 0 || names.some((word) => name.toLowerCase().includes(word)),
-            ),
-          )
-        : { before: (setting: Setting) => startSluice({ ...setting, checkout: before }), after: startSluice },
-  }));
+  const scenarios = SCENARIOS.filter(({ id }) => ids.length === 0 || ids.includes(id)).map(
+    (scenario) => ({
+      ...scenario,
+      proxies:
+        before === undefined
+          ? Object.fromEntries(
+              Object.entries(scenario.proxies).filter(
+                ([name]) =>
+                  names.length === 0 || names.some((word) => name.toLowerCase().includes(word)),
+              ),
+            )
+          : {
+              before: (setting: Setting) => startSluice({ ...setting, checkout: before }),
+              after: startSluice,
+            },
+    }),
+  );
   return scenarios.filter(({ proxies }) => Object.keys(proxies).length > 0);
 }
 
 function install(): void {
-  const { status } = spawnSync(process.execPath, [join(HERE, '../../test/support/install-servers.ts'), '--bench'], {
-    stdio: 'inherit',
-  });
+  const { status } = spawnSync(
+    process.execPath,
+    [join(HERE, '../../test/support/install-servers.ts'), '--bench'],
+    {
+      stdio: 'inherit',
+    },
+  );
   if (status !== 0) throw new Error('the other proxies are not installed');
 }
 
@@ -75,18 +85,28 @@ function say(line: string): void {
 }
 
 /** Measures the proxies of a scenario in turn, so that a change of the machine's load affects them alike. */
-async function runScenario(bench: Bench, scenario: Scenario, rounds: number, result: ScenarioResult): Promise<void> {
+async function runScenario(
+  bench: Bench,
+  scenario: Scenario,
+  rounds: number,
+  result: ScenarioResult,
+): Promise<void> {
   await bench.redis.cli('FLUSHALL');
   const prepared = new Map<string, Prepared>();
   const attempt = async (name: string, action: () => Promise<void>): Promise<void> => {
     await action().catch((error: unknown) => {
-      say(`${scenario.id}, ${name}: FAILED: ${error instanceof Error ? error.message : String(error)}`);
+      say(
+        `${scenario.id}, ${name}: FAILED: ${error instanceof Error ? error.message : String(error)}`,
+      );
       process.exitCode = 1;
     });
   };
   try {
     for (const [name, start] of Object.entries(scenario.proxies)) {
-      await attempt(name, async () => void prepared.set(name, await prepare(bench, scenario, start)));
+      await attempt(
+        name,
+        async () => void prepared.set(name, await prepare(bench, scenario, start)),
+      );
     }
     for (let round = 0; round < rounds; round++) {
       for (const [name, proxy] of prepared) {
@@ -111,7 +131,9 @@ async function main(): Promise<void> {
   const [rounds, seconds] = [whole('rounds'), whole('duration')];
   const scenarios = chosen();
   if (scenarios.length === 0)
-    throw new Error(`--only matches nothing; scenarios: ${SCENARIOS.map(({ id }) => id).join(', ')}`);
+    throw new Error(
+      `--only matches nothing; scenarios: ${SCENARIOS.map(({ id }) => id).join(', ')}`,
+    );
   install();
   const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
   const upstreamDir = join(dir, 'upstream');
@@ -128,7 +150,9 @@ async function main(): Promise<void> {
         scenarios: scenarios.map(({ id, title, proxies }) => ({
           id,
           title,
-          proxies: Object.fromEntries(Object.keys(proxies).map((name) => [name, new Array(rounds).fill(null)])),
+          proxies: Object.fromEntries(
+            Object.keys(proxies).map((name) => [name, new Array(rounds).fill(null)]),
+          ),
         })),
       };
       mkdirSync(dirname(values.json), { recursive: true });

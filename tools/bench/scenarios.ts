@@ -68,7 +68,11 @@ export const SCENARIOS: readonly Scenario[] = [
     id: 'local',
     title: 'Limit in memory',
     counters: 'local',
-    proxies: { 'nginx limit_req': startNginx, Sluice: startSluice, 'HAProxy stick table': startHaproxy },
+    proxies: {
+      'nginx limit_req': startNginx,
+      Sluice: startSluice,
+      'HAProxy stick table': startHaproxy,
+    },
   },
   {
     id: 'forward-auth',

@@ -59,7 +59,9 @@ async function start(row: Row, upstreamPort: number): Promise<Gateway> {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       log: { level: 'warn', access: 'off' },
-      ...(row.sample === undefined ? {} : { tracing: { endpoint, sample: row.sample, maxSpans: 100_000 } }),
+      ...(row.sample === undefined
+        ? {}
+        : { tracing: { endpoint, sample: row.sample, maxSpans: 100_000 } }),
       upstreams: { backend: { servers: [`http://127.0.0.1:${upstreamPort}`] } },
       routes: [{ match: { path: '/*' }, upstream: 'backend', limits: ['per-key'] }],
       limits: { 'per-key': { key: 'header:x-api-key', rate: '1000000000/1h' } },

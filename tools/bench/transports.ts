@@ -69,7 +69,8 @@ async function run(name: string, make: () => Transport): Promise<void> {
   await sleep(2_000);
   const { user, system } = process.cpuUsage(before.cpu);
   late.sort((x, y) => x - y);
-  const ms = (part: number): string => `${(late[Math.floor(part * (late.length - 1))] ?? Number.NaN).toFixed(2)} ms`;
+  const ms = (part: number): string =>
+    `${(late[Math.floor(part * (late.length - 1))] ?? Number.NaN).toFixed(2)} ms`;
   process.stdout.write(
     `  ${name}  received ${((100 * late.length) / COUNT).toFixed(1)} %  median ${ms(0.5)}  p99 ${ms(0.99)}  maximum ${ms(1)}  ` +
       `${((a.sentBytes() - before.bytes) / COUNT).toFixed(0)} bytes  ${((user + system) / COUNT).toFixed(0)} µs of CPU per message\n`,
@@ -91,7 +92,8 @@ async function both(): Promise<void> {
 /** Runs in a network namespace whose loopback drops packets. */
 function withLoss(percent: number): void {
   const netns = `sluice-bench-${process.pid}`;
-  const ip = (...args: string[]): void => void execFileSync('ip', args, { stdio: ['ignore', 'inherit', 'inherit'] });
+  const ip = (...args: string[]): void =>
+    void execFileSync('ip', args, { stdio: ['ignore', 'inherit', 'inherit'] });
   const inside = (...args: string[]): void => ip('netns', 'exec', netns, ...args);
   ip('netns', 'add', netns);
   try {

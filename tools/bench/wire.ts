@@ -38,7 +38,8 @@ async function compare(title: string, rows: readonly Row[]): Promise<void> {
       if (round >= 0) samples[i]?.push((user + system) / row.count);
     }
   }
-  const median = (values: readonly number[]): number => [...values].sort((x, y) => x - y)[values.length >> 1] ?? 0;
+  const median = (values: readonly number[]): number =>
+    [...values].sort((x, y) => x - y)[values.length >> 1] ?? 0;
   process.stdout.write(`\n| ${title} | CPU µs | relative to the first |\n| --- | ---: | ---: |\n`);
   for (const [i, row] of rows.entries()) {
     const own = samples[i] ?? [];
@@ -78,8 +79,12 @@ for (const size of [100, 1_300]) {
   const [keyObject, keyBytes] = [createSecretKey(Buffer.alloc(32, 1)), Buffer.alloc(32, 1)];
   await compare(`A tag of ${size} bytes`, [
     times('two one-shot hashes (Sluice)', 20_000, () => key.sign(body, '')),
-    times('an Hmac with a key object', 20_000, () => createHmac('sha256', keyObject).update(body).digest()),
-    times('an Hmac with the bytes of a key', 20_000, () => createHmac('sha256', keyBytes).update(body).digest()),
+    times('an Hmac with a key object', 20_000, () =>
+      createHmac('sha256', keyObject).update(body).digest(),
+    ),
+    times('an Hmac with the bytes of a key', 20_000, () =>
+      createHmac('sha256', keyBytes).update(body).digest(),
+    ),
   ]);
   const [a, b] = [new Envelope(A, SECRET, systemClock), new Envelope(B, SECRET, systemClock)];
   let sealed: Buffer[] = [];
@@ -124,7 +129,10 @@ for (const [name, make] of [
   const started = [];
   for (let i = 0; i <= PEERS; i++) {
     const transport = make();
-    const self = { address: `127.0.0.1:${await transport.start()}`, incarnation: systemClock.now() };
+    const self = {
+      address: `127.0.0.1:${await transport.start()}`,
+      incarnation: systemClock.now(),
+    };
     const messenger = new Messenger({
       self,
       secret: SECRET,
@@ -140,7 +148,9 @@ for (const [name, make] of [
   let arrived = 0;
   for (const { messenger } of to) {
     for (const traffic of ['mesh', 'leader'] as const) {
-      messenger.channel(traffic).receive({ message: () => void arrived++, request: (_from, payload) => payload });
+      messenger
+        .channel(traffic)
+        .receive({ message: () => void arrived++, request: (_from, payload) => payload });
     }
   }
   const sends = (what: string, traffic: 'mesh' | 'leader'): Row => {

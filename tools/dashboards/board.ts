@@ -65,10 +65,19 @@ export function build(board: Board): Dashboard {
     .refresh('30s')
     .time({ from: 'now-1h', to: 'now' })
     .readonly()
-    .link(new DashboardLinkBuilder('Sluice').type(DashboardLinkType.Dashboards).tags(['sluice']).keepTime(true))
-    .withVariable(new DatasourceVariableBuilder('datasource').label('Data source').type('prometheus'))
+    .link(
+      new DashboardLinkBuilder('Sluice')
+        .type(DashboardLinkType.Dashboards)
+        .tags(['sluice'])
+        .keepTime(true),
+    )
+    .withVariable(
+      new DatasourceVariableBuilder('datasource').label('Data source').type('prometheus'),
+    )
     .withVariable(choice('job', 'Job', 'label_values(sluice_build_info, job)'))
-    .withVariable(choice('instance', 'Instance', 'label_values(sluice_build_info{job=~"$job"}, instance)'));
+    .withVariable(
+      choice('instance', 'Instance', 'label_values(sluice_build_info{job=~"$job"}, instance)'),
+    );
   let y = 0;
   for (const row of board.rows) {
     builder.withRow(new RowBuilder(row.title).gridPos({ x: 0, y, w: WIDTH, h: 1 }));
@@ -82,7 +91,9 @@ export function build(board: Board): Dashboard {
         y += height;
         height = 0;
       }
-      builder.withPanel((panel.kind === 'stat' ? stat(panel) : graph(panel)).gridPos({ x, y, w, h }));
+      builder.withPanel(
+        (panel.kind === 'stat' ? stat(panel) : graph(panel)).gridPos({ x, y, w, h }),
+      );
       x += w;
       height = Math.max(height, h);
     }

@@ -16,7 +16,12 @@ export const limits: Board = {
           description: 'Denied decisions per second.',
           unit: 'ops',
           min: 0,
-          queries: [{ expr: rate('sluice_decisions_total', 'limit', 'result="denied"'), legend: '{{limit}}' }],
+          queries: [
+            {
+              expr: rate('sluice_decisions_total', 'limit', 'result="denied"'),
+              legend: '{{limit}}',
+            },
+          ],
         },
         {
           kind: 'graph',
@@ -38,12 +43,18 @@ export const limits: Board = {
           description: 'Denials by limits that only report them.',
           unit: 'ops',
           min: 0,
-          queries: [{ expr: rate('sluice_decisions_total', 'limit', 'result="shadow_denied"'), legend: '{{limit}}' }],
+          queries: [
+            {
+              expr: rate('sluice_decisions_total', 'limit', 'result="shadow_denied"'),
+              legend: '{{limit}}',
+            },
+          ],
         },
         {
           kind: 'graph',
           title: 'Cached denials',
-          description: 'Denials without a round trip to Redis, because the last one of the key is still valid.',
+          description:
+            'Denials without a round trip to Redis, because the last one of the key is still valid.',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_cached_denials_total', 'limit'), legend: '{{limit}}' }],
@@ -91,7 +102,12 @@ export const limits: Board = {
           description: 'Each request is checked against all limits of its route.',
           unit: 'ops',
           min: 0,
-          queries: [{ expr: rate('sluice_decisions_total', 'limit, sharing'), legend: '{{limit}} ({{sharing}})' }],
+          queries: [
+            {
+              expr: rate('sluice_decisions_total', 'limit, sharing'),
+              legend: '{{limit}} ({{sharing}})',
+            },
+          ],
         },
         {
           kind: 'graph',
@@ -100,7 +116,10 @@ export const limits: Board = {
           unit: 'ops',
           min: 0,
           queries: [
-            { expr: rate('sluice_fallback_decisions_total', 'limit, policy'), legend: '{{limit}}: {{policy}}' },
+            {
+              expr: rate('sluice_fallback_decisions_total', 'limit, policy'),
+              legend: '{{limit}}: {{policy}}',
+            },
           ],
         },
         {
@@ -121,7 +140,8 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Units of leases',
-          description: 'Units of busy keys that were leased, used, returned or expired (lease: auto).',
+          description:
+            'Units of busy keys that were leased, used, returned or expired (lease: auto).',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_lease_units_total', 'result'), legend: '{{result}}' }],

@@ -31,9 +31,12 @@ export const overview: Board = {
         {
           kind: 'stat',
           title: 'Fallback decisions',
-          description: 'Decisions per second without the shared counter, by onFailure. Should be zero.',
+          description:
+            'Decisions per second without the shared counter, by onFailure. Should be zero.',
           unit: 'ops',
-          queries: [{ expr: `sum(${rate('sluice_fallback_decisions_total', 'job')})`, legend: 'fallback' }],
+          queries: [
+            { expr: `sum(${rate('sluice_fallback_decisions_total', 'job')})`, legend: 'fallback' },
+          ],
         },
         {
           kind: 'stat',
@@ -68,7 +71,8 @@ export const overview: Board = {
         {
           kind: 'graph',
           title: 'Request duration',
-          description: 'From the header of a request to the end of its response, including the upstream.',
+          description:
+            'From the header of a request to the end of its response, including the upstream.',
           unit: 's',
           min: 0,
           queries: [0.5, 0.9, 0.99].map((q) => ({
@@ -79,10 +83,16 @@ export const overview: Board = {
         {
           kind: 'graph',
           title: 'Decision duration',
-          description: '99th percentile of the time to check the limits of a request, by sharing strategy.',
+          description:
+            '99th percentile of the time to check the limits of a request, by sharing strategy.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
       ],
     },
@@ -106,20 +116,33 @@ export const overview: Board = {
         {
           kind: 'graph',
           title: 'Upstream duration',
-          description: '99th percentile of the time from forwarding a request to the end of its response.',
+          description:
+            '99th percentile of the time from forwarding a request to the end of its response.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'sluice_upstream_duration_seconds', 'upstream'), legend: '{{upstream}}' }],
+          queries: [
+            {
+              expr: quantile(0.99, 'sluice_upstream_duration_seconds', 'upstream'),
+              legend: '{{upstream}}',
+            },
+          ],
         },
         {
           kind: 'graph',
           title: 'Retries and ejections',
-          description: 'Requests retried after a failure, and servers ejected after several failures.',
+          description:
+            'Requests retried after a failure, and servers ejected after several failures.',
           unit: 'ops',
           min: 0,
           queries: [
-            { expr: rate('sluice_upstream_retries_total', 'upstream'), legend: 'retries {{upstream}}' },
-            { expr: rate('sluice_upstream_ejections_total', 'upstream, server'), legend: 'ejected {{server}}' },
+            {
+              expr: rate('sluice_upstream_retries_total', 'upstream'),
+              legend: 'retries {{upstream}}',
+            },
+            {
+              expr: rate('sluice_upstream_ejections_total', 'upstream, server'),
+              legend: 'ejected {{server}}',
+            },
           ],
         },
         {
@@ -128,7 +151,12 @@ export const overview: Board = {
           description: 'Requests in progress, by instance.',
           unit: 'short',
           min: 0,
-          queries: [{ expr: `sum by (instance) (sluice_requests_in_flight{${CHOSEN}})`, legend: '{{instance}}' }],
+          queries: [
+            {
+              expr: `sum by (instance) (sluice_requests_in_flight{${CHOSEN}})`,
+              legend: '{{instance}}',
+            },
+          ],
         },
       ],
     },
@@ -138,7 +166,8 @@ export const overview: Board = {
         {
           kind: 'graph',
           title: 'CPU per worker',
-          description: 'CPU cores used by each instance, divided by its number of workers. Each worker can use one.',
+          description:
+            'CPU cores used by each instance, divided by its number of workers. Each worker can use one.',
           unit: 'short',
           min: 0,
           queries: [
@@ -159,15 +188,22 @@ export const overview: Board = {
         {
           kind: 'graph',
           title: 'Event loop delay',
-          description: '99th percentile of the delay of timers. It increases if a process is overloaded.',
+          description:
+            '99th percentile of the delay of timers. It increases if a process is overloaded.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'sluice_event_loop_lag_seconds', 'instance'), legend: '{{instance}}' }],
+          queries: [
+            {
+              expr: quantile(0.99, 'sluice_event_loop_lag_seconds', 'instance'),
+              legend: '{{instance}}',
+            },
+          ],
         },
         {
           kind: 'graph',
           title: 'Configuration reloads',
-          description: 'Reloads in the last hour, by result. After a failure, the old configuration stays active.',
+          description:
+            'Reloads in the last hour, by result. After a failure, the old configuration stays active.',
           unit: 'short',
           min: 0,
           queries: [

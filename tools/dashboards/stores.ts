@@ -27,7 +27,10 @@ export const stores: Board = {
           unit: 'ops',
           min: 0,
           queries: [
-            { expr: `sum(${rate('sluice_store_roundtrip_seconds_count', 'job')})`, legend: 'answered' },
+            {
+              expr: `sum(${rate('sluice_store_roundtrip_seconds_count', 'job')})`,
+              legend: 'answered',
+            },
             { expr: rate('sluice_store_errors_total', 'kind'), legend: '{{kind}}' },
           ],
         },
@@ -50,7 +53,10 @@ export const stores: Board = {
           description: 'Median and 99th percentile of the batch size.',
           unit: 'short',
           min: 0,
-          queries: [0.5, 0.99].map((q) => ({ expr: quantile(q, 'sluice_store_batch_checks'), legend: `p${q * 100}` })),
+          queries: [0.5, 0.99].map((q) => ({
+            expr: quantile(q, 'sluice_store_batch_checks'),
+            legend: `p${q * 100}`,
+          })),
         },
       ],
     },
@@ -66,7 +72,10 @@ export const stores: Board = {
           min: 0,
           queries: [
             { expr: `min(sluice_peers{${CHOSEN},state="alive"})`, legend: 'alive' },
-            { expr: `max by (state) (sluice_peers{${CHOSEN},state!="alive"})`, legend: '{{state}}' },
+            {
+              expr: `max by (state) (sluice_peers{${CHOSEN},state!="alive"})`,
+              legend: '{{state}}',
+            },
           ],
         },
         {
@@ -80,10 +89,13 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Clock difference',
-          description: 'The largest difference between the clocks of two instances. Synchronize them with NTP.',
+          description:
+            'The largest difference between the clocks of two instances. Synchronize them with NTP.',
           unit: 's',
           min: 0,
-          queries: [{ expr: `max(sluice_peer_clock_difference_seconds{${CHOSEN}})`, legend: 'largest' }],
+          queries: [
+            { expr: `max(sluice_peer_clock_difference_seconds{${CHOSEN}})`, legend: 'largest' },
+          ],
         },
         {
           kind: 'graph',
@@ -92,7 +104,10 @@ export const stores: Board = {
           unit: 'ops',
           min: 0,
           queries: [
-            { expr: rate('sluice_peer_messages_total', 'sharing, direction'), legend: '{{sharing}} {{direction}}' },
+            {
+              expr: rate('sluice_peer_messages_total', 'sharing, direction'),
+              legend: '{{sharing}} {{direction}}',
+            },
           ],
         },
       ],

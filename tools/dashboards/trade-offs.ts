@@ -6,7 +6,8 @@ const DECISIONS = rate('sluice_decisions_total', 'sharing');
 export const tradeOffs: Board = {
   uid: 'sluice-trade-offs',
   title: 'Sluice: trade-offs',
-  description: 'Latency, messages and accuracy of each sharing strategy, measured on these instances.',
+  description:
+    'Latency, messages and accuracy of each sharing strategy, measured on these instances.',
   rows: [
     {
       title: 'Latency',
@@ -17,7 +18,12 @@ export const tradeOffs: Board = {
           description: 'Time to check the limits of a request, by sharing strategy.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
         {
           kind: 'graph',
@@ -25,7 +31,12 @@ export const tradeOffs: Board = {
           description: 'Time to check the limits of a request, by sharing strategy.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.5, 'sluice_decision_duration_seconds', 'sharing'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: quantile(0.5, 'sluice_decision_duration_seconds', 'sharing'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
       ],
     },
@@ -57,7 +68,12 @@ export const tradeOffs: Board = {
             'Bytes sent, by purpose. membership is for all sharing strategies, top for requests for the busiest keys.',
           unit: 'Bps',
           min: 0,
-          queries: [{ expr: rate('sluice_peer_bytes_total', 'sharing', 'direction="sent"'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: rate('sluice_peer_bytes_total', 'sharing', 'direction="sent"'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
         {
           kind: 'graph',
@@ -65,7 +81,12 @@ export const tradeOffs: Board = {
           description: 'Messages sent per second by all instances together.',
           unit: 'ops',
           min: 0,
-          queries: [{ expr: rate('sluice_peer_messages_total', 'sharing', 'direction="sent"'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: rate('sluice_peer_messages_total', 'sharing', 'direction="sent"'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
         {
           kind: 'graph',
@@ -92,7 +113,12 @@ export const tradeOffs: Board = {
           description: '99th percentile on arrival. Until then, an instance decides without them.',
           unit: 's',
           min: 0,
-          queries: [{ expr: quantile(0.99, 'sluice_peer_staleness_seconds', 'sharing'), legend: '{{sharing}}' }],
+          queries: [
+            {
+              expr: quantile(0.99, 'sluice_peer_staleness_seconds', 'sharing'),
+              legend: '{{sharing}}',
+            },
+          ],
         },
         {
           kind: 'graph',

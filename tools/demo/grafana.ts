@@ -21,7 +21,10 @@ export interface Grafana extends AsyncDisposable {
 }
 
 /** Undefined if Grafana is not installed. Rejects with the end of its log if it does not become ready. */
-export async function startGrafana(prometheusUrl: string, ports: Ports): Promise<Grafana | undefined> {
+export async function startGrafana(
+  prometheusUrl: string,
+  ports: Ports,
+): Promise<Grafana | undefined> {
   const program = findServer('grafana-server');
   if (program === undefined) return undefined;
   const port = ports.grafana ?? (await usualOrFreePort(GRAFANA_PORT, ports));

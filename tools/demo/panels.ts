@@ -43,7 +43,11 @@ function queriesOf(board: Board): readonly PanelQuery[] {
 /**
  * Waits until every query of the dashboard has returned a number. Returns those that have not by the deadline.
  */
-async function queriesWithoutData(prometheus: Prometheus, board: Board, withinMs: number): Promise<string[]> {
+async function queriesWithoutData(
+  prometheus: Prometheus,
+  board: Board,
+  withinMs: number,
+): Promise<string[]> {
   const deadline = performance.now() + withinMs;
   const failed: string[] = [];
   for (const { panel, expr } of queriesOf(board)) {
@@ -69,7 +73,10 @@ async function queryError(prometheus: Prometheus, expr: string): Promise<string 
 
 /** With all filters of the dashboard at "All". */
 function withAllFilters(expr: string): string {
-  return expr.replaceAll('$job', '.*').replaceAll('$instance', '.*').replaceAll('$__rate_interval', '5s');
+  return expr
+    .replaceAll('$job', '.*')
+    .replaceAll('$instance', '.*')
+    .replaceAll('$__rate_interval', '5s');
 }
 
 interface RulesReport {
@@ -81,7 +88,9 @@ interface RulesReport {
 async function rulesReport(prometheus: Prometheus, withinMs: number): Promise<RulesReport> {
   const deadline = performance.now() + withinMs;
   for (;;) {
-    const { data } = (await (await fetch(`${prometheus.url}/api/v1/rules`)).json()) as RulesResponse;
+    const { data } = (await (
+      await fetch(`${prometheus.url}/api/v1/rules`)
+    ).json()) as RulesResponse;
     const rules = data.groups.flatMap((group) => group.rules);
     const failing = rules.filter(({ health }) => health !== 'ok');
     if (failing.length === 0 || performance.now() > deadline) {
@@ -97,7 +106,11 @@ async function rulesReport(prometheus: Prometheus, withinMs: number): Promise<Ru
 interface RulesResponse {
   readonly data: {
     readonly groups: readonly {
-      readonly rules: readonly { readonly name: string; readonly health: string; readonly lastError?: string }[];
+      readonly rules: readonly {
+        readonly name: string;
+        readonly health: string;
+        readonly lastError?: string;
+      }[];
     }[];
   };
 }

@@ -39,7 +39,9 @@ const DEFAULT_PLOT_FILE = 'lab.svg';
 
 const lab = createProgram('npm run -s lab --')
   .usage('[options]')
-  .description('simulates many instances, to compare the cost and accuracy of the sharing strategies')
+  .description(
+    'simulates many instances, to compare the cost and accuracy of the sharing strategies',
+  )
   .option('--list', 'list the scenarios')
   .option('--scenario <name>', 'load, network and failures', 'double')
   .option('--sharing <names>', 'sharing strategies, a,b,…', SHARING_NAMES.join(','))
@@ -123,9 +125,13 @@ function runsOf(flags: Flags): Run[] {
   const instances = sizes.map((text) => numberFrom(text, '--instances', 2, MAX_INSTANCES));
   const interval = flags.interval.trim();
   checkInterval(interval, scenario, sharings.find(isReplicated));
-  const durationMs = flags.duration === undefined ? undefined : durationFrom(flags.duration, '--duration', 100);
+  const durationMs =
+    flags.duration === undefined ? undefined : durationFrom(flags.duration, '--duration', 100);
   const first = numberFrom(flags.seed, '--seed', 0, 2 ** 31);
-  const seeds = Array.from({ length: numberFrom(flags.runs, '--runs', 1, 1_000) }, (_, i) => first + i);
+  const seeds = Array.from(
+    { length: numberFrom(flags.runs, '--runs', 1, 1_000) },
+    (_, i) => first + i,
+  );
 
   return [...new Set(instances)].flatMap((count) =>
     [...new Set(sharings)].flatMap((sharing) =>
@@ -179,6 +185,8 @@ function write(file: string, text: string, flag: 'w' | 'a' = 'w'): void {
   try {
     writeFileSync(file, text, { flag });
   } catch (error) {
-    throw new SluiceError('SLUICE_OUTPUT', `cannot write ${file}: ${reasonOf(error)}`, { cause: error });
+    throw new SluiceError('SLUICE_OUTPUT', `cannot write ${file}: ${reasonOf(error)}`, {
+      cause: error,
+    });
   }
 }

@@ -37,7 +37,9 @@ function scenario(description: string, changes: Partial<Scenario> = {}): Scenari
 
 export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   double: scenario('A client who wants twice the limit.'),
-  near: scenario('A client at 95 % of the limit, who should never be denied.', { perSecond: () => 950 }),
+  near: scenario('A client at 95 % of the limit, who should never be denied.', {
+    perSecond: () => 950,
+  }),
   step: scenario('Half the limit, then ten times the limit at once.', {
     perSecond: (at) => (at < 2_500 ? 500 : 10_000),
   }),
@@ -55,7 +57,9 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     perSecond: () => 900,
     instanceOf: (at, instances) => Math.floor(at / 100) % instances,
   }),
-  regions: scenario('A round trip of 20 ms.', { delays: { minMs: 10, maxMs: 11, slowShare: 0.01, slowMs: 10 } }),
+  regions: scenario('A round trip of 20 ms.', {
+    delays: { minMs: 10, maxMs: 11, slowShare: 0.01, slowMs: 10 },
+  }),
   loss: scenario('5 % of the packets between instances are lost.', { loss: 0.05 }),
   crash: scenario('An instance crashes, for `leader` the leader, and restarts after 3 seconds.', {
     durationMs: 15_000,

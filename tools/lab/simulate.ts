@@ -57,22 +57,41 @@ export async function simulate(run: Run): Promise<Measures> {
   return measure(played, run, scenario, durationMs);
 }
 
-function historyOf({ sharing, instances, interval, seed }: Run, scenario: Scenario, durationMs: number): History {
+function historyOf(
+  { sharing, instances, interval, seed }: Run,
+  scenario: Scenario,
+  durationMs: number,
+): History {
   const { limit, clients, perSecond, instanceOf, delays, loss, disturbances } = scenario;
   const random = seededRandom(seed);
-  const events: HistoryEvent[] = disturbances(instances).map((event) => ({ ...event, at: START_MS + event.at }));
+  const events: HistoryEvent[] = disturbances(instances).map((event) => ({
+    ...event,
+    at: START_MS + event.at,
+  }));
   for (let at = 0; ; ) {
     at -= (1_000 / perSecond(at)) * Math.log(1 - random.next());
     if (at >= durationMs) break;
     const client = random.below(clients);
-    events.push({ at: START_MS + at, do: 'request', on: instanceOf(at, instances, random), client });
+    events.push({
+      at: START_MS + at,
+      do: 'request',
+      on: instanceOf(at, instances, random),
+      client,
+    });
   }
   for (let ms = 0; isReplicated(sharing) && ms <= MAX_AGREEMENT_MS; ms += AGREEMENT_STEP_MS) {
     const at = START_MS + durationMs + ms;
-    for (let on = 0; on < instances; on++) events.push({ at, do: 'read', on, limit: 'limit', client: 0 });
+    for (let on = 0; on < instances; on++)
+      events.push({ at, do: 'read', on, limit: 'limit', client: 0 });
   }
   return {
-    ...{ seed, instances, nodes: sharing === 'redis' ? 1 : 0, delays, events: events.sort((a, b) => a.at - b.at) },
+    ...{
+      seed,
+      instances,
+      nodes: sharing === 'redis' ? 1 : 0,
+      delays,
+      events: events.sort((a, b) => a.at - b.at),
+    },
     ...(usesPeers(sharing) && {
       peers: { settings: { interval }, loss, counted: [START_MS, START_MS + durationMs] },
     }),
@@ -81,11 +100,18 @@ function historyOf({ sharing, instances, interval, seed }: Run, scenario: Scenar
   };
 }
 
-function measure(played: PlayedHistory, { sharing }: Run, scenario: Scenario, durationMs: number): Measures {
+function measure(
+  played: PlayedHistory,
+  { sharing }: Run,
+  scenario: Scenario,
+  durationMs: number,
+): Measures {
   const { requests, network } = played;
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
-  const latencies = requests.map(({ sentAt, decidedAt }) => decidedAt - sentAt).sort((a, b) => a - b);
+  const latencies = requests
+    .map(({ sentAt, decidedAt }) => decidedAt - sentAt)
+    .sort((a, b) => a - b);
   const quantile = (q: number): number => latencies[Math.ceil(q * latencies.length) - 1] ?? 0;
   let [excess, missing] = [0, 0];
   for (const ofClient of Map.groupBy(requests, ({ client }) => client).values()) {
@@ -115,7 +141,10 @@ function isAllowed({ decision }: PlayedRequest): boolean {
 }
 
 /** The largest excess over the rate, and the units that a single limiter would have allowed in addition. */
-function accuracyOf(requests: readonly PlayedRequest[], rate: string): { excess: number; missing: number } {
+function accuracyOf(
+  requests: readonly PlayedRequest[],
+  rate: string,
+): { excess: number; missing: number } {
   const { count: limit, windowMs } = parseRate(rate) ?? { count: 0, windowMs: 0 };
   const allowed = requests.filter(isAllowed);
   const sent = allowed.map(({ sentAt }) => sentAt).sort((a, b) => a - b);
@@ -138,7 +167,10 @@ function accuracyOf(requests: readonly PlayedRequest[], rate: string): { excess:
     state = decision.next;
     ideal += 1;
   }
-  return { excess: Math.max(0, most - limit) / limit, missing: Math.max(0, ideal - allowed.length) };
+  return {
+    excess: Math.max(0, most - limit) / limit,
+    missing: Math.max(0, ideal - allowed.length),
+  };
 }
 
 function agreementOf({ reads }: PlayedHistory): number | null {

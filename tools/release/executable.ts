@@ -5,7 +5,15 @@
  * Usage: node tools/release/executable.ts FOLDER, with Node.js 24: newer ones need libatomic, which Debian and Ubuntu lack
  */
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { arch, argv, execPath, platform } from 'node:process';
@@ -16,7 +24,8 @@ const output = resolve(argv[2] ?? 'artifacts');
 const name = `sluice-${platform}-${arch}`;
 mkdirSync(output, { recursive: true });
 const folder = mkdtempSync(join(tmpdir(), 'sluice-executable-'));
-const run = (program: string, ...args: readonly string[]) => execFileSync(program, args, { stdio: 'inherit' });
+const run = (program: string, ...args: readonly string[]) =>
+  execFileSync(program, args, { stdio: 'inherit' });
 try {
   const bundle = join(folder, 'main.cjs');
   const blob = join(folder, 'main.blob');
@@ -49,8 +58,13 @@ try {
   if (platform === 'darwin') run('codesign', '--sign', '-', executable);
 
   const packages = bundledPackages(metafile);
-  const nodeLicense = globSync(join(dirname(execPath), '../LICENSE')).map((file) => readFileSync(file, 'utf8'));
-  writeFileSync(join(folder, 'THIRD-PARTY-LICENSES'), [licenses(packages), ...nodeLicense].join('\n'));
+  const nodeLicense = globSync(join(dirname(execPath), '../LICENSE')).map((file) =>
+    readFileSync(file, 'utf8'),
+  );
+  writeFileSync(
+    join(folder, 'THIRD-PARTY-LICENSES'),
+    [licenses(packages), ...nodeLicense].join('\n'),
+  );
   writeFileSync(join(output, `${name}.cdx.json`), sbom(packages));
   const contents = ['-C', folder, 'sluice', 'THIRD-PARTY-LICENSES', '-C', resolve('.'), 'LICENSE'];
   run('tar', '-czf', join(output, `${name}.tar.gz`), ...contents);

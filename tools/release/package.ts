@@ -34,8 +34,21 @@ try {
   const chart = join(folder, 'sluice');
   cpSync('helm/sluice', chart, { recursive: true });
   const values = readFileSync(join(chart, 'values.yaml'), 'utf8');
-  writeFileSync(join(chart, 'values.yaml'), values.replace('  repository: sluice\n', `  repository: ${image}\n`));
-  run('helm', 'package', chart, '--version', version, '--app-version', version, '--destination', output);
+  writeFileSync(
+    join(chart, 'values.yaml'),
+    values.replace('  repository: sluice\n', `  repository: ${image}\n`),
+  );
+  run(
+    'helm',
+    'package',
+    chart,
+    '--version',
+    version,
+    '--app-version',
+    version,
+    '--destination',
+    output,
+  );
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
@@ -78,4 +91,7 @@ gh attestation verify oci://${image}:${version} --repo ${repository}
 \`\`\`
 `;
 // Links work in the repository, but not on the page of a release.
-writeFileSync(join(output, 'notes.md'), notes.replaceAll(/\]\((?!https?:)([^)]+)\)/g, `](${github}/blob/${tag}/$1)`));
+writeFileSync(
+  join(output, 'notes.md'),
+  notes.replaceAll(/\]\((?!https?:)([^)]+)\)/g, `](${github}/blob/${tag}/$1)`),
+);

@@ -17,7 +17,11 @@ if (!changelog.includes('## [Unreleased]\n'))
   throw new Error('CHANGELOG.md has no section "## [Unreleased]" with the changes of this version');
 
 edit('helm/sluice/Chart.yaml', /^(version|appVersion): .*$/gm, `$1: ${version}`);
-edit('CHANGELOG.md', /^## \[Unreleased\]$/gm, `## [${version}] - ${new Date().toISOString().slice(0, 10)}`);
+edit(
+  'CHANGELOG.md',
+  /^## \[Unreleased\]$/gm,
+  `## [${version}] - ${new Date().toISOString().slice(0, 10)}`,
+);
 
 for (const file of ['README.md', 'Dockerfile', ...globSync('docs/**/*.md')]) {
   edit(file, /sluice:\d+\.\d+\.\d+/g, `sluice:${version}`);

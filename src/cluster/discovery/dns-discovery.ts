@@ -40,9 +40,13 @@ export class DnsDiscovery implements Discovery {
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     const { name, clock } = this.#options;
     const lookUp = () => lookup(name, { all: true });
-    this.#name = followName({ ...this.#options, user: 'peers' }, lookUp, (records) => this.#update(records, found));
+    this.#name = followName({ ...this.#options, user: 'peers' }, lookUp, (records) =>
+      this.#update(records, found),
+    );
     // If the name server is slow, the instance starts without peers and adds them later.
-    await withDeadline(clock, START_WAIT_MS, this.#name.first, () => new Error('late')).catch(() => {});
+    await withDeadline(clock, START_WAIT_MS, this.#name.first, () => new Error('late')).catch(
+      () => {},
+    );
   }
 
   async stop(): Promise<void> {
@@ -51,7 +55,9 @@ export class DnsDiscovery implements Discovery {
 
   #update(records: readonly LookupAddress[], found: (addresses: readonly string[]) => void): void {
     const { port } = this.#options;
-    const hosts = records.map(({ address }) => canonicalIp(address)).filter((host) => host !== undefined);
+    const hosts = records
+      .map(({ address }) => canonicalIp(address))
+      .filter((host) => host !== undefined);
     // Sorted, because name servers change the order.
     const addresses = [...new Set(hosts.map((host) => formatAddress({ host, port })))].sort();
     if (addresses.length === 0 || addresses.join() === this.#known) return;

@@ -23,7 +23,10 @@ const ELSEWHERE = ['192.0.2.1', '2001:db8::1'];
  * that discovery lists, otherwise the local address of the route to a listed peer, otherwise a private address of this
  * machine, preferably that of the default route. Never rejects.
  */
-export async function ownAddress({ listen, advertise, discovery }: PeersConfig, clock: Clock): Promise<Address> {
+export async function ownAddress(
+  { listen, advertise, discovery }: PeersConfig,
+  clock: Clock,
+): Promise<Address> {
   if (advertise !== undefined) return advertise;
   const { port } = listen;
   const isUsable = (host: string): boolean => listen.host !== '0.0.0.0' || !isIPv6(host);
@@ -32,13 +35,17 @@ export async function ownAddress({ listen, advertise, discovery }: PeersConfig, 
   const peers = listed.filter(({ host }) => isUsable(host));
   const interfaces = Object.values(networkInterfaces()).flatMap((addresses = []) => addresses);
   const own = interfaces.filter(({ scopeid }) => !scopeid).map(({ address }) => address);
-  const self = peers.find((peer) => peer.port === port && (own.includes(peer.host) || isLoopback(peer.host)));
+  const self = peers.find(
+    (peer) => peer.port === port && (own.includes(peer.host) || isLoopback(peer.host)),
+  );
   if (self !== undefined) return self;
 
   const isReachable = (host: string | undefined): host is string =>
     host !== undefined && isUsable(host) && !isLoopback(host);
   const routesTo = async (hosts: readonly string[]): Promise<readonly string[]> => {
-    const routes = hosts.map((host) => withDeadline(clock, WAIT_MS, localAddress(host), late).catch(() => undefined));
+    const routes = hosts.map((host) =>
+      withDeadline(clock, WAIT_MS, localAddress(host), late).catch(() => undefined),
+    );
     return (await Promise.all(routes)).filter(isReachable);
   };
   const [toPeer] = await routesTo(peers.slice(0, ROUTES).map(({ host }) => host));
@@ -47,12 +54,21 @@ export async function ownAddress({ listen, advertise, discovery }: PeersConfig, 
 }
 
 /** The addresses that discovery lists now. Those in a registry are unknown before this instance is registered. */
-async function addressesIn({ hosts = [], file, dns }: PeersConfig['discovery']): Promise<readonly Address[]> {
+async function addressesIn({
+  hosts = [],
+  file,
+  dns,
+}: PeersConfig['discovery']): Promise<readonly Address[]> {
   if (dns !== undefined) {
-    return (await lookup(dns.name, { all: true })).map(({ address }) => ({ host: address, port: dns.port }));
+    return (await lookup(dns.name, { all: true })).map(({ address }) => ({
+      host: address,
+      port: dns.port,
+    }));
   }
   if (file === undefined) return hosts;
-  return parseHostList(await readFile(file, 'utf8')).addresses.flatMap((address) => parseHostPort(address) ?? []);
+  return parseHostList(await readFile(file, 'utf8')).addresses.flatMap(
+    (address) => parseHostPort(address) ?? [],
+  );
 }
 
 /** The address from which this machine sends to a host. Sends nothing. */

@@ -88,7 +88,12 @@ export class RegistryDiscovery implements Discovery {
   async #beat(): Promise<void> {
     const { store, address, clock } = this.#options;
     try {
-      const registrations = await withDeadline(clock, TIMEOUT_MS, store.beat(address, LEASE_MS), timeout);
+      const registrations = await withDeadline(
+        clock,
+        TIMEOUT_MS,
+        store.beat(address, LEASE_MS),
+        timeout,
+      );
       this.#log.works();
       if (!this.#isStopped) this.#update(registrations);
     } catch (error) {
@@ -128,7 +133,8 @@ export class EtcdRegistryStore implements RegistryStore {
   async beat(address: string, leaseMs: number): Promise<Registrations> {
     const client = this.#client;
     const key = this.#prefix + address;
-    if (this.#lease === undefined || !(await client.keepAlive(this.#lease))) this.#lease = await client.grant(leaseMs);
+    if (this.#lease === undefined || !(await client.keepAlive(this.#lease)))
+      this.#lease = await client.grant(leaseMs);
     let leases = await client.read(this.#prefix);
     // The registration is missing, or belongs to the lease of an earlier process, which will expire.
     const joined = leases.get(key) !== this.#lease;
@@ -137,7 +143,10 @@ export class EtcdRegistryStore implements RegistryStore {
       // Of two instances that register at the same time, at least one must see the other, or both would lead all keys.
       leases = await client.read(this.#prefix);
     }
-    return { addresses: Array.from(leases.keys(), (name) => name.slice(this.#prefix.length)), joined };
+    return {
+      addresses: Array.from(leases.keys(), (name) => name.slice(this.#prefix.length)),
+      joined,
+    };
   }
 
   async leave(): Promise<void> {

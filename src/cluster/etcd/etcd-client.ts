@@ -76,7 +76,10 @@ export class EtcdClient {
   async read(prefix: string): Promise<ReadonlyMap<string, string | undefined>> {
     const end = Buffer.from(prefix);
     end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1);
-    const { kvs = [] } = await this.#call('kv/range', { key: base64(prefix), range_end: end.toString('base64') });
+    const { kvs = [] } = await this.#call('kv/range', {
+      key: base64(prefix),
+      range_end: end.toString('base64'),
+    });
     return new Map(kvs.map(({ key, lease }) => [Buffer.from(key, 'base64').toString(), lease]));
   }
 
@@ -113,11 +116,13 @@ export class EtcdClient {
       try {
         return await this.#send(session, method, body, await this.#authenticate(session));
       } catch (error) {
-        const reason = error instanceof StoreError ? error : failure('SLUICE_STORE_CONNECTION', reasonOf(error));
+        const reason =
+          error instanceof StoreError ? error : failure('SLUICE_STORE_CONNECTION', reasonOf(error));
         if (reason.code !== 'SLUICE_STORE_REPLY' && session === this.#session) this.close();
         // etcd 3.5 closes the connection if the token is invalid (etcd#20332).
         if (reason.code === 'SLUICE_STORE_CONNECTION') this.#token = undefined;
-        if (reason.code !== 'SLUICE_STORE_CONNECTION' || attempts > this.#access.endpoints.length) throw reason;
+        if (reason.code !== 'SLUICE_STORE_CONNECTION' || attempts > this.#access.endpoints.length)
+          throw reason;
       }
     }
   }
@@ -127,7 +132,9 @@ export class EtcdClient {
       const { endpoints, tls } = this.#access;
       const endpoint = endpoints[this.#sessions++ % endpoints.length] ?? '';
       const isTls = endpoint.startsWith('https:');
-      const agent = isTls ? new TlsAgent({ ...tls, keepAlive: true }) : new PlainAgent({ keepAlive: true });
+      const agent = isTls
+        ? new TlsAgent({ ...tls, keepAlive: true })
+        : new PlainAgent({ keepAlive: true });
       this.#session = { endpoint, agent };
     }
     return this.#session;
@@ -136,7 +143,13 @@ export class EtcdClient {
   #authenticate(session: Session): Promise<string | undefined> {
     const { username: name, password } = this.#access;
     if (name === undefined) return Promise.resolve(undefined);
-    this.#token ??= this.#send(session, 'auth/authenticate', { name, password }, undefined, PASSWORD_MS).then(
+    this.#token ??= this.#send(
+      session,
+      'auth/authenticate',
+      { name, password },
+      undefined,
+      PASSWORD_MS,
+    ).then(
       ({ token }) => token,
       (error: unknown) => {
         // Users may be configured here before authentication is enabled in etcd.
@@ -157,9 +170,13 @@ export class EtcdClient {
   ): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const headers = token === undefined ? {} : { authorization: token };
-      const sent = request(`${endpoint}/v3/${method}`, { method: 'POST', agent, headers }, (response) => {
-        text(response).then(replyIn).then(resolve, reject);
-      });
+      const sent = request(
+        `${endpoint}/v3/${method}`,
+        { method: 'POST', agent, headers },
+        (response) => {
+          text(response).then(replyIn).then(resolve, reject);
+        },
+      );
       const timer = this.#clock.after(ms, () => {
         reject(new StoreError('SLUICE_STORE_TIMEOUT', 'etcd: no reply'));
         sent.destroy();
@@ -179,26 +196,47 @@ function base64(text: string): string {
 const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
   [/authentication failed/, 'wrong username or password: check etcd.username and etcd.password'],
   [/user name is empty/, 'username and password required: set etcd.username and etcd.password'],
-  [/permission denied/, 'missing permission for the keys: grant readwrite on the prefix <etcd.prefix>/'],
+  [
+    /permission denied/,
+    'missing permission for the keys: grant readwrite on the prefix <etcd.prefix>/',
+  ],
   [/no leader|leader changed/, 'cluster has no leader'],
-  [/database space exceeded/, 'database full (NOSPACE): compact and defragment it, then disarm the alarm'],
+  [
+    /database space exceeded/,
+    'database full (NOSPACE): compact and defragment it, then disarm the alarm',
+  ],
   [/self-signed certificate|unable to (?:get|verify)/, 'certificate not trusted: set etcd.tls.ca'],
   [/Hostname\/IP does not match/, 'certificate is for another host name: set etcd.tls.servername'],
   [
     /socket hang up|ECONNRESET|wrong version number|before secure TLS/,
     'connection closed: check whether etcd uses http:// or https://',
   ],
-  [/alert.*certificate|certificate required/i, 'client certificate missing or not accepted: check etcd.tls.cert'],
-  [/^CommonName/, 'client certificate with a common name: etcd with users only accepts one without'],
-  [/^connection (?:error|closed)/, 'etcd rejects its own certificate: issue one that is also valid for clientAuth'],
-  [/^(?:404 page )?not found/i, 'JSON API disabled: set enable-grpc-gateway: true in the configuration of etcd'],
+  [
+    /alert.*certificate|certificate required/i,
+    'client certificate missing or not accepted: check etcd.tls.cert',
+  ],
+  [
+    /^CommonName/,
+    'client certificate with a common name: etcd with users only accepts one without',
+  ],
+  [
+    /^connection (?:error|closed)/,
+    'etcd rejects its own certificate: issue one that is also valid for clientAuth',
+  ],
+  [
+    /^(?:404 page )?not found/i,
+    'JSON API disabled: set enable-grpc-gateway: true in the configuration of etcd',
+  ],
 ];
 
 /** The call needs a new token. */
 const TOKEN_INVALID = /invalid auth token|user name is empty|auth store is old/;
 
 function failure(code: ErrorCode, reason: string): StoreError {
-  return new StoreError(code, `etcd: ${MEANINGS.find(([pattern]) => pattern.test(reason))?.[1] ?? reason}`);
+  return new StoreError(
+    code,
+    `etcd: ${MEANINGS.find(([pattern]) => pattern.test(reason))?.[1] ?? reason}`,
+  );
 }
 
 /** gRPC's status UNAVAILABLE: the member is stopping, or has lost the others. */

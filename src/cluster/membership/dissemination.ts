@@ -2,7 +2,13 @@ import type { Channel, Peer } from '../cluster.ts';
 import type { Writer } from '../wire/binary.ts';
 import type { MemberList } from './member-list.ts';
 import type { MessageHead, SyncRequest, SyncResponse, Update } from './swim-messages.ts';
-import { readResponse, startMessage, startRequest, startResponse, writeUpdate } from './swim-messages.ts';
+import {
+  readResponse,
+  startMessage,
+  startRequest,
+  startResponse,
+  writeUpdate,
+} from './swim-messages.ts';
 
 /** Maximum number of peers that {@link Dissemination.leave} notifies. They notify the others. */
 const MAX_NOTIFIED = 32;
@@ -119,7 +125,13 @@ export class Dissemination {
 
   #self(): Update {
     const { address, incarnation } = this.#options.self;
-    return { address, incarnation, refutation: this.#refutation, state: this.#hasLeft ? 'left' : 'alive', ageMs: 0 };
+    return {
+      address,
+      incarnation,
+      refutation: this.#refutation,
+      state: this.#hasLeft ? 'left' : 'alive',
+      ageMs: 0,
+    };
   }
 }
 

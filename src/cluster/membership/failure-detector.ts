@@ -101,7 +101,14 @@ export class FailureDetector {
     const { address, incarnation } = record;
     const startedAt = clock.monotonic();
     const sequence = this.#ping(address);
-    this.#probe = { record, incarnation, sequence, startedAt, isAcknowledged: false, hasResponded: false };
+    this.#probe = {
+      record,
+      incarnation,
+      sequence,
+      startedAt,
+      isAcknowledged: false,
+      hasResponded: false,
+    };
   }
 
   #probeIndirectly(): void {
@@ -121,7 +128,10 @@ export class FailureDetector {
    * Sends a request to the peer. If its machine refuses the connection, and no message of it has arrived since
    * `startedAt`, it is gone. Returns whether it has responded.
    */
-  async verify(record: MemberRecord, startedAt = this.#options.clock.monotonic()): Promise<boolean> {
+  async verify(
+    record: MemberRecord,
+    startedAt = this.#options.clock.monotonic(),
+  ): Promise<boolean> {
     const { dissemination, suspicion, list, onResponse } = this.#options;
     const { address, incarnation } = record;
     try {
@@ -163,13 +173,15 @@ export class FailureDetector {
   #verifySuspect(): void {
     const { list, suspicion, random } = this.#options;
     const record = suspicion.nextToVerify();
-    if (record !== undefined && random.below(list.present.size) < MAX_VERIFYING) this.#ping(record.address);
+    if (record !== undefined && random.below(list.present.size) < MAX_VERIFYING)
+      this.#ping(record.address);
   }
 
   /** Without this, the two sides of a network partition would never rejoin. */
   #pingAbsent(): void {
     const record = this.#options.list.absent.next();
-    if (record !== undefined && record.incarnation !== 0 && record.reported !== 'left') this.#ping(record.address);
+    if (record !== undefined && record.incarnation !== 0 && record.reported !== 'left')
+      this.#ping(record.address);
   }
 
   acknowledged(from: Peer, sequence: number): void {
@@ -183,12 +195,17 @@ export class FailureDetector {
     this.#relayed.delete(sequence);
     const { incarnation } = from;
     const { dissemination } = this.#options;
-    dissemination.send(relayed.requester, { kind: 'relayed-ack', sequence: relayed.sequence, incarnation });
+    dissemination.send(relayed.requester, {
+      kind: 'relayed-ack',
+      sequence: relayed.sequence,
+      incarnation,
+    });
   }
 
   relayedAck(sequence: number, incarnation: number): void {
     const probe = this.#probe;
-    if (probe?.sequence === sequence && incarnation >= probe.incarnation) probe.isAcknowledged = true;
+    if (probe?.sequence === sequence && incarnation >= probe.incarnation)
+      probe.isAcknowledged = true;
   }
 
   /** Pings `target` for another member. */

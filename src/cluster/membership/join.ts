@@ -111,7 +111,11 @@ export class Join {
 
   /** Sends a request to the next seed that is due. */
   tick(): void {
-    for (let looks = Math.min(LOOKS, this.#turns.size); looks > 0 && this.#requests < MAX_REQUESTS; looks--) {
+    for (
+      let looks = Math.min(LOOKS, this.#turns.size);
+      looks > 0 && this.#requests < MAX_REQUESTS;
+      looks--
+    ) {
       const seed = this.#turns.next();
       if (seed === undefined || !this.#isDue(seed)) continue;
       void this.#request(seed);

@@ -74,7 +74,11 @@ export class MemberList {
     return this.#records.values();
   }
 
-  add({ address, incarnation }: Peer, state: MemberState, since = this.#options.clock.monotonic()): MemberRecord {
+  add(
+    { address, incarnation }: Peer,
+    state: MemberState,
+    since = this.#options.clock.monotonic(),
+  ): MemberRecord {
     const record = new MemberRecord(address, incarnation, state, since);
     this.#records.set(address, record);
     this.#enter(record, undefined);
@@ -104,7 +108,11 @@ export class MemberList {
    * The peer was forgotten because discovery had removed it, and has been discovered again: it is missing as before.
    */
   recall(record: MemberRecord): void {
-    if (!record.isForgotten || this.isForgettable(this.#options.clock.monotonic() - record.deadSince)) return;
+    if (
+      !record.isForgotten ||
+      this.isForgettable(this.#options.clock.monotonic() - record.deadSince)
+    )
+      return;
     this.move(record, 'dead', record.deadSince);
   }
 
@@ -124,7 +132,10 @@ export class MemberList {
   sweep(): void {
     const { clock, forgetAfterMs } = this.#options;
     const now = clock.monotonic();
-    const count = Math.min(this.#toSweep.size, Math.max(SWEEP, Math.ceil(this.#toSweep.size / SWEEP_TICKS)));
+    const count = Math.min(
+      this.#toSweep.size,
+      Math.max(SWEEP, Math.ceil(this.#toSweep.size / SWEEP_TICKS)),
+    );
     for (let i = 0; i < count; i++) {
       const record = this.#toSweep.next();
       if (record === undefined) return;
@@ -212,7 +223,13 @@ export class MemberRecord {
   update(now: number): Update {
     const { address, incarnation, refutation } = this;
     const state = this.state === 'gone' && this.reported === 'left' ? 'left' : this.state;
-    return { address, incarnation, refutation, state, ageMs: state === 'dead' ? Math.max(0, now - this.since) : 0 };
+    return {
+      address,
+      incarnation,
+      refutation,
+      state,
+      ageMs: state === 'dead' ? Math.max(0, now - this.since) : 0,
+    };
   }
 
   /** The update for the peer itself, so that it can refute it. */

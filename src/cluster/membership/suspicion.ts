@@ -51,7 +51,8 @@ export class Suspicion {
     const since = clock.monotonic() - ageMs;
     if (update.incarnation === 0) return false;
     if (record === undefined) {
-      if (state === 'gone' || state === 'left' || list.isForgettable(ageMs) || list.isFull) return false;
+      if (state === 'gone' || state === 'left' || list.isForgettable(ageMs) || list.isFull)
+        return false;
       this.#startIncarnation(list.add(update, state, since), update);
       return true;
     }
@@ -68,7 +69,12 @@ export class Suspicion {
     return true;
   }
 
-  #applyReport(record: MemberRecord, reported: UpdateState, isRefuted: boolean, since: number): void {
+  #applyReport(
+    record: MemberRecord,
+    reported: UpdateState,
+    isRefuted: boolean,
+    since: number,
+  ): void {
     const { list, clock } = this.#options;
     const { state } = record;
     const isRecent = clock.monotonic() - record.lastSeen < RECENT_MS;
@@ -179,7 +185,10 @@ export class Suspicion {
 
   #startTimer(record: MemberRecord): void {
     const { list, ticks, ticksPerPeriod } = this.#options;
-    const periods = Math.max(MIN_PERIODS, Math.ceil(PERIODS_PER_POWER * Math.log10(list.present.size + 1)));
+    const periods = Math.max(
+      MIN_PERIODS,
+      Math.ceil(PERIODS_PER_POWER * Math.log10(list.present.size + 1)),
+    );
     record.suspectedAt = ticks();
     record.suspectUntil = ticks() + ticksPerPeriod * periods;
     this.#suspects.delete(record);

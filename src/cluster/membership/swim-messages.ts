@@ -121,8 +121,10 @@ export function readMessage(payload: Uint8Array): Message {
   if (kind === undefined) throw new WireError('has an unknown kind');
   if (kind === 'updates') return { kind, updates: readUpdates(reader) };
   const sequence = reader.number();
-  if (kind === 'ping-req') return { kind, sequence, target: readAddress(reader), updates: readUpdates(reader) };
-  if (kind === 'relayed-ack') return { kind, sequence, incarnation: reader.number(), updates: readUpdates(reader) };
+  if (kind === 'ping-req')
+    return { kind, sequence, target: readAddress(reader), updates: readUpdates(reader) };
+  if (kind === 'relayed-ack')
+    return { kind, sequence, incarnation: reader.number(), updates: readUpdates(reader) };
   return { kind, sequence, updates: readUpdates(reader) };
 }
 

@@ -84,15 +84,33 @@ export class Swim implements Membership {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
     this.#log = new ChangeLog(logger);
-    const onChange = (record: MemberRecord, before: MemberState | undefined): void => this.#changed(record, before);
+    const onChange = (record: MemberRecord, before: MemberState | undefined): void =>
+      this.#changed(record, before);
     const onResponse = (response: SyncResponse): void => this.#synced(response);
     const ticks = (): number => this.#tick;
     const list = new MemberList({ clock, random, forgetAfterMs, onChange });
     const dissemination = new Dissemination({ self, channel, list, now: () => clock.monotonic() });
     const disseminate = ({ address }: MemberRecord): void => dissemination.add(address);
-    const suspicion = new Suspicion({ list, clock, ticks, ticksPerPeriod: PERIOD_TICKS, disseminate });
+    const suspicion = new Suspicion({
+      list,
+      clock,
+      ticks,
+      ticksPerPeriod: PERIOD_TICKS,
+      disseminate,
+    });
     const errors = this.#errors;
-    const parts = { self, list, suspicion, dissemination, clock, random, logger, errors, ticks, onResponse };
+    const parts = {
+      self,
+      list,
+      suspicion,
+      dissemination,
+      clock,
+      random,
+      logger,
+      errors,
+      ticks,
+      onResponse,
+    };
     this.#list = list;
     this.#dissemination = dissemination;
     this.#suspicion = suspicion;
@@ -166,12 +184,14 @@ export class Swim implements Membership {
     }
     this.#isReached ||= hasConnected;
     // A new peer learns that it can be reached, and one that was absent gets the reports about it, to refute them.
-    if (this.#suspicion.seen(peer) !== 'known') this.#dissemination.send(peer.address, { kind: 'updates' });
+    if (this.#suspicion.seen(peer) !== 'known')
+      this.#dissemination.send(peer.address, { kind: 'updates' });
   }
 
   async verify(address: string): Promise<void> {
     const record = this.#list.get(address);
-    if (record !== undefined && isPresent(record.state) && !this.#isStopped) await this.#failureDetector.verify(record);
+    if (record !== undefined && isPresent(record.state) && !this.#isStopped)
+      await this.#failureDetector.verify(record);
   }
 
   #ticked(): void {
@@ -231,7 +251,8 @@ export class Swim implements Membership {
     const message = readMessage(payload);
     if (this.#isStopped) return;
     this.receivedFrom(from, true);
-    for (const update of message.updates) if (this.#apply(update)) this.#dissemination.add(update.address);
+    for (const update of message.updates)
+      if (this.#apply(update)) this.#dissemination.add(update.address);
     if (from.address === this.self.address) return;
     const failureDetector = this.#failureDetector;
     if (message.kind === 'ping') {
@@ -284,11 +305,15 @@ export class Swim implements Membership {
     const { address } = this.self;
     const hint =
       'set peers.advertise to a different address on each instance, or check whether the clock was set back before the start';
-    this.#options.logger.error({ peer: address, hint }, 'peers: a newer process uses the address of this instance');
+    this.#options.logger.error(
+      { peer: address, hint },
+      'peers: a newer process uses the address of this instance',
+    );
   }
 
   #changed(record: MemberRecord, before: MemberState | undefined): void {
-    if (before === undefined && this.#join.isDiscovered(record.address)) record.discovery = 'listed';
+    if (before === undefined && this.#join.isDiscovered(record.address))
+      record.discovery = 'listed';
     if (record.state === 'alive') this.#join.joined();
     this.#log.add(record, before);
   }
@@ -317,11 +342,14 @@ class ChangeLog {
     let suspected = 0;
     for (const [{ address, state }, before] of this.#before) {
       // The peer is or was suspect, which does not change the set of peers.
-      if (state === before || state === 'suspect' || (state === 'alive' && before === 'suspect')) suspected++;
+      if (state === before || state === 'suspect' || (state === 'alive' && before === 'suspect'))
+        suspected++;
       else changed.set(state, [...(changed.get(state) ?? []), address]);
     }
     this.#before.clear();
-    const fields = Object.fromEntries([...changed].map(([state, addresses]) => [state, named(addresses)]));
+    const fields = Object.fromEntries(
+      [...changed].map(([state, addresses]) => [state, named(addresses)]),
+    );
     if (changed.has('dead')) this.#logger.warn(fields, 'peers: unreachable');
     else if (changed.size > 0) this.#logger.info(fields, 'peers: membership changed');
     else this.#logger.debug({ peers: suspected }, 'peers: suspected');

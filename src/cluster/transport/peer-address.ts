@@ -59,7 +59,8 @@ export class AddressResolver {
     if (entry === undefined) return;
     if (entry.ip !== undefined) then(entry.ip, entry.port);
     if (this.#clock.monotonic() >= entry.dueAt && !entry.isPending) this.#lookUp(entry);
-    if (entry.ip === undefined && entry.isPending && entry.waiting.length < MAX_WAITING) entry.waiting.push(then);
+    if (entry.ip === undefined && entry.isPending && entry.waiting.length < MAX_WAITING)
+      entry.waiting.push(then);
   }
 
   #add(to: string): Entry | undefined {

@@ -67,7 +67,8 @@ export class AcceptedConnection {
       this.#isAckPending = false;
       this.#socket.write(frame(ACK, new Uint8Array()));
     }
-    const frameTimeoutAt = this.#frameSince === undefined ? Number.POSITIVE_INFINITY : this.#frameSince + FRAME_MS;
+    const frameTimeoutAt =
+      this.#frameSince === undefined ? Number.POSITIVE_INFINITY : this.#frameSince + FRAME_MS;
     if (now < this.#timeoutAt && now < frameTimeoutAt) return;
     if (this.#state === 'unknown') this.#reject('unauthenticated');
     else if (this.#frameSince !== undefined) this.#reject('malformed');

@@ -75,7 +75,11 @@ export class TcpConnection {
     this.#queue.push({ bytes, at: this.#usedAt });
     this.#queuedBytes += FRAME_HEAD + bytes.length;
     let dropped = 0;
-    for (let excess = this.#queuedBytes - QUEUE_BYTES; excess > 0 && dropped < this.#queue.length - 1; dropped++) {
+    for (
+      let excess = this.#queuedBytes - QUEUE_BYTES;
+      excess > 0 && dropped < this.#queue.length - 1;
+      dropped++
+    ) {
       excess -= FRAME_HEAD + (this.#queue[dropped]?.bytes.length ?? 0);
       this.#options.telemetry.peerMessageRejected('overloaded');
     }
@@ -89,14 +93,16 @@ export class TcpConnection {
    */
   tick(now: number): boolean {
     if (this.#state === 'connecting' && now - this.#since >= CONNECT_MS) this.#failed();
-    if (this.#unacknowledgedSince !== undefined && now - this.#unacknowledgedSince >= ACK_MS) this.#failed();
+    if (this.#unacknowledgedSince !== undefined && now - this.#unacknowledgedSince >= ACK_MS)
+      this.#failed();
     return now - this.#usedAt < IDLE_MS;
   }
 
   /** The peer can be reached again, as it has connected to this instance. Does not wait for the next attempt. */
   retry(): void {
     this.#backoffMs = FIRST_BACKOFF_MS;
-    const isLate = this.#state === 'connecting' && this.#options.clock.monotonic() - this.#since >= LATE_MS;
+    const isLate =
+      this.#state === 'connecting' && this.#options.clock.monotonic() - this.#since >= LATE_MS;
     if (this.#state !== 'waiting' && !isLate) return;
     this.#retry?.cancel();
     this.#reconnect();
@@ -124,7 +130,8 @@ export class TcpConnection {
       (type) => (type === ACK ? 0 : undefined),
       () => {
         // During backpressure, more bytes wait for an acknowledgment.
-        this.#unacknowledgedSince = this.#state === 'blocked' ? this.#options.clock.monotonic() : undefined;
+        this.#unacknowledgedSince =
+          this.#state === 'blocked' ? this.#options.clock.monotonic() : undefined;
         this.#backoffMs = FIRST_BACKOFF_MS;
         return true;
       },
@@ -181,7 +188,8 @@ export class TcpConnection {
   /** Drops the `count` oldest messages. */
   #drop(count: number): void {
     if (count === 0) return;
-    for (const { bytes } of this.#queue.splice(0, count)) this.#queuedBytes -= FRAME_HEAD + bytes.length;
+    for (const { bytes } of this.#queue.splice(0, count))
+      this.#queuedBytes -= FRAME_HEAD + bytes.length;
   }
 
   #failed(): void {
@@ -224,7 +232,9 @@ function socketError(to: string, error: Error): PeerError {
 export function sendRequest(to: string, address: Address, parts: readonly Buffer[], clock: Clock) {
   const { promise: response, resolve, reject } = Promise.withResolvers<Uint8Array>();
   const socket = connect({ ...address, noDelay: true });
-  const late = clock.after(REQUEST_MS, () => socket.destroy(new Error(`no response in ${REQUEST_MS} ms`)));
+  const late = clock.after(REQUEST_MS, () =>
+    socket.destroy(new Error(`no response in ${REQUEST_MS} ms`)),
+  );
   const reader = new FrameReader(
     false,
     (type) => (type === RESPONSE ? MAX_REQUEST : undefined),
@@ -236,12 +246,15 @@ export function sendRequest(to: string, address: Address, parts: readonly Buffer
   );
   socket.on('data', (chunk: Buffer) => {
     const rejection = reader.push(chunk);
-    if (rejection !== undefined) socket.destroy(new Error(`the response is not from a peer (${rejection})`));
+    if (rejection !== undefined)
+      socket.destroy(new Error(`the response is not from a peer (${rejection})`));
   });
   socket.on('error', (error) => reject(socketError(to, error)));
   socket.on('close', () => {
     late.cancel();
-    reject(requestError(to, 'the connection was closed (do both instances have the same peers.secret?)'));
+    reject(
+      requestError(to, 'the connection was closed (do both instances have the same peers.secret?)'),
+    );
   });
   socket.cork();
   for (const part of parts) socket.write(part);

@@ -41,7 +41,9 @@ export class TcpTransport implements Transport {
 
   constructor(options: TransportOptions & { readonly random: Random }) {
     this.#options = options;
-    this.#endpoint = new TcpEndpoint(options, MAX_MESSAGE, (peer) => this.#connections.get(peer)?.retry());
+    this.#endpoint = new TcpEndpoint(options, MAX_MESSAGE, (peer) =>
+      this.#connections.get(peer)?.retry(),
+    );
     this.framing = { message: FRAME_HEAD, request: this.#endpoint.framing };
   }
 
@@ -122,7 +124,11 @@ export class TcpEndpoint {
    * @param maxMessage undefined: messages are not sent over TCP
    * @param onConnected called when a peer has opened a connection
    */
-  constructor(options: TransportOptions, maxMessage?: number, onConnected: (peer: string) => void = () => {}) {
+  constructor(
+    options: TransportOptions,
+    maxMessage?: number,
+    onConnected: (peer: string) => void = () => {},
+  ) {
     this.#options = options;
     this.#maxMessage = maxMessage;
     this.#onConnected = onConnected;
@@ -139,7 +145,9 @@ export class TcpEndpoint {
   listen(host: string, port: number): Promise<number> {
     const { listen, maxConnections, telemetry, clock } = this.#options;
     return new Promise((resolve, reject) => {
-      const server = createServer({ noDelay: true, keepAlive: true }, (socket) => this.#accept(socket));
+      const server = createServer({ noDelay: true, keepAlive: true }, (socket) =>
+        this.#accept(socket),
+      );
       server.maxConnections = maxConnections ?? 4_096;
       server.on('drop', () => telemetry.peerMessageRejected('overloaded'));
       server.on('error', (error) => reject(cannotListen(listen, error, 'peers.listen')));

@@ -81,7 +81,9 @@ export class Writer {
       return false;
     }
     if (wanted > this.#bytes.length) {
-      const larger = Buffer.allocUnsafe(Math.min(this.#max, Math.max(wanted, this.#bytes.length * 2)));
+      const larger = Buffer.allocUnsafe(
+        Math.min(this.#max, Math.max(wanted, this.#bytes.length * 2)),
+      );
       larger.set(this.#bytes.subarray(0, this.#length));
       this.#bytes = larger;
     }

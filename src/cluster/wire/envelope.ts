@@ -80,7 +80,8 @@ export class Envelope {
 
   /** @throws SluiceError SLUICE_WIRE_MALFORMED for an address that is not 1 to 255 characters of printable ASCII */
   constructor(self: Peer, secret: string, clock: Clock) {
-    if (!/^[\x21-\x7e]{1,255}$/.test(self.address)) throw new WireError(`"${self.address}" cannot be a host's address`);
+    if (!/^[\x21-\x7e]{1,255}$/.test(self.address))
+      throw new WireError(`"${self.address}" cannot be a host's address`);
     this.self = self;
     this.#key = new PeerKey(secret);
     this.#clock = clock;
@@ -95,7 +96,12 @@ export class Envelope {
   }
 
   /** @param to if set, only the peer with this address accepts it */
-  seal(kind: 'message' | 'request' | 'hello', subject: number, payload: Uint8Array, to?: string): Sealed {
+  seal(
+    kind: 'message' | 'request' | 'hello',
+    subject: number,
+    payload: Uint8Array,
+    to?: string,
+  ): Sealed {
     const sequence = kind === 'message' ? ++this.#messages : ++this.#sessions;
     return this.#seal(kind, subject, payload, sequence, to !== undefined, to ?? '');
   }
@@ -115,7 +121,14 @@ export class Envelope {
     return this.#open(bytes, request.tag);
   }
 
-  #seal(kind: Kind, subject: number, payload: Uint8Array, sequence: number, isAddressed: boolean, context: string) {
+  #seal(
+    kind: Kind,
+    subject: number,
+    payload: Uint8Array,
+    sequence: number,
+    isAddressed: boolean,
+    context: string,
+  ) {
     const head = this.#head;
     head.backTo(this.#headBytes);
     head.number(sequence);
@@ -147,10 +160,23 @@ export class Envelope {
     }
     try {
       const reader = new Reader(bytes.subarray(3, bytes.length - TAG_BYTES));
-      const [address, incarnation, sequence, time] = [reader.text(), reader.number(), reader.number(), reader.number()];
+      const [address, incarnation, sequence, time] = [
+        reader.text(),
+        reader.number(),
+        reader.number(),
+        reader.number(),
+      ];
       const from = this.#take({ address, incarnation }, sequence, time, kind);
       if ('rejected' in from) return from;
-      return { kind, subject: bytes[2] ?? 0, from, isAddressed, time, payload: reader.rest(), tag: tagOf(bytes) };
+      return {
+        kind,
+        subject: bytes[2] ?? 0,
+        from,
+        isAddressed,
+        time,
+        payload: reader.rest(),
+        tag: tagOf(bytes),
+      };
     } catch (error) {
       if (error instanceof WireError) return rejected('malformed');
       throw error;
@@ -222,11 +248,20 @@ export class ReplayGuard {
   }
 
   /** Accepts an authentic message and returns its sender, or the reason why it is rejected. */
-  take(address: string, incarnation: number, sequence: number, isSession: boolean): Peer | PeerRejection {
+  take(
+    address: string,
+    incarnation: number,
+    sequence: number,
+    isSession: boolean,
+  ): Peer | PeerRejection {
     const now = this.#clock.monotonic();
     let sender = this.#senders.get(address);
     if (sender === undefined || sender.peer.incarnation !== incarnation) {
-      if (sender !== undefined && sender.peer.incarnation > incarnation && now - sender.lastAt <= FORGET_MS) {
+      if (
+        sender !== undefined &&
+        sender.peer.incarnation > incarnation &&
+        now - sender.lastAt <= FORGET_MS
+      ) {
         return 'replayed';
       }
       if (sender === undefined && !this.#makeRoom(now)) return 'overloaded';
@@ -246,7 +281,8 @@ export class ReplayGuard {
   #makeRoom(now: number): boolean {
     if (now - this.#sweptAt >= FORGET_MS || this.#senders.size >= MAX_SENDERS) {
       this.#sweptAt = now;
-      for (const [address, { lastAt }] of this.#senders) if (now - lastAt > FORGET_MS) this.#senders.delete(address);
+      for (const [address, { lastAt }] of this.#senders)
+        if (now - lastAt > FORGET_MS) this.#senders.delete(address);
     }
     return this.#senders.size < MAX_SENDERS;
   }
@@ -307,7 +343,9 @@ export class PeerKey {
   readonly #outer = Buffer.alloc(BLOCK + DIGEST, 0x5c);
 
   constructor(secret: string) {
-    const key = Buffer.from(hkdfSync('sha256', secret, 'sluice peers', 'wire 1: HMAC-SHA-256', DIGEST));
+    const key = Buffer.from(
+      hkdfSync('sha256', secret, 'sluice peers', 'wire 1: HMAC-SHA-256', DIGEST),
+    );
     this.#key = createSecretKey(key);
     for (const [i, byte] of key.entries()) {
       this.#inner[i] = byte ^ 0x36;
@@ -327,7 +365,8 @@ export class PeerKey {
     const expected = this.#digest(bytes, end, context);
     // In constant time.
     let difference = 0;
-    for (let i = 0; i < TAG_BYTES; i++) difference |= expected.charCodeAt(i) ^ (bytes[end + i] ?? 0);
+    for (let i = 0; i < TAG_BYTES; i++)
+      difference |= expected.charCodeAt(i) ^ (bytes[end + i] ?? 0);
     return difference === 0;
   }
 

@@ -97,8 +97,10 @@ export class Messenger {
       maxPayload,
       maxRequest: transport.maxRequest - envelopeBytes(self),
       send: (to, payload) => {
-        if (payload.length > maxPayload) throw new RangeError(`a message of ${payload.length} bytes is too large`);
-        const sign = (): Buffer => this.#envelope.seal('message', subject, payload, isAddressed ? to : undefined).bytes;
+        if (payload.length > maxPayload)
+          throw new RangeError(`a message of ${payload.length} bytes is too large`);
+        const sign = (): Buffer =>
+          this.#envelope.seal('message', subject, payload, isAddressed ? to : undefined).bytes;
         const bytes = isAddressed ? sign() : signed.get(to, payload, clock.monotonic(), sign);
         this.#count(traffic, 'sent', bytes.length + transport.framing.message);
         transport.send(to, bytes);
@@ -108,14 +110,20 @@ export class Messenger {
     };
   }
 
-  async #request(to: string, subject: number, traffic: PeerTraffic, payload: Uint8Array): Promise<Uint8Array> {
+  async #request(
+    to: string,
+    subject: number,
+    traffic: PeerTraffic,
+    payload: Uint8Array,
+  ): Promise<Uint8Array> {
     const { transport } = this.#options;
     const receiver = needsAddress(subject, 'request') ? to : undefined;
     const request = this.#envelope.seal('request', subject, payload, receiver);
     this.#count(traffic, 'sent', request.bytes.length + transport.framing.request);
     const bytes = await transport.request(to, request.bytes);
     const response = this.#accept(this.#envelope.openResponse(bytes, request), 'response');
-    if (response === undefined) throw new PeerError(`request to ${to} failed: the response is not authentic`, false);
+    if (response === undefined)
+      throw new PeerError(`request to ${to} failed: the response is not authentic`, false);
     this.#count(traffic, 'received', bytes.length + transport.framing.request);
     return response.payload;
   }
@@ -123,8 +131,12 @@ export class Messenger {
   #receive(bytes: Uint8Array): void {
     const opened = this.#accept(this.#envelope.open(bytes), 'message');
     if (opened === undefined) return;
-    const receiver = this.#receiverOf(opened, bytes.length + this.#options.transport.framing.message);
-    if (receiver !== undefined) this.#guard(opened, () => receiver.message(opened.from, opened.payload));
+    const receiver = this.#receiverOf(
+      opened,
+      bytes.length + this.#options.transport.framing.message,
+    );
+    if (receiver !== undefined)
+      this.#guard(opened, () => receiver.message(opened.from, opened.payload));
   }
 
   #respond(bytes: Uint8Array): Uint8Array | undefined {
@@ -132,7 +144,8 @@ export class Messenger {
     const opened = this.#accept(this.#envelope.open(bytes), 'request');
     if (opened === undefined) return undefined;
     const receiver = this.#receiverOf(opened, bytes.length + framing.request);
-    const payload = receiver && this.#guard(opened, () => receiver.request(opened.from, opened.payload));
+    const payload =
+      receiver && this.#guard(opened, () => receiver.request(opened.from, opened.payload));
     const traffic = SUBJECTS[opened.subject]?.traffic;
     if (payload === undefined || traffic === undefined) return undefined;
     const response = this.#envelope.sealResponse(opened, payload).bytes;

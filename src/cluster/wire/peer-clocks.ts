@@ -42,18 +42,25 @@ export class PeerClocks {
     let measurement = this.#measurements.get(address);
     if (measurement === undefined) {
       if (this.#measurements.size >= MAX_PEERS) this.#measurements.clear();
-      measurement = { startedAt: now, messages: 0, highest: Number.NEGATIVE_INFINITY, difference: undefined };
+      measurement = {
+        startedAt: now,
+        messages: 0,
+        highest: Number.NEGATIVE_INFINITY,
+        difference: undefined,
+      };
       this.#measurements.set(address, measurement);
     }
     if (measurement.messages === 0) measurement.startedAt = now;
     measurement.highest = Math.max(measurement.highest, sentAt - this.#clock.now());
     measurement.messages += 1;
-    if (measurement.messages < MEASURED_MESSAGES || now - measurement.startedAt < MEASURE_MS) return;
+    if (measurement.messages < MEASURED_MESSAGES || now - measurement.startedAt < MEASURE_MS)
+      return;
     const difference = measurement.highest;
     Object.assign(measurement, { messages: 0, highest: Number.NEGATIVE_INFINITY, difference });
     if (Math.abs(difference) <= MAX_DIFFERENCE_MS || now - this.#warnedAt < WARN_EVERY_MS) return;
     this.#warnedAt = now;
-    const text = 'peers: the clocks of a peer and this instance differ by more than 1 s, synchronize them with NTP';
+    const text =
+      'peers: the clocks of a peer and this instance differ by more than 1 s, synchronize them with NTP';
     this.#logger.warn({ peer: address, aheadMs: difference }, text);
   }
 }

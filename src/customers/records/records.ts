@@ -148,7 +148,8 @@ export class Records {
     const changed = entries.filter((entry) => {
       const [id, version, value] = entry;
       const known = this.#entries.get(id);
-      if (known === undefined ? this.#hasExpired(value, KEEP_MS) : known[1] >= version) return false;
+      if (known === undefined ? this.#hasExpired(value, KEEP_MS) : known[1] >= version)
+        return false;
       this.#entries.set(id, entry);
       if (id.startsWith('o:')) this.limits.add(id.split(':', 2)[1]);
       this.#digest += digestOf(entry) - (known ? digestOf(known) : 0);

@@ -11,7 +11,12 @@ type Request = readonly [changes: readonly Entry[], digest: number, after: strin
 const PAGE = 1_000;
 
 /** Shares records without Redis: each change is sent to all peers, and a sync gets what a random peer has. */
-export function syncWithPeers(records: Records, channel: Channel, membership: Membership, random: Random): void {
+export function syncWithPeers(
+  records: Records,
+  channel: Channel,
+  membership: Membership,
+  random: Random,
+): void {
   async function exchange({ address }: Peer, changes: readonly Entry[]): Promise<void> {
     let page: readonly Entry[] = [];
     do {

@@ -5,7 +5,9 @@ import { pagesInTurns, pagesOf } from '../../core/pages.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 
-type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & { readonly logger: Logger };
+type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
+  readonly logger: Logger;
+};
 
 /** The usage of all keys of a limit in one period. Times are monotonic. */
 interface Total {
@@ -68,7 +70,8 @@ export class RedisUsage {
     const processes = new Set<string>();
     let count = MAX_KEYS;
     for (let rank = 0; found.size + processes.size < count; rank += READ_PAGE) {
-      const run = (): Promise<unknown> => runner.run(this.#scripts.read, [keys.usage(name)], [rank, READ_PAGE]);
+      const run = (): Promise<unknown> =>
+        runner.run(this.#scripts.read, [keys.usage(name)], [rank, READ_PAGE]);
       // One of many pages may take too long.
       const [all, page] = (await run().catch(run)) as [number, string[]];
       for (let i = 0; i < page.length; i += 2) {
@@ -159,9 +162,17 @@ export class RedisUsage {
   }
 
   /** @returns false if Redis has lost earlier batches. @throws StoreError */
-  async #run(name: string, { number, copy }: Total, entries: NonNullable<Total['batch']>): Promise<boolean> {
+  async #run(
+    name: string,
+    { number, copy }: Total,
+    entries: NonNullable<Total['batch']>,
+  ): Promise<boolean> {
     const { runner, keys, instance } = this.#options;
-    const reply = await runner.run(this.#scripts.add, [keys.usage(name)], [instance, number, ...entries.flat()]);
+    const reply = await runner.run(
+      this.#scripts.add,
+      [keys.usage(name)],
+      [instance, number, ...entries.flat()],
+    );
     if (!Array.isArray(reply)) return false;
     for (const [i, [key]] of entries.entries()) set(copy, key, Number(reply[i]));
     return true;

@@ -240,7 +240,8 @@ export class Http1ClientConnection implements CallCarrier {
     let at = 0;
     while (at < size && !call.over) {
       if (this.#head === undefined) at = this.#readHead(call, bytes, at, size);
-      else if (this.#chunks !== undefined) at = this.#readChunks(call, this.#chunks, bytes, at, size);
+      else if (this.#chunks !== undefined)
+        at = this.#readChunks(call, this.#chunks, bytes, at, size);
       else at = this.#readPlain(call, bytes, at, size);
     }
     if (call === this.#call) {
@@ -264,7 +265,11 @@ export class Http1ClientConnection implements CallCarrier {
     }
     const last = this.#owner.lastHead;
     const lastEnd = at + last.text.length;
-    if (last.head !== undefined && lastEnd <= end && bytes.toString('latin1', at, lastEnd) === last.text) {
+    if (
+      last.head !== undefined &&
+      lastEnd <= end &&
+      bytes.toString('latin1', at, lastEnd) === last.text
+    ) {
       this.#begin(call, last.head);
       return from + last.text.length - kept;
     }
@@ -278,7 +283,11 @@ export class Http1ClientConnection implements CallCarrier {
       if (end - at >= MAX_HEAD_BYTES) {
         const [longest = ''] = text.split('\n').sort((a, b) => b.length - a.length);
         const name = longest.slice(0, 40).split(':', 1)[0];
-        this.#malformed(call, `response header larger than 64 KiB; longest field: ${name}`, 'response_header');
+        this.#malformed(
+          call,
+          `response header larger than 64 KiB; longest field: ${name}`,
+          'response_header',
+        );
       } else this.#partial = Buffer.from(bytes.subarray(at, end));
       return size;
     }
@@ -310,7 +319,8 @@ export class Http1ClientConnection implements CallCarrier {
     const { status } = head;
     this.#head = head;
     if (head.isPersonal) this.session = call.request.session;
-    this.#left = status === 204 || status === 304 || call.request.method === 'HEAD' ? 0 : head.length;
+    this.#left =
+      status === 204 || status === 304 || call.request.method === 'HEAD' ? 0 : head.length;
     if (this.#left === CHUNKED) this.#chunks = new ChunkDecoder(true);
     call.handler.onHead(status, head.fields);
     const { body } = call.request;
@@ -327,7 +337,13 @@ export class Http1ClientConnection implements CallCarrier {
     return end;
   }
 
-  #readChunks(call: PooledCall, chunks: ChunkDecoder, bytes: Buffer, at: number, size: number): number {
+  #readChunks(
+    call: PooledCall,
+    chunks: ChunkDecoder,
+    bytes: Buffer,
+    at: number,
+    size: number,
+  ): number {
     const end = chunks.decode(bytes, at, size, this.#chunkData);
     if (end === -1) {
       this.#malformed(call, 'malformed chunked encoding');
@@ -363,7 +379,8 @@ export class Http1ClientConnection implements CallCarrier {
     const socket = this.#socket;
     this.#call = undefined;
     call.over = true;
-    for (const event of ['data', 'end', 'error', 'close', 'drain']) socket.removeAllListeners(event);
+    for (const event of ['data', 'end', 'error', 'close', 'drain'])
+      socket.removeAllListeners(event);
     socket.once('close', () => this.#owner.removed(this));
     socket.pause();
     call.handler.onUpgrade(head.fields, socket, rest);
@@ -394,8 +411,19 @@ export class Http1ClientConnection implements CallCarrier {
     if (this.#head !== undefined) {
       call.fail('lost', false, `connection closed before the end of the response${more}`, code);
     } else if (this.#received) {
-      call.fail('protocol', false, `connection closed within the response header${more}`, 'protocol');
-    } else call.fail('lost', this.#served > 0, `connection closed before the response${more}`, code || 'closed');
+      call.fail(
+        'protocol',
+        false,
+        `connection closed within the response header${more}`,
+        'protocol',
+      );
+    } else
+      call.fail(
+        'lost',
+        this.#served > 0,
+        `connection closed before the response${more}`,
+        code || 'closed',
+      );
   }
 }
 

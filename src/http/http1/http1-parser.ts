@@ -31,11 +31,14 @@ export function parseRequest(text: string, at: number, end: number): RequestText
   const methodEnd = text.indexOf(' ', at);
   const targetEnd = lineEnd - 9;
   const method = text.slice(at, methodEnd);
-  if (methodEnd === -1 || methodEnd > targetEnd) return startError(text, at) ?? HTTP_ERRORS.malformed;
+  if (methodEnd === -1 || methodEnd > targetEnd)
+    return startError(text, at) ?? HTTP_ERRORS.malformed;
   if (!isForwardable(method)) return startError(text, at) ?? HTTP_ERRORS.malformed;
   const minor = text.charCodeAt(lineEnd - 1) - 48;
-  if (!text.startsWith(' HTTP/', targetEnd) || text.charCodeAt(lineEnd - 2) !== 46) return HTTP_ERRORS.malformed;
-  if (text.charCodeAt(lineEnd - 3) !== 49 || (minor !== 0 && minor !== 1)) return versionError(text, lineEnd);
+  if (!text.startsWith(' HTTP/', targetEnd) || text.charCodeAt(lineEnd - 2) !== 46)
+    return HTTP_ERRORS.malformed;
+  if (text.charCodeAt(lineEnd - 3) !== 49 || (minor !== 0 && minor !== 1))
+    return versionError(text, lineEnd);
   const target = text.slice(methodEnd + 1, targetEnd);
   if (!isTarget(target)) return HTTP_ERRORS.malformed;
   const fields: string[] = [];
@@ -63,13 +66,16 @@ export function startError(text: string, at: number): HttpError | undefined {
     if (c >= 32 ? c === 127 : c !== 9 && c !== 13 && c !== 10) return HTTP_ERRORS.malformed;
     // Lines end in CRLF. Parsers disagree about whether a bare CR or LF ends a line.
     if (c === 10 && text.charCodeAt(i - 1) !== 13) return HTTP_ERRORS.malformed;
-    if (c === 13 && i + 1 < text.length && text.charCodeAt(i + 1) !== 10) return HTTP_ERRORS.malformed;
+    if (c === 13 && i + 1 < text.length && text.charCodeAt(i + 1) !== 10)
+      return HTTP_ERRORS.malformed;
   }
   return undefined;
 }
 
 function versionError(text: string, lineEnd: number): HttpError {
-  return /^\d\.\d$/.test(text.slice(lineEnd - 3, lineEnd)) ? HTTP_ERRORS.version : HTTP_ERRORS.malformed;
+  return /^\d\.\d$/.test(text.slice(lineEnd - 3, lineEnd))
+    ? HTTP_ERRORS.version
+    : HTTP_ERRORS.malformed;
 }
 
 /** The index of the request line. Skips empty lines, which some clients send after a request (RFC 9112, 2.2). */
@@ -135,18 +141,23 @@ export function findResponseHeadEnd(text: string): number {
  * @param headEnd see `findResponseHeadEnd`
  * @returns a string if a field is invalid or the framing ambiguous, with the reason; undefined if it is not HTTP/1.x
  */
-export function parseResponseHead(received: string, headEnd: number): ResponseHeadText | string | undefined {
+export function parseResponseHead(
+  received: string,
+  headEnd: number,
+): ResponseHeadText | string | undefined {
   const isBare = received.charCodeAt(headEnd) === 10;
   const text = isBare ? received.slice(0, headEnd + 2).replaceAll('\n', '\r\n') : received;
   const end = isBare ? text.length - 4 : headEnd;
   // If only some lines end with LF, an attacker may have added them to a value.
-  if (isBare && received.slice(0, headEnd + 2).includes('\r')) return 'some lines end with CRLF, others with LF';
+  if (isBare && received.slice(0, headEnd + 2).includes('\r'))
+    return 'some lines end with CRLF, others with LF';
   const firstEnd = text.indexOf('\r\n');
   const status = parseStatusLine(text, firstEnd);
   if (status < 0) return undefined;
   const oldServer = text.charCodeAt(7) === 48;
   const fields: string[] = [];
-  if (firstEnd < end && !parseFields(text, firstEnd + 2, end, fields)) return invalidLine(text, fields);
+  if (firstEnd < end && !parseFields(text, firstEnd + 2, end, fields))
+    return invalidLine(text, fields);
   let length: number | undefined;
   let coding: string | undefined;
   let isRepeated = false;
@@ -156,7 +167,8 @@ export function parseResponseHead(received: string, headEnd: number): ResponseHe
   for (let i = 0; i < fields.length; i += 2) {
     const name = fields[i] ?? '';
     if (name.length === 14) {
-      if (name.toLowerCase() === 'content-length') length = length === undefined ? decimal(fields[i + 1] ?? '') : -1;
+      if (name.toLowerCase() === 'content-length')
+        length = length === undefined ? decimal(fields[i + 1] ?? '') : -1;
     } else if (name.length === 17) {
       if (name.toLowerCase() === 'transfer-encoding') {
         const value = (fields[i + 1] ?? '').toLowerCase();
@@ -165,7 +177,8 @@ export function parseResponseHead(received: string, headEnd: number): ResponseHe
         coding = coding === undefined || coding === value ? value : `${coding}, ${value}`;
       }
     } else if (name.length === 16) {
-      if (name.toLowerCase() === 'www-authenticate') isPersonal ||= /\b(ntlm|negotiate)\b/i.test(fields[i + 1] ?? '');
+      if (name.toLowerCase() === 'www-authenticate')
+        isPersonal ||= /\b(ntlm|negotiate)\b/i.test(fields[i + 1] ?? '');
     } else if (name.length === 10) {
       const lower = name.toLowerCase();
       if (lower === 'connection') connection += `,${fields[i + 1]}`;
@@ -173,10 +186,14 @@ export function parseResponseHead(received: string, headEnd: number): ResponseHe
     }
   }
   if (length !== undefined && length < 0) return 'Content-Length is repeated or not a number';
-  if (coding !== undefined && length !== undefined) return 'both Content-Length and Transfer-Encoding';
-  if (coding !== undefined && (coding !== 'chunked' || oldServer)) return `unsupported Transfer-Encoding: ${coding}`;
+  if (coding !== undefined && length !== undefined)
+    return 'both Content-Length and Transfer-Encoding';
+  if (coding !== undefined && (coding !== 'chunked' || oldServer))
+    return `unsupported Transfer-Encoding: ${coding}`;
   const keepAlive =
-    connection === '' ? !oldServer : !listHas(connection, 'close') && (!oldServer || listHas(connection, 'keep-alive'));
+    connection === ''
+      ? !oldServer
+      : !listHas(connection, 'close') && (!oldServer || listHas(connection, 'keep-alive'));
   return {
     status,
     fields,
@@ -190,7 +207,8 @@ export function parseResponseHead(received: string, headEnd: number): ResponseHe
 /** Describes the line after the valid `fields`. Omits the value, which may be secret. */
 function invalidLine(head: string, fields: readonly string[]): string {
   const line = head.split('\r\n', fields.length / 2 + 2).at(-1) ?? '';
-  if (fields.length > 0 && /^[ \t]/.test(line)) return `${fields.at(-2)} continues on a second line`;
+  if (fields.length > 0 && /^[ \t]/.test(line))
+    return `${fields.at(-2)} continues on a second line`;
   return `invalid field ${JSON.stringify(line.slice(0, 40).split(':', 1)[0])}`;
 }
 

@@ -2,7 +2,12 @@ import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { STATUS_CODES } from '../../core/http.ts';
 import { lastChunkText } from '../chunked.ts';
-import type { ClientRequest, ClientResponse, ResponseContext, ResponseHead } from '../http-message.ts';
+import type {
+  ClientRequest,
+  ClientResponse,
+  ResponseContext,
+  ResponseHead,
+} from '../http-message.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 
 /** Bodies of up to this size are sent in one string with the header, because a single write is fastest. */
@@ -69,7 +74,8 @@ export class Http1Response implements ClientResponse {
 
   send(status: number, fields: readonly string[], body: string): void {
     const { complete, framing, head, version, received } = this.#request;
-    const drains = complete || (framing === 'length' && (head.contentLength ?? 0) - received <= DRAIN_BYTES);
+    const drains =
+      complete || (framing === 'length' && (head.contentLength ?? 0) - received <= DRAIN_BYTES);
     if (!drains || (version === '1.0' && status === 204)) this.shouldKeepAlive = false;
     const text = startText(status, fields) + this.#endText(false);
     this.#finish(this.#hasNoBody(status) ? text : text + body);
@@ -108,13 +114,19 @@ export class Http1Response implements ClientResponse {
       const hasNoBody = this.#hasNoBody(head.status);
       const declared = head.status === 204 ? undefined : head.contentLength;
       // Only chunks can carry trailers.
-      const isChunked = trailers.length > 0 && declared === undefined && this.#request.version !== '1.0';
-      text = this.#headText(head, hasNoBody || isChunked ? declared : (body?.length ?? 0), isChunked);
+      const isChunked =
+        trailers.length > 0 && declared === undefined && this.#request.version !== '1.0';
+      text = this.#headText(
+        head,
+        hasNoBody || isChunked ? declared : (body?.length ?? 0),
+        isChunked,
+      );
       if (body !== undefined && !hasNoBody) {
         if (body.length > STRING_BODY_BYTES) {
           this.#write(text, body);
           text = '';
-        } else if (this.#isChunked) text += `${body.length.toString(16)}\r\n${body.toString('latin1')}\r\n`;
+        } else if (this.#isChunked)
+          text += `${body.length.toString(16)}\r\n${body.toString('latin1')}\r\n`;
         else text += body.toString('latin1');
       }
     }

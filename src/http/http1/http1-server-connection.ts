@@ -88,7 +88,12 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   get buffered(): number {
     const { readableLength, writableLength } = this.#socket;
     // The rest of a read keeps all of its buffer.
-    return (this.#input?.buffer.byteLength ?? 0) + (this.#user?.buffered ?? 0) + readableLength + writableLength;
+    return (
+      (this.#input?.buffer.byteLength ?? 0) +
+      (this.#user?.buffered ?? 0) +
+      readableLength +
+      writableLength
+    );
   }
 
   evict(): void {
@@ -134,8 +139,10 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     } else if (!this.#isReadClosed) {
       const hasResponse = this.#response?.started !== false;
       const slow =
-        request !== undefined && timer.isBodySlow(slackMs, this.#socket.bytesRead, request.isFlowing, hasResponse);
-      if (slow || timer.isLate(now, slackMs, request === undefined)) this.#break(HTTP_ERRORS.requestTimeout);
+        request !== undefined &&
+        timer.isBodySlow(slackMs, this.#socket.bytesRead, request.isFlowing, hasResponse);
+      if (slow || timer.isLate(now, slackMs, request === undefined))
+        this.#break(HTTP_ERRORS.requestTimeout);
     }
   }
 
@@ -192,7 +199,12 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     }
     this.#reading = false;
     const held = this.#input?.length ?? 0;
-    if (held > HELD_BYTES && this.#response !== undefined && this.#request === undefined && !this.#isReadClosed) {
+    if (
+      held > HELD_BYTES &&
+      this.#response !== undefined &&
+      this.#request === undefined &&
+      !this.#isReadClosed
+    ) {
       // Pausing is not an option: without reading, a disconnect of the client cannot be detected.
       this.#owner.telemetry.connectionClosed('pipelining');
       this.#break(HTTP_ERRORS.pipelining);
@@ -220,7 +232,8 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
       else {
         const error = startError(text, start);
         if (error !== undefined) this.#notHttp1(bytes, error);
-        else if (!this.#timer.arriving && start < text.length) this.#timer.start(this.#owner.coarseNow);
+        else if (!this.#timer.arriving && start < text.length)
+          this.#timer.start(this.#owner.coarseNow);
       }
       return false;
     }
@@ -240,7 +253,8 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
 
   /** A connection can also start with HTTP/2, without an upgrade (RFC 9113, 3.3). */
   #notHttp1(bytes: Buffer, error: HttpError): void {
-    const isHttp2 = !this.#hasServed && PREFACE.startsWith(bytes.toString('latin1', 0, PREFACE.length));
+    const isHttp2 =
+      !this.#hasServed && PREFACE.startsWith(bytes.toString('latin1', 0, PREFACE.length));
     if (!isHttp2) {
       this.#break((this.#hasServed ? undefined : otherProtocolError(bytes)) ?? error);
       return;
@@ -260,7 +274,13 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     const isFramed = framing !== 'malformed' && framing !== 'unsupported';
     const isReusable = isFramed && !this.client.registration.isOverLimit && !mayUpgrade(request);
     const keep = isReusable && allowsKeepAlive(request);
-    const response = new Http1Response(this.#socket, request, this.#owner, keep, this.#responseEnded);
+    const response = new Http1Response(
+      this.#socket,
+      request,
+      this.#owner,
+      keep,
+      this.#responseEnded,
+    );
     this.#response = response;
     if (request.complete) this.#arrived(request);
     else {
@@ -317,7 +337,8 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#input = undefined;
     this.#request = undefined;
     const user = this.#user;
-    const reported = this.client.registration.isOverLimit && user === undefined ? HTTP_ERRORS.connections : error;
+    const reported =
+      this.client.registration.isOverLimit && user === undefined ? HTTP_ERRORS.connections : error;
     if (user !== undefined) user.requestFailed(error);
     else if (hasResponded) this.#socket.destroySoon();
     else this.client.reject(reported, this.#owner, start);
@@ -326,7 +347,8 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
 
 /** Whether the client allows another request on the connection. */
 function allowsKeepAlive({ head: { connection }, version }: ClientRequest): boolean {
-  if (connection === '' || connection === 'keep-alive') return version === '1.1' || connection !== '';
+  if (connection === '' || connection === 'keep-alive')
+    return version === '1.1' || connection !== '';
   return !listHas(connection, 'close') && (version === '1.1' || listHas(connection, 'keep-alive'));
 }
 

@@ -38,7 +38,9 @@ export const ERROR = {
 /** For messages: `REFUSED_STREAM`. */
 export function errorName(error: number): string {
   const name = Object.entries(ERROR).find(([, code]) => code === error)?.[0];
-  return name === undefined ? `code ${error}` : name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase();
+  return name === undefined
+    ? `code ${error}`
+    : name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase();
 }
 
 /** Largest payload that each side accepts unless it says otherwise. Sluice neither raises nor uses a higher one. */
@@ -131,7 +133,8 @@ export class FrameReader {
     const isPadded = (flags & PADDED) !== 0 && (type === DATA || type === HEADERS);
     let start = at + HEADER_BYTES;
     let end = start + length;
-    if (type === DATA ? isPadded && available === HEADER_BYTES : available < HEADER_BYTES + length) return at;
+    if (type === DATA ? isPadded && available === HEADER_BYTES : available < HEADER_BYTES + length)
+      return at;
     if (isPadded) {
       end -= bytes[start] ?? 0;
       start++;
@@ -164,7 +167,10 @@ export class FrameReader {
     const end = Math.min(bytes.length, at + this.#contentLeft);
     if (end > at) {
       this.#contentLeft -= end - at;
-      this.#handler.data(this.#dataStream, at === 0 && end === bytes.length ? bytes : bytes.subarray(at, end));
+      this.#handler.data(
+        this.#dataStream,
+        at === 0 && end === bytes.length ? bytes : bytes.subarray(at, end),
+      );
     }
     const behind = Math.min(bytes.length, end + this.#paddingLeft);
     this.#paddingLeft -= behind - end;
@@ -177,7 +183,10 @@ export class FrameReader {
 }
 
 export function frameHeader(length: number, type: number, flags: number, stream: number): string {
-  return String.fromCharCode(length >> 16, (length >> 8) & 0xff, length & 0xff, type, flags) + uint32(stream);
+  return (
+    String.fromCharCode(length >> 16, (length >> 8) & 0xff, length & 0xff, type, flags) +
+    uint32(stream)
+  );
 }
 
 export function uint32(value: number): string {
@@ -187,8 +196,10 @@ export function uint32(value: number): string {
 /** The frames of a header block: it continues in further frames if it is too long for one. */
 export function headersFrames(stream: number, block: string, isLast: boolean): string {
   const flags = isLast ? END_STREAM : 0;
-  if (block.length <= MAX_FRAME_BYTES) return frameHeader(block.length, HEADERS, flags | END_HEADERS, stream) + block;
-  let frames = frameHeader(MAX_FRAME_BYTES, HEADERS, flags, stream) + block.slice(0, MAX_FRAME_BYTES);
+  if (block.length <= MAX_FRAME_BYTES)
+    return frameHeader(block.length, HEADERS, flags | END_HEADERS, stream) + block;
+  let frames =
+    frameHeader(MAX_FRAME_BYTES, HEADERS, flags, stream) + block.slice(0, MAX_FRAME_BYTES);
   for (let at = MAX_FRAME_BYTES; at < block.length; at += MAX_FRAME_BYTES) {
     const part = block.slice(at, at + MAX_FRAME_BYTES);
     const isEnd = at + MAX_FRAME_BYTES >= block.length;
@@ -199,7 +210,9 @@ export function headersFrames(stream: number, block: string, isLast: boolean): s
 
 /** @param settings pairs of identifier and value (RFC 9113, 6.5) */
 export function settingsFrame(settings: readonly (readonly [number, number])[]): string {
-  const payload = settings.map(([id, value]) => String.fromCharCode(id >> 8, id & 0xff) + uint32(value)).join('');
+  const payload = settings
+    .map(([id, value]) => String.fromCharCode(id >> 8, id & 0xff) + uint32(value))
+    .join('');
   return frameHeader(payload.length, SETTINGS, 0, 0) + payload;
 }
 

@@ -70,7 +70,12 @@ export class HpackDecoder {
    */
   decode(bytes: Buffer, maxSize: number): DecodedBlock | undefined {
     const { length } = bytes;
-    if (length > 0 && length === this.#lastLength && bytes.compare(this.#lastBytes, 0, length) === 0) return this.#last;
+    if (
+      length > 0 &&
+      length === this.#lastLength &&
+      bytes.compare(this.#lastBytes, 0, length) === 0
+    )
+      return this.#last;
     this.#lastLength = length;
     this.#last = this.#decode(bytes, maxSize);
     if (length > MAX_REPEATED_BYTES) this.#lastLength = 0;
@@ -219,7 +224,8 @@ export class HpackEncoder {
       return known.literal + text(value);
     }
     const age = this.#inserted - known.entry;
-    if (known.entry > 0 && age < this.#sizes.length) return integer(0x80, 0x7f, STATIC_TABLE.length + 1 + age);
+    if (known.entry > 0 && age < this.#sizes.length)
+      return integer(0x80, 0x7f, STATIC_TABLE.length + 1 + age);
     known.entry = this.#insert(name.length + value.length + ENTRY_BYTES);
     return known.literalToIndex + text(value);
   }
@@ -258,10 +264,9 @@ export class HpackEncoder {
 }
 
 const STATUS_INDEXES = new Map(
-  STATIC_TABLE.flatMap(({ name, value }, i) => (name === ':status' ? [[Number(value), i + 1]] : [])) as [
-    number,
-    number,
-  ][],
+  STATIC_TABLE.flatMap(({ name, value }, i) =>
+    name === ':status' ? [[Number(value), i + 1]] : [],
+  ) as [number, number][],
 );
 
 /** RFC 7541, 5.1. @param flags the bits before the prefix */

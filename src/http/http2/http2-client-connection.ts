@@ -70,9 +70,15 @@ export class Http2ClientConnection implements SessionOwner {
     this.#connectTimeoutMs = origin.timeoutMs;
     this.#scheme = origin.isSecure ? 'https' : 'http';
     const established = (): void => this.#established();
-    this.#socket = openSocket(origin, { ALPNProtocols: ['h2'] }, owner.clock, established, (error) => {
-      this.#error ??= error;
-    });
+    this.#socket = openSocket(
+      origin,
+      { ALPNProtocols: ['h2'] },
+      owner.clock,
+      established,
+      (error) => {
+        this.#error ??= error;
+      },
+    );
     this.#socket.on('data', (chunk: Buffer) => this.#received(chunk));
     this.#socket.on('drain', () => this.#session?.drained());
     this.#socket.on('end', () => this.#socket.destroy());
@@ -94,7 +100,10 @@ export class Http2ClientConnection implements SessionOwner {
 
   /** Whether the server has sent nothing since a request 10 s ago. It may have lost the connection, or just be slow. */
   get isSilent(): boolean {
-    return this.#unansweredSince !== undefined && this.clock.monotonic() - this.#unansweredSince >= SILENT_MS;
+    return (
+      this.#unansweredSince !== undefined &&
+      this.clock.monotonic() - this.#unansweredSince >= SILENT_MS
+    );
   }
 
   /** Whether the server reads what it is sent. Otherwise, further request bodies would have to wait. */
@@ -133,7 +142,8 @@ export class Http2ClientConnection implements SessionOwner {
   aborted(request: Http2ClientRequest): void {
     const since = this.#unansweredSince;
     const isLost = since !== undefined && this.clock.monotonic() - since >= this.#connectTimeoutMs;
-    if (isLost || ++this.#aborted >= MAX_ABORTED || this.#socket.writableLength > MAX_UNREAD) this.#remove();
+    if (isLost || ++this.#aborted >= MAX_ABORTED || this.#socket.writableLength > MAX_UNREAD)
+      this.#remove();
     this.ended(request);
   }
 
@@ -249,7 +259,10 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     const stream = session.open(this);
     this.#stream = stream;
     if (stream.id === LAST_STREAM) this.#connection.close();
-    stream.header(requestBlock(session, request, scheme), !streaming && (body === undefined || body.length === 0));
+    stream.header(
+      requestBlock(session, request, scheme),
+      !streaming && (body === undefined || body.length === 0),
+    );
     if (streaming) handler.onReady();
     else if (body !== undefined && body.length > 0) stream.write(body, true);
   }
@@ -359,7 +372,8 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   ended(fields: readonly HeaderField[]): void {
     const trailers = readTrailers(fields);
     if (!this.#hasHead || trailers === undefined) this.#malformed('malformed trailers');
-    else if (this.#left !== undefined && this.#left > 0) this.#malformed('a body that is shorter than Content-Length');
+    else if (this.#left !== undefined && this.#left > 0)
+      this.#malformed('a body that is shorter than Content-Length');
     else {
       this.#trailers = trailers;
       if (this.#stream?.isEnded === true) this.#connection.ended(this);
@@ -370,8 +384,10 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   }
 
   reset(error: number, isInvalid = false): void {
-    if (isInvalid) this.fail('protocol', `invalid HTTP/2 on the stream (${errorName(error)})`, 'closed');
-    else if (error === ERROR.refusedStream) this.fail('rejected', 'the server refused the stream', '');
+    if (isInvalid)
+      this.fail('protocol', `invalid HTTP/2 on the stream (${errorName(error)})`, 'closed');
+    else if (error === ERROR.refusedStream)
+      this.fail('rejected', 'the server refused the stream', '');
     else this.fail('lost', `stream reset by the server (${errorName(error)})`, 'closed');
   }
 
@@ -417,6 +433,7 @@ function requestBlock({ encoder }: Http2Session, request: UpstreamRequest, schem
   const { method, target, host, fields, length } = request;
   let block = encoder.start() + encoder.field(':method', method) + encoder.field(':scheme', scheme);
   block += encoder.field(':authority', host) + encoder.field(':path', target);
-  for (let i = 0; i < fields.length; i += 2) block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');
+  for (let i = 0; i < fields.length; i += 2)
+    block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');
   return length === undefined ? block : block + encoder.field('content-length', String(length));
 }

@@ -29,7 +29,13 @@ const PSEUDO_FIELDS = new Map([
   [':status', STATUS],
 ]);
 /** Fields of HTTP/1.1 that would mean something else behind the gateway (RFC 9113, 8.2.2). */
-const CONNECTION_FIELDS = new Set(['connection', 'keep-alive', 'proxy-connection', 'transfer-encoding', 'upgrade']);
+const CONNECTION_FIELDS = new Set([
+  'connection',
+  'keep-alive',
+  'proxy-connection',
+  'transfer-encoding',
+  'upgrade',
+]);
 
 /**
  * Reads the header of a request (RFC 9113, 8.3.1).
@@ -63,7 +69,12 @@ export function readRequest(received: readonly HeaderField[]): RequestHeader | u
     else return undefined;
   }
   // Servers disagree about which one counts (RFC 9113, 8.3.1).
-  if (host !== undefined && authority !== undefined && host.toLowerCase() !== authority.toLowerCase()) return undefined;
+  if (
+    host !== undefined &&
+    authority !== undefined &&
+    host.toLowerCase() !== authority.toLowerCase()
+  )
+    return undefined;
   if (method === undefined) return undefined;
   if (method === 'CONNECT')
     return scheme === undefined && target === undefined
@@ -147,5 +158,8 @@ function isFieldValue(value: string): boolean {
     if ((c < 32 && c !== 9) || c === 127) return false;
   }
   const last = value.charCodeAt(value.length - 1);
-  return value === '' || !(value.charCodeAt(0) === 32 || value.charCodeAt(0) === 9 || last === 32 || last === 9);
+  return (
+    value === '' ||
+    !(value.charCodeAt(0) === 32 || value.charCodeAt(0) === 9 || last === 32 || last === 9)
+  );
 }

@@ -1,5 +1,10 @@
 import { Buffer } from 'node:buffer';
-import type { ClientRequest, ClientResponse, ResponseContext, ResponseHead } from '../http-message.ts';
+import type {
+  ClientRequest,
+  ClientResponse,
+  ResponseContext,
+  ResponseHead,
+} from '../http-message.ts';
 import { ERROR } from './frames.ts';
 import type { Http2Stream } from './http2-session.ts';
 
@@ -36,7 +41,12 @@ export class Http2Response implements ClientResponse {
     return 0;
   }
 
-  send(status: number, fields: readonly string[], body: string, trailers: readonly string[] = []): void {
+  send(
+    status: number,
+    fields: readonly string[],
+    body: string,
+    trailers: readonly string[] = [],
+  ): void {
     if (this.#stream.isClosed) return;
     const isLast = body === '' || this.#hasNoBody(status);
     this.#stream.header(this.#header(status, fields, false), isLast);
@@ -74,7 +84,8 @@ export class Http2Response implements ClientResponse {
     const body = head === undefined ? [] : this.#takeBody(head);
     if (head !== undefined) this.#writeHead(head, body.length === 0 && trailers.length === 0);
     for (const [i, chunk] of body.entries()) {
-      if (this.#stream.write(chunk, trailers.length === 0 && i === body.length - 1)) this.#takesBuffer = true;
+      if (this.#stream.write(chunk, trailers.length === 0 && i === body.length - 1))
+        this.#takesBuffer = true;
     }
     this.#stream.end(trailers);
     this.#ended();
@@ -144,7 +155,8 @@ export class Http2Response implements ClientResponse {
     const { status, contentLength, trailer } = head;
     let block = this.#header(status, head.fields, head.hasDate);
     const { encoder } = this.#stream.session;
-    if (contentLength !== undefined && status !== 204) block += encoder.field('content-length', String(contentLength));
+    if (contentLength !== undefined && status !== 204)
+      block += encoder.field('content-length', String(contentLength));
     if (trailer !== undefined) block += encoder.field('trailer', trailer);
     this.#stream.header(block, isLast);
   }
@@ -152,13 +164,16 @@ export class Http2Response implements ClientResponse {
   #header(status: number, fields: readonly string[], hasDate: boolean): string {
     this.started = true;
     const block = this.#block(status, fields);
-    return hasDate ? block : block + this.#stream.session.encoder.field('date', this.#context.httpDate());
+    return hasDate
+      ? block
+      : block + this.#stream.session.encoder.field('date', this.#context.httpDate());
   }
 
   #block(status: number, fields: readonly string[]): string {
     const { encoder } = this.#stream.session;
     let block = encoder.start() + encoder.status(status);
-    for (let i = 0; i < fields.length; i += 2) block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');
+    for (let i = 0; i < fields.length; i += 2)
+      block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');
     return block;
   }
 }

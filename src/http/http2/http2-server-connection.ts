@@ -113,7 +113,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     }
     if (this.idle) {
       const timer = this.#timer;
-      if (timer.arriving ? timer.isLate(now, slackMs, true) : timer.isIdleTooLong(now, slackMs)) this.close();
+      if (timer.arriving ? timer.isLate(now, slackMs, true) : timer.isIdleTooLong(now, slackMs))
+        this.close();
     }
     for (const request of this.#requests) request.checkTimeouts(now, slackMs);
   }
@@ -143,7 +144,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     const { method, target, head } = header;
     if (!isForwardable(method)) return this.#refuse(stream, HTTP_ERRORS.method, fields);
     const { contentLength } = head;
-    const isFramed = contentLength === undefined || (contentLength >= 0 && (!isLast || contentLength === 0));
+    const isFramed =
+      contentLength === undefined || (contentLength >= 0 && (!isLast || contentLength === 0));
     if (!isFramed) return this.#malformed(stream, fields);
     const framing = contentLength !== undefined ? 'length' : isLast ? 'none' : 'chunked';
     const request = new Http2Request(this, stream, method, target, head, framing);
@@ -180,7 +182,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   #readPreface(input: Buffer): void {
     const text = input.toString('latin1', 0, PREFACE.length);
-    if (!PREFACE.startsWith(text)) this.#session.invalidFrame(ERROR.protocol, 'not the start of an HTTP/2 connection');
+    if (!PREFACE.startsWith(text))
+      this.#session.invalidFrame(ERROR.protocol, 'not the start of an HTTP/2 connection');
     else if (text.length < PREFACE.length) this.#preface = input;
     else {
       this.#preface = undefined;
@@ -218,7 +221,9 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
 /** Method and target, for the log. */
 function startOf(fields: readonly HeaderField[]): string {
-  return [':method', ':path'].map((name) => fields.find((field) => field.name === name)?.value).join(' ');
+  return [':method', ':path']
+    .map((name) => fields.find((field) => field.name === name)?.value)
+    .join(' ');
 }
 
 /** One request with its stream. */
@@ -280,14 +285,20 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   checkTimeouts(now: number, slackMs: number): void {
     const { received, response } = this;
     if (received.complete || this.#user?.mayPause === true) return;
-    const isSlow = this.#timer.isBodySlow(slackMs, received.received, received.isFlowing, response.started);
+    const isSlow = this.#timer.isBodySlow(
+      slackMs,
+      received.received,
+      received.isFlowing,
+      response.started,
+    );
     if (isSlow || this.#timer.isLate(now, slackMs, false)) this.failed(HTTP_ERRORS.requestTimeout);
   }
 
   data(chunk: Buffer): void {
     const { contentLength } = this.received.head;
     this.#arrived += chunk.length;
-    if (contentLength !== undefined && this.#arrived > contentLength) this.#stream.fail(ERROR.protocol);
+    if (contentLength !== undefined && this.#arrived > contentLength)
+      this.#stream.fail(ERROR.protocol);
     else if (this.#held.size > 0 || !this.received.isFlowing) this.#held.push(chunk);
     else this.#deliver(chunk);
   }
@@ -328,6 +339,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   /** Ends the request once everything before its end was delivered. */
   #finish(): void {
     const { received } = this;
-    if (this.#trailers !== undefined && this.#held.size === 0 && !received.complete) received.ended(this.#trailers);
+    if (this.#trailers !== undefined && this.#held.size === 0 && !received.complete)
+      received.ended(this.#trailers);
   }
 }

@@ -146,7 +146,9 @@ export class Http2Session implements FrameHandler {
   /** Streams whose peer still sends a message that was answered, and until when it may do so. Oldest first. */
   readonly #lingering = new Map<Http2Stream, number>();
   /** A header block that continues in the next frame. */
-  #block: { readonly stream: number; readonly flags: number; readonly parts: HeldBytes } | undefined = undefined;
+  #block:
+    | { readonly stream: number; readonly flags: number; readonly parts: HeldBytes }
+    | undefined = undefined;
   #hasSettings = false;
   /**
    * When the allowance is full again for frames that cost more than they achieve: pings, settings, empty frames (CVE-2019-9511 to
@@ -293,7 +295,8 @@ export class Http2Session implements FrameHandler {
   }
 
   sendReset(id: number, error: number): void {
-    if (this.#reset.size >= MAX_RESET) for (const oldest of this.#reset) if (this.#reset.delete(oldest)) break;
+    if (this.#reset.size >= MAX_RESET)
+      for (const oldest of this.#reset) if (this.#reset.delete(oldest)) break;
     this.#reset.add(id);
     this.#send(rstStreamFrame(id, error));
   }
@@ -325,7 +328,10 @@ export class Http2Session implements FrameHandler {
     if (this.isClosing) return false;
     this.#sendWindow -= chunk.length;
     if (chunk.length <= MAX_FRAME_BYTES) {
-      this.#send(frameHeader(chunk.length, DATA, isLast ? END_STREAM : 0, stream.id) + chunk.toString('latin1'));
+      this.#send(
+        frameHeader(chunk.length, DATA, isLast ? END_STREAM : 0, stream.id) +
+          chunk.toString('latin1'),
+      );
       return false;
     }
     const socket = this.#socket;
@@ -335,7 +341,10 @@ export class Http2Session implements FrameHandler {
     for (let at = 0; at < bytes.length; at += MAX_FRAME_BYTES) {
       const part = bytes.subarray(at, at + MAX_FRAME_BYTES);
       const isEnd = isLast && at + part.length === bytes.length;
-      socket.write(this.#output + frameHeader(part.length, DATA, isEnd ? END_STREAM : 0, stream.id), 'latin1');
+      socket.write(
+        this.#output + frameHeader(part.length, DATA, isEnd ? END_STREAM : 0, stream.id),
+        'latin1',
+      );
       this.#output = '';
       socket.write(part);
     }
@@ -412,7 +421,8 @@ export class Http2Session implements FrameHandler {
   #use(fullAt: number, cost: number): number {
     const now = this.#owner.clock.monotonic();
     const next = Math.max(fullAt, now) + cost * UNIT_MS;
-    if (next > now + ALLOWANCE_MS) this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing');
+    if (next > now + ALLOWANCE_MS)
+      this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing');
     return next;
   }
 
@@ -465,7 +475,8 @@ export class Http2Session implements FrameHandler {
     const block = this.#block;
     if (type !== CONTINUATION || (flags & END_HEADERS) !== 0) this.received++;
     this.#worked(1 + payload.length / BYTES_PER_FRAME);
-    if (!this.#hasSettings && type !== SETTINGS) this.invalidFrame(ERROR.protocol, 'no SETTINGS frame at the start');
+    if (!this.#hasSettings && type !== SETTINGS)
+      this.invalidFrame(ERROR.protocol, 'no SETTINGS frame at the start');
     else if (block !== undefined && (type !== CONTINUATION || id !== block.stream)) {
       this.invalidFrame(ERROR.protocol, 'a header block without its end');
     } else if (type === HEADERS) this.#header(id, flags, payload);
@@ -501,7 +512,10 @@ export class Http2Session implements FrameHandler {
     if (payload.length < SMALL_FRAME_BYTES && (flags & END_HEADERS) === 0) this.#charge(1);
     block.parts.push(payload);
     const { maxHeaderBytes, isShared } = this.#owner;
-    if (block.parts.size > Math.max(maxHeaderBytes * MAX_BLOCK_FACTOR, isShared ? MAX_SHARED_BLOCK : 0)) {
+    if (
+      block.parts.size >
+      Math.max(maxHeaderBytes * MAX_BLOCK_FACTOR, isShared ? MAX_SHARED_BLOCK : 0)
+    ) {
       this.invalidFrame(ERROR.enhanceYourCalm, 'a header that is much too large');
     } else if ((flags & END_HEADERS) !== 0) {
       this.#block = undefined;
@@ -553,14 +567,17 @@ export class Http2Session implements FrameHandler {
     if (increment < SMALL_FRAME_BYTES && !this.#owner.isShared) this.#charge(0.5);
     if (id !== 0) {
       const stream = this.#streams.get(id);
-      if (id > this.#lastStream) this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame on an idle stream');
+      if (id > this.#lastStream)
+        this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame on an idle stream');
       else if (increment === 0) stream?.fail(ERROR.protocol);
       else stream?.widen(increment);
-    } else if (increment === 0) this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame of 0 bytes');
+    } else if (increment === 0)
+      this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame of 0 bytes');
     else {
       this.#sendWindow += increment;
       this.#wholeWindow = Math.max(this.#wholeWindow, this.#sendWindow);
-      if (this.#sendWindow > MAX_WINDOW) this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
+      if (this.#sendWindow > MAX_WINDOW)
+        this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
     }
     this.#pump();
   }
@@ -592,7 +609,10 @@ export class Http2Session implements FrameHandler {
       const difference = value - this.#initialWindow;
       this.#initialWindow = value;
       for (const stream of this.#streams.values()) stream.widen(difference);
-    } else if ((id === 2 && value > 1) || (id === MAX_FRAME_SIZE && (value < MAX_FRAME_BYTES || value >= 2 ** 24))) {
+    } else if (
+      (id === 2 && value > 1) ||
+      (id === MAX_FRAME_SIZE && (value < MAX_FRAME_BYTES || value >= 2 ** 24))
+    ) {
       this.invalidFrame(ERROR.protocol, 'an invalid setting');
     }
   }
@@ -600,12 +620,15 @@ export class Http2Session implements FrameHandler {
   #ping(id: number, flags: number, payload: Buffer): void {
     this.#charge(1);
     if (id !== 0) this.invalidFrame(ERROR.protocol, 'a PING frame on a stream');
-    else if (payload.length !== 8) this.invalidFrame(ERROR.frameSize, 'a PING frame of the wrong size');
-    else if ((flags & ACK) === 0) this.#send(frameHeader(8, PING, ACK, 0) + payload.toString('latin1'));
+    else if (payload.length !== 8)
+      this.invalidFrame(ERROR.frameSize, 'a PING frame of the wrong size');
+    else if ((flags & ACK) === 0)
+      this.#send(frameHeader(8, PING, ACK, 0) + payload.toString('latin1'));
   }
 
   #rstStream(id: number, payload: Buffer): void {
-    if (payload.length !== 4) this.invalidFrame(ERROR.frameSize, 'an RST_STREAM frame of the wrong size');
+    if (payload.length !== 4)
+      this.invalidFrame(ERROR.frameSize, 'an RST_STREAM frame of the wrong size');
     else if (id === 0 || id > this.#lastStream)
       this.invalidFrame(ERROR.protocol, 'an RST_STREAM frame on an idle stream');
     else {
@@ -620,7 +643,8 @@ export class Http2Session implements FrameHandler {
   #priority(id: number, payload: Buffer): void {
     this.#charge(1);
     if (id === 0) this.invalidFrame(ERROR.protocol, 'a PRIORITY frame without a stream');
-    else if (payload.length !== 5) this.invalidFrame(ERROR.frameSize, 'a PRIORITY frame of the wrong size');
+    else if (payload.length !== 5)
+      this.invalidFrame(ERROR.frameSize, 'a PRIORITY frame of the wrong size');
     else if ((payload.readUInt32BE() & 0x7fffffff) === id) {
       this.invalidFrame(ERROR.protocol, 'a stream that depends on itself');
     }
@@ -629,7 +653,8 @@ export class Http2Session implements FrameHandler {
   #goaway(id: number, payload: Buffer): void {
     this.#charge(1);
     if (id !== 0) this.invalidFrame(ERROR.protocol, 'a GOAWAY frame on a stream');
-    else if (payload.length < 8) this.invalidFrame(ERROR.frameSize, 'a GOAWAY frame of the wrong size');
+    else if (payload.length < 8)
+      this.invalidFrame(ERROR.frameSize, 'a GOAWAY frame of the wrong size');
     else this.#owner.peerEnded(payload.readUInt32BE() & MAX_WINDOW);
   }
 }
@@ -687,12 +712,17 @@ export class Http2Stream {
       return false;
     }
     this.isAnswered = true;
-    const size = this.queued > 0 ? 0 : Math.min(chunk.length, this.session.sendable(this.#sendWindow));
+    const size =
+      this.queued > 0 ? 0 : Math.min(chunk.length, this.session.sendable(this.#sendWindow));
     const isWhole = size === chunk.length;
     let isHeld = false;
     if (size > 0) {
       this.#sendWindow -= size;
-      isHeld = this.session.sendData(this, isWhole ? chunk : chunk.subarray(0, size), isLast && isWhole);
+      isHeld = this.session.sendData(
+        this,
+        isWhole ? chunk : chunk.subarray(0, size),
+        isLast && isWhole,
+      );
     }
     if (!isWhole) {
       this.#queue.push(Buffer.from(chunk.subarray(Math.max(size, 0))));
@@ -834,7 +864,8 @@ export class Http2Stream {
     else {
       const { encoder } = this.session;
       let block = encoder.start();
-      for (let i = 0; i < trailers.length; i += 2) block += encoder.field(trailers[i] ?? '', trailers[i + 1] ?? '');
+      for (let i = 0; i < trailers.length; i += 2)
+        block += encoder.field(trailers[i] ?? '', trailers[i + 1] ?? '');
       this.session.sendHeader(this, block, true);
     }
     this.#end();
@@ -864,4 +895,9 @@ export class Http2Stream {
 const NO_FIELDS: readonly HeaderField[] = [];
 const NO_DATA = Buffer.alloc(0);
 /** Ignores everything. */
-export const IGNORED: StreamHandler = { data: () => {}, ended: () => {}, reset: () => {}, drained: () => {} };
+export const IGNORED: StreamHandler = {
+  data: () => {},
+  ended: () => {},
+  reset: () => {},
+  drained: () => {},
+};

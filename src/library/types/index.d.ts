@@ -9,7 +9,10 @@ export type Duration = string;
  * What a limit counts by, such as a user ID, or several values: `[email, address]`. With several limits: the key of each,
  * by its name. Limits without one do not apply.
  */
-export type Key = KeyValue | readonly KeyValue[] | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
+export type Key =
+  | KeyValue
+  | readonly KeyValue[]
+  | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
 export type KeyValue = string | number | bigint | Id;
 /**
  * An object with a `toString` of its own, such as an ObjectId of MongoDB. It counts as that text.
@@ -120,7 +123,11 @@ export interface PeersOptions {
   readonly timeout?: Duration;
   readonly forgetAfter?: Duration;
   /** Exactly one of them. */
-  readonly discovery: { readonly hosts?: readonly string[]; readonly file?: string; readonly dns?: string };
+  readonly discovery: {
+    readonly hosts?: readonly string[];
+    readonly file?: string;
+    readonly dns?: string;
+  };
 }
 
 /** Such as pino's. */

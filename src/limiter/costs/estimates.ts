@@ -36,7 +36,11 @@ export class Estimates {
   /** @param streamedBytes undefined: the response was not streamed */
   learn(key: string, units: number, streamedBytes: number | undefined): void {
     if (this.#keys.size >= MAX_KEYS && !this.#keys.has(key)) this.#keys.clear();
-    const recent = this.#keys.get(key) ?? { ...this.#all, units: [this.#expect(this.#all, 0)], next: 1 };
+    const recent = this.#keys.get(key) ?? {
+      ...this.#all,
+      units: [this.#expect(this.#all, 0)],
+      next: 1,
+    };
     this.#keys.set(key, recent);
     // Clients can make their streams longer, for example with `logprobs`.
     const unitsPerByte = streamedBytes && Math.max(units / streamedBytes, this.#unitsPerByte / 2);
@@ -44,7 +48,8 @@ export class Estimates {
       each.units[each.next] = units;
       each.next = (each.next + 1) % RECENT;
       // Hidden tokens, such as those of reasoning, have no bytes.
-      if (unitsPerByte) each.unitsPerByte += Math.min(unitsPerByte - each.unitsPerByte, each.unitsPerByte) / 8;
+      if (unitsPerByte)
+        each.unitsPerByte += Math.min(unitsPerByte - each.unitsPerByte, each.unitsPerByte) / 8;
     }
   }
 

@@ -7,7 +7,15 @@ const ENDPOINT = /\/(?:completions|responses|embeddings|messages)$/;
 const MAXIMUMS = ['max_tokens', 'max_completion_tokens', 'max_output_tokens'];
 const INCLUDE_USAGE = 'stream_options.include_usage';
 /** The fields that {@link LlmCall} reads of a request. */
-export const LLM_REQUEST_PATHS = [...MAXIMUMS, 'n_predict', 'n', 'best_of', 'prompt', 'stream', INCLUDE_USAGE];
+export const LLM_REQUEST_PATHS = [
+  ...MAXIMUMS,
+  'n_predict',
+  'n',
+  'best_of',
+  'prompt',
+  'stream',
+  INCLUDE_USAGE,
+];
 
 /** In streams, the usage can be in an object that ends or begins the response. */
 const PARENTS = ['usage', 'response.usage', 'message.usage'];
@@ -19,14 +27,17 @@ export const LLM_RESPONSE_PATHS = [
 ].flatMap((name) => PARENTS.map((parent) => `${parent}.${name}`));
 
 /** The tokens that a response reports; undefined: none. `cachedInput` is a part of `input`. */
-export function tokensOf(fields: ResponseFields): { input: number; cachedInput: number; output: number } | undefined {
+export function tokensOf(
+  fields: ResponseFields,
+): { input: number; cachedInput: number; output: number } | undefined {
   const read = (name: string): number | undefined =>
     PARENTS.map((parent) => fields.get(`${parent}.${name}`)).find((tokens) => tokens !== undefined);
   let input = read('prompt_tokens') ?? read('input_tokens');
   if (input === undefined) return undefined;
   const output = read('completion_tokens') ?? read('output_tokens') ?? 0;
   const total = read('total_tokens');
-  let cachedInput = read('prompt_tokens_details.cached_tokens') ?? read('input_tokens_details.cached_tokens') ?? 0;
+  let cachedInput =
+    read('prompt_tokens_details.cached_tokens') ?? read('input_tokens_details.cached_tokens') ?? 0;
   if (total === undefined) {
     // Anthropic has no total, and does not include these in the input.
     cachedInput = read('cache_read_input_tokens') ?? 0;
@@ -82,13 +93,18 @@ export class LlmCall {
     // Newer models of OpenAI reject `max_tokens`.
     if (path.endsWith('chat/completions')) names.push('max_completion_tokens');
     // llama.cpp prefers `n_predict` to the maximum.
-    const last = maxOutput === undefined || body.field('n_predict') === undefined ? '' : `,"n_predict":${most}`;
+    const last =
+      maxOutput === undefined || body.field('n_predict') === undefined
+        ? ''
+        : `,"n_predict":${most}`;
     const maximums = given === most ? [last] : names.map((name) => `,"${name}":${most}${last}`);
     const isStream = path.endsWith('completions') && body.field('stream') === true;
     // AWS signs the body.
     const isSigned = request.header('authorization')?.startsWith('AWS4-') === true;
     const asks = isStream && !isSigned && body.field(INCLUDE_USAGE) !== true;
-    this.#additions = asks ? [...maximums.map((maximum) => maximum + ASK_USAGE), maximums[0] ?? ''] : maximums;
+    this.#additions = asks
+      ? [...maximums.map((maximum) => maximum + ASK_USAGE), maximums[0] ?? '']
+      : maximums;
     this.#add();
   }
 
@@ -135,6 +151,7 @@ export class LlmCall {
 /** The largest maximum, because servers differ in which one counts; undefined: none, or one that they may ignore. */
 function maximumOf(body: RequestFields): number | undefined {
   const given = MAXIMUMS.map((name) => body.field(name)).filter((value) => value !== undefined);
-  const isValid = given.length > 0 && given.every((value) => Number.isInteger(value) && Number(value) > 0);
+  const isValid =
+    given.length > 0 && given.every((value) => Number.isInteger(value) && Number(value) > 0);
   return isValid ? Math.max(...given.map(Number)) : undefined;
 }

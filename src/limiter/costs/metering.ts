@@ -35,7 +35,12 @@ export class Metering implements Meter {
   #bytes = 0;
 
   /** @param maxOutput for LLM calls without a maximum; undefined: they stay without one */
-  constructor(evaluation: Evaluation, request: LimitedRequest, context: MeteringContext, maxOutput?: number) {
+  constructor(
+    evaluation: Evaluation,
+    request: LimitedRequest,
+    context: MeteringContext,
+    maxOutput?: number,
+  ) {
     this.#evaluation = evaluation;
     this.#request = request;
     this.#context = context;
@@ -73,7 +78,8 @@ export class Metering implements Meter {
     const estimates = this.#estimatesOf(limit);
     let units = request;
     if (isMax) units += most ?? 0;
-    else if ((price ?? response) !== undefined) units += estimates.predict(limit.key.idOf(key), 0, most);
+    else if ((price ?? response) !== undefined)
+      units += estimates.predict(limit.key.idOf(key), 0, most);
     if (isMax && units > capacity && !shadow) return costAboveLimit(name, capacity, request, units);
     const reserved = reserve === 0 ? 0 : Math.min(capacity, wholeUnits(units));
     const applied = this.#evaluation.add(limit, plan, rates, key, reserved);
@@ -95,7 +101,12 @@ export class Metering implements Meter {
       const held = estimates.hold(applied.keyId, isDenied ? 0 : reserved);
       for (const rate of applied.rates) {
         const { decision, cost } = rate;
-        if (decision === undefined || decision.allowed || decision.remaining + held < Math.max(1, cost)) continue;
+        if (
+          decision === undefined ||
+          decision.allowed ||
+          decision.remaining + held < Math.max(1, cost)
+        )
+          continue;
         // Units that other requests have reserved may return at any moment.
         rate.decision = { ...decision, retryAfterMs: 1_000 };
       }
@@ -118,7 +129,8 @@ export class Metering implements Meter {
     for (const open of this.#open) {
       const { charge, cost } = open.applied.limit;
       const { request, response, llmTokens } = cost;
-      if (charge?.status.some(({ from, to }) => status >= from && status <= to) === false) this.#charge(open, 0);
+      if (charge?.status.some(({ from, to }) => status >= from && status <= to) === false)
+        this.#charge(open, 0);
       else if (llmTokens !== undefined) paths.push(...LLM_RESPONSE_PATHS);
       else if (typeof response === 'object' && 'body' in response) paths.push(response.body);
       else if (response !== 'bytes' && request !== 'bytes') this.#close(open, true);
@@ -163,7 +175,8 @@ export class Metering implements Meter {
     const { name, cost, reserve } = applied.limit;
     const isSuccess = this.#status < 400;
     // Streams arrive while they are generated, and need 50 times as many bytes for a token.
-    const isStream = fieldValue(this.#fields, 'content-type')?.startsWith('text/event-stream') === true;
+    const isStream =
+      fieldValue(this.#fields, 'content-type')?.startsWith('text/event-stream') === true;
     if (perByte > 0) open.request = (this.#request.bodyBytes ?? 0) * perByte;
     let units = this.#status > 0 ? this.#read(open) : undefined;
     if (isComplete && isSuccess && units === undefined) this.#context.telemetry.costUnknown(name);
@@ -177,7 +190,11 @@ export class Metering implements Meter {
     }
     // A response that was cut off by its own maximum does not show how long others are.
     if (isComplete && isSuccess && units < most && (cost.response ?? cost.llmTokens) !== undefined)
-      estimates.learn(applied.keyId, units, isStream || cost.llmTokens === undefined ? this.#bytes : undefined);
+      estimates.learn(
+        applied.keyId,
+        units,
+        isStream || cost.llmTokens === undefined ? this.#bytes : undefined,
+      );
     this.#charge(open, open.request + units);
   }
 
@@ -210,7 +227,8 @@ export class Metering implements Meter {
     const { estimates } = this.#context;
     const known = estimates.get(name);
     if (known !== undefined) return known;
-    const perByte = cost.response === 'bytes' ? 1 : (cost.llmTokens?.output ?? 0) * TOKENS_PER_STREAMED_BYTE;
+    const perByte =
+      cost.response === 'bytes' ? 1 : (cost.llmTokens?.output ?? 0) * TOKENS_PER_STREAMED_BYTE;
     // Sliding windows always contain reservations, so these must be closer to the real costs.
     const { rates = [] } = plans.own();
     const share = /^(fixed|calendar)-/.test(rates[0]?.policy.algorithm ?? '') ? 0.96 : 0.88;

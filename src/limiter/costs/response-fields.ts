@@ -58,7 +58,8 @@ export class ResponseFields {
 
   #read(chunk: Buffer): void {
     // Most events of a stream have none of the fields.
-    const isWhole = this.#json.state === 'start' && chunk.toString('latin1', chunk.length - 2) === '\n\n';
+    const isWhole =
+      this.#json.state === 'start' && chunk.toString('latin1', chunk.length - 2) === '\n\n';
     if (!isWhole || this.#names.some((name) => chunk.includes(name))) this.#json.write(chunk);
   }
 

@@ -9,7 +9,12 @@ import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import type { ClientRequest, ClientResponse, HttpVersion } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
-import type { UpstreamCall, UpstreamFailure, UpstreamHandler, UpstreamRequest } from '../../http/upstream-client.ts';
+import type {
+  UpstreamCall,
+  UpstreamFailure,
+  UpstreamHandler,
+  UpstreamRequest,
+} from '../../http/upstream-client.ts';
 import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
@@ -19,7 +24,12 @@ import { Attempts, ERRORS } from '../upstreams/attempts.ts';
 import type { UpstreamServer } from '../upstreams/server-entry.ts';
 import type { Upstream } from '../upstreams/upstream.ts';
 import { changedFields, without, withValues } from './header-changes.ts';
-import { ForwardedResponseHead, forwardedRequestFields, informationFields, switchingFields } from './proxy-headers.ts';
+import {
+  ForwardedResponseHead,
+  forwardedRequestFields,
+  informationFields,
+  switchingFields,
+} from './proxy-headers.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
 
@@ -41,10 +51,21 @@ const COLLECT_MS = 50;
 const UNREAD_MS = 120_000;
 
 /** Fields about a body that no longer hold if Sluice has changed it. */
-const ABOUT_BODY = new Set(['content-length', 'content-md5', 'content-digest', 'digest', 'etag', 'accept-encoding']);
+const ABOUT_BODY = new Set([
+  'content-length',
+  'content-md5',
+  'content-digest',
+  'digest',
+  'etag',
+  'accept-encoding',
+]);
 
 /** Values of the Via field, by the version of the received message. */
-const VIA: Readonly<Record<HttpVersion, string>> = { '1.0': '1.0 sluice', '1.1': '1.1 sluice', '2': '2 sluice' };
+const VIA: Readonly<Record<HttpVersion, string>> = {
+  '1.0': '1.0 sluice',
+  '1.1': '1.1 sluice',
+  '2': '2 sluice',
+};
 /** Informational responses are dropped while more than this waits for the client. */
 const MAX_UNREAD = 262_144;
 
@@ -120,7 +141,9 @@ export class Forwarding implements UpstreamHandler {
   }
   /** Bytes held of the request body, and of the response by the connection to the upstream. */
   get buffered(): number {
-    return (this.#body?.buffered ?? 0) + (this.#meter?.body?.length ?? 0) + (this.#call?.buffered ?? 0);
+    return (
+      (this.#body?.buffered ?? 0) + (this.#meter?.body?.length ?? 0) + (this.#call?.buffered ?? 0)
+    );
   }
 
   start(now: number): void {
@@ -147,18 +170,24 @@ export class Forwarding implements UpstreamHandler {
       this.#host = changes.host;
     }
     // The events of a compressed response could not be changed.
-    if (this.#meter?.body) this.#fields = [...without(this.#fields, ABOUT_BODY), 'Accept-Encoding', 'identity'];
+    if (this.#meter?.body)
+      this.#fields = [...without(this.#fields, ABOUT_BODY), 'Accept-Encoding', 'identity'];
     if (framing === 'none' || head.contentLength === 0) this.#sendComplete(now);
     else {
-      this.#body = this.#owner.body ?? new RequestBody(this.#owner, this.#context.server.maxBodyBytes, this.#route);
+      this.#body =
+        this.#owner.body ??
+        new RequestBody(this.#owner, this.#context.server.maxBodyBytes, this.#route);
       // Slow clients do not occupy upstream connections while they send a small body. Many applications ignore a body
       // without Content-Length, so Sluice adds it to small ones.
       const hasLength = framing === 'length';
-      const isSmall = hasLength ? (head.contentLength ?? 0) <= COLLECT_BYTES : !this.#upstream.options.http2;
+      const isSmall = hasLength
+        ? (head.contentLength ?? 0) <= COLLECT_BYTES
+        : !this.#upstream.options.http2;
       if (isSmall || this.#req.complete) {
         this.#sendContinue();
         this.#body.collect(this, COLLECT_BYTES);
-        if (!hasLength && this.#phase === COLLECTING) this.#context.clock.after(COLLECT_MS, () => this.bodyStreams());
+        if (!hasLength && this.#phase === COLLECTING)
+          this.#context.clock.after(COLLECT_MS, () => this.bodyStreams());
       } else this.#send(now);
     }
   }
@@ -170,7 +199,8 @@ export class Forwarding implements UpstreamHandler {
    */
   abort(error: HttpError | undefined): void {
     if (this.#phase === OVER) return;
-    if (this.#phase === WAITING && error === HTTP_ERRORS.clientDisconnected) this.attempts.abandoned();
+    if (this.#phase === WAITING && error === HTTP_ERRORS.clientDisconnected)
+      this.attempts.abandoned();
     this.#end(error);
     this.#call?.abort();
     this.#tunnel?.destroy();
@@ -307,7 +337,8 @@ export class Forwarding implements UpstreamHandler {
   }
   onInformation(status: number, fields: readonly string[]): void {
     // Sluice sends 100 Continue itself.
-    if (status === 100 || status === 101 || this.#req.version === '1.0' || this.#res.started) return;
+    if (status === 100 || status === 101 || this.#req.version === '1.0' || this.#res.started)
+      return;
     if (this.#owner.client.socket.writableLength > MAX_UNREAD) return;
     this.#res.writeInformation(status, informationFields(fields));
   }
@@ -321,7 +352,8 @@ export class Forwarding implements UpstreamHandler {
       this.#send(now, true);
       return;
     }
-    if (status === 421 && this.#upstream.options.preserveHost) this.attempts.failed('wrong host', 'preserve_host');
+    if (status === 421 && this.#upstream.options.preserveHost)
+      this.attempts.failed('wrong host', 'preserve_host');
     this.status = status;
     this.#content = undefined;
     this.#owner.request.body = undefined;
@@ -331,7 +363,9 @@ export class Forwarding implements UpstreamHandler {
     const via = VIA[this.#upstream.options.http2 ? '2' : '1.1'];
     const received = this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
     this.#meter?.begin(status, fields);
-    this.#res.begin(new ForwardedResponseHead(status, received, this.#added, via, this.#route.responseHeaders));
+    this.#res.begin(
+      new ForwardedResponseHead(status, received, this.#added, via, this.#route.responseHeaders),
+    );
   }
 
   onData(chunk: Buffer): void {
@@ -354,7 +388,11 @@ export class Forwarding implements UpstreamHandler {
     this.#bytesOut += rest?.length ?? 0;
     if (rest !== undefined) this.#res.data(rest);
     this.#end();
-    this.#res.end(trailers.length === 0 ? trailers : forwardableTrailers(trailers, this.#route.responseHeaders?.names));
+    this.#res.end(
+      trailers.length === 0
+        ? trailers
+        : forwardableTrailers(trailers, this.#route.responseHeaders?.names),
+    );
     this.#owner.forwarded();
   }
 

@@ -12,7 +12,8 @@ export function changedFields(fields: string[], changes: HeaderChanges | undefin
   const out: string[] = [];
   for (let i = 0; i < fields.length; i += 2) {
     const name = fields[i] ?? '';
-    if (!changes.names.some((changed) => isReadAs(name, changed))) out.push(name, fields[i + 1] ?? '');
+    if (!changes.names.some((changed) => isReadAs(name, changed)))
+      out.push(name, fields[i + 1] ?? '');
   }
   out.push(...changes.set);
   return out;

@@ -56,7 +56,8 @@ interface Hop {
  */
 export function forwardedRequestFields(head: RequestHead, hop: Hop): string[] {
   const { client, credentials } = hop;
-  const options = head.connection === '' ? undefined : connectionOptions(head.connection, credentials);
+  const options =
+    head.connection === '' ? undefined : connectionOptions(head.connection, credentials);
   const raw = credentials === undefined ? head.raw : withoutOtherSpellings(head.raw, credentials);
   const out: string[] = [];
   let proto = false;
@@ -79,8 +80,10 @@ export function forwardedRequestFields(head: RequestHead, hop: Hop): string[] {
     );
   }
   const earlier = hop.isPeerTrusted ? head.forwardedFor : undefined;
-  if (client.peer === UNIX_PEER) out.push(...(earlier === undefined ? [] : ['X-Forwarded-For', earlier]));
-  else out.push('X-Forwarded-For', earlier === undefined ? client.peer : `${earlier}, ${client.peer}`);
+  if (client.peer === UNIX_PEER)
+    out.push(...(earlier === undefined ? [] : ['X-Forwarded-For', earlier]));
+  else
+    out.push('X-Forwarded-For', earlier === undefined ? client.peer : `${earlier}, ${client.peer}`);
   if (!proto) out.push('X-Forwarded-Proto', client.scheme);
   if (client.certificate !== undefined) out.push('Client-Cert', client.certificate.field);
   if (!host && hop.authority !== '') out.push('X-Forwarded-Host', hop.authority);
@@ -144,14 +147,21 @@ export class ForwardedResponseHead implements ResponseHead {
    * @param added fields to add, flat; they replace fields of the upstream with the same names
    * @param changes `responseHeaders` of the route
    */
-  constructor(status: number, raw: readonly string[], added: readonly string[], via: string, changes?: HeaderChanges) {
+  constructor(
+    status: number,
+    raw: readonly string[],
+    added: readonly string[],
+    via: string,
+    changes?: HeaderChanges,
+  ) {
     this.status = status;
     const fields: string[] = [];
     let connection = '';
     let length: number | undefined;
     let trailer: string | undefined;
     let hasDate = false;
-    let isCrossOrigin = changes !== undefined && hasField(changes.set, 'access-control-allow-origin');
+    let isCrossOrigin =
+      changes !== undefined && hasField(changes.set, 'access-control-allow-origin');
     for (let i = 0; i < raw.length; i += 2) {
       const name = raw[i] ?? '';
       const value = raw[i + 1] ?? '';
@@ -160,7 +170,8 @@ export class ForwardedResponseHead implements ResponseHead {
         if (kind === DATE) hasDate = true;
         if (added.length === 0 || !hasField(added, name)) fields.push(name, value);
       } else if (kind === CONTENT_LENGTH) length = decimal(value);
-      else if (kind === CONNECTION) connection = connection === '' ? value : `${connection}, ${value}`;
+      else if (kind === CONNECTION)
+        connection = connection === '' ? value : `${connection}, ${value}`;
       else if (kind === TRAILER) trailer = trailer === undefined ? value : `${trailer}, ${value}`;
       else if (!dropped(kind)) {
         if (kind === ALLOW_ORIGIN) isCrossOrigin = true;
@@ -171,7 +182,8 @@ export class ForwardedResponseHead implements ResponseHead {
     this.fields = options === undefined ? fields : without(fields, options);
     for (let i = 0; i < added.length; i++) this.fields.push(added[i] ?? '');
     // Pages on other origins can read only exposed fields. Browsers combine this list with that of the application.
-    if (isCrossOrigin && added.length > 0) this.fields.push('Access-Control-Expose-Headers', fieldNames(added));
+    if (isCrossOrigin && added.length > 0)
+      this.fields.push('Access-Control-Expose-Headers', fieldNames(added));
     this.fields.push('Via', via);
     if (changes !== undefined) this.fields = changedFields(this.fields, changes);
     this.contentLength = length;
@@ -181,7 +193,13 @@ export class ForwardedResponseHead implements ResponseHead {
 }
 
 function dropped(kind: number): boolean {
-  return kind === TRANSFER_ENCODING || kind === HOP_BY_HOP || kind === TE || kind === UPGRADE || kind === EXPECT;
+  return (
+    kind === TRANSFER_ENCODING ||
+    kind === HOP_BY_HOP ||
+    kind === TE ||
+    kind === UPGRADE ||
+    kind === EXPECT
+  );
 }
 
 /** The end-to-end fields of an informational response such as 103 Early Hints. */
@@ -200,7 +218,11 @@ export function informationFields(raw: readonly string[]): string[] {
  * @param raw fields of the upstream's 101
  * @param added fields to add, flat; they replace fields of the upstream with the same names
  */
-export function switchingFields(raw: readonly string[], added: readonly string[], via: string): string[] {
+export function switchingFields(
+  raw: readonly string[],
+  added: readonly string[],
+  via: string,
+): string[] {
   let connection = '';
   let protocol = '';
   const fields: string[] = [];

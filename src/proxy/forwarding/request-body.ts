@@ -115,7 +115,8 @@ export class RequestBody implements BodyConsumer {
       this.#call?.end(trailers.length === 0 ? trailers : forwardableTrailers(trailers, removed));
     } else if (this.#chunks !== undefined) {
       const [only] = this.#chunks;
-      const content = this.#chunks.length === 1 && only !== undefined ? only : Buffer.concat(this.#chunks);
+      const content =
+        this.#chunks.length === 1 && only !== undefined ? only : Buffer.concat(this.#chunks);
       this.#chunks = [content];
       this.#reader.bodyBuffered(content);
     }

@@ -38,7 +38,12 @@ export class Attempts {
   /** The error of the last attempt; undefined if it has not failed. */
   error: UpstreamError | undefined = undefined;
 
-  constructor(upstream: Upstream, context: AttemptsContext, trace: RequestTrace | undefined, request: LimitedRequest) {
+  constructor(
+    upstream: Upstream,
+    context: AttemptsContext,
+    trace: RequestTrace | undefined,
+    request: LimitedRequest,
+  ) {
     this.#upstream = upstream;
     this.#key = upstream.sticky?.keyOf(request);
     this.#context = context;
@@ -54,7 +59,8 @@ export class Attempts {
     this.count++;
     this.#startedAt = now;
     this.server = this.#upstream.pick(now, race ? undefined : this.server, this.#key);
-    if (this.server !== undefined) this.traceFields = this.#trace?.attempt(this.server.entry.origin, now);
+    if (this.server !== undefined)
+      this.traceFields = this.#trace?.attempt(this.server.entry.origin, now);
     return this.server;
   }
 
@@ -84,12 +90,17 @@ export class Attempts {
   failed(cause: string, code: string): void {
     const { server } = this;
     this.error = upstreamError(this.#upstream.options.name, server?.label, cause, code);
-    if (server !== undefined) server.health.lastError = { error: this.error, at: this.#context.clock.now() };
+    if (server !== undefined)
+      server.health.lastError = { error: this.error, at: this.#context.clock.now() };
   }
 
   /** The server did not send a response header in time, or has not read the request (`isUnread`). */
   timedOut(now: number, ms: number, isUnread: boolean): void {
-    if (isUnread) this.failed(`the server read nothing of the request body for ${formatDuration(ms)}`, 'unread');
+    if (isUnread)
+      this.failed(
+        `the server read nothing of the request body for ${formatDuration(ms)}`,
+        'unread',
+      );
     else this.failed(`no response header within ${formatDuration(ms)}`, 'response_timeout');
     this.#countFailure(now);
   }
@@ -97,7 +108,10 @@ export class Attempts {
   /** The response body has paused for too long. */
   stalled(): void {
     const { bodyTimeoutMs } = this.#upstream.options;
-    this.failed(`no data of the response body for ${formatDuration(bodyTimeoutMs)}`, 'body_timeout');
+    this.failed(
+      `no data of the response body for ${formatDuration(bodyTimeoutMs)}`,
+      'body_timeout',
+    );
   }
 
   /** Counts a failure against the server. */
@@ -106,7 +120,12 @@ export class Attempts {
     if (server === undefined || !this.#upstream.failed(server, now)) return;
     const upstream = this.#upstream.options.name;
     this.#context.telemetry.upstreamEjected(upstream, server.entry.origin);
-    const fields = { upstream, server: server.label, error: this.error?.cause, hint: this.error?.hint };
+    const fields = {
+      upstream,
+      server: server.label,
+      error: this.error?.cause,
+      hint: this.error?.hint,
+    };
     this.#context.logger.warn(fields, 'upstream server ejected after repeated failures');
   }
 
@@ -131,7 +150,8 @@ export class Attempts {
     const useful = race || this.#upstream.entries.length > 1 || others > 0;
     // A race gets one additional retry.
     const allowed = left > 0 || (race && !this.#raced);
-    const again = useful && allowed && replayable && mayRepeat(failure.kind, method, now - this.#startedAt);
+    const again =
+      useful && allowed && replayable && mayRepeat(failure.kind, method, now - this.#startedAt);
     if (!race || !again) this.failed(failure.cause, failure.code);
     if (countsAgainstServer(failure)) this.#countFailure(now);
     if (failure.kind === 'connect') this.server?.entry.unreachable(this.server);

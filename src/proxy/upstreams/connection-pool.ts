@@ -62,7 +62,8 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     // Expire one second before the server does, so that it does not close the connection while a request is being sent.
     const usual = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
     const hint = keepAliveSeconds === undefined ? usual : (keepAliveSeconds - 1) * 1_000;
-    const isOld = connection.session === undefined && this.clock.monotonic() >= connection.retiresAt;
+    const isOld =
+      connection.session === undefined && this.clock.monotonic() >= connection.retiresAt;
     if (this.#closing || isOld || (hint <= 0 && !this.#shares.hasWaiting)) {
       connection.close();
       return;

@@ -33,7 +33,12 @@ export class FairShares {
   #held = 0;
 
   /** @param start called for each request when it gets a slot */
-  constructor(slot: Slot, options: UpstreamClientOptions, clock: Clock, start: (call: PooledCall) => void) {
+  constructor(
+    slot: Slot,
+    options: UpstreamClientOptions,
+    clock: Clock,
+    start: (call: PooledCall) => void,
+  ) {
     this.#slot = slot;
     this.#options = options;
     this.#clock = clock;

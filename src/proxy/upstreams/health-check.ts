@@ -11,7 +11,8 @@ import { upstreamError } from './upstream-error.ts';
 /** Checks share the connections to the server with clients. This is their name. */
 const CLIENT = 'health check';
 
-type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> & NonNullable<UpstreamConfig['healthCheck']>;
+type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> &
+  NonNullable<UpstreamConfig['healthCheck']>;
 
 /** Requests a path of one server at regular intervals, and records in its health whether that succeeds. */
 export class HealthCheck {
@@ -66,7 +67,10 @@ export class HealthCheck {
         onHead: (received) => {
           status = received;
         },
-        onEnd: () => (status < 400 ? this.#ended() : this.#ended(`status ${status} for ${path}`, 'check_status')),
+        onEnd: () =>
+          status < 400
+            ? this.#ended()
+            : this.#ended(`status ${status} for ${path}`, 'check_status'),
         onFailure: (failure) => this.#failed(failure),
       },
       CLIENT,
@@ -80,7 +84,8 @@ export class HealthCheck {
     call.abort();
     // If all connections are in use, nothing was sent.
     if (call.isWaiting) this.#wait();
-    else this.#ended(`no response for ${path} within ${formatDuration(timeoutMs)}`, 'check_timeout');
+    else
+      this.#ended(`no response for ${path} within ${formatDuration(timeoutMs)}`, 'check_timeout');
   }
 
   #failed(failure: UpstreamFailure): void {
@@ -108,7 +113,8 @@ export class HealthCheck {
     const { name: upstream } = this.#options;
     const hasChanged = health.checked(failure === undefined);
     if (failure === undefined) {
-      if (hasChanged) logger.info({ upstream, server }, 'upstream server passed its health check again');
+      if (hasChanged)
+        logger.info({ upstream, server }, 'upstream server passed its health check again');
       return;
     }
     const error = upstreamError(upstream, server, failure, code);

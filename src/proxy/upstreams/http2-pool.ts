@@ -71,7 +71,8 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   #start(call: PooledCall): void {
     const { body, fresh, streaming } = call.request;
     const hasBody = body !== undefined || streaming;
-    const isFree = (one: Http2ClientConnection): boolean => !one.isFull && !(fresh && one.hasServed);
+    const isFree = (one: Http2ClientConnection): boolean =>
+      !one.isFull && !(fresh && one.hasServed);
     const { length } = this.#connections;
     const most = Math.ceil(this.#shares.slots / STREAMS);
     let free = this.#connections.filter(isFree);
@@ -81,7 +82,9 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
     const group = free.slice(0, least);
     const next = length < least ? undefined : group[this.#turn++ % group.length];
     const connection =
-      next === undefined ? this.#add(this.#connect()) : group.reduce((a, b) => (b.load < a.load ? b : a), next);
+      next === undefined
+        ? this.#add(this.#connect())
+        : group.reduce((a, b) => (b.load < a.load ? b : a), next);
     connection.carry(call);
     if (this.#isClosing) connection.close();
   }

@@ -70,7 +70,8 @@ export class ServerEntry {
       origin: this.origin,
       failures: Math.max(...all.map(({ failures }) => failures)),
       isUnhealthy: all.every(({ isUnhealthy }) => isUnhealthy),
-      ejectedUntil: ejectedUntil > 0 && Number.isFinite(ejectedUntil) ? ejectedUntil + epoch : undefined,
+      ejectedUntil:
+        ejectedUntil > 0 && Number.isFinite(ejectedUntil) ? ejectedUntil + epoch : undefined,
       lastError: errors.sort((a, b) => b.at - a.at)[0],
     };
   }
@@ -112,8 +113,11 @@ export class ServerEntry {
     this.#found = found;
     const known = new Map(this.servers.map((server) => [server.address, server]));
     // Sorted, because name servers change the order.
-    this.servers = [...addresses.keys()].sort().map((name) => known.get(name) ?? this.#create(addresses.get(name)));
-    for (const [name, server] of known) if (name === undefined || !addresses.has(name)) server.close();
+    this.servers = [...addresses.keys()]
+      .sort()
+      .map((name) => known.get(name) ?? this.#create(addresses.get(name)));
+    for (const [name, server] of known)
+      if (name === undefined || !addresses.has(name)) server.close();
   }
 }
 
@@ -128,7 +132,12 @@ export class UpstreamServer {
   readonly health: ServerHealth;
   readonly #check: HealthCheck | undefined;
 
-  constructor(entry: ServerEntry, address: ServerAddress | undefined, options: UpstreamConfig, deps: UpstreamDeps) {
+  constructor(
+    entry: ServerEntry,
+    address: ServerAddress | undefined,
+    options: UpstreamConfig,
+    deps: UpstreamDeps,
+  ) {
     const { ejectAfter, ejectForMs, healthCheck } = options;
     const { origin } = entry;
     this.entry = entry;
@@ -194,7 +203,11 @@ function lookUpAgain(name: string, clock: Clock, known: readonly LookupAddress[]
   };
 }
 
-function respond(found: readonly LookupAddress[], { all }: LookupOptions, callback: Parameters<LookupFunction>[2]) {
+function respond(
+  found: readonly LookupAddress[],
+  { all }: LookupOptions,
+  callback: Parameters<LookupFunction>[2],
+) {
   if (all === true) callback(null, [...found]);
   else callback(null, found[0]?.address ?? '', found[0]?.family);
 }

@@ -41,7 +41,11 @@ export class ServerHealth {
 
   /** Whether the server may hang: it has answered nothing for a while, and a trial request is pending. */
   isSilent(now: number): boolean {
-    return this.#mayHang(now) && this.#trialSince !== undefined && now - this.#trialSince < this.#ejectForMs;
+    return (
+      this.#mayHang(now) &&
+      this.#trialSince !== undefined &&
+      now - this.#trialSince < this.#ejectForMs
+    );
   }
 
   #mayHang(now: number): boolean {
@@ -80,7 +84,8 @@ export class ServerHealth {
   failed(now: number, spare: boolean): boolean {
     this.failures++;
     if (this.ejectedUntil !== undefined) {
-      if (this.#trialSince !== undefined) this.ejectedUntil = Math.max(this.ejectedUntil, now + this.#ejectForMs);
+      if (this.#trialSince !== undefined)
+        this.ejectedUntil = Math.max(this.ejectedUntil, now + this.#ejectForMs);
       this.#trialSince = undefined;
       return false;
     }

@@ -12,7 +12,11 @@ import type { ServerEntry, UpstreamServer } from './server-entry.ts';
 export class StickyServers {
   readonly #reader: KeyReader;
   readonly #errors: ErrorLog;
-  readonly #entries: readonly { readonly entry: ServerEntry; readonly id: number; readonly weight: number }[];
+  readonly #entries: readonly {
+    readonly entry: ServerEntry;
+    readonly id: number;
+    readonly weight: number;
+  }[];
 
   constructor(
     key: readonly KeySource[],
@@ -23,7 +27,11 @@ export class StickyServers {
   ) {
     this.#errors = errors;
     this.#reader = new KeyReader([key], ipv6Prefix);
-    this.#entries = entries.map((entry, i) => ({ entry, id: hash(entry.origin, 0), weight: weights[i] ?? 1 }));
+    this.#entries = entries.map((entry, i) => ({
+      entry,
+      id: hash(entry.origin, 0),
+      weight: weights[i] ?? 1,
+    }));
   }
 
   /** The key of a request; undefined if it is missing or ambiguous. */
@@ -48,7 +56,8 @@ export class StickyServers {
         const place = length === 1 ? id : hash(server.address ?? '', id);
         // From -23 times the number of addresses to 0.
         const preference = (Math.log((mix(keyHash, place) + 0.5) / 2 ** 32) * length) / weight;
-        const rank = preference + (server.health.available(now) ? 2e6 : 0) + (server === except ? 0 : 1e6);
+        const rank =
+          preference + (server.health.available(now) ? 2e6 : 0) + (server === except ? 0 : 1e6);
         if (rank <= highest) continue;
         highest = rank;
         chosen = server;

@@ -16,10 +16,17 @@ const HINTS: Readonly<Record<string, string>> = {
   ...forAll('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE'),
   ...forAll(
     'set upstreams.*.tls.ca to a PEM file with the CA certificate of the server',
-    ...['DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE'],
+    ...[
+      'DEPTH_ZERO_SELF_SIGNED_CERT',
+      'SELF_SIGNED_CERT_IN_CHAIN',
+      'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+    ],
     ...['UNABLE_TO_GET_ISSUER_CERT', 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY', 'CERT_SIGNATURE_FAILURE'],
   ),
-  ...forAll('set upstreams.*.tls.servername to a name in the certificate', 'ERR_TLS_CERT_ALTNAME_INVALID'),
+  ...forAll(
+    'set upstreams.*.tls.servername to a name in the certificate',
+    'ERR_TLS_CERT_ALTNAME_INVALID',
+  ),
   ...forAll('renew the certificate of the server', 'CERT_HAS_EXPIRED'),
   ...forAll('check the clocks of both machines', 'CERT_NOT_YET_VALID'),
   ...forAll(
@@ -32,7 +39,10 @@ const HINTS: Readonly<Record<string, string>> = {
     'the server does not use TLS: write http:// in upstreams.*.servers',
     ...['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'],
   ),
-  ...forAll('see the log of the server; if it uses TLS, write https:// in upstreams.*.servers', 'closed'),
+  ...forAll(
+    'see the log of the server; if it uses TLS, write https:// in upstreams.*.servers',
+    'closed',
+  ),
   ...forAll(
     'upstreams.*.servers must name an HTTP/1.1 server; for TLS, write https://; for gRPC, set upstreams.*.http2: true',
     'protocol',
@@ -41,7 +51,10 @@ const HINTS: Readonly<Record<string, string>> = {
     'the server accepts only some hosts: set upstreams.*.preserveHost: false to send its own instead of the client’s',
     'preserve_host',
   ),
-  ...forAll('correct this field in the application; a response header may have 64 KiB', 'response_header'),
+  ...forAll(
+    'correct this field in the application; a response header may have 64 KiB',
+    'response_header',
+  ),
   ...forAll('remove upstreams.*.http2, or enable HTTP/2 in the server', 'no_http2'),
   ...forAll('raise upstreams.*.maxConnections if the server can handle more', 'overloaded'),
   ...forAll(

@@ -26,11 +26,18 @@ export class Upstream {
   readonly sticky: StickyServers | undefined;
 
   /** @param previous the same upstream before a reload: unchanged entries keep their connections and health */
-  constructor(options: UpstreamConfig, ipv6Prefix: number, deps: UpstreamDeps, previous: Upstream | undefined) {
+  constructor(
+    options: UpstreamConfig,
+    ipv6Prefix: number,
+    deps: UpstreamDeps,
+    previous: Upstream | undefined,
+  ) {
     this.options = options;
-    const kept = previous !== undefined && sameConnections(previous.options, options) ? previous.entries : [];
+    const kept =
+      previous !== undefined && sameConnections(previous.options, options) ? previous.entries : [];
     this.entries = options.servers.map(
-      (origin) => kept.find((entry) => entry.origin === origin) ?? new ServerEntry(origin, options, deps),
+      (origin) =>
+        kept.find((entry) => entry.origin === origin) ?? new ServerEntry(origin, options, deps),
     );
     const { weights, sticky } = options;
     this.#turns = weights === undefined ? this.entries : weightedTurns(this.entries, weights);
@@ -46,8 +53,13 @@ export class Upstream {
    *
    * @param key of a sticky upstream: selects the server of this key instead of the next one
    */
-  pick(now: number, except: UpstreamServer | undefined, key: string | undefined): UpstreamServer | undefined {
-    const chosen = key === undefined ? this.#next(now, except) : this.sticky?.pick(key, now, except);
+  pick(
+    now: number,
+    except: UpstreamServer | undefined,
+    key: string | undefined,
+  ): UpstreamServer | undefined {
+    const chosen =
+      key === undefined ? this.#next(now, except) : this.sticky?.pick(key, now, except);
     chosen?.health.sent(now);
     return chosen;
   }
@@ -56,12 +68,16 @@ export class Upstream {
     const available =
       this.#find(except, ({ health }) => health.available(now) && !health.isSilent(now)) ??
       this.#find(except, ({ health }) => health.available(now));
-    if (available !== undefined || except?.health.available(now) === true) return available ?? except;
+    if (available !== undefined || except?.health.available(now) === true)
+      return available ?? except;
     return this.#find(except, () => true) ?? except;
   }
 
   /** Prefers other entries to other addresses of the same one. */
-  #find(except: UpstreamServer | undefined, isUsable: (server: UpstreamServer) => boolean): UpstreamServer | undefined {
+  #find(
+    except: UpstreamServer | undefined,
+    isUsable: (server: UpstreamServer) => boolean,
+  ): UpstreamServer | undefined {
     const count = this.#turns.length;
     for (let i = 0; i < count; i++) {
       const entry = this.#turns[(this.#turn + i) % count];
@@ -81,7 +97,8 @@ export class Upstream {
 
   /** @returns whether the failure ejected the server */
   failed(server: UpstreamServer, now: number): boolean {
-    const isSpare = (other: UpstreamServer): boolean => other !== server && other.health.ejectedUntil === undefined;
+    const isSpare = (other: UpstreamServer): boolean =>
+      other !== server && other.health.ejectedUntil === undefined;
     return server.health.failed(
       now,
       this.entries.some(({ servers }) => servers.some(isSpare)),

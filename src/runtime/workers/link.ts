@@ -10,7 +10,9 @@ interface Message {
 
 /** The ID is 0 if the caller expects no result. */
 type Call = readonly [id: number, name: string, ...args: unknown[]];
-type Result = readonly [id: number, value: unknown] | readonly [id: number, value: null, error: SentError];
+type Result =
+  | readonly [id: number, value: unknown]
+  | readonly [id: number, value: null, error: SentError];
 interface SentError {
   /** The code of a `SluiceError`. */
   readonly code: ErrorCode | undefined;
@@ -47,7 +49,12 @@ export class Link {
    * @param handlers the functions that the other process can call, by name
    * @param onNotifyError receives the errors of handlers for whose result the caller does not wait
    */
-  constructor(clock: Clock, send: Send, handlers: Handlers, onNotifyError: (error: unknown) => void) {
+  constructor(
+    clock: Clock,
+    send: Send,
+    handlers: Handlers,
+    onNotifyError: (error: unknown) => void,
+  ) {
     this.#clock = clock;
     this.#send = send;
     this.#handlers = handlers;
@@ -141,5 +148,7 @@ function errorOf({ code, systemCode, name, message, frames }: SentError): Error 
     const stack = [`${name}: ${message}`, ...frames].join('\n    ');
     return Object.assign(new Error(message), { name, code: systemCode, stack });
   }
-  return code.startsWith('SLUICE_STORE_') ? new StoreError(code, message) : new SluiceError(code, message);
+  return code.startsWith('SLUICE_STORE_')
+    ? new StoreError(code, message)
+    : new SluiceError(code, message);
 }

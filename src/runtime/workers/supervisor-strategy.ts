@@ -1,6 +1,12 @@
 import type { Policy } from '../../algorithms/algorithm.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
-import type { Check, CounterView, Decision, Reservation, Strategy } from '../../sharing/strategy.ts';
+import type {
+  Check,
+  CounterView,
+  Decision,
+  Reservation,
+  Strategy,
+} from '../../sharing/strategy.ts';
 import type { Handlers, Link } from './link.ts';
 
 /** A {@link Check}. The policy is a number. `limit` is only sent if units may be leased. */
@@ -54,8 +60,15 @@ export class SupervisorStrategy implements Strategy {
   async reserve(checks: readonly Check[]): Promise<Reservation> {
     if (this.#policies.size > MAX_POLICIES) this.#policies.clear();
     const sent = checks.map((check) => this.#sent(check));
-    const [allowed, ...decisions] = await this.#link.call<SentReservation>('reserve', this.sharing, sent);
-    return { allowed, decisions: decisions.map((decision) => (decision ? receivedDecision(decision) : undefined)) };
+    const [allowed, ...decisions] = await this.#link.call<SentReservation>(
+      'reserve',
+      this.sharing,
+      sent,
+    );
+    return {
+      allowed,
+      decisions: decisions.map((decision) => (decision ? receivedDecision(decision) : undefined)),
+    };
   }
 
   settle(check: Check, decision: Decision, units: number): void {
@@ -73,7 +86,9 @@ export class SupervisorStrategy implements Strategy {
 
   #sent({ limit, counter, policy, cost, shadow, onFailure, lease }: Check): SentCheck {
     const number = this.#numberOf(policy);
-    return lease ? [counter, number, cost, shadow, onFailure, limit] : [counter, number, cost, shadow, onFailure];
+    return lease
+      ? [counter, number, cost, shadow, onFailure, limit]
+      : [counter, number, cost, shadow, onFailure];
   }
 
   #numberOf(policy: Policy): number {
@@ -101,7 +116,9 @@ export class StrategyServer {
   #isClosed = false;
 
   constructor(strategies: ReadonlyMap<SharingName, Strategy>) {
-    this.#strategies = new Map(Array.from(strategies, ([sharing, strategy]) => [sharing, { strategy, policies: [] }]));
+    this.#strategies = new Map(
+      Array.from(strategies, ([sharing, strategy]) => [sharing, { strategy, policies: [] }]),
+    );
   }
 
   readonly handlers: Handlers = {
@@ -112,7 +129,8 @@ export class StrategyServer {
       const { strategy, policies } = this.#served(sharing);
       const checks = sent.map((check) => receivedCheck(check, policies));
       const reserved = strategy.reserve(checks);
-      if (reserved instanceof Promise) return reserved.then((later) => this.#reserved(strategy, checks, later));
+      if (reserved instanceof Promise)
+        return reserved.then((later) => this.#reserved(strategy, checks, later));
       return this.#reserved(strategy, checks, reserved);
     },
     settle: (sharing: SharingName, sent: SentCheck, sentBack: SentDecision, units: number) => {
@@ -138,14 +156,21 @@ export class StrategyServer {
     this.#permits.clear();
   }
 
-  #reserved(strategy: Strategy, checks: readonly Check[], { allowed, decisions }: Reservation): SentReservation {
+  #reserved(
+    strategy: Strategy,
+    checks: readonly Check[],
+    { allowed, decisions }: Reservation,
+  ): SentReservation {
     for (const [i, check] of checks.entries()) {
       const decision = decisions[i];
       if (!allowed || decision?.permit === undefined) continue;
       this.#permits.set(decision.permit, () => strategy.settle(check, decision, 0));
     }
     if (this.#isClosed) this.close();
-    return [allowed, ...decisions.map((decision) => decision && sentDecision(decision))] as SentReservation;
+    return [
+      allowed,
+      ...decisions.map((decision) => decision && sentDecision(decision)),
+    ] as SentReservation;
   }
 
   #served(sharing: SharingName): ServedStrategy {
@@ -159,15 +184,40 @@ function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
   const [counter, number, cost, shadow, onFailure, limit] = sent;
   const policy = policies[number];
   if (policy === undefined) throw new Error(`policy ${number} is unknown`);
-  return { limit: limit ?? '', counter, policy, cost, shadow, onFailure, lease: limit !== undefined };
+  return {
+    limit: limit ?? '',
+    counter,
+    policy,
+    cost,
+    shadow,
+    onFailure,
+    lease: limit !== undefined,
+  };
 }
 
-function sentDecision({ allowed, remaining, retryAfterMs, resetMs, at, by, permit }: Decision): SentDecision {
-  if (by === undefined && permit === undefined) return [allowed, remaining, retryAfterMs, resetMs, at];
+function sentDecision({
+  allowed,
+  remaining,
+  retryAfterMs,
+  resetMs,
+  at,
+  by,
+  permit,
+}: Decision): SentDecision {
+  if (by === undefined && permit === undefined)
+    return [allowed, remaining, retryAfterMs, resetMs, at];
   return [allowed, remaining, retryAfterMs, resetMs, at, by, permit];
 }
 
-function receivedDecision([allowed, remaining, retryAfterMs, resetMs, at, by, permit]: SentDecision): Decision {
+function receivedDecision([
+  allowed,
+  remaining,
+  retryAfterMs,
+  resetMs,
+  at,
+  by,
+  permit,
+]: SentDecision): Decision {
   return {
     allowed,
     remaining: remaining ?? Number.POSITIVE_INFINITY,

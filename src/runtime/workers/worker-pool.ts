@@ -101,7 +101,8 @@ export class WorkerPool {
     limiter.topsOfWorkers = (limit) => this.#topsOf(limit);
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
-      logLinesDropped: () => options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
+      logLinesDropped: () =>
+        options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
       untrustedProxies: () => this.untrustedProxies.length,
       upstreams: () => this.upstreams(),
       workers: () => this.#reports.length,
@@ -134,7 +135,9 @@ export class WorkerPool {
     try {
       await this.#send(config);
     } catch (error) {
-      await this.#send(previous).catch((failure: unknown) => this.#errors.reportIfBug('reload', failure));
+      await this.#send(previous).catch((failure: unknown) =>
+        this.#errors.reportIfBug('reload', failure),
+      );
       throw error;
     }
   }
@@ -159,7 +162,9 @@ export class WorkerPool {
    */
   async stop(): Promise<boolean> {
     this.#isRunning = false;
-    const finished = await Promise.all(Array.from(this.#workers, ([worker, { link }]) => this.#drain(worker, link)));
+    const finished = await Promise.all(
+      Array.from(this.#workers, ([worker, { link }]) => this.#drain(worker, link)),
+    );
     for (const worker of this.#workers.keys()) worker.process.disconnect();
     return finished.every(Boolean);
   }
@@ -170,10 +175,18 @@ export class WorkerPool {
     const { shutdownDelayMs, shutdownTimeoutMs } = this.#config;
     const late = (): Error => workerError('no response');
     try {
-      return await withDeadline(clock, shutdownDelayMs + shutdownTimeoutMs + STOP_MS, link.call<boolean>('stop'), late);
+      return await withDeadline(
+        clock,
+        shutdownDelayMs + shutdownTimeoutMs + STOP_MS,
+        link.call<boolean>('stop'),
+        late,
+      );
     } catch (error) {
       this.#errors.reportIfBug('shutdown of a worker', error);
-      logs.logger.error({ pid: process.pid, reason: reasonOf(error) }, 'worker failed during the shutdown');
+      logs.logger.error(
+        { pid: process.pid, reason: reasonOf(error) },
+        'worker failed during the shutdown',
+      );
       process.kill('SIGKILL');
       return true;
     }
@@ -254,9 +267,12 @@ export class WorkerPool {
     const { clock, logs } = this.#options;
     while (this.#isRunning) {
       const startedAt = clock.monotonic();
-      const exit = await this.#runWorker(started).catch((error: unknown): Exit => ({ reason: reasonOf(error) }));
+      const exit = await this.#runWorker(started).catch(
+        (error: unknown): Exit => ({ reason: reasonOf(error) }),
+      );
       // A signal for all processes of a terminal or service may end a worker before it can ignore it.
-      if (!exit.signal) started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
+      if (!exit.signal)
+        started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
       if (!this.#isRunning) return;
       logs.logger.error(exit, 'worker exited unexpectedly, starting another');
       const isShort = clock.monotonic() - startedAt < SHORT_LIFE_MS;
@@ -273,9 +289,15 @@ export class WorkerPool {
     const start = async (): Promise<void> => {
       if (!this.#isRunning) return;
       this.#workers.set(worker, state);
-      const late = (): Error => workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
+      const late = (): Error =>
+        workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
       try {
-        const address = await withDeadline(clock, START_MS, link.call<Address>('start', this.#settings()), late);
+        const address = await withDeadline(
+          clock,
+          START_MS,
+          link.call<Address>('start', this.#settings()),
+          late,
+        );
         state.isStarted = true;
         started.resolve(address);
       } catch (error) {
@@ -308,7 +330,9 @@ export class WorkerPool {
     };
     worker.on('message', (message) => link.receive(message));
     const exit = await new Promise<Exit>((resolve, reject) => {
-      worker.on('exit', (code, signal) => resolve({ pid: worker.process.pid, code, signal, reason }));
+      worker.on('exit', (code, signal) =>
+        resolve({ pid: worker.process.pid, code, signal, reason }),
+      );
       worker.on('error', (error) => {
         // Otherwise, a message could not be sent, because the worker is exiting.
         if (worker.process.pid === undefined) reject(error);
@@ -366,7 +390,10 @@ export class WorkerPool {
       upstreams: new Map(
         Array.from(upstreams, ([name, upstream]) => {
           const { maxConnections, maxConnectionsPerClient: perClient } = upstream;
-          const parts = { maxConnections: part(maxConnections), maxConnectionsPerClient: perClient && part(perClient) };
+          const parts = {
+            maxConnections: part(maxConnections),
+            maxConnectionsPerClient: perClient && part(perClient),
+          };
           return [name, { ...upstream, ...parts }];
         }),
       ),
@@ -390,7 +417,8 @@ function environment(processes: number): Record<string, string> {
 /** The state of a server as the worker with more failures sees it. */
 function worseOf(known: ServerState | undefined, server: ServerState): ServerState {
   if (known === undefined) return server;
-  const isWorse = (server.ejectedUntil ?? 0) > (known.ejectedUntil ?? 0) || server.failures > known.failures;
+  const isWorse =
+    (server.ejectedUntil ?? 0) > (known.ejectedUntil ?? 0) || server.failures > known.failures;
   const isNewer = (server.lastError?.at ?? 0) > (known.lastError?.at ?? 0);
   return { ...(isWorse ? server : known), lastError: (isNewer ? server : known).lastError };
 }

@@ -67,7 +67,10 @@ function receivedConfig(text: SentConfig): Config {
 }
 
 function run(): void {
-  const running = Promise.withResolvers<{ readonly dataPlane: DataPlane; readonly logs: LogSink }>();
+  const running = Promise.withResolvers<{
+    readonly dataPlane: DataPlane;
+    readonly logs: LogSink;
+  }>();
   const errors = running.promise.then(({ logs }) => new ErrorLog(systemClock, logs.logger));
   const handlers: Handlers = {
     start: async (settings: WorkerSettings): Promise<Address> => {
@@ -79,7 +82,9 @@ function run(): void {
         clock: systemClock,
         random: systemRandom,
         logs,
-        supervisorStrategies: new Map(settings.sharings.map((name) => [name, new SupervisorStrategy(name, link)])),
+        supervisorStrategies: new Map(
+          settings.sharings.map((name) => [name, new SupervisorStrategy(name, link)]),
+        ),
       };
       await warmUp(options);
       const dataPlane = await DataPlane.create(options);
@@ -92,8 +97,10 @@ function run(): void {
       running.resolve({ dataPlane, logs });
       return address;
     },
-    records: async (changed: readonly Entry[]) => (await running.promise).dataPlane.limiter.records.merge(changed),
-    apply: async (config: SentConfig) => (await running.promise).dataPlane.apply(receivedConfig(config)),
+    records: async (changed: readonly Entry[]) =>
+      (await running.promise).dataPlane.limiter.records.merge(changed),
+    apply: async (config: SentConfig) =>
+      (await running.promise).dataPlane.apply(receivedConfig(config)),
     processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),
     stop: async (): Promise<boolean> => {
       const { dataPlane, logs } = await running.promise;
@@ -139,7 +146,9 @@ function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport 
     return {
       metrics: report,
       tops,
-      upstreams: gateway.upstreams().filter(({ servers }) => servers.some(({ lastError }) => lastError !== undefined)),
+      upstreams: gateway
+        .upstreams()
+        .filter(({ servers }) => servers.some(({ lastError }) => lastError !== undefined)),
       untrustedProxies: gateway.untrustedProxies,
     };
   };

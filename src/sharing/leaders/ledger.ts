@@ -97,7 +97,9 @@ export class Ledger {
       entry.partition.changed.delete(entry);
     };
     this.#counters = new CounterMap(maxKeys, onEvict, onGone, memory);
-    this.#sweeper = clock.every(SWEEP_MS, () => this.#counters.dropExpired(clock.now(), SWEEP_STEPS));
+    this.#sweeper = clock.every(SWEEP_MS, () =>
+      this.#counters.dropExpired(clock.now(), SWEEP_STEPS),
+    );
   }
 
   /** Number of counters in memory. */
@@ -148,7 +150,10 @@ export class Ledger {
         policy,
         cost: (flags & 4) > 0 ? input.count() : 1,
         permit: policy.algorithm === 'concurrency' ? input.text() : '',
-        lease: (flags & 8) > 0 ? { units: input.count(), parts: input.count(), share: input.count() } : undefined,
+        lease:
+          (flags & 8) > 0
+            ? { units: input.count(), parts: input.count(), share: input.count() }
+            : undefined,
         isShadow: (flags & 1) > 0,
         isLast: (flags & 2) > 0,
       };
@@ -159,7 +164,13 @@ export class Ledger {
     let passes = true;
     for (const { key, policy, cost, permit, lease, isShadow, isLast } of checks) {
       const entry = this.#find(key, now);
-      const { allowed, remaining, retryAfterMs, resetMs, next } = decide(entry, policy, cost, permit, now);
+      const { allowed, remaining, retryAfterMs, resetMs, next } = decide(
+        entry,
+        policy,
+        cost,
+        permit,
+        now,
+      );
       if (allowed) {
         const length = reply.push(entry === undefined ? remaining + NEW : remaining, resetMs);
         if (lease !== undefined) reply.push(0);
@@ -181,10 +192,18 @@ export class Ledger {
   }
 
   /** Charges units ahead of demand. Returns their number. */
-  #lease(key: string, policy: Policy, { units: wanted, parts, share }: LeaseRequest, now: number): number {
+  #lease(
+    key: string,
+    policy: Policy,
+    { units: wanted, parts, share }: LeaseRequest,
+    now: number,
+  ): number {
     const entry = this.#find(key, now);
     const { remaining } = decide(entry, policy, 0, '', now);
-    const units = Math.min(wanted, Math.max(Math.min(remaining, share), Math.floor(remaining / parts)));
+    const units = Math.min(
+      wanted,
+      Math.max(Math.min(remaining, share), Math.floor(remaining / parts)),
+    );
     if (units > 0) this.#store(key, policy, decide(entry, policy, units, '', now).next, now);
     return units;
   }
@@ -233,12 +252,29 @@ export class Ledger {
   }
 
   /** Charges units even above the limit. */
-  #charge(key: string, policy: WindowedPolicy, units: number, chargedAt: number, now: number): void {
+  #charge(
+    key: string,
+    policy: WindowedPolicy,
+    units: number,
+    chargedAt: number,
+    now: number,
+  ): void {
     const state = stateIn(this.#find(key, now), policy);
-    this.#store(key, policy, algorithmOf(policy).decide(policy, state, units, now, chargedAt).next, now);
+    this.#store(
+      key,
+      policy,
+      algorithmOf(policy).decide(policy, state, units, now, chargedAt).next,
+      now,
+    );
   }
 
-  #refund(key: string, policy: WindowedPolicy, units: number, chargedAt: number, now: number): void {
+  #refund(
+    key: string,
+    policy: WindowedPolicy,
+    units: number,
+    chargedAt: number,
+    now: number,
+  ): void {
     const entry = this.#find(key, now);
     const state = stateIn(entry, policy);
     if (entry === undefined || state === undefined) return;
@@ -257,7 +293,8 @@ export class Ledger {
 
   #release(key: string, permit: string, now: number): void {
     const entry = this.#find(key, now);
-    if (entry?.state instanceof Map && entry.state.delete(permit)) this.#store(key, entry.policy, entry.state, now);
+    if (entry?.state instanceof Map && entry.state.delete(permit))
+      this.#store(key, entry.policy, entry.state, now);
   }
 
   #restore(keys: readonly string[], input: Reader, now: number): Json {
@@ -265,13 +302,20 @@ export class Ledger {
     const counters = keys.map((key) => {
       const policy = policyAt(policies, input.count());
       if (policy.algorithm === 'concurrency') throw new WireError('restores permits');
-      return { key, policy, units: input.count(), known: input.count(), numbers: input.integers(input.count()) };
+      return {
+        key,
+        policy,
+        units: input.count(),
+        known: input.count(),
+        numbers: input.integers(input.count()),
+      };
     });
     const reply = [now];
     for (const { key, policy, units, known, numbers } of counters) {
       const algorithm = algorithmOf(policy);
       const state = stateIn(this.#find(key, now), policy);
-      const isLost = state === undefined || algorithm.decide(policy, state, 0, now).remaining > known;
+      const isLost =
+        state === undefined || algorithm.decide(policy, state, 0, now).remaining > known;
       const restored = numbers.length > 0 && isLost ? algorithm.stateOf(numbers) : state;
       const { remaining, resetMs, next } = algorithm.decide(policy, restored, units, now, now);
       if (restored !== state || units > 0) this.#store(key, policy, next, now);
@@ -280,9 +324,15 @@ export class Ledger {
     return reply;
   }
 
-  #peek(key: string, policy: Policy, now: number): readonly [present: number, remaining: number, resetMs: number] {
+  #peek(
+    key: string,
+    policy: Policy,
+    now: number,
+  ): readonly [present: number, remaining: number, resetMs: number] {
     const { remaining, resetMs } = decide(this.#find(key, now), policy, 0, '', now);
-    return remaining < algorithmOf(policy).capacity(policy) ? [1, remaining, resetMs] : [0, remaining, 0];
+    return remaining < algorithmOf(policy).capacity(policy)
+      ? [1, remaining, resetMs]
+      : [0, remaining, 0];
   }
 
   #reset(key: string, now: number): Json {
@@ -295,7 +345,8 @@ export class Ledger {
   /** All counters of a partition that have not expired. */
   *read(partition: number): Iterable<SavedCounter> {
     const now = this.#clock.now();
-    for (const entry of this.#partition(partition).entries) if (entry.expiresAt > now) yield savedOf(entry);
+    for (const entry of this.#partition(partition).entries)
+      if (entry.expiresAt > now) yield savedOf(entry);
   }
 
   /** The counters that have changed since the last call. */
@@ -362,7 +413,17 @@ export class Ledger {
     let entry = this.#counters.get(key);
     if (entry === undefined) {
       const partition = this.#partition(partitionOf(key));
-      entry = { counter: key, partition, policy, state, decided: -1, expiresAt, used: false, pinned: false, bytes };
+      entry = {
+        counter: key,
+        partition,
+        policy,
+        state,
+        decided: -1,
+        expiresAt,
+        used: false,
+        pinned: false,
+        bytes,
+      };
       this.#counters.add(key, entry);
       partition.entries.add(entry);
     } else {
@@ -449,7 +510,13 @@ function policyAt(policies: readonly Policy[], number: number): Policy {
   return policy;
 }
 
-function decide(entry: Entry | undefined, policy: Policy, cost: number, permit: string, now: number): Result {
+function decide(
+  entry: Entry | undefined,
+  policy: Policy,
+  cost: number,
+  permit: string,
+  now: number,
+): Result {
   if (policy.algorithm !== 'concurrency') {
     return algorithmOf(policy).decide(policy, stateIn(entry, policy), cost, now);
   }
@@ -458,20 +525,38 @@ function decide(entry: Entry | undefined, policy: Policy, cost: number, permit: 
   const isHeld = permits?.has(permit) === true;
   const left = limit - (permits?.size ?? 0) - (isHeld ? 0 : cost);
   if (isHeld || left >= 0) {
-    return { allowed: true, remaining: Math.max(0, left), retryAfterMs: 0, resetMs: leaseMs, next: undefined };
+    return {
+      allowed: true,
+      remaining: Math.max(0, left),
+      retryAfterMs: 0,
+      resetMs: leaseMs,
+      next: undefined,
+    };
   }
   // When enough leases have ended. After the limit was lowered, that may be more than one.
   const end = [...(permits?.values() ?? [])].at((permits?.size ?? 0) - limit) ?? now;
-  return { allowed: false, remaining: 0, retryAfterMs: end - now, resetMs: leaseMs, next: undefined };
+  return {
+    allowed: false,
+    remaining: 0,
+    retryAfterMs: end - now,
+    resetMs: leaseMs,
+    next: undefined,
+  };
 }
 
 /** The state of a counter; undefined if it has another algorithm. */
 function stateIn(entry: Entry | undefined, policy: WindowedPolicy): WindowedState | undefined {
-  return entry?.policy.algorithm === policy.algorithm ? (entry.state as WindowedState | undefined) : undefined;
+  return entry?.policy.algorithm === policy.algorithm
+    ? (entry.state as WindowedState | undefined)
+    : undefined;
 }
 
 /** The permits whose lease has not ended. */
-function permitsIn(entry: Entry | undefined, { leaseMs }: ConcurrencyPolicy, now: number): Permits | undefined {
+function permitsIn(
+  entry: Entry | undefined,
+  { leaseMs }: ConcurrencyPolicy,
+  now: number,
+): Permits | undefined {
   if (entry === undefined || !(entry.state instanceof Map)) return undefined;
   for (const [permit, end] of entry.state) {
     if (end > now && end <= now + leaseMs + WRONG_CLOCK_MS) break;
@@ -503,5 +588,7 @@ function savedOf({ counter, policy, state }: Entry): SavedCounter {
   const head = [counter, ...algorithmOf(policy).luaArguments(policy)] as const;
   if (state === undefined) return head;
   if (state instanceof Map) return [...head, ...[...state].flat()];
-  return policy.algorithm === 'concurrency' ? head : [...head, ...algorithmOf(policy).luaState(state)];
+  return policy.algorithm === 'concurrency'
+    ? head
+    : [...head, ...algorithmOf(policy).luaState(state)];
 }

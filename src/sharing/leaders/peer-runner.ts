@@ -91,7 +91,11 @@ export class PeerRunner implements ScriptRunner {
   }
 
   /** @throws StoreError SLUICE_STORE_CONNECTION: nothing was charged; SLUICE_STORE_TIMEOUT: perhaps */
-  async run({ name }: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  async run(
+    { name }: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
     const { link, membership, holdings } = this.#options;
     if (name === 'announce_reset') {
       for (const { address } of membership.peers) link.send(address, 'reset', args);
@@ -131,7 +135,9 @@ export class PeerRunner implements ScriptRunner {
     const { holdings, ledger, membership } = this.#options;
     if (!holdings.holds(partition)) {
       const holder = holdings.holderOf(partition);
-      return holder === undefined || holder === membership.self.address ? UNDECIDED : [MOVED, holder];
+      return holder === undefined || holder === membership.self.address
+        ? UNDECIDED
+        : [MOVED, holder];
     }
     try {
       return [DONE, ledger.run(script, keys, args)];
@@ -151,7 +157,8 @@ export class PeerRunner implements ScriptRunner {
     const serial = this.#serial;
     return new Promise((resolve, reject) => {
       const forget = (): void => {
-        if (this.#pending.delete(serial)) reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
+        if (this.#pending.delete(serial))
+          reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
       };
       let timer = clock.after(SLOW_MS, () => {
         timer = clock.after(FORGET_MS - SLOW_MS, forget);
@@ -188,7 +195,8 @@ export class PeerRunner implements ScriptRunner {
 
   /** Adds an entry to the message of this turn. */
   #post(to: Peer, entry: readonly Json[]): void {
-    if (!this.#isTogether && this.#turn.size === 0) this.#options.clock.endOfTurn(() => this.#flush());
+    if (!this.#isTogether && this.#turn.size === 0)
+      this.#options.clock.endOfTurn(() => this.#flush());
     const message = this.#turn.get(to.address);
     if (message === undefined) this.#turn.set(to.address, { to, entries: [entry] });
     else message.entries.push(entry);

@@ -64,7 +64,9 @@ export class RegisteredCandidates implements Candidates {
     await this.#renewing;
     this.#validUntil = Number.NEGATIVE_INFINITY;
     // If this fails, the registration expires.
-    await withDeadline(clock, TIMEOUT_MS, store.leave(membership.self.address), noReply).catch(() => {});
+    await withDeadline(clock, TIMEOUT_MS, store.leave(membership.self.address), noReply).catch(
+      () => {},
+    );
   }
 
   #renew(): Promise<void> {
@@ -81,7 +83,12 @@ export class RegisteredCandidates implements Candidates {
     const sentAt = clock.monotonic();
     try {
       const { address } = membership.self;
-      const { addresses } = await withDeadline(clock, TIMEOUT_MS, store.beat(address, LEASE_MS), noReply);
+      const { addresses } = await withDeadline(
+        clock,
+        TIMEOUT_MS,
+        store.beat(address, LEASE_MS),
+        noReply,
+      );
       this.#validUntil = sentAt + LEASE_MS * SAFE_PART;
       const sorted = [...addresses].sort();
       if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;

@@ -63,7 +63,9 @@ export class LocalStrategy implements Strategy {
   }
 
   async start(): Promise<void> {
-    this.#sweeper = this.#clock.every(SWEEP_MS, () => this.#counters.dropExpired(this.#clock.now(), SWEEP_STEPS));
+    this.#sweeper = this.#clock.every(SWEEP_MS, () =>
+      this.#counters.dropExpired(this.#clock.now(), SWEEP_STEPS),
+    );
   }
 
   async close(): Promise<void> {
@@ -85,7 +87,11 @@ export class LocalStrategy implements Strategy {
     const at = this.#clock.now();
     for (const [counter, code, limit, periodMs, extra, ...numbers] of counters) {
       const policy = policyOf([code, limit, periodMs, extra]);
-      if (policy === undefined || policy.algorithm === 'concurrency' || !numbers.every(Number.isSafeInteger)) {
+      if (
+        policy === undefined ||
+        policy.algorithm === 'concurrency' ||
+        !numbers.every(Number.isSafeInteger)
+      ) {
         throw new SluiceError('SLUICE_DATA_INVALID', 'a counter is malformed');
       }
       const next = algorithmOf(policy).stateOf(numbers as number[]);
@@ -103,7 +109,9 @@ export class LocalStrategy implements Strategy {
       return { allowed: decision.allowed || first.shadow, decisions: [decision] };
     }
     const decisions = checks.map((check) => this.#decide(check, now));
-    const allowed = decisions.every((decision, i) => decision.allowed || checks[i]?.shadow === true);
+    const allowed = decisions.every(
+      (decision, i) => decision.allowed || checks[i]?.shadow === true,
+    );
     for (const [i, check] of checks.entries()) {
       const decision = decisions[i];
       if (allowed && decision?.allowed === true) this.#charge(check, decision);
@@ -131,7 +139,10 @@ export class LocalStrategy implements Strategy {
   }
 
   /** Stores the next state of the counter, or the permit. */
-  #charge({ counter, policy }: Pick<Check, 'counter' | 'policy'>, { at, next, permit }: Charge): void {
+  #charge(
+    { counter, policy }: Pick<Check, 'counter' | 'policy'>,
+    { at, next, permit }: Charge,
+  ): void {
     const entry = this.#counters.get(counter);
     if (permit !== undefined) {
       if (entry?.permits === undefined) {
@@ -186,7 +197,12 @@ export class LocalStrategy implements Strategy {
       entry.expiresAt = this.#clock.now();
       return;
     }
-    if (units === cost || remaining === Number.POSITIVE_INFINITY || policy.algorithm === 'concurrency') return;
+    if (
+      units === cost ||
+      remaining === Number.POSITIVE_INFINITY ||
+      policy.algorithm === 'concurrency'
+    )
+      return;
     const algorithm = algorithmOf(policy);
     if (units > cost) {
       const { next } = algorithm.decide(policy, entry?.state, units - cost, this.#clock.now(), at);
@@ -200,7 +216,11 @@ export class LocalStrategy implements Strategy {
     const entry = this.#counters.get(counter);
     if (policy.algorithm === 'concurrency') {
       const held = entry?.permits?.size ?? 0;
-      return { present: held > 0, remaining: Math.max(0, policy.limit - held), resetMs: held > 0 ? policy.leaseMs : 0 };
+      return {
+        present: held > 0,
+        remaining: Math.max(0, policy.limit - held),
+        resetMs: held > 0 ? policy.leaseMs : 0,
+      };
     }
     const now = this.#clock.now();
     const state = entry !== undefined && entry.expiresAt > now ? entry.state : undefined;

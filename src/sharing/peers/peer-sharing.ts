@@ -4,7 +4,10 @@ import type { Discovery } from '../../cluster/discovery/discovery.ts';
 import { DnsDiscovery } from '../../cluster/discovery/dns-discovery.ts';
 import { FileDiscovery } from '../../cluster/discovery/file-discovery.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
-import { EtcdRegistryStore, RegistryDiscovery } from '../../cluster/discovery/registry-discovery.ts';
+import {
+  EtcdRegistryStore,
+  RegistryDiscovery,
+} from '../../cluster/discovery/registry-discovery.ts';
 import type { EtcdClient } from '../../cluster/etcd/etcd-client.ts';
 import { Swim } from '../../cluster/membership/swim.ts';
 import { untilReached } from '../../cluster/membership/until-reached.ts';
@@ -112,10 +115,19 @@ export class PeerSharing {
     const self: Peer = { address: formatAddress(deps.address), incarnation: startedAt };
     const transportOptions = { listen, clock, random, telemetry };
     this.#transport =
-      config.transport === 'udp' ? new UdpTransport(transportOptions) : new TcpTransport(transportOptions);
+      config.transport === 'udp'
+        ? new UdpTransport(transportOptions)
+        : new TcpTransport(transportOptions);
     // Configurations without a secret only allow peers on loopback.
     const secret = config.secret ?? '';
-    const messenger = new Messenger({ self, secret, transport: this.#transport, clock, telemetry, logger });
+    const messenger = new Messenger({
+      self,
+      secret,
+      transport: this.#transport,
+      clock,
+      telemetry,
+      logger,
+    });
     const channel = messenger.channel('membership');
     const membership = new Swim({ self, channel, clock, random, logger, telemetry, forgetAfterMs });
     messenger.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
@@ -125,7 +137,10 @@ export class PeerSharing {
 
     const codec = { encode: encodeCounters, decode: decodeCounters };
     const common = { clock, random, membership, telemetry, codec, intervalMs, maxKeys, memory };
-    const optionsFor = (sharing: ReplicatedSharing) => ({ ...common, channel: messenger.channel(sharing) });
+    const optionsFor = (sharing: ReplicatedSharing) => ({
+      ...common,
+      channel: messenger.channel(sharing),
+    });
     this.#replicated = new Map<SharingName, ReplicatedStrategy>([
       ['mesh', new MeshStrategy(optionsFor('mesh'))],
       ['gossip', new GossipStrategy({ ...optionsFor('gossip'), fanout })],
@@ -135,7 +150,9 @@ export class PeerSharing {
       const channel = messenger.channel(sharing);
       // Registered instances behind a network partition still use their shares of a limit.
       const liveInstances = (): number =>
-        candidates === undefined ? this.instances : Math.max(this.instances, candidates.addresses.length);
+        candidates === undefined
+          ? this.instances
+          : Math.max(this.instances, candidates.addresses.length);
       const options = { ...leaderOptions, sharing, channel, candidates, liveInstances };
       this.#leaders.set(sharing, new LeaderSharing(options));
     };
@@ -145,22 +162,41 @@ export class PeerSharing {
       this.#registered = new RegisteredCandidates({ store, membership, clock, logger });
       lead('leader', this.#registered);
     }
-    const leading = Array.from(this.#leaders, ([sharing, { strategy }]) => [sharing, strategy] as const);
+    const leading = Array.from(
+      this.#leaders,
+      ([sharing, { strategy }]) => [sharing, strategy] as const,
+    );
     this.strategies = new Map<SharingName, Strategy>([...this.#replicated, ...leading]);
     const top = { host: hostname(), own: deps.top };
     if (deps.records) syncWithPeers(deps.records, messenger.channel('records'), membership, random);
-    this.topKeys = new PeerTopKeys({ clock, logger, channel: messenger.channel('top'), membership, telemetry, ...top });
+    this.topKeys = new PeerTopKeys({
+      clock,
+      logger,
+      channel: messenger.channel('top'),
+      membership,
+      telemetry,
+      ...top,
+    });
   }
 
-  #createDiscovery({ hosts, file, dns, registry }: PeersConfig['discovery'], { address }: Peer): Discovery {
+  #createDiscovery(
+    { hosts, file, dns, registry }: PeersConfig['discovery'],
+    { address }: Peer,
+  ): Discovery {
     const { clock, logger, etcd, redisRegistry } = this.#deps;
     if (hosts !== undefined) {
-      return { source: 'hosts', start: async (found) => found(hosts.map(formatAddress)), stop: async () => {} };
+      return {
+        source: 'hosts',
+        start: async (found) => found(hosts.map(formatAddress)),
+        stop: async () => {},
+      };
     }
     if (file !== undefined) return new FileDiscovery({ file, clock, logger });
     if (dns !== undefined) return new DnsDiscovery({ ...dns, clock, logger });
     // Validation ensures that the registry is configured.
-    const store = (registry === 'redis' ? redisRegistry : etcd && new EtcdRegistryStore(etcd)) as RegistryStore;
+    const store = (
+      registry === 'redis' ? redisRegistry : etcd && new EtcdRegistryStore(etcd)
+    ) as RegistryStore;
     return new RegistryDiscovery({ source: registry, store, address, clock, logger });
   }
 
@@ -217,7 +253,8 @@ export class PeerSharing {
   /** Starts the given strategies unless they are running. Resolves when they have synced. */
   async use(used: readonly SharingName[]): Promise<void> {
     for (const sharing of used) {
-      if (usesPeers(sharing) && !this.#started.has(sharing)) this.#started.set(sharing, this.#startOne(sharing));
+      if (usesPeers(sharing) && !this.#started.has(sharing))
+        this.#started.set(sharing, this.#startOne(sharing));
     }
     await Promise.all(this.#started.values());
   }
@@ -235,7 +272,8 @@ export class PeerSharing {
     if (leaders === undefined || directory === undefined) return;
     const name = `${sharing}-${address.port}`;
     const read = function* (): Iterable<SavedCounter> {
-      for (let partition = 0; partition < PARTITIONS; partition++) yield* leaders.ledger.read(partition);
+      for (let partition = 0; partition < PARTITIONS; partition++)
+        yield* leaders.ledger.read(partition);
     };
     const file = new DataFile({ content: 'counters', directory, name, clock, logger, read });
     this.#files.push(file);
@@ -248,7 +286,10 @@ export class PeerSharing {
     for (const sharing of this.#started.keys()) await this.strategies.get(sharing)?.close();
     await Promise.all(this.#files.map((file) => file.close()));
     this.#membership.stop();
-    await Promise.all([this.#discovery.stop(), ...Array.from(this.#leaders.values(), (leaders) => leaders.close())]);
+    await Promise.all([
+      this.#discovery.stop(),
+      ...Array.from(this.#leaders.values(), (leaders) => leaders.close()),
+    ]);
     if (this.#started.has('leader')) await this.#registered?.stop();
     this.#deps.etcd?.client.close();
     await this.#transport.stop();
@@ -280,9 +321,16 @@ export class PeerSharing {
       }),
       leaders: Array.from(this.#leaders).flatMap(([sharing, { holdings }]) => {
         if (!this.#started.has(sharing)) return [];
-        const holders = Array.from({ length: PARTITIONS }, (_, partition) => holdings.holderOf(partition) ?? []).flat();
+        const holders = Array.from(
+          { length: PARTITIONS },
+          (_, partition) => holdings.holderOf(partition) ?? [],
+        ).flat();
         const led = Map.groupBy(holders, (address) => address);
-        return Array.from(led, ([address, { length }]) => ({ sharing, address, partitions: length }));
+        return Array.from(led, ([address, { length }]) => ({
+          sharing,
+          address,
+          partitions: length,
+        }));
       }),
     };
   }

@@ -56,14 +56,18 @@ export class PeerTopKeys implements Receiver {
     const summary = own(limit);
     if (summary !== undefined) found.set(self.address, { host, ...summary });
     // Starts with alive peers, so that they do not wait for unresponsive ones.
-    const candidates = [...peers].sort((a, b) => Number(a.state !== 'alive') - Number(b.state !== 'alive'));
+    const candidates = [...peers].sort(
+      (a, b) => Number(a.state !== 'alive') - Number(b.state !== 'alive'),
+    );
     const request = Buffer.from(limit);
     let isOpen = true;
     const requests = candidates.slice(0, MAX_PEERS).map(async ({ address }) => {
       const top = await this.#request(address, request, () => isOpen);
       if (top !== undefined && isOpen) found.set(address, top);
     });
-    await withDeadline(clock, TIMEOUT_MS, Promise.all(requests), () => new Error('timeout')).catch(() => {});
+    await withDeadline(clock, TIMEOUT_MS, Promise.all(requests), () => new Error('timeout')).catch(
+      () => {},
+    );
     isOpen = false;
     // Dead peers may still be running behind a network partition. Those that are gone have stopped.
     const missing = all.filter(({ address, state }) => state !== 'gone' && !found.has(address));
@@ -74,11 +78,17 @@ export class PeerTopKeys implements Receiver {
   }
 
   /** Returns undefined if there is no valid response. @param isNeeded whether the result is still needed */
-  async #request(address: string, request: Uint8Array, isNeeded: () => boolean): Promise<SentTop | undefined> {
+  async #request(
+    address: string,
+    request: Uint8Array,
+    isNeeded: () => boolean,
+  ): Promise<SentTop | undefined> {
     if (this.#requests < MAX_REQUESTS) this.#requests += 1;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      return isNeeded() ? this.#read(await this.#options.channel.request(address, request)) : undefined;
+      return isNeeded()
+        ? this.#read(await this.#options.channel.request(address, request))
+        : undefined;
     } catch (error) {
       this.#errors.reportIfBug('busiest keys', error);
       return undefined;

@@ -75,7 +75,8 @@ function singleChecks(groups: readonly Group[], policy: Policy): readonly Check[
   const all: Check[] = [];
   for (const { checks, leases } of groups) {
     const check = checks[0];
-    if (check === undefined || checks.length > 1 || check.policy !== policy || check.cost !== 1) return undefined;
+    if (check === undefined || checks.length > 1 || check.policy !== policy || check.cost !== 1)
+      return undefined;
     if (leases?.[0] !== undefined) return undefined;
     all.push(check);
   }
@@ -98,7 +99,11 @@ function callCheckSingle(
       const results = checks.map(({ shadow }, i): Reservation => {
         const remaining = numbers[i + 1];
         if (typeof remaining !== 'number') throw malformed();
-        if (remaining >= 0) return { allowed: true, decisions: [allowedReply(remaining, windowMs, at, undefined, -1)] };
+        if (remaining >= 0)
+          return {
+            allowed: true,
+            decisions: [allowedReply(remaining, windowMs, at, undefined, -1)],
+          };
         const resetMs = countAt(numbers, next++);
         return { allowed: shadow, decisions: [deniedReply(0, -remaining, resetMs, at, -1)] };
       });
@@ -154,7 +159,9 @@ function decodeCheck(reply: unknown, groups: readonly Group[]): Reservation[] {
         next += isLeased ? 3 : 2;
       } else {
         if (checks[i]?.shadow === false) allowed = false;
-        decisions.push(deniedReply(-1 - remaining, countAt(numbers, next + 2), resetMs, at, isLeased ? 0 : -1));
+        decisions.push(
+          deniedReply(-1 - remaining, countAt(numbers, next + 2), resetMs, at, isLeased ? 0 : -1),
+        );
         next += 3;
       }
     }
@@ -167,13 +174,35 @@ function decodeCheck(reply: unknown, groups: readonly Group[]): Reservation[] {
 /** Added to the remaining units if the counter is new. */
 const NEW = 2 ** 52;
 
-function allowedReply(found: number, resetMs: number, at: number, permit: string | undefined, leased: number): Reply {
+function allowedReply(
+  found: number,
+  resetMs: number,
+  at: number,
+  permit: string | undefined,
+  leased: number,
+): Reply {
   const isNew = found >= NEW;
   const remaining = isNew ? found - NEW : found;
-  return { allowed: true, remaining, retryAfterMs: 0, resetMs, at, by: undefined, permit, isNew, leased };
+  return {
+    allowed: true,
+    remaining,
+    retryAfterMs: 0,
+    resetMs,
+    at,
+    by: undefined,
+    permit,
+    isNew,
+    leased,
+  };
 }
 
-function deniedReply(remaining: number, retryAfterMs: number, resetMs: number, at: number, leased: number): Reply {
+function deniedReply(
+  remaining: number,
+  retryAfterMs: number,
+  resetMs: number,
+  at: number,
+  leased: number,
+): Reply {
   const by = undefined;
   const permit = undefined;
   return { allowed: false, remaining, retryAfterMs, resetMs, at, by, permit, isNew: false, leased };

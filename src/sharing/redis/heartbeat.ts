@@ -49,7 +49,8 @@ export class Heartbeat {
 
   /** Number of live instances, including this one, as last reported by Redis. At least 1. */
   get live(): number {
-    if (this.#live >= this.#before || this.#options.clock.monotonic() >= this.#doubtedUntil) return this.#live;
+    if (this.#live >= this.#before || this.#options.clock.monotonic() >= this.#doubtedUntil)
+      return this.#live;
     return this.#before;
   }
 
@@ -72,7 +73,9 @@ export class Heartbeat {
         [instance, this.#leaseMs, before ?? 0],
       )
       .catch(() => undefined);
-    const [live, resets, joined, wanted, counters] = Array.isArray(reply) ? (reply as unknown[]) : [];
+    const [live, resets, joined, wanted, counters] = Array.isArray(reply)
+      ? (reply as unknown[])
+      : [];
     if (typeof live !== 'number' || typeof resets !== 'number') return;
     // If the registration was missing, Redis has lost its data, or this instance was disconnected for longer than its
     // lease.
@@ -88,7 +91,8 @@ export class Heartbeat {
     if (before !== undefined && resets > before) {
       // The empty name stands for all. Without a name, an older version has announced the reset.
       const names = Array.isArray(counters) ? counters.map(String) : [];
-      const isComplete = !wasForgotten && silentMs < RESETS_MS && names.length > 0 && !names.includes('');
+      const isComplete =
+        !wasForgotten && silentMs < RESETS_MS && names.length > 0 && !names.includes('');
       onReset(isComplete ? names : undefined);
     } else if (before !== undefined && (wasForgotten || resets < before)) onLoss();
     if (Array.isArray(wanted) && wanted.length > 0) onTopWanted?.(wanted.map(String));
@@ -102,7 +106,10 @@ export class Heartbeat {
   }
 }
 
-const UNEXPECTED = new StoreError('SLUICE_STORE_REPLY', 'redis: unexpected reply from the peer registry');
+const UNEXPECTED = new StoreError(
+  'SLUICE_STORE_REPLY',
+  'redis: unexpected reply from the peer registry',
+);
 
 /** Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. */
 export class PeerRegistry {
@@ -120,7 +127,10 @@ export class PeerRegistry {
    * whether this one is new.
    * @throws StoreError
    */
-  async beat(address: string, leaseMs: number): Promise<{ addresses: readonly string[]; joined: boolean }> {
+  async beat(
+    address: string,
+    leaseMs: number,
+  ): Promise<{ addresses: readonly string[]; joined: boolean }> {
     const reply = await this.#runner.run(this.#script, [this.#key], [address, leaseMs]);
     const [joined, addresses] = (Array.isArray(reply) ? reply : []) as unknown[];
     if (typeof joined !== 'number' || !Array.isArray(addresses)) throw UNEXPECTED;

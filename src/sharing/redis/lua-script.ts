@@ -14,11 +14,14 @@ export interface LuaScript {
 
 /** In a bundle, which has no files beside it: the sources of all scripts by file name, as JSON. */
 declare const LUA_SCRIPTS: string | undefined;
-const bundled = typeof LUA_SCRIPTS === 'undefined' ? {} : (JSON.parse(LUA_SCRIPTS) as Record<string, string>);
+const bundled =
+  typeof LUA_SCRIPTS === 'undefined' ? {} : (JSON.parse(LUA_SCRIPTS) as Record<string, string>);
 
 /** The scripts that ship with Sluice. */
 export const LUA_DIRECTORY =
-  typeof LUA_SCRIPTS === 'undefined' ? fileURLToPath(new URL('../../../lua/', import.meta.url)) : '';
+  typeof LUA_SCRIPTS === 'undefined'
+    ? fileURLToPath(new URL('../../../lua/', import.meta.url))
+    : '';
 
 const INCLUDE = /^[ \t]*--- @include "([a-z0-9_-]+)"[ \t]*$/gm;
 const HEADER = /^--\[\[(.*?)\]\]/s;
@@ -45,12 +48,21 @@ export function loadScript(name: string, directory: string = LUA_DIRECTORY): Lua
   return script;
 }
 
-function resolveIncludes(text: string, file: string, directory: string, done: Set<string>, path: string[]): string {
+function resolveIncludes(
+  text: string,
+  file: string,
+  directory: string,
+  done: Set<string>,
+  path: string[],
+): string {
   return text.replaceAll(INCLUDE, (_line, include: string) => {
     if (path.includes(include)) fail(file, `include "${include}" includes itself`);
     if (done.has(include)) return '';
     const includeFile = join(directory, 'include', `${include}.lua`);
-    const body = resolveIncludes(read(includeFile), includeFile, directory, done, [...path, include]);
+    const body = resolveIncludes(read(includeFile), includeFile, directory, done, [
+      ...path,
+      include,
+    ]);
     done.add(include);
     return body;
   });
@@ -80,7 +92,11 @@ export interface ScriptRunner {
    * Runs `script` with at least one key; resolves with the raw reply.
    * @throws StoreError if the node is unreachable, does not reply in time, or replies with an error
    */
-  run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown>;
+  run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown>;
   /** Calls `listener` after each reconnect to a node, which may have lost its data. */
   onReconnect(listener: (node: string) => void): void;
   /** Calls `send` and combines all commands that it issues into one write per connection. */

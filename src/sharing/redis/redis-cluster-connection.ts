@@ -4,7 +4,13 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { ConnectionOptions } from './redis-connection.ts';
-import { ignoreFurtherErrors, reconnectDelay, runScript, startClient, strictOptions } from './redis-connection.ts';
+import {
+  ignoreFurtherErrors,
+  reconnectDelay,
+  runScript,
+  startClient,
+  strictOptions,
+} from './redis-connection.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import { failureOf, isClosedAfterRedirection, storeError } from './redis-errors.ts';
 
@@ -114,7 +120,8 @@ export class RedisClusterConnection implements ScriptRunner {
     this.#connectAll();
     this.#started = true;
     // Logged here, because without a known node, there is no circuit breaker to report the failure.
-    if (this.#failure !== undefined && this.#cluster.status !== 'ready') this.#log.failed(this.#failure.text);
+    if (this.#failure !== undefined && this.#cluster.status !== 'ready')
+      this.#log.failed(this.#failure.text);
   }
 
   slotOf(key: string): number {
@@ -139,14 +146,19 @@ export class RedisClusterConnection implements ScriptRunner {
     }
   }
 
-  async run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  async run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
     const slot = hashSlot(keys[0] ?? '');
     try {
       if (this.#isGone(slot)) await this.#refresh();
       if (this.#connecting.size > 0) await this.#connected(slot);
       // Fails here, because ioredis would try another node, which redirects to the unreachable one.
       if (this.#isGone(slot)) throw new Error('Connection is closed.');
-      const run = () => runScript(this.#cluster, script, keys, args, this.#sentScripts, this.nodeOf(slot));
+      const run = () =>
+        runScript(this.#cluster, script, keys, args, this.#sentScripts, this.nodeOf(slot));
       return await run().catch(async (error: unknown) => {
         // The call was redirected, without being executed, to a node that is not connected yet.
         if (!isClosedAfterRedirection(error) || !this.#isNew(slot)) throw error;
@@ -179,7 +191,8 @@ export class RedisClusterConnection implements ScriptRunner {
       node.disconnect();
       return;
     }
-    if (node.options.readOnly === true || node.status === 'ready' || this.#connecting.has(name)) return;
+    if (node.options.readOnly === true || node.status === 'ready' || this.#connecting.has(name))
+      return;
     const settled = new Promise<void>((resolve) => {
       node.once('ready', () => {
         this.#sentScripts.clear();
@@ -210,13 +223,16 @@ export class RedisClusterConnection implements ScriptRunner {
   #isNew(slot: number): boolean {
     const node = this.#nodes.get(this.nodeOf(slot) ?? '');
     // A promoted replica is in the slot map, but not connected yet.
-    if (node !== undefined && ['wait', 'connecting', 'connect'].includes(node.status)) this.#connect(node);
+    if (node !== undefined && ['wait', 'connecting', 'connect'].includes(node.status))
+      this.#connect(node);
     return node !== undefined && this.#connecting.has(nameOf(node));
   }
 
   /** Refreshes the slot map. Concurrent calls share one refresh. */
   #refresh(): Promise<void> {
-    this.#refreshing ??= new Promise<unknown>((resolve) => this.#cluster.refreshSlotsCache(resolve)).then((error) => {
+    this.#refreshing ??= new Promise<unknown>((resolve) =>
+      this.#cluster.refreshSlotsCache(resolve),
+    ).then((error) => {
       this.#refreshing = undefined;
       if (error) this.#startOver();
     });
@@ -229,7 +245,8 @@ export class RedisClusterConnection implements ScriptRunner {
    */
   #startOver(): void {
     const isReady = [...this.#nodes.values()].some(({ status }) => status === 'ready');
-    if (!isReady && !this.#closed && this.#cluster.status === 'ready') this.#cluster.disconnect(true);
+    if (!isReady && !this.#closed && this.#cluster.status === 'ready')
+      this.#cluster.disconnect(true);
   }
 
   /** Stores the failure as the cause if the cluster becomes unavailable. The node's circuit breaker logs it. */

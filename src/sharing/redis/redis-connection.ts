@@ -73,9 +73,17 @@ export class RedisConnection implements ScriptRunner {
   constructor(options: ConnectionOptions & { readonly address: PrimaryAddress }) {
     const { address, clock, logger } = options;
     this.#clock = clock;
-    this.#log = new OutageLog({ clock, logger, failing: 'redis: connection failed', working: 'redis: connected' });
+    this.#log = new OutageLog({
+      clock,
+      logger,
+      failing: 'redis: connection failed',
+      working: 'redis: connected',
+    });
     this.#name = 'sentinel' in address ? address.sentinel.name : formatAddress(address);
-    this.#sentinels = 'sentinel' in address ? watchSentinels(address.sentinel, options, () => this.#reconnect()) : [];
+    this.#sentinels =
+      'sentinel' in address
+        ? watchSentinels(address.sentinel, options, () => this.#reconnect())
+        : [];
     for (const sentinel of this.#sentinels) {
       ignoreFurtherErrors(sentinel);
       sentinel.on('error', (error: unknown) => {
@@ -98,7 +106,9 @@ export class RedisConnection implements ScriptRunner {
       this.#unusable = undefined;
       this.#watch(this.#redis.stream, socketTimeout);
     });
-    this.#redis.on('reconnecting', () => (Reflect.get(this.#redis, 'reconnectTimeout') as NodeJS.Timeout).unref());
+    this.#redis.on('reconnecting', () =>
+      (Reflect.get(this.#redis, 'reconnectTimeout') as NodeJS.Timeout).unref(),
+    );
     ignoreFurtherErrors(this.#redis);
     this.#redis.on('error', (error: unknown) => this.#failed(error));
     this.#redis.on('end', () => {
@@ -145,9 +155,15 @@ export class RedisConnection implements ScriptRunner {
     send();
   }
 
-  run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
     if (this.#unusable !== undefined)
-      return Promise.reject(new StoreError('SLUICE_STORE_REFUSED', `redis: ${this.#unusable.text}`));
+      return Promise.reject(
+        new StoreError('SLUICE_STORE_REFUSED', `redis: ${this.#unusable.text}`),
+      );
     if (this.#redis.status === 'ready') this.#redis.stream.ref();
     return runScript(this.#redis, script, keys, args, this.#sentScripts).catch((error: unknown) => {
       if (isReplyError(error) && /^(?:MOVED|ASK) /.test(error.message)) throw IS_CLUSTER_NODE;
@@ -214,7 +230,12 @@ export function runScript(
   sent.add(id);
   // `client.evalsha` copies and converts its arguments several times, which takes a few microseconds per check.
   const command = new Command(isSent ? 'evalsha' : 'eval', [], { replyEncoding: 'utf8' });
-  command.args = [isSent ? script.sha : script.source, `${keys.length}`, ...keys, ...args.map(String)];
+  command.args = [
+    isSent ? script.sha : script.source,
+    `${keys.length}`,
+    ...keys,
+    ...args.map(String),
+  ];
   client.sendCommand(command);
   return command.promise.catch((error: unknown) => {
     if (replyIn(error)?.startsWith('NOSCRIPT') !== true) throw error;
@@ -241,8 +262,12 @@ export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptio
 }
 
 /** Removes undefined properties, which libraries would treat as set. */
-export function defined<T extends object>(options: T): { [K in keyof T]?: Exclude<T[K], undefined> } {
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
+export function defined<T extends object>(
+  options: T,
+): { [K in keyof T]?: Exclude<T[K], undefined> } {
+  return Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  ) as T;
 }
 
 /** Milliseconds before the nth reconnect attempt: 50 ms, doubling up to 1 s. */
@@ -250,7 +275,10 @@ export function reconnectDelay(attempt: number): number {
   return Math.min(25 * 2 ** Math.min(attempt, 6), 1_000);
 }
 
-function sentinelOptions({ name, nodes, username, password }: SentinelAddress, { access: { tls } }: ConnectionOptions) {
+function sentinelOptions(
+  { name, nodes, username, password }: SentinelAddress,
+  { access: { tls } }: ConnectionOptions,
+) {
   return {
     name,
     role: 'master',
@@ -332,12 +360,21 @@ const START_WAIT_MS = 3_000;
  * Starts connecting; resolves at the first success or failure. The promise of ioredis may never settle, because it
  * keeps retrying unreachable sentinels and clusters.
  */
-export async function startClient(client: Connectable, clock: Clock, failed: (error: unknown) => void): Promise<void> {
+export async function startClient(
+  client: Connectable,
+  clock: Clock,
+  failed: (error: unknown) => void,
+): Promise<void> {
   const connected = client.connect().catch(failed);
   const failedOnce = new Promise<void>((resolve) => {
     client.once('error', resolve);
     client.once('close', resolve);
   });
   const timeoutError = (): Error => new Error(`no connection within ${START_WAIT_MS} ms`);
-  await withDeadline(clock, START_WAIT_MS, Promise.race([connected, failedOnce]), timeoutError).catch(failed);
+  await withDeadline(
+    clock,
+    START_WAIT_MS,
+    Promise.race([connected, failedOnce]),
+    timeoutError,
+  ).catch(failed);
 }

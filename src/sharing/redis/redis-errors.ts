@@ -16,12 +16,18 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
     /^WRONGPASS|^ERR invalid password/,
     'wrong username or password (WRONGPASS): check username and password under redis, or in the URL',
   ],
-  [/^NOAUTH/, 'password required (NOAUTH): set username and password under redis, or redis://user:password@host:port'],
+  [
+    /^NOAUTH/,
+    'password required (NOAUTH): set username and password under redis, or redis://user:password@host:port',
+  ],
   [
     /^NOPERM .*'([^']+)' command/,
     ([, name = '']) => `missing permission for ${name} (NOPERM): grant +${name}, see docs/redis.md`,
   ],
-  [/^NOPERM .*keys?\b/i, 'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/redis.md'],
+  [
+    /^NOPERM .*keys?\b/i,
+    'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/redis.md',
+  ],
   [
     /executing the script can't|^ACL failure in script/,
     'missing permission for a command or key of the Lua scripts (NOPERM): see docs/redis.md for what to grant',
@@ -29,9 +35,13 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
   [/^NOPERM.*/, ([whole]) => `${whole}: see docs/redis.md for what to grant`],
   [
     /^ERR unknown command '?(eval(?:sha)?)\b/i,
-    ([, name = '']) => `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, see docs/redis.md`,
+    ([, name = '']) =>
+      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, see docs/redis.md`,
   ],
-  [/DB index is out of range/, 'database does not exist: correct the number at the end of redis.url'],
+  [
+    /DB index is out of range/,
+    'database does not exist: correct the number at the end of redis.url',
+  ],
 ];
 
 /** Errors that may be temporary or whose cause is uncertain. */
@@ -44,9 +54,18 @@ const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanatio
   [/cluster support disabled/, 'not a Redis Cluster: use redis.url for a single server'],
   [/^Unknown RESP type|^Protocol error/, 'not a Redis server: check redis.url'],
   [/self-signed certificate|unable to (?:get|verify)/, 'certificate not trusted: set redis.tls.ca'],
-  [/^Hostname\/IP does not match/, 'certificate is for another host name: set redis.tls.servername'],
-  [/wrong version number|packet length too long/, 'server does not use TLS: use redis:// instead of rediss://'],
-  [/alert.*certificate|certificate required/i, 'client certificate missing or not accepted: check redis.tls.cert'],
+  [
+    /^Hostname\/IP does not match/,
+    'certificate is for another host name: set redis.tls.servername',
+  ],
+  [
+    /wrong version number|packet length too long/,
+    'server does not use TLS: use redis:// instead of rediss://',
+  ],
+  [
+    /alert.*certificate|certificate required/i,
+    'client certificate missing or not accepted: check redis.tls.cert',
+  ],
   [/^Socket timeout|^Command timed out$/, 'no reply'],
 ];
 
@@ -67,17 +86,25 @@ export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure
   const noSentinel = NO_SENTINEL.exec(reason);
   if (noSentinel !== null) return sentinelFailure(noSentinel[1], sentinelError);
   const permanent = explain(reason, PERMANENT_ERRORS);
-  return { text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason, isPermanent: permanent !== undefined };
+  return {
+    text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason,
+    isPermanent: permanent !== undefined,
+  };
 }
 
 function sentinelFailure(lastError: string | undefined, sentinelError: unknown): RedisFailure {
-  const error = lastError === undefined || NO_CONNECTION.test(lastError) ? sentinelError : new Error(lastError);
+  const error =
+    lastError === undefined || NO_CONNECTION.test(lastError) ? sentinelError : new Error(lastError);
   const last = error === undefined ? undefined : failureOf(error);
-  if (last === undefined) return { text: 'no sentinel is reachable: check redis.sentinel', isPermanent: false };
+  if (last === undefined)
+    return { text: 'no sentinel is reachable: check redis.sentinel', isPermanent: false };
   const text = last.text
     .replace('under redis,', 'under redis.sentinel,')
     .replace(/, or (?:in the URL|redis:\/\/.*)$/, '');
-  return { text: `cannot get the primary from the sentinels: ${text}`, isPermanent: last.isPermanent };
+  return {
+    text: `cannot get the primary from the sentinels: ${text}`,
+    isPermanent: last.isPermanent,
+  };
 }
 
 function explain(reason: string, explanations: typeof PERMANENT_ERRORS): string | undefined {
@@ -98,17 +125,23 @@ export class SlotMovingError extends RedirectedError {}
 export function storeError(error: unknown, known: RedisFailure | undefined): StoreError {
   const reply = replyIn(error);
   if (reply !== undefined && /^(?:TRYAGAIN|MOVED|ASK) /.test(reply)) {
-    return new SlotMovingError('SLUICE_STORE_REPLY', 'redis: keys are migrating to another node', { cause: error });
+    return new SlotMovingError('SLUICE_STORE_REPLY', 'redis: keys are migrating to another node', {
+      cause: error,
+    });
   }
   const failure = failureOf(reply === undefined ? error : new Error(reply)) ?? known;
   const Kind = replyAfterRedirection(error) === undefined ? StoreError : RedirectedError;
-  return new Kind(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, { cause: error });
+  return new Kind(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, {
+    cause: error,
+  });
 }
 
 function codeOf(error: unknown, failure: RedisFailure | undefined): ErrorCode {
   if (failure?.isPermanent === true) return 'SLUICE_STORE_REFUSED';
   if (isReplyError(error)) return 'SLUICE_STORE_REPLY';
-  return reasonOf(error) === 'Command timed out' ? 'SLUICE_STORE_TIMEOUT' : 'SLUICE_STORE_CONNECTION';
+  return reasonOf(error) === 'Command timed out'
+    ? 'SLUICE_STORE_TIMEOUT'
+    : 'SLUICE_STORE_CONNECTION';
 }
 
 /** The error reply of the server, including one that followed a redirection. */
@@ -123,7 +156,9 @@ export function isReplyError(error: unknown): error is Error {
 const REDIRECTED = /^Too many Cluster redirections\. Last error: (?:Reply)?Error: /;
 
 function replyAfterRedirection(error: unknown): string | undefined {
-  return error instanceof Error && REDIRECTED.test(error.message) ? error.message.replace(REDIRECTED, '') : undefined;
+  return error instanceof Error && REDIRECTED.test(error.message)
+    ? error.message.replace(REDIRECTED, '')
+    : undefined;
 }
 
 /** Whether a node redirected the call without executing it, and the target node was not connected. */

@@ -115,7 +115,10 @@ export class RedisSharing {
 /** A connection that reconnects on its own. */
 export type Connection = ScriptRunner & { start(): Promise<void>; close(): void };
 
-function connect(config: RedisConfig, { clock, logger, instance }: RedisSharingOptions): Connection {
+function connect(
+  config: RedisConfig,
+  { clock, logger, instance }: RedisSharingOptions,
+): Connection {
   const { url, cluster, username, password, tls, timeoutMs } = config;
   const common = {
     access: { username, password, tls: tls === undefined ? undefined : defined(tls) },
@@ -126,8 +129,12 @@ function connect(config: RedisConfig, { clock, logger, instance }: RedisSharingO
   };
   if (cluster !== undefined)
     return new RedisClusterConnection({ ...common, nodes: cluster.map(({ address }) => address) });
-  if (url === undefined) return new RedisConnection({ ...common, address: { sentinel: config.sentinel } });
-  return new RedisConnection({ ...common, address: { ...url.address, database: url.database ?? 0 } });
+  if (url === undefined)
+    return new RedisConnection({ ...common, address: { sentinel: config.sentinel } });
+  return new RedisConnection({
+    ...common,
+    address: { ...url.address, database: url.database ?? 0 },
+  });
 }
 
 /**
@@ -138,7 +145,9 @@ export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promis
   const nodes = keyOnEachNode(runner, keys);
   const script = loadScript('permissions');
   const results = await Promise.allSettled(
-    Array.from(nodes.values(), async (key) => requirePermissions(await runner.run(script, [key], []), keys)),
+    Array.from(nodes.values(), async (key) =>
+      requirePermissions(await runner.run(script, [key], []), keys),
+    ),
   );
   for (const [i, node] of [...nodes.keys()].entries()) {
     const result = results[i];
@@ -164,7 +173,9 @@ function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
   const denied = namesIn(commands);
   if (denied.length > 0) {
     const grant = denied.map((name) => `+${name}`).join(' ');
-    throw accessError(`missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/redis.md`);
+    throw accessError(
+      `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/redis.md`,
+    );
   }
   const withoutKeys = namesIn(deniedForKey);
   if (withoutKeys.length > 0) {

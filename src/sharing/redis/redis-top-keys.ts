@@ -3,7 +3,8 @@ import { addUpTops, readTop, SharedRequests, writeTop } from '../../telemetry/to
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';
 
-export interface RedisTopKeysOptions extends Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> {
+export interface RedisTopKeysOptions
+  extends Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> {
   /** Host name of this machine. */
   readonly host: string;
   /** The busiest keys of a limit on this instance; undefined if the limit does not exist. */
@@ -47,7 +48,9 @@ export class RedisTopKeys {
       const summary = own(limit);
       if (summary === undefined) continue;
       const text = writeTop({ host, ...summary });
-      runner.run(this.#scripts.publish, [keys.top(limit, instance)], [text, FRESH_MS]).catch(() => {});
+      runner
+        .run(this.#scripts.publish, [keys.top(limit, instance)], [text, FRESH_MS])
+        .catch(() => {});
     }
   }
 

@@ -80,7 +80,8 @@ interface Alone {
   sent: WindowedState | undefined;
 }
 
-export interface AccountsOptions extends Pick<RedisNodeOptions, 'clock' | 'telemetry' | 'timeoutMs'> {
+export interface AccountsOptions
+  extends Pick<RedisNodeOptions, 'clock' | 'telemetry' | 'timeoutMs'> {
   readonly maxKeys: number;
   readonly memory: CounterMemory | undefined;
   readonly queue: SettleQueue;
@@ -166,7 +167,10 @@ export class Accounts {
       if (!check.shadow) return { allowed: false, decisions: known };
     }
     if (!isCovered) return undefined;
-    return { allowed: true, decisions: checks.map((check, i) => known?.[i] ?? this.#useLease(check, now)) };
+    return {
+      allowed: true,
+      decisions: checks.map((check, i) => known?.[i] ?? this.#useLease(check, now)),
+    };
   }
 
   /** The denial that a check would get from memory; undefined: none. */
@@ -178,7 +182,11 @@ export class Accounts {
   }
 
   #covers(lease: Lease | undefined, cost: number, now: number): boolean {
-    return lease !== undefined && lease.units >= Math.max(1, cost) && lease.isUsable(now, this.#clock.now());
+    return (
+      lease !== undefined &&
+      lease.units >= Math.max(1, cost) &&
+      lease.isUsable(now, this.#clock.now())
+    );
   }
 
   #useLease(check: Check, now: number): Decision | undefined {
@@ -194,7 +202,15 @@ export class Accounts {
     const remaining = lease.remaining + lease.units;
     const resetMs = Math.max(1, Math.ceil(lease.resetAt - now));
     const at = lease.chargedAt;
-    return { allowed: true, remaining, retryAfterMs: 0, resetMs, at, by: undefined, permit: undefined };
+    return {
+      allowed: true,
+      remaining,
+      retryAfterMs: 0,
+      resetMs,
+      at,
+      by: undefined,
+      permit: undefined,
+    };
   }
 
   /** The units to lease with checks that Redis decides; undefined: none. */
@@ -209,7 +225,12 @@ export class Accounts {
     });
   }
 
-  #requestLease({ policy, cost }: Check, lease: Lease, slot: number, now: number): LeaseRequest | undefined {
+  #requestLease(
+    { policy, cost }: Check,
+    lease: Lease,
+    slot: number,
+    now: number,
+  ): LeaseRequest | undefined {
     if (!('windowMs' in policy)) return undefined;
     const request = lease.request(policy, cost, now, this.#options.timeIn(slot), this.#live());
     if (request !== undefined) this.#awaitReply(lease);
@@ -240,7 +261,11 @@ export class Accounts {
 
   /** Shortly before the end of a bucket, requests wait for units of the next one. */
   #leaseNext(check: Check, lease: Lease, slot: number): void {
-    const beginsIn = lease.nextBucketIn(check.policy, this.#clock.monotonic(), this.#options.timeIn(slot));
+    const beginsIn = lease.nextBucketIn(
+      check.policy,
+      this.#clock.monotonic(),
+      this.#options.timeIn(slot),
+    );
     if (beginsIn === 0) return;
     this.#awaitReply(lease);
     this.#clock.after(beginsIn, () => {
@@ -254,7 +279,12 @@ export class Accounts {
    * Records the replies to the checks of one request. Returns the reservation to use: a different one if Redis has lost a
    * counter. Monotonic and wall time are those at which the checks were sent.
    */
-  observe(checks: readonly Check[], replies: Reservation, sentAt: number, sentWall: number): Reservation {
+  observe(
+    checks: readonly Check[],
+    replies: Reservation,
+    sentAt: number,
+    sentWall: number,
+  ): Reservation {
     let corrected: (Decision | undefined)[] | undefined;
     for (let i = 0; i < checks.length; i++) {
       const check = checks[i] as Check;
@@ -267,7 +297,9 @@ export class Accounts {
       corrected[i] = expected;
     }
     if (corrected === undefined) return replies;
-    const allowed = corrected.every((each, i) => each?.allowed !== false || checks[i]?.shadow === true);
+    const allowed = corrected.every(
+      (each, i) => each?.allowed !== false || checks[i]?.shadow === true,
+    );
     for (const [i, check] of checks.entries()) {
       const reply = replies.decisions[i];
       if (reply?.allowed !== true || !replies.allowed) continue;
@@ -279,7 +311,13 @@ export class Accounts {
   }
 
   /** Returns a decision if Redis has lost the counter. */
-  #observe(check: Check, policy: WindowedPolicy, reply: Reply, sentAt: number, sentWall: number): Decision | undefined {
+  #observe(
+    check: Check,
+    policy: WindowedPolicy,
+    reply: Reply,
+    sentAt: number,
+    sentWall: number,
+  ): Decision | undefined {
     const { counter, cost } = check;
     const { at, leased } = reply;
     const algorithm = algorithmOf(policy);
@@ -305,11 +343,19 @@ export class Accounts {
       if (others === 0) state = expected.next;
       else if (others > 0) state = algorithm.decide(policy, expected.next, others, at).next;
     }
-    state ??= algorithm.observe(policy, known?.state, reply.remaining, reply.resetMs, at, reply.allowed && cost > 0);
+    state ??= algorithm.observe(
+      policy,
+      known?.state,
+      reply.remaining,
+      reply.resetMs,
+      at,
+      reply.allowed && cost > 0,
+    );
     if (leased > 0) state = algorithm.decide(policy, state, leased, at, at).next;
     const account = known ?? this.#add(counter, policy);
     // The next period of a calendar does not contain the leased units.
-    if (account.policy !== policy && account.lease !== undefined) this.#endLease(account, account.lease);
+    if (account.policy !== policy && account.lease !== undefined)
+      this.#endLease(account, account.lease);
     account.policy = policy;
     account.state = state;
     account.isLost = false;
@@ -317,13 +363,21 @@ export class Accounts {
     const bytes = ACCOUNT_BYTES + (algorithm.extraBytes?.(state) ?? 0);
     if (bytes > account.bytes) this.#accounts.resize(counter, bytes);
     if (!reply.allowed) deny(account, reply, cost, sentAt, now);
-    else if (account.denial !== undefined && cost >= account.denial.cost) account.denial = undefined;
+    else if (account.denial !== undefined && cost >= account.denial.cost)
+      account.denial = undefined;
     if (check.lease) this.#lease(account, check, reply, sentAt, sentWall, now);
     return undefined;
   }
 
   /** Adds leased units, and observes the demand for the counter. */
-  #lease(account: Account, check: Check, reply: Reply, sentAt: number, sentWall: number, now: number): void {
+  #lease(
+    account: Account,
+    check: Check,
+    reply: Reply,
+    sentAt: number,
+    sentWall: number,
+    now: number,
+  ): void {
     const { policy } = account;
     if (account.lease === undefined) {
       if (leaseBucketOf(policy) === 0 || this.#leased.size >= MAX_LEASES) return;
@@ -341,10 +395,18 @@ export class Accounts {
     lease.replied();
   }
 
-  #addUnits(account: Account, lease: Lease, reply: Reply, sentAt: number, sentWall: number, now: number): void {
+  #addUnits(
+    account: Account,
+    lease: Lease,
+    reply: Reply,
+    sentAt: number,
+    sentWall: number,
+    now: number,
+  ): void {
     const { policy } = account;
     this.#options.telemetry.leaseUnits(lease.limit, 'acquired', reply.leased);
-    if (lease.units > 0 && !isSameBucket(policy, lease.chargedAt, reply.at)) this.#endLease(account, lease);
+    if (lease.units > 0 && !isSameBucket(policy, lease.chargedAt, reply.at))
+      this.#endLease(account, lease);
     lease.remaining = reply.remaining - reply.leased;
     lease.resetAt = now + reply.resetMs;
     lease.add(reply.leased, policy, reply.at, sentAt, sentWall);
@@ -384,7 +446,8 @@ export class Accounts {
 
   /** Returns all leased units. */
   close(): void {
-    for (const account of this.#leased) if (account.lease !== undefined) this.#endLease(account, account.lease);
+    for (const account of this.#leased)
+      if (account.lease !== undefined) this.#endLease(account, account.lease);
   }
 
   /**
@@ -402,7 +465,8 @@ export class Accounts {
     // What is left cannot be divided evenly: as many instances as possible allow one more request.
     if (!decision.allowed && decision.remaining >= cost) {
       const part = hash(counter, this.#options.seed) / 2 ** 32;
-      if (part * units < decision.remaining) decision = algorithm.decide(policy, alone.state, units, now, now);
+      if (part * units < decision.remaining)
+        decision = algorithm.decide(policy, alone.state, units, now, now);
     }
     const { allowed, remaining, retryAfterMs, resetMs, at } = decision;
     if (allowed) {
@@ -414,7 +478,15 @@ export class Accounts {
       this.#keepAlone(account, decision.next, now);
     }
     const left = Math.floor(remaining / alone.instances);
-    const made: Decision = { allowed, remaining: left, retryAfterMs, resetMs, at, by: 'local', permit: undefined };
+    const made: Decision = {
+      allowed,
+      remaining: left,
+      retryAfterMs,
+      resetMs,
+      at,
+      by: 'local',
+      permit: undefined,
+    };
     if (isLate) this.#late.set(made, 0);
     return made;
   }
@@ -431,13 +503,16 @@ export class Accounts {
   }
 
   #keepAlone(account: Account, state: WindowedState, now: number): void {
-    account.keepUntil(this.#clock.monotonic() + algorithmOf(account.policy).expiresAt(account.policy, state) - now);
+    account.keepUntil(
+      this.#clock.monotonic() + algorithmOf(account.policy).expiresAt(account.policy, state) - now,
+    );
   }
 
   /** See {@link Strategy.settle}. */
   settle(check: Check, decision: Decision, units: number): void {
     const { cost, counter, policy } = check;
-    if (units === cost || !decision.allowed || decision.remaining === Number.POSITIVE_INFINITY) return;
+    if (units === cost || !decision.allowed || decision.remaining === Number.POSITIVE_INFINITY)
+      return;
     if (!('windowMs' in policy)) return;
     // The account has expired if the response took longer than the window.
     const account = this.#find(counter) ?? this.#add(counter, policy);
@@ -448,7 +523,13 @@ export class Accounts {
     if (units > cost) {
       const more = units - cost;
       if (alone === undefined && this.#options.isUsable(account.slot)) {
-        account.state = algorithmOf(policy).decide(policy, account.state, more, time, decision.at).next;
+        account.state = algorithmOf(policy).decide(
+          policy,
+          account.state,
+          more,
+          time,
+          decision.at,
+        ).next;
         account.keepUntil(now + algorithmOf(policy).expiresAt(policy, account.state) - time);
         this.#options.queue.charge(check, more, decision.at);
       } else this.#chargeAlone(account, more, decision.at);
@@ -469,7 +550,13 @@ export class Accounts {
     const now = this.#options.timeIn(account.slot);
     const alone = this.#startAlone(account);
     const { policy } = account;
-    alone.state = algorithmOf(policy).decide(policy, alone.state, units * alone.instances, now, at).next;
+    alone.state = algorithmOf(policy).decide(
+      policy,
+      alone.state,
+      units * alone.instances,
+      now,
+      at,
+    ).next;
     this.#keepAlone(account, alone.state, now);
   }
 
@@ -477,8 +564,11 @@ export class Accounts {
   #refundAlone(account: Account, units: number, decision: Decision): void {
     const { policy, alone, slot } = account;
     const now = this.#options.timeIn(slot);
-    const state = alone?.state && algorithmOf(policy).refund(policy, alone.state, units * alone.instances, decision.at);
-    if (alone && state && usedIn(policy, state, now) >= usedIn(policy, alone.sent, now)) alone.state = state;
+    const state =
+      alone?.state &&
+      algorithmOf(policy).refund(policy, alone.state, units * alone.instances, decision.at);
+    if (alone && state && usedIn(policy, state, now) >= usedIn(policy, alone.sent, now))
+      alone.state = state;
     else {
       const late = this.#late.get(decision);
       if (late === undefined) this.#refund(account, units, decision.at);
@@ -514,7 +604,12 @@ export class Accounts {
       const before = usedIn(policy, alone.sent, now);
       alone.sent = algorithm.refund(policy, alone.sent, units, at);
       // The difference must not change: it is still to be sent.
-      alone.state = algorithm.refund(policy, alone.state, Math.round(before - usedIn(policy, alone.sent, now)), at);
+      alone.state = algorithm.refund(
+        policy,
+        alone.state,
+        Math.round(before - usedIn(policy, alone.sent, now)),
+        at,
+      );
     }
     this.#options.queue.refund(account, units, at);
   }
@@ -596,7 +691,8 @@ export class Accounts {
   /** Nothing has to be sent for the counter anymore. */
   settled(account: Account): void {
     const accounts = this.#pending.get(account.slot);
-    if (accounts?.delete(account) === true && accounts.size === 0) this.#pending.delete(account.slot);
+    if (accounts?.delete(account) === true && accounts.size === 0)
+      this.#pending.delete(account.slot);
   }
 
   #live(): number {
@@ -614,20 +710,38 @@ function repeat(denial: Denial | undefined, cost: number, now: number): Decision
   const { remaining } = denial;
   const retryAfterMs = denial.retryAt - now;
   const resetMs = Math.max(0, denial.resetAt - now);
-  return { allowed: false, remaining, retryAfterMs, resetMs, at: 0, by: 'memory', permit: undefined };
+  return {
+    allowed: false,
+    remaining,
+    retryAfterMs,
+    resetMs,
+    at: 0,
+    by: 'memory',
+    permit: undefined,
+  };
 }
 
 function deny(account: Account, reply: Decision, cost: number, sentAt: number, now: number): void {
   // Afterwards, the request could have been allowed.
-  const denial = account.denial !== undefined && sentAt < account.denial.retryAt ? account.denial : undefined;
+  const denial =
+    account.denial !== undefined && sentAt < account.denial.retryAt ? account.denial : undefined;
   // The denial of a lower cost also applies to this cost.
   if (denial !== undefined && denial.cost < cost && denial.until > now) return;
   const { remaining, retryAfterMs, resetMs } = reply;
   // Replies to checks that were sent at the same time do not confirm each other.
   const isConfirmed = denial !== undefined && sentAt >= denial.until;
-  const holdMs = isConfirmed ? Math.min(2 * denial.holdMs, MAX_DENIAL_MS) : (denial?.holdMs ?? FIRST_DENIAL_MS);
+  const holdMs = isConfirmed
+    ? Math.min(2 * denial.holdMs, MAX_DENIAL_MS)
+    : (denial?.holdMs ?? FIRST_DENIAL_MS);
   const until = sentAt + Math.min(retryAfterMs, holdMs);
-  account.denial = { cost, remaining, holdMs, until, retryAt: now + retryAfterMs, resetAt: now + resetMs };
+  account.denial = {
+    cost,
+    remaining,
+    holdMs,
+    until,
+    retryAt: now + retryAfterMs,
+    resetAt: now + resetMs,
+  };
 }
 
 function isSameBucket(policy: WindowedPolicy, a: number, b: number): boolean {

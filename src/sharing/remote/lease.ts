@@ -87,7 +87,9 @@ export class Lease {
 
   isIdle(now: number): boolean {
     this.#roll(now);
-    return this.units === 0 && now >= this.askedUntil && this.#requests + this.#requestsBefore === 0;
+    return (
+      this.units === 0 && now >= this.askedUntil && this.#requests + this.#requestsBefore === 0
+    );
   }
 
   /**
@@ -110,7 +112,9 @@ export class Lease {
     const needed = ((this.#units + this.#unitsBefore) * Math.min(leftMs, LIFETIME_MS)) / measuredMs;
     const units = Math.min(Math.ceil(needed), MAX_UNITS) - this.units;
     if (units < Math.max(2, 2 * cost)) return undefined;
-    const buckets = algorithmOf(policy).resetsAtOnce ? policy.windowMs / LIFETIME_MS : policy.windowMs / length + 1;
+    const buckets = algorithmOf(policy).resetsAtOnce
+      ? policy.windowMs / LIFETIME_MS
+      : policy.windowMs / length + 1;
     const share = Math.floor(policy.limit / (Math.max(1, buckets) * live));
     this.askedUntil = now + LIFETIME_MS;
     return { units, parts: FRACTION * live, share };
@@ -137,7 +141,13 @@ export class Lease {
    * Adds units that were charged at `chargedAt`.
    * @param sentAt before the charge, so the lease never ends after its bucket
    */
-  add(units: number, policy: WindowedPolicy, chargedAt: number, sentAt: number, sentWall: number): void {
+  add(
+    units: number,
+    policy: WindowedPolicy,
+    chargedAt: number,
+    sentAt: number,
+    sentWall: number,
+  ): void {
     const length = leaseBucketOf(policy);
     const lifetimeMs = Math.min(LIFETIME_MS, length - (chargedAt % length) - MARGIN_MS);
     this.units += units;

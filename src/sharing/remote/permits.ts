@@ -44,7 +44,9 @@ export class Permits {
   /** Names of new permits for the checks of `concurrency` limits; undefined if there are none. */
   namesFor(checks: readonly Check[]): readonly (string | undefined)[] | undefined {
     if (!checks.some(({ policy }) => policy.algorithm === 'concurrency')) return undefined;
-    return checks.map(({ policy }) => (policy.algorithm === 'concurrency' ? this.#nextName() : undefined));
+    return checks.map(({ policy }) =>
+      policy.algorithm === 'concurrency' ? this.#nextName() : undefined,
+    );
   }
 
   #nextName(): string {
@@ -77,7 +79,10 @@ export class Permits {
   decideAlone(check: Check): Decision {
     const { policy, onFailure, counter } = check;
     const held = this.#counts.get(counter) ?? 0;
-    const share = Math.max(1, Math.floor(policy.limit / Math.max(1, this.#options.liveInstances())));
+    const share = Math.max(
+      1,
+      Math.floor(policy.limit / Math.max(1, this.#options.liveInstances())),
+    );
     const isCounted = onFailure === 'local';
     const allowed = !isCounted || held < share;
     const permit = allowed ? this.#nextName() : undefined;

@@ -39,9 +39,15 @@ const SWEEP_MS = 50;
 const RECOVERING = -1;
 
 // Shared, because creating an error with its stack trace takes longer than a decision.
-const INCOMPLETE = new StoreError('SLUICE_STORE_CONNECTION', 'redis: restoring counters after an outage');
+const INCOMPLETE = new StoreError(
+  'SLUICE_STORE_CONNECTION',
+  'redis: restoring counters after an outage',
+);
 const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shutting down');
-const NO_NODE = new StoreError('SLUICE_STORE_CONNECTION', 'redis: no known node serves the slot of this key');
+const NO_NODE = new StoreError(
+  'SLUICE_STORE_CONNECTION',
+  'redis: no known node serves the slot of this key',
+);
 
 /**
  * Counts exactly, in Redis. All checks of one turn of the event loop whose counters share a hash slot are sent in one
@@ -75,8 +81,10 @@ export class RedisStrategy implements Strategy {
     this.#scripts = { ...loadScripts(), ...options.scripts };
     const { clock, runner, keys, random, liveInstances, instance } = options;
     this.#aheadMs = clock.now() - clock.monotonic();
-    const isUsable = (slot: number): boolean => this.#nodeOf(slot)?.state === 'closed' || this.#hasReconnected(slot);
-    const timeIn = (slot: number): number => this.#nodeOf(slot)?.time ?? Math.floor(clock.monotonic() + this.#aheadMs);
+    const isUsable = (slot: number): boolean =>
+      this.#nodeOf(slot)?.state === 'closed' || this.#hasReconnected(slot);
+    const timeIn = (slot: number): number =>
+      this.#nodeOf(slot)?.time ?? Math.floor(clock.monotonic() + this.#aheadMs);
     this.#queue = new SettleQueue({ ...options, script: this.#scripts.settle, isUsable });
     this.#permits = new Permits({
       clock,
@@ -157,7 +165,9 @@ export class RedisStrategy implements Strategy {
     const known = this.#accounts.reserve(checks);
     if (known !== undefined) return known;
     const lease = this.#accounts.pendingLease(checks);
-    return lease === undefined ? this.#reserveInRedis(checks, deadline) : this.#reserveAfter(lease, checks);
+    return lease === undefined
+      ? this.#reserveInRedis(checks, deadline)
+      : this.#reserveAfter(lease, checks);
   }
 
   /** Waits for the lease of another request. If it does not suffice, both replies arrive within one timeout. */
@@ -195,7 +205,11 @@ export class RedisStrategy implements Strategy {
     return reconnectedAt !== undefined && clock.monotonic() - reconnectedAt < RECOVERY_MS;
   }
 
-  #reserveInSlot(slot: number, checks: readonly Check[], deadline?: number): Reservation | Promise<Reservation> {
+  #reserveInSlot(
+    slot: number,
+    checks: readonly Check[],
+    deadline?: number,
+  ): Reservation | Promise<Reservation> {
     const leases = this.#accounts.leaseRequests(checks);
     return this.#send(slot, { checks, permits: this.#permits.namesFor(checks), leases, deadline });
   }
@@ -253,7 +267,12 @@ export class RedisStrategy implements Strategy {
   }
 
   /** Records the replies to a group. Returns the reservation to use. */
-  #onReplies({ checks, permits }: Group, replies: Reservation, sentAt: number, sentWall: number): Reservation {
+  #onReplies(
+    { checks, permits }: Group,
+    replies: Reservation,
+    sentAt: number,
+    sentWall: number,
+  ): Reservation {
     const reservation = this.#accounts.observe(checks, replies, sentAt, sentWall);
     if (permits === undefined || !replies.allowed) return reservation;
     for (const [i, check] of checks.entries()) {
@@ -269,7 +288,11 @@ export class RedisStrategy implements Strategy {
    * Decides by the `onFailure` of the checks.
    * @param permits names of permits that Redis may have granted
    */
-  #decideAlone(checks: readonly Check[], failure: StoreError, permits?: Group['permits']): Reservation {
+  #decideAlone(
+    checks: readonly Check[],
+    failure: StoreError,
+    permits?: Group['permits'],
+  ): Reservation {
     const isLate = failure.code === 'SLUICE_STORE_TIMEOUT';
     const decisions = checks.map((check, i): Decision => {
       const permit = permits?.[i];
@@ -303,7 +326,11 @@ export class RedisStrategy implements Strategy {
     const policy = algorithmOf(check.policy).luaArguments(check.policy);
     const reply = await this.#run(this.#scripts.peek, [key], [1, ...policy]);
     const [present, remaining, resetMs] = Array.isArray(reply) ? (reply as unknown[]) : [];
-    if (typeof present !== 'number' || typeof remaining !== 'number' || typeof resetMs !== 'number') {
+    if (
+      typeof present !== 'number' ||
+      typeof remaining !== 'number' ||
+      typeof resetMs !== 'number'
+    ) {
       throw new StoreError('SLUICE_STORE_REPLY', 'unexpected reply to a peek');
     }
     return { present: present === 1, remaining, resetMs };
@@ -346,7 +373,11 @@ export class RedisStrategy implements Strategy {
     for (const node of nodes) void this.#repair.recover(node);
   }
 
-  #run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  #run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
     if (this.#closed) return Promise.reject(CLOSED);
     return runInTime(this.#options, script, keys, args);
   }
@@ -361,7 +392,8 @@ export class RedisStrategy implements Strategy {
     const node: RedisNode = new RedisNode(name, {
       ...this.#options,
       scripts: this.#scripts,
-      onReplies: (group, replies, sentAt, sentWall) => this.#onReplies(group, replies, sentAt, sentWall),
+      onReplies: (group, replies, sentAt, sentWall) =>
+        this.#onReplies(group, replies, sentAt, sentWall),
       decideAlone: (checks, error, permits) => this.#decideAlone(checks, error, permits),
       onLate: (checks, alone, replies) => this.#accounts.charged(checks, alone, replies),
       probeKey: () => this.#probeKeyOn(name),
@@ -371,7 +403,8 @@ export class RedisStrategy implements Strategy {
       },
     });
     // Failovers and rollouts replace nodes. At the start, all are new.
-    if (this.#sweeper !== undefined) for (const known of this.#nodes.keys()) this.#probeKeyOn(known);
+    if (this.#sweeper !== undefined)
+      for (const known of this.#nodes.keys()) this.#probeKeyOn(known);
     this.#nodes.set(name, node);
     this.#reportState();
     return node;
@@ -393,7 +426,8 @@ export class RedisStrategy implements Strategy {
   /** Reports the worst state of all nodes. Without a known node, Redis is unreachable. */
   #reportState(): void {
     const states = new Set(Array.from(this.#nodes.values(), ({ state }) => state));
-    const worst = (['open', 'half_open', 'closed'] as const).find((state) => states.has(state)) ?? 'open';
+    const worst =
+      (['open', 'half_open', 'closed'] as const).find((state) => states.has(state)) ?? 'open';
     this.#options.telemetry.circuit(worst);
   }
 }

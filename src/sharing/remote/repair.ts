@@ -71,7 +71,9 @@ export class Repair {
   }
 
   isRecovering(slot: number): boolean {
-    return this.#recoveries.size > 0 && this.#recoveries.has(this.#options.runner.nodeOf(slot) ?? '');
+    return (
+      this.#recoveries.size > 0 && this.#recoveries.has(this.#options.runner.nodeOf(slot) ?? '')
+    );
   }
 
   /** A node is available again, or has lost its data. */
@@ -80,7 +82,8 @@ export class Repair {
     const recovery = { isLoss: false };
     this.#recoveries.set(node, recovery);
     const [leftMs, isLoss] = await this.join(node);
-    const wait = (ms: number): Promise<void> => new Promise((resolve) => void this.#options.clock.after(ms, resolve));
+    const wait = (ms: number): Promise<void> =>
+      new Promise((resolve) => void this.#options.clock.after(ms, resolve));
     if (leftMs > 0) {
       recovery.isLoss = isLoss === 1;
       if (isLoss === 1) void this.#restoreAll(node);
@@ -102,7 +105,9 @@ export class Repair {
     const key = keyOn(runner, node, keys.recovery);
     if (key === undefined) return [0, 0];
     const args = [RECOVERY_MS, this.hasPending(node) ? 1 : 0];
-    const reply = await runInTime(this.#options, scripts.recover, [key], args).catch(() => undefined);
+    const reply = await runInTime(this.#options, scripts.recover, [key], args).catch(
+      () => undefined,
+    );
     return Array.isArray(reply) ? (reply as [number, number]) : [0, 0];
   }
 
@@ -111,7 +116,8 @@ export class Repair {
     const { accounts, runner } = this.#options;
     for (const [slot, pending] of accounts.pending) {
       if (runner.nodeOf(slot) !== node) continue;
-      for (const account of pending) if (account.isLost || accounts.unsentOf(account) > 0) return true;
+      for (const account of pending)
+        if (account.isLost || accounts.unsentOf(account) > 0) return true;
     }
     return false;
   }
@@ -124,7 +130,8 @@ export class Repair {
     for (const part of chunks(accounts.values(), MARK_STEPS)) {
       for (const account of part) {
         accounts.refresh(account);
-        if (account.state !== undefined && runner.nodeOf(account.slot) === node) accounts.lost(account);
+        if (account.state !== undefined && runner.nodeOf(account.slot) === node)
+          accounts.lost(account);
       }
       void this.send();
       await new Promise<void>((resolve) => clock.endOfTurn(resolve));
@@ -148,7 +155,8 @@ export class Repair {
     for (const batches of chunks(this.#batches(), MAX_CALLS)) {
       const received = await Promise.all(batches.map((batch) => this.#sendBatch(batch)));
       if (received.includes(false)) return;
-      if (batches.length === MAX_CALLS) await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+      if (batches.length === MAX_CALLS)
+        await new Promise<void>((resolve) => clock.endOfTurn(resolve));
     }
   }
 
@@ -193,13 +201,20 @@ export class Repair {
     const names = all.map(({ counter }) => keys.counters + counter);
     let reply: unknown;
     try {
-      reply = await runInTime(this.#options, scripts.restore, names, policies.arguments.concat(args));
+      reply = await runInTime(
+        this.#options,
+        scripts.restore,
+        names,
+        policies.arguments.concat(args),
+      );
     } catch (error) {
       // After a timeout, Redis may still charge the units.
       if (error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT') return false;
       for (const [i, { alone }] of all.entries()) if (alone !== undefined) alone.sent = before[i];
       if (!(error instanceof SlotMovingError) || all.length === 1) return false;
-      return (await Promise.all(all.map((account) => this.#charge([account], isLoss)))).every(Boolean);
+      return (await Promise.all(all.map((account) => this.#charge([account], isLoss)))).every(
+        Boolean,
+      );
     }
     if (!Array.isArray(reply)) return false;
     const [at = 0, ...numbers] = reply as number[];
@@ -215,7 +230,11 @@ export class Repair {
 }
 
 /** The first key on the node, so that all instances use the same one. undefined: the node serves no slot. */
-export function keyOn(runner: ScriptRunner, node: string, keyOf: (n: number) => string): string | undefined {
+export function keyOn(
+  runner: ScriptRunner,
+  node: string,
+  keyOf: (n: number) => string,
+): string | undefined {
   for (let n = 0; n < KEY_NUMBERS; n++) {
     const key = keyOf(n);
     if (runner.nodeOf(runner.slotOf(key)) === node) return key;

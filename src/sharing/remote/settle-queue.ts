@@ -77,7 +77,10 @@ export class SettleQueue {
   /** Drops corrections of charges that Redis no longer has. @param counter default: all */
   forget(counter?: string): void {
     this.#waiting = this.#waiting.filter(
-      (each) => each.name === 'release' || each.name === 'renew' || (counter !== undefined && each.counter !== counter),
+      (each) =>
+        each.name === 'release' ||
+        each.name === 'renew' ||
+        (counter !== undefined && each.counter !== counter),
     );
   }
 
@@ -124,7 +127,12 @@ export class SettleQueue {
     const args: (string | number)[] = [];
     for (const each of operations) {
       if ('units' in each)
-        args.push(each.name === 'refund' ? 'g' : 'u', policies.indexOf(each.policy), each.units, each.at);
+        args.push(
+          each.name === 'refund' ? 'g' : 'u',
+          policies.indexOf(each.policy),
+          each.units,
+          each.at,
+        );
       else if (each.name === 'release') args.push('r', each.permit);
       else args.push('n', policies.indexOf(each.policy), each.permit);
     }
@@ -135,11 +143,14 @@ export class SettleQueue {
       // Nothing was executed, because the keys are split between two nodes. Calls with a single key succeed.
       if (error instanceof SlotMovingError) {
         const byKey = [...Map.groupBy(operations, (operation) => this.#keyOf(operation)).values()];
-        if (byKey.length > 1) return void (await Promise.all(byKey.map((each) => this.#send(each))));
+        if (byKey.length > 1)
+          return void (await Promise.all(byKey.map((each) => this.#send(each))));
       }
       // After a timeout, Redis may still charge the units. Does not report the error, because checks do so.
       const isLate = error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
-      const kept = operations.filter(({ name }) => name === 'release' || (name === 'charge' && !isLate));
+      const kept = operations.filter(
+        ({ name }) => name === 'release' || (name === 'charge' && !isLate),
+      );
       this.#waiting = kept.concat(this.#waiting).slice(-MAX_WAITING);
     }
   }

@@ -28,9 +28,18 @@ export interface RedisNodeOptions {
 
 interface RedisNodeOwner {
   /** Records the replies to a group. Returns the reservation to use. */
-  readonly onReplies: (group: Group, replies: Reservation, sentAt: number, sentWall: number) => Reservation;
+  readonly onReplies: (
+    group: Group,
+    replies: Reservation,
+    sentAt: number,
+    sentWall: number,
+  ) => Reservation;
   /** Decides without the node. @param permits names of permits that it may have granted */
-  readonly decideAlone: (checks: readonly Check[], error: StoreError, permits?: Group['permits']) => Reservation;
+  readonly decideAlone: (
+    checks: readonly Check[],
+    error: StoreError,
+    permits?: Group['permits'],
+  ) => Reservation;
   /** The node has decided after all, but too late. @param alone what was decided without it */
   readonly onLate: (checks: readonly Check[], alone: Reservation, replies: Reservation) => void;
   /** Returns a key on this node for probes; undefined if the node no longer serves any slot. */
@@ -58,7 +67,10 @@ const PROBE: Check = {
 
 // Shared, because creating an error with its stack trace takes longer than a decision.
 const CIRCUIT_OPEN = new StoreError('SLUICE_STORE_CIRCUIT_OPEN', 'redis: circuit breaker open');
-const OVERLOADED = new StoreError('SLUICE_STORE_OVERLOADED', `redis: more than ${MAX_WAITING} checks pending`);
+const OVERLOADED = new StoreError(
+  'SLUICE_STORE_OVERLOADED',
+  `redis: more than ${MAX_WAITING} checks pending`,
+);
 
 /** A group that is waiting for its decision. */
 interface Waiting {
@@ -119,7 +131,9 @@ export class RedisNode {
 
   /** The estimated time of the node, in whole milliseconds. undefined: it has not replied yet. */
   get time(): number | undefined {
-    return this.#aheadMs === undefined ? undefined : Math.floor(this.#options.clock.monotonic() + this.#aheadMs);
+    return this.#aheadMs === undefined
+      ? undefined
+      : Math.floor(this.#options.clock.monotonic() + this.#aheadMs);
   }
 
   /** Whether no other check is likely to follow in this turn, so that waiting for its end would only cost time. */
@@ -158,7 +172,9 @@ export class RedisNode {
       for (let i = 0; i < waiting.length; i++) {
         checks += waiting[i]?.group.checks.length ?? 0;
         if (checks < MAX_CHECKS_PER_CALL && i < waiting.length - 1) continue;
-        void this.#send(from === 0 && i === waiting.length - 1 ? waiting : waiting.slice(from, i + 1));
+        void this.#send(
+          from === 0 && i === waiting.length - 1 ? waiting : waiting.slice(from, i + 1),
+        );
         from = i + 1;
         checks = 0;
       }
@@ -186,7 +202,10 @@ export class RedisNode {
       return;
     }
     if (!this.#deadlines.remove(late)) {
-      waiting.forEach(({ group, alone }, i) => void (alone && onLate(group.checks, alone, replies[i] as Reservation)));
+      waiting.forEach(
+        ({ group, alone }, i) =>
+          void (alone && onLate(group.checks, alone, replies[i] as Reservation)),
+      );
       return;
     }
     this.#ended(waiting.length);
@@ -218,7 +237,9 @@ export class RedisNode {
   #failed(waiting: readonly Waiting[], error: StoreError, deadline: number): void {
     if (error instanceof SlotMovingError) {
       // Nothing was charged, because the keys are split between two nodes. Retry each key separately.
-      const byCounters = Map.groupBy(waiting, ({ group }) => group.checks.map(({ counter }) => counter).join(' '));
+      const byCounters = Map.groupBy(waiting, ({ group }) =>
+        group.checks.map(({ counter }) => counter).join(' '),
+      );
       if (byCounters.size > 1) {
         for (const part of byCounters.values()) void this.#send(part, deadline);
         return;
@@ -282,7 +303,12 @@ export class RedisNode {
 
 /** Runs a script. Rejects after the timeout, but the node may still execute it. */
 export function runInTime(
-  { clock, runner, timeoutMs, section }: Pick<RedisNodeOptions, 'clock' | 'runner' | 'timeoutMs' | 'section'>,
+  {
+    clock,
+    runner,
+    timeoutMs,
+    section,
+  }: Pick<RedisNodeOptions, 'clock' | 'runner' | 'timeoutMs' | 'section'>,
   ...call: Parameters<ScriptRunner['run']>
 ): Promise<unknown> {
   return withDeadline(clock, timeoutMs, runner.run(...call), () => timeoutError(section));
@@ -293,7 +319,9 @@ export function timeoutError(section = 'redis'): StoreError {
 }
 
 function asStoreError(error: unknown): StoreError {
-  return error instanceof StoreError ? error : new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
+  return error instanceof StoreError
+    ? error
+    : new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
 }
 
 export function kindOf({ code }: StoreError): StoreErrorKind {

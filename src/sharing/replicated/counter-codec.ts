@@ -1,6 +1,13 @@
 import { Reader, sizeOfNumber, Writer } from '../../cluster/wire/binary.ts';
 import { WireError } from '../../core/errors.ts';
-import type { BucketCounts, BucketId, CounterMessage, Counts, Origin, OriginCounts } from './counter-message.ts';
+import type {
+  BucketCounts,
+  BucketId,
+  CounterMessage,
+  Counts,
+  Origin,
+  OriginCounts,
+} from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';
 
 /**
@@ -60,7 +67,8 @@ export function encodeCounters(message: CounterMessage, maxPayload: number): Uin
  */
 export function decodeCounters(payload: Uint8Array): CounterMessage {
   const from = new Reader(payload);
-  if (from.byte() !== VERSION) throw new WireError('has an unsupported version of the counter format');
+  if (from.byte() !== VERSION)
+    throw new WireError('has an unsupported version of the counter format');
   const origins = readOrigins(from);
   return { origins, records: readRecords(from, origins.length) };
 }
@@ -212,7 +220,8 @@ class CounterEncoder {
 
   /** Called if `record` did not fit. */
   #nextPayload({ counter }: BucketId): void {
-    if (this.#recordCount === 0) throw new RangeError(`the record of ${counter.slice(0, 300)} is too large`);
+    if (this.#recordCount === 0)
+      throw new RangeError(`the record of ${counter.slice(0, 300)} is too large`);
     this.#flush();
   }
 
@@ -224,7 +233,10 @@ class CounterEncoder {
 
   #fits(): boolean {
     if (this.#records.overflowed || this.#origins.overflowed) return false;
-    return 1 + sizeOfNumber(this.#named.length) + this.#origins.length + this.#records.length <= this.#max;
+    return (
+      1 + sizeOfNumber(this.#named.length) + this.#origins.length + this.#records.length <=
+      this.#max
+    );
   }
 
   #flush(): void {
@@ -267,9 +279,16 @@ function writeBucket(out: Writer, bucket: BucketId, before: BucketId, flags: num
   const sameCounter = bucket.counter === before.counter;
   const step = bucket.index - before.index;
   const sameShape =
-    bucket.bucketMs === before.bucketMs && bucket.bucketCount === before.bucketCount && Math.abs(step) < MAX_STEP;
+    bucket.bucketMs === before.bucketMs &&
+    bucket.bucketCount === before.bucketCount &&
+    Math.abs(step) < MAX_STEP;
   const sameEpoch = bucket.epoch === before.epoch;
-  out.byte(flags | (sameCounter ? SAME_COUNTER : 0) | (sameShape ? SAME_SHAPE : 0) | (sameEpoch ? SAME_EPOCH : 0));
+  out.byte(
+    flags |
+      (sameCounter ? SAME_COUNTER : 0) |
+      (sameShape ? SAME_SHAPE : 0) |
+      (sameEpoch ? SAME_EPOCH : 0),
+  );
   if (!sameCounter) {
     writeName(out, bucket.counter, before.counter);
   }
@@ -282,20 +301,26 @@ function writeBucket(out: Writer, bucket: BucketId, before: BucketId, flags: num
 }
 
 /** @throws WireError */
-function readBucket(from: Reader, before: BucketId): { readonly bucket: BucketId; readonly flags: number } {
+function readBucket(
+  from: Reader,
+  before: BucketId,
+): { readonly bucket: BucketId; readonly flags: number } {
   const flags = from.byte();
   let { counter, bucketMs, bucketCount, epoch } = before;
   if ((flags & SAME_COUNTER) === 0) counter = readName(from, counter);
-  if (counter.length < 1 || counter.length > MAX_NAME) throw new WireError('has a counter name of invalid length');
+  if (counter.length < 1 || counter.length > MAX_NAME)
+    throw new WireError('has a counter name of invalid length');
   if ((flags & SAME_SHAPE) === 0) {
     bucketMs = from.number();
     bucketCount = from.byte();
   }
-  if (bucketMs < 1 || bucketCount < 1 || bucketCount > MAX_KEEP) throw new WireError('has an invalid bucket length');
+  if (bucketMs < 1 || bucketCount < 1 || bucketCount > MAX_KEEP)
+    throw new WireError('has an invalid bucket length');
   if ((flags & SAME_EPOCH) === 0) epoch = from.number();
   const number = from.number();
   const index = (flags & SAME_SHAPE) === 0 ? number : before.index + unzigzag(number);
-  if (index < 0 || index > Number.MAX_SAFE_INTEGER) throw new WireError('has a bucket index out of range');
+  if (index < 0 || index > Number.MAX_SAFE_INTEGER)
+    throw new WireError('has a bucket index out of range');
   return { bucket: { counter, bucketMs, bucketCount, epoch, index }, flags };
 }
 

@@ -33,7 +33,10 @@ export class Delta {
     this.#monotonic = monotonic;
     this.#to = new ReplicaPeer(to);
     this.#shared = sharedLevels(self.position, this.#to.position);
-    this.#subtree = new ReplicaPeer({ address: subtreeAt(self.position, this.#shared + 1), incarnation: 0 });
+    this.#subtree = new ReplicaPeer({
+      address: subtreeAt(self.position, this.#shared + 1),
+      incarnation: 0,
+    });
     self.lastSeen = monotonic - changes.ownAge(now);
   }
 
@@ -80,7 +83,10 @@ export class Delta {
     return { origins, records: this.#records };
   }
 
-  #add({ counter, bucketMs, bucketCount, epoch, index, depth }: ReplicaBucket, counts: readonly OriginCounts[]): void {
+  #add(
+    { counter, bucketMs, bucketCount, epoch, index, depth }: ReplicaBucket,
+    counts: readonly OriginCounts[],
+  ): void {
     this.#records.push({ counter, bucketMs, bucketCount, epoch, index, depth, counts });
     this.bytes += counter.length + RECORD_BYTES + counts.length * COUNTS_BYTES;
   }

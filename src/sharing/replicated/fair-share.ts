@@ -77,7 +77,13 @@ export class FairShare {
    * @param totalRequested running total of units requested from peers
    * @param recent units requested from peers in the last `recentMs` milliseconds
    */
-  constructor(now: number, horizonMs: number, totalRequested: number, recent: number, recentMs: number) {
+  constructor(
+    now: number,
+    horizonMs: number,
+    totalRequested: number,
+    recent: number,
+    recentMs: number,
+  ) {
     this.#latest = this.#unseenFrom = this.#periodFrom = now;
     this.#totalRequested = totalRequested;
     this.#periodMs = demandPeriod(horizonMs);
@@ -93,7 +99,13 @@ export class FairShare {
    * @param mergedAt time of the last merge of a peer's counts, Unix milliseconds
    * @returns milliseconds since the last call
    */
-  update(totalRequested: number, totalNet: number, mergedAt: number, now: number, propagation: Propagation): number {
+  update(
+    totalRequested: number,
+    totalNet: number,
+    mergedAt: number,
+    now: number,
+    propagation: Propagation,
+  ): number {
     const before = this.#latest;
     this.#latest = now;
     const isUnchanged =
@@ -102,7 +114,9 @@ export class FairShare {
       totalRequested === this.#totalRequested &&
       totalNet === this.#totalNet &&
       propagation === this.propagation;
-    return isUnchanged ? now - before : this.#update(totalRequested, totalNet, mergedAt, before, propagation);
+    return isUnchanged
+      ? now - before
+      : this.#update(totalRequested, totalNet, mergedAt, before, propagation);
   }
 
   #update(
@@ -125,13 +139,18 @@ export class FairShare {
     this.#startPeriods(now, propagation.unseenMs);
     if (totalRequested > this.#totalRequested && now - mergedAt < 2 * this.#periodMs) {
       // If the requests are spread over a longer time, only the part of one period counts.
-      this.#peersRequested += (totalRequested - this.#totalRequested) * Math.min(1, this.#periodMs / elapsedMs);
+      this.#peersRequested +=
+        (totalRequested - this.#totalRequested) * Math.min(1, this.#periodMs / elapsedMs);
     }
     // Ignores charges that may have been made before the current period.
-    if (updatedAt >= this.#unseenFrom) this.#peersCharged += totalNet - (this.#totalNet ?? totalNet);
+    if (updatedAt >= this.#unseenFrom)
+      this.#peersCharged += totalNet - (this.#totalNet ?? totalNet);
     this.#totalRequested = totalRequested;
     this.#totalNet = totalNet;
-    this.#nextPeriodAt = Math.min(this.#unseenFrom + propagation.unseenMs, this.#periodFrom + this.#periodMs);
+    this.#nextPeriodAt = Math.min(
+      this.#unseenFrom + propagation.unseenMs,
+      this.#periodFrom + this.#periodMs,
+    );
     return elapsedMs;
   }
 
@@ -156,7 +175,8 @@ export class FairShare {
   /** Resets the charges when a new fixed window begins. */
   startWindow(index: number): void {
     if (index === this.#window) return;
-    if (this.#window >= 0) this.#charged = this.#chargedBefore = this.#peersCharged = this.#totalNet = 0;
+    if (this.#window >= 0)
+      this.#charged = this.#chargedBefore = this.#peersCharged = this.#totalNet = 0;
     this.#window = index;
   }
 
@@ -212,8 +232,12 @@ export class FairShare {
    * because requests arrive in bursts.
    */
   peersUnseen(unseenMs: number): number {
-    const overMs = this.#latest - this.#periodFrom + (this.#peersRequestedBefore > 0 ? this.#periodMs : 0);
-    return (2 * AVERAGE * unseenMs * (this.#peersRequested + this.#peersRequestedBefore)) / Math.max(overMs, unseenMs);
+    const overMs =
+      this.#latest - this.#periodFrom + (this.#peersRequestedBefore > 0 ? this.#periodMs : 0);
+    return (
+      (2 * AVERAGE * unseenMs * (this.#peersRequested + this.#peersRequestedBefore)) /
+      Math.max(overMs, unseenMs)
+    );
   }
 }
 
@@ -234,7 +258,13 @@ export interface Rank {
  * instance is selected if its distance from that point is less than its `chance`. If N instances have equal chances of
  * R / N, exactly R of them are selected; otherwise R on average.
  */
-export function isSelected(counter: string, now: number, horizonMs: number, chance: number, self: Rank): boolean {
+export function isSelected(
+  counter: string,
+  now: number,
+  horizonMs: number,
+  chance: number,
+  self: Rank,
+): boolean {
   const half = Math.floor(now / horizonMs);
   if (half % 2 !== 0) return false;
   const point = hash(counter, half) / 4_294_967_296;
@@ -244,5 +274,8 @@ export function isSelected(counter: string, now: number, horizonMs: number, chan
 
 /** Milliseconds until the next half of a round, 1 to one horizon. An earlier retry would get the same result. */
 export function untilNextSelection(now: number, horizonMs: number): number {
-  return Math.max(1, Math.min(Math.ceil(horizonMs), Math.ceil((Math.floor(now / horizonMs) + 1) * horizonMs - now)));
+  return Math.max(
+    1,
+    Math.min(Math.ceil(horizonMs), Math.ceil((Math.floor(now / horizonMs) + 1) * horizonMs - now)),
+  );
 }

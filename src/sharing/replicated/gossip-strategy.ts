@@ -71,7 +71,8 @@ export class GossipStrategy extends ReplicatedStrategy {
   }
 
   protected override periodicSync(): void {
-    if (this.replica.peerCounts <= MAX_SYNCED_COUNTS) this.syncWithOneOf(this.options.membership.peers, SYNC_ALL);
+    if (this.replica.peerCounts <= MAX_SYNCED_COUNTS)
+      this.syncWithOneOf(this.options.membership.peers, SYNC_ALL);
     else this.syncWithOneOf(this.#areas.at(-1)?.some(1) ?? [], SYNC_OWN);
   }
 

@@ -32,7 +32,9 @@ export class PeerCounts implements Counts {
 
   /** The position of `peer`, or −1. */
   indexOf(peer: ReplicaPeer): number {
-    return this.#positions === undefined ? this.peers.indexOf(peer) : (this.#positions.get(peer) ?? -1);
+    return this.#positions === undefined
+      ? this.peers.indexOf(peer)
+      : (this.#positions.get(peer) ?? -1);
   }
 
   /** Adds a new peer and returns its position. */
@@ -88,7 +90,11 @@ export class PeerCounts implements Counts {
   }
 
   at(at: number): Counts {
-    return { charged: this.chargedAt(at), refunded: this.refundedAt(at), requested: this.requestedAt(at) };
+    return {
+      charged: this.chargedAt(at),
+      refunded: this.refundedAt(at),
+      requested: this.requestedAt(at),
+    };
   }
 
   chargedAt(at: number): number {
@@ -116,9 +122,18 @@ export class PeerCounts implements Counts {
    * Records that another peer has sent counts that are already merged. The fractional part of {@link roundAt} counts
    * these echoes since the last change. After `maxEchoes` of them, the round becomes `settled`.
    */
-  echoed(at: number, { charged, refunded, requested }: Counts, maxEchoes: number, settled: number): void {
+  echoed(
+    at: number,
+    { charged, refunded, requested }: Counts,
+    maxEchoes: number,
+    settled: number,
+  ): void {
     // A peer that sends lower counts has not received the last change yet.
-    if (charged !== this.chargedAt(at) || refunded !== this.refundedAt(at) || requested !== this.requestedAt(at))
+    if (
+      charged !== this.chargedAt(at) ||
+      refunded !== this.refundedAt(at) ||
+      requested !== this.requestedAt(at)
+    )
       return;
     const round = this.roundAt(at) + ECHO;
     this.setRound(at, (round - Math.floor(round)) / ECHO >= maxEchoes ? settled : round);

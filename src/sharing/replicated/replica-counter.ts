@@ -44,7 +44,11 @@ export class ReplicaCounter implements CounterEntry {
   #older = 0;
   #summedUntil = -1;
 
-  constructor({ counter, bucketMs, bucketCount }: Pick<BucketId, 'counter' | 'bucketMs' | 'bucketCount'>) {
+  constructor({
+    counter,
+    bucketMs,
+    bucketCount,
+  }: Pick<BucketId, 'counter' | 'bucketMs' | 'bucketCount'>) {
     this.counter = counter;
     this.bucketMs = bucketMs;
     this.bucketCount = bucketCount;
@@ -88,7 +92,8 @@ export class ReplicaCounter implements CounterEntry {
       this.#summedUntil = index;
       this.#older = 0;
       for (const bucket of this.buckets) {
-        if (bucket.index < index && bucket.index > index - this.bucketCount) this.#older += bucket.net;
+        if (bucket.index < index && bucket.index > index - this.bucketCount)
+          this.#older += bucket.net;
       }
     }
     return this.#older + (this.find(index)?.net ?? 0);
@@ -194,7 +199,8 @@ export class ReplicaBucket implements BucketId, Counts {
 
   /** Merges this instance's own counts from a peer, which restores them if the counter was evicted here. */
   mergeOwn({ charged, refunded, requested }: Counts): void {
-    if (charged === this.charged && refunded === this.refunded && requested === this.requested) this.ownEchoes++;
+    if (charged === this.charged && refunded === this.refunded && requested === this.requested)
+      this.ownEchoes++;
     const before = this.net;
     this.charged = Math.max(this.charged, charged);
     this.refunded = Math.max(this.refunded, refunded);

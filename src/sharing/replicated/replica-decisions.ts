@@ -97,7 +97,8 @@ export class ReplicaDecisions {
     // The charge was made before a reset or an eviction, so the counter does not contain it.
     if (counter === undefined || at < counter.since) return;
     const unused = cost - units;
-    const refunded = policy.algorithm === 'token-bucket' ? refundLevel(policy, counter, unused, at) : unused;
+    const refunded =
+      policy.algorithm === 'token-bucket' ? refundLevel(policy, counter, unused, at) : unused;
     this.#replica.refund(counter, Math.floor(at / counter.bucketMs), refunded, now);
     counter.fairShare?.refund(refunded);
   }
@@ -107,7 +108,12 @@ export class ReplicaDecisions {
     requireCounter(policy);
     const counter = this.#counterOf(name, policy);
     const fairShare = this.#fairShareOf(counter, now);
-    const elapsedMs = counter.updateShare(fairShare, Math.floor(now / counter.bucketMs), now, this.propagation);
+    const elapsedMs = counter.updateShare(
+      fairShare,
+      Math.floor(now / counter.bucketMs),
+      now,
+      this.propagation,
+    );
     const [before, current] = [Math.floor(at / counter.bucketMs), currentBucket(counter, now)];
     let index = before > current - counter.bucketCount ? before : current;
     let [level, visibleLevel]: [TokenBucketState?, TokenBucketState?] = [];
@@ -133,12 +139,23 @@ export class ReplicaDecisions {
     }
     if (policy.algorithm === 'token-bucket') {
       const fairShare = this.#fairShareOf(counter, now);
-      const elapsedMs = counter.updateShare(fairShare, Math.floor(now / bucketMs), now, this.propagation);
+      const elapsedMs = counter.updateShare(
+        fairShare,
+        Math.floor(now / bucketMs),
+        now,
+        this.propagation,
+      );
       fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
       const { remaining, resetMs } = tokenBucket.decide(policy, fairShare.level.state, 0, now);
       return { present: resetMs > 0, remaining, resetMs };
     }
-    const { remaining, resetMs } = decideWindow(policy, counter, currentBucket(counter, now), 0, now);
+    const { remaining, resetMs } = decideWindow(
+      policy,
+      counter,
+      currentBucket(counter, now),
+      0,
+      now,
+    );
     const present = counter.buckets.some(
       ({ charged, peersNet, expiresAt }) => (charged > 0 || peersNet > 0) && expiresAt > now,
     );
@@ -166,7 +183,14 @@ export class ReplicaDecisions {
       const current = currentBucket(counter, now);
       const known = decideWindow(policy, counter, current, cost, now);
       if (share >= 1) return this.#share(check, known, counter, fairShare, current, now);
-      const visible = decideWindow(scaled(policy, share), counter, current, cost, now, this.#options.visible());
+      const visible = decideWindow(
+        scaled(policy, share),
+        counter,
+        current,
+        cost,
+        now,
+        this.#options.visible(),
+      );
       return this.#share(check, stricter(known, visible), counter, fairShare, current, now);
     }
     fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
@@ -184,7 +208,16 @@ export class ReplicaDecisions {
       elapsedMs,
     );
     const visible = tokenBucket.decide(part, fairShare.visibleLevel.state, cost, now);
-    return this.#share(check, stricter(known, visible), counter, fairShare, index, now, known.next, visible.next);
+    return this.#share(
+      check,
+      stricter(known, visible),
+      counter,
+      fairShare,
+      index,
+      now,
+      known.next,
+      visible.next,
+    );
   }
 
   /** Denies a check that the algorithm allows if it exceeds this instance's fair share. */
@@ -210,7 +243,17 @@ export class ReplicaDecisions {
       fairShare.pause(now, retryAfterMs);
     }
     const at = level?.at ?? Math.max(now, index * counter.bucketMs);
-    return { allowed, remaining, retryAfterMs, resetMs: known.resetMs, at, counter, index, level, visibleLevel };
+    return {
+      allowed,
+      remaining,
+      retryAfterMs,
+      resetMs: known.resetMs,
+      at,
+      counter,
+      index,
+      level,
+      visibleLevel,
+    };
   }
 
   /** Number of the `left` units that this instance may charge now. */
@@ -224,7 +267,12 @@ export class ReplicaDecisions {
     return isSelected(name, now, horizonMs, own / cost, this.#options.rank()) ? cost : own;
   }
 
-  #record({ counter, index, level, visibleLevel }: Charge, cost: number, isCharged: boolean, now: number): void {
+  #record(
+    { counter, index, level, visibleLevel }: Charge,
+    cost: number,
+    isCharged: boolean,
+    now: number,
+  ): void {
     const { fairShare } = counter;
     if (isCharged && counter.since === 0) counter.since = now;
     fairShare?.request(cost);
@@ -237,13 +285,17 @@ export class ReplicaDecisions {
     if (!isCharged || fairShare === undefined) return;
     fairShare.charge(cost);
     if (fairShare.level !== undefined && level !== undefined) fairShare.level.state = level;
-    if (fairShare.visibleLevel !== undefined && visibleLevel !== undefined) fairShare.visibleLevel.state = visibleLevel;
+    if (fairShare.visibleLevel !== undefined && visibleLevel !== undefined)
+      fairShare.visibleLevel.state = visibleLevel;
   }
 
   #counterOf(name: string, policy: WindowedPolicy): ReplicaCounter {
     const found = this.#replica.find(name);
     if (found !== undefined && found.policy === policy) return found;
-    const { bucketMs, bucketCount } = algorithmOf(policy).replicaBuckets(policy, this.#options.intervalMs);
+    const { bucketMs, bucketCount } = algorithmOf(policy).replicaBuckets(
+      policy,
+      this.#options.intervalMs,
+    );
     const counter = this.#replica.counter(name, bucketMs, bucketCount);
     counter.policy = policy;
     return counter;
@@ -268,7 +320,9 @@ export class ReplicaDecisions {
 
 function requireCounter(policy: Check['policy']): asserts policy is WindowedPolicy {
   if (policy.algorithm !== 'concurrency') return;
-  throw new RangeError('replicas cannot count requests in flight: concurrency limits need sharing: redis or local');
+  throw new RangeError(
+    'replicas cannot count requests in flight: concurrency limits need sharing: redis or local',
+  );
 }
 
 /** Time for which demand is kept after the last bucket has expired, milliseconds. */
@@ -278,7 +332,9 @@ function demandMemory({ horizonMs }: Propagation): number {
 
 /** The policy for the visible share of a limit. Its numbers are rounded down, and at least 1, as for every fallback. */
 function scaled<P extends WindowedPolicy>(policy: P, share: number): P {
-  return algorithmOf(policy).scale(policy, (units) => Math.max(1, Math.floor(units * share + 1e-9))) as P;
+  return algorithmOf(policy).scale(policy, (units) =>
+    Math.max(1, Math.floor(units * share + 1e-9)),
+  ) as P;
 }
 
 function stricter(a: Numbers, b: Numbers): Numbers {
@@ -317,7 +373,9 @@ function decideWindow(
   visibility?: Visibility,
 ): Numbers {
   const { bucketMs, bucketCount } = counter;
-  const free = limit - (visibility === undefined ? counter.netUntil(index) : visibleUntil(counter, index, visibility));
+  const free =
+    limit -
+    (visibility === undefined ? counter.netUntil(index) : visibleUntil(counter, index, visibility));
   const need = Math.max(1, cost);
   if (cost > 0 && cost <= free) {
     const resetMs = Math.min(windowMs, (index + bucketCount) * bucketMs - now);
@@ -327,7 +385,8 @@ function decideWindow(
   let [missing, enough, last] = [need - free, index, -1];
   for (let i = counter.buckets.length - 1; i >= 0; i--) {
     const bucket = counter.buckets[i];
-    if (bucket === undefined || bucket.index > index || bucket.index <= index - bucketCount) continue;
+    if (bucket === undefined || bucket.index > index || bucket.index <= index - bucketCount)
+      continue;
     const units = visibility === undefined ? bucket.net : visibleNet(bucket, visibility);
     if (units === 0) continue;
     if (missing > 0) enough = bucket.index;
@@ -337,14 +396,22 @@ function decideWindow(
   return {
     allowed: need <= free,
     remaining: Math.max(0, free),
-    retryAfterMs: need <= free ? 0 : cost > limit ? windowMs : (enough + bucketCount) * bucketMs - now,
+    retryAfterMs:
+      need <= free ? 0 : cost > limit ? windowMs : (enough + bucketCount) * bucketMs - now,
     resetMs: last < 0 ? 0 : Math.min(windowMs, (last + bucketCount) * bucketMs - now),
   };
 }
 
-function visibleUntil({ buckets, bucketCount }: ReplicaCounter, index: number, visibility: Visibility): number {
+function visibleUntil(
+  { buckets, bucketCount }: ReplicaCounter,
+  index: number,
+  visibility: Visibility,
+): number {
   const counts = ({ index: at }: ReplicaBucket): boolean => at <= index && at > index - bucketCount;
-  return buckets.reduce((sum, bucket) => (counts(bucket) ? sum + visibleNet(bucket, visibility) : sum), 0);
+  return buckets.reduce(
+    (sum, bucket) => (counts(bucket) ? sum + visibleNet(bucket, visibility) : sum),
+    0,
+  );
 }
 
 /** If the last update is older, the order of refills and of the peers' charges is unknown. */
@@ -365,7 +432,8 @@ function updateLevel(
   now: number,
   elapsedMs: number,
 ): TokenLevel {
-  if (level === undefined) return { state: levelFromBuckets(counter, policy, now), peersNet: counter.peersNet };
+  if (level === undefined)
+    return { state: levelFromBuckets(counter, policy, now), peersNet: counter.peersNet };
   const charged = counter.peersNet - level.peersNet;
   if (charged === 0) return level;
   const full = policy.burst * policy.windowMs;
@@ -376,7 +444,8 @@ function updateLevel(
     units = Math.min(full, state.level + (at - state.at) * policy.limit);
   }
   units = subtract(units, charged, policy);
-  if (elapsedMs > LONG_MS) units = Math.max(units, levelFromBuckets(counter, policy, now)?.level ?? full);
+  if (elapsedMs > LONG_MS)
+    units = Math.max(units, levelFromBuckets(counter, policy, now)?.level ?? full);
   level.state = { level: units, at };
   level.peersNet = counter.peersNet;
   return level;
@@ -418,8 +487,11 @@ function refundLevel(
   const state = fairShare?.level?.state;
   if (state === undefined) return 0;
   for (const level of [fairShare?.level, fairShare?.visibleLevel]) {
-    if (level?.state !== undefined) level.state = tokenBucket.refund(policy, level.state, cost, chargedAt);
+    if (level?.state !== undefined)
+      level.state = tokenBucket.refund(policy, level.state, cost, chargedAt);
   }
   const sinceMs = state.at - chargedAt;
-  return sinceMs < 0 ? 0 : Math.max(0, Math.floor(cost - (sinceMs * policy.limit) / policy.windowMs));
+  return sinceMs < 0
+    ? 0
+    : Math.max(0, Math.floor(cost - (sinceMs * policy.limit) / policy.windowMs));
 }

@@ -58,7 +58,12 @@ export class Replica {
     this.self = this.#peers.get(self);
     this.self.references++;
     this.#maxPeerCounts = maxPeerCounts;
-    this.#counters = new CounterMap(maxCounters, onEvict, ({ buckets }) => this.#remove(buckets), memory);
+    this.#counters = new CounterMap(
+      maxCounters,
+      onEvict,
+      ({ buckets }) => this.#remove(buckets),
+      memory,
+    );
   }
 
   /** Number of counters in memory. */
@@ -85,12 +90,19 @@ export class Replica {
    */
   counter(name: string, bucketMs: number, bucketCount: number): ReplicaCounter {
     const found = this.#counters.get(name);
-    if (found !== undefined && found.bucketMs === bucketMs && found.bucketCount === bucketCount) return found;
+    if (found !== undefined && found.bucketMs === bucketMs && found.bucketCount === bucketCount)
+      return found;
     return this.#create({ counter: name, bucketMs, bucketCount });
   }
 
   /** Records a check: clients requested `requested` units, and this instance charged `charged` of them. */
-  charge(counter: ReplicaCounter, index: number, requested: number, charged: number, now: number): void {
+  charge(
+    counter: ReplicaCounter,
+    index: number,
+    requested: number,
+    charged: number,
+    now: number,
+  ): void {
     const bucket = counter.find(index) ?? this.#addBucket(counter, index, now);
     bucket.requested += requested;
     bucket.charged += charged;
@@ -137,7 +149,8 @@ export class Replica {
       for (const counts of record.counts) {
         const peer = peers[counts.origin];
         if (peer === undefined || counts.refunded > counts.charged) continue;
-        if (this.#mergeCounts(bucket, record.epoch, peer, counts, now)) isUpdated[counts.origin] = 1;
+        if (this.#mergeCounts(bucket, record.epoch, peer, counts, now))
+          isUpdated[counts.origin] = 1;
       }
       bucket.owner.merged(now);
     }
@@ -163,7 +176,8 @@ export class Replica {
   /** The bucket for a record from a peer; undefined if it has expired or this instance uses different buckets. */
   #bucketOf(id: BucketId, now: number): ReplicaBucket | undefined {
     const { bucketMs, bucketCount, index, epoch } = id;
-    if ((index + bucketCount) * bucketMs <= now || (index - 1) * bucketMs > now + SKEW_MS) return undefined;
+    if ((index + bucketCount) * bucketMs <= now || (index - 1) * bucketMs > now + SKEW_MS)
+      return undefined;
     let counter = this.#counters.get(id.counter);
     if (counter?.bucketMs !== bucketMs || counter.bucketCount !== bucketCount) {
       // The peer has another configuration. A counter that this instance has charged keeps its buckets.
@@ -176,7 +190,13 @@ export class Replica {
   }
 
   /** Returns whether the counts of a peer changed. */
-  #mergeCounts(bucket: ReplicaBucket, epoch: number, peer: ReplicaPeer, counts: OriginCounts, now: number): boolean {
+  #mergeCounts(
+    bucket: ReplicaBucket,
+    epoch: number,
+    peer: ReplicaPeer,
+    counts: OriginCounts,
+    now: number,
+  ): boolean {
     const { relays } = this.#options;
     const { round } = this.changes;
     if (epoch < bucket.epoch) return false;

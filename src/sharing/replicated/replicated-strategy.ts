@@ -134,7 +134,9 @@ export abstract class ReplicatedStrategy implements Strategy {
   reserve(checks: readonly Check[]): Reservation {
     if (this.#closed) return decideWithoutCounters(checks, CLOSED);
     const visibleShare = this.visibleShare();
-    return visibleShare < 1 ? this.#reserveShare(checks, visibleShare) : this.decisions.reserve(checks, 1);
+    return visibleShare < 1
+      ? this.#reserveShare(checks, visibleShare)
+      : this.decisions.reserve(checks, 1);
   }
 
   /**
@@ -241,7 +243,8 @@ export abstract class ReplicatedStrategy implements Strategy {
     const delta = new Delta(this.replica, now, monotonic);
     const { changes } = this.replica;
     const since = changes.round - rounds;
-    for (const bucket of changes.recent(rounds)) if (bucket.ownChanged > since) delta.addOwn(bucket);
+    for (const bucket of changes.recent(rounds))
+      if (bucket.ownChanged > since) delta.addOwn(bucket);
     return delta.message();
   }
 
@@ -356,7 +359,10 @@ function frame(head: readonly number[], payload: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(head), payload]);
 }
 
-function unframe(bytes: Uint8Array, head: number): { readonly number: number; readonly payload: Uint8Array } {
+function unframe(
+  bytes: Uint8Array,
+  head: number,
+): { readonly number: number; readonly payload: Uint8Array } {
   if (bytes.length < head) throw new WireError('is too short for a full sync');
   const number = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getUint32(0);
   return { number, payload: bytes.subarray(head) };

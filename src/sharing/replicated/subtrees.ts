@@ -15,7 +15,9 @@ export function isSubtree(address: string): boolean {
 
 /** The first position, if `address` is a subtree. */
 export function positionOf(address: string): number {
-  return isSubtree(address) ? Number.parseInt(address.slice(1).padEnd(MAX_LEVEL, '0'), 4) : hash(address, 0);
+  return isSubtree(address)
+    ? Number.parseInt(address.slice(1).padEnd(MAX_LEVEL, '0'), 4)
+    : hash(address, 0);
 }
 
 /** The subtree of the given level that contains a position. Level 0 is the whole tree. */

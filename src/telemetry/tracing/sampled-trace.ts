@@ -1,4 +1,9 @@
-import type { LimitDecision, RequestEvent, RequestTrace, TracedRequest } from '../../core/telemetry.ts';
+import type {
+  LimitDecision,
+  RequestEvent,
+  RequestTrace,
+  TracedRequest,
+} from '../../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type { Attributes, Span, SpanExporter } from './span-exporter.ts';
 import type { Ids, TraceContext } from './trace-context.ts';
@@ -32,7 +37,8 @@ export class SampledTrace implements RequestTrace {
   readonly #decisions: string[] = [];
   readonly #fallbacks: string[] = [];
   readonly #roundTrips: RoundTrip[] = [];
-  #decision: { readonly at: number; readonly outcome: RequestEvent['outcome'] } | undefined = undefined;
+  #decision: { readonly at: number; readonly outcome: RequestEvent['outcome'] } | undefined =
+    undefined;
   readonly #attempts: Attempt[] = [];
   #current: Attempt | undefined = undefined;
 
@@ -111,7 +117,12 @@ export class SampledTrace implements RequestTrace {
     const { ids } = this.#options;
     const spanId = ids.span();
     const name = 'sluice.decide';
-    this.#add(spanId, this.#spanId, from, decision.at, { kind: 'internal', name, failed: false, attributes });
+    this.#add(spanId, this.#spanId, from, decision.at, {
+      kind: 'internal',
+      name,
+      failed: false,
+      attributes,
+    });
     for (const { sharing, from: sentAt, to, error } of this.#roundTrips) {
       this.#add(ids.span(), spanId, sentAt, to, {
         kind: 'client',
@@ -173,7 +184,18 @@ export function serverSpanName({ method }: RequestEvent, { route }: TracedReques
 }
 
 /** Any other method is `_OTHER`, and `HTTP` in span names. */
-const METHODS = new Set(['CONNECT', 'DELETE', 'GET', 'HEAD', 'OPTIONS', 'PATCH', 'POST', 'PUT', 'QUERY', 'TRACE']);
+const METHODS = new Set([
+  'CONNECT',
+  'DELETE',
+  'GET',
+  'HEAD',
+  'OPTIONS',
+  'PATCH',
+  'POST',
+  'PUT',
+  'QUERY',
+  'TRACE',
+]);
 
 function methodName(method: string): string {
   return METHODS.has(method) ? method : 'HTTP';
@@ -205,7 +227,11 @@ export function serverAttributes(event: RequestEvent, request: TracedRequest): A
 }
 
 /** @param index of the attempt, from 0 */
-export function attemptAttributes(attempt: Attempt, event: RequestEvent, index: number): Attributes {
+export function attemptAttributes(
+  attempt: Attempt,
+  event: RequestEvent,
+  index: number,
+): Attributes {
   const path = event.path === '*' ? '' : truncate(event.path, MAX_PATH);
   const attributes: Attributes = { 'url.full': attempt.origin + path };
   addMethod(attributes, event.method);
@@ -221,7 +247,8 @@ export function attemptAttributes(attempt: Attempt, event: RequestEvent, index: 
 function addMethod(attributes: Attributes, method: string): void {
   const isKnown = METHODS.has(method);
   attributes['http.request.method'] = isKnown ? method : '_OTHER';
-  if (!isKnown && method !== '') attributes['http.request.method_original'] = truncate(method, MAX_METHOD);
+  if (!isKnown && method !== '')
+    attributes['http.request.method_original'] = truncate(method, MAX_METHOD);
 }
 
 /** @param authority host and optional port */

@@ -42,7 +42,11 @@ export interface Span {
 
 export type Attributes = Record<string, string | number | string[]>;
 
-const KINDS = { server: SpanKind.SERVER, client: SpanKind.CLIENT, internal: SpanKind.INTERNAL } as const;
+const KINDS = {
+  server: SpanKind.SERVER,
+  client: SpanKind.CLIENT,
+  internal: SpanKind.INTERNAL,
+} as const;
 /** `ExportResultCode.SUCCESS` */
 const SUCCESS = 0;
 /** Encoding a batch blocks the event loop for about a millisecond. */
@@ -66,7 +70,10 @@ export class SpanExporter {
   /** Spans that were neither accepted nor rejected yet. */
   #held = 0;
 
-  constructor({ endpoint, headers, timeoutMs, serviceName, maxSpans }: TracingConfig, deps: SpanExporterDeps) {
+  constructor(
+    { endpoint, headers, timeoutMs, serviceName, maxSpans }: TracingConfig,
+    deps: SpanExporterDeps,
+  ) {
     const { clock, logger, version, instance } = deps;
     this.#deps = deps;
     this.#maxSpans = maxSpans;
@@ -106,7 +113,9 @@ export class SpanExporter {
       return;
     }
     this.#held++;
-    this.#processor.onEnd(otelSpan(span, this.#resource, { name: 'sluice', version: this.#deps.version }));
+    this.#processor.onEnd(
+      otelSpan(span, this.#resource, { name: 'sluice', version: this.#deps.version }),
+    );
   }
 
   /** Exports the remaining spans, for at most `withinMs` milliseconds. */
@@ -131,7 +140,11 @@ export class SpanExporter {
   }
 }
 
-function otelSpan(span: Span, resource: Resource, scope: ReadableSpan['instrumentationScope']): ReadableSpan {
+function otelSpan(
+  span: Span,
+  resource: Resource,
+  scope: ReadableSpan['instrumentationScope'],
+): ReadableSpan {
   const { traceId, parentId } = span;
   const traceState = span.state === undefined ? undefined : createTraceState(span.state);
   const context = (spanId: string): SpanContext => ({
@@ -145,7 +158,9 @@ function otelSpan(span: Span, resource: Resource, scope: ReadableSpan['instrumen
     name: span.name,
     kind: KINDS[span.kind],
     spanContext: () => own,
-    ...(parentId === undefined ? {} : { parentSpanContext: { ...context(parentId), isRemote: span.remoteParent } }),
+    ...(parentId === undefined
+      ? {}
+      : { parentSpanContext: { ...context(parentId), isRemote: span.remoteParent } }),
     startTime: hrTime(span.start),
     endTime: hrTime(span.end),
     duration: hrTime(span.end - span.start),

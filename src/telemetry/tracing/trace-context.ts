@@ -51,9 +51,16 @@ export function readTraceContext(fields: readonly string[]): TraceContext | unde
 }
 
 /** The context to send, as flat fields. */
-export function traceFields(traceId: string, spanId: string, sampled: boolean, state: string | undefined): string[] {
+export function traceFields(
+  traceId: string,
+  spanId: string,
+  sampled: boolean,
+  state: string | undefined,
+): string[] {
   const parent = `00-${traceId}-${spanId}-${sampled ? '01' : '00'}`;
-  return state === undefined ? ['traceparent', parent] : ['traceparent', parent, 'tracestate', state];
+  return state === undefined
+    ? ['traceparent', parent]
+    : ['traceparent', parent, 'tracestate', state];
 }
 
 /** Returns undefined if any part of the list is invalid. The trace continues without it. */

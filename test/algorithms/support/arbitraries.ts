@@ -42,12 +42,20 @@ export function policyOf(
   rate: Rate,
   { buckets, burst }: { readonly buckets: number; readonly burst?: number },
 ): WindowedPolicy {
-  const [policy] = ALGORITHMS[algorithm].policies({ rates: [rate], buckets, burst, max: 1, leaseMs: 1 });
+  const [policy] = ALGORITHMS[algorithm].policies({
+    rates: [rate],
+    buckets,
+    burst,
+    max: 1,
+    leaseMs: 1,
+  });
   if (policy === undefined) throw new RangeError('no policy for a rate');
   return policy;
 }
 
-function policiesWith(unitsFor: (windowMs: number) => fc.Arbitrary<number>): fc.Arbitrary<WindowedPolicy> {
+function policiesWith(
+  unitsFor: (windowMs: number) => fc.Arbitrary<number>,
+): fc.Arbitrary<WindowedPolicy> {
   return windows.chain((windowMs) =>
     fc
       .record({
@@ -56,12 +64,15 @@ function policiesWith(unitsFor: (windowMs: number) => fc.Arbitrary<number>): fc.
         burst: unitsFor(windowMs),
         buckets: fc.oneof(fc.constant(2), fc.integer({ min: 3, max: 60 })),
       })
-      .map(({ algorithm, count, ...numbers }) => countable(policyOf(algorithm, { count, windowMs }, numbers))),
+      .map(({ algorithm, count, ...numbers }) =>
+        countable(policyOf(algorithm, { count, windowMs }, numbers)),
+      ),
   );
 }
 
 function countable(policy: WindowedPolicy): WindowedPolicy {
-  const most = policy.algorithm === 'sliding-window' ? MAX_SLIDING : Math.floor(MAX / policy.windowMs);
+  const most =
+    policy.algorithm === 'sliding-window' ? MAX_SLIDING : Math.floor(MAX / policy.windowMs);
   return scaled(policy, (units) => Math.min(units, most));
 }
 
@@ -71,7 +82,9 @@ function scaled(policy: WindowedPolicy, change: (units: number) => number): Wind
 
 /** The bucket length of a sliding window, or the window of another policy. */
 export function bucketMsOf(policy: WindowedPolicy): number {
-  return policy.algorithm === 'sliding-window' ? Math.ceil(policy.windowMs / (policy.buckets - 1)) : policy.windowMs;
+  return policy.algorithm === 'sliding-window'
+    ? Math.ceil(policy.windowMs / (policy.buckets - 1))
+    : policy.windowMs;
 }
 
 /** The next event, relative to the previous ones. `fraction` refers to a bucket or the capacity. */
@@ -84,7 +97,10 @@ interface Event {
   readonly nudge: number;
 }
 
-function eventOf(kinds: readonly Event['kind'][], moves: readonly Event['move'][]): fc.Arbitrary<Event> {
+function eventOf(
+  kinds: readonly Event['kind'][],
+  moves: readonly Event['move'][],
+): fc.Arbitrary<Event> {
   return fc.record({
     kind: fc.constantFrom(...kinds),
     move: fc.constantFrom(...moves),
@@ -109,7 +125,9 @@ export const anyHistory: fc.Arbitrary<readonly Step[]> = historiesOf(
 );
 
 /** Histories with one policy and a clock that never goes back, with refunds if `kinds` contains them. */
-export function orderlyHistory(kinds: readonly ('check' | 'refund')[]): fc.Arbitrary<readonly Step[]> {
+export function orderlyHistory(
+  kinds: readonly ('check' | 'refund')[],
+): fc.Arbitrary<readonly Step[]> {
   return historiesOf(policiesWith(fewUnits), kinds, [
     'stay',
     'stay',
@@ -129,7 +147,11 @@ function historiesOf(
   moves: readonly Event['move'][],
 ): fc.Arbitrary<readonly Step[]> {
   return fc
-    .tuple(policies, starts, fc.array(eventOf(kinds, moves), { minLength: 1, maxLength: 60, size: 'max' }))
+    .tuple(
+      policies,
+      starts,
+      fc.array(eventOf(kinds, moves), { minLength: 1, maxLength: 60, size: 'max' }),
+    )
     .map(([policy, start, events]) => stepsOf(policy, start, events));
 }
 
@@ -160,10 +182,13 @@ function stepsOf(first: WindowedPolicy, start: number, events: readonly Event[])
     }
     const cost = amountOf(event, algorithmOf(policy).capacity(policy));
     // Requests are never charged 0 additional units.
-    const chargedAt = event.kind === 'force' && cost > 0 ? (charges[event.whole]?.now ?? now) : undefined;
+    const chargedAt =
+      event.kind === 'force' && cost > 0 ? (charges[event.whole]?.now ?? now) : undefined;
     const decision = algorithmOf(policy).decide(policy, state, cost, now, chargedAt);
     steps.push(
-      chargedAt === undefined ? { op: 'check', policy, now, cost } : { op: 'force', policy, now, cost, chargedAt },
+      chargedAt === undefined
+        ? { op: 'check', policy, now, cost }
+        : { op: 'force', policy, now, cost, chargedAt },
     );
     retryAfterMs = decision.retryAfterMs;
     if (!decision.allowed) continue;
@@ -175,7 +200,9 @@ function stepsOf(first: WindowedPolicy, start: number, events: readonly Event[])
 
 function latestOf(policy: WindowedPolicy): number {
   const latest = 8_500_000_000_000_000;
-  return policy.algorithm === 'sliding-window' ? Math.min(latest, (BUCKET_NUMBERS - 200) * bucketMsOf(policy)) : latest;
+  return policy.algorithm === 'sliding-window'
+    ? Math.min(latest, (BUCKET_NUMBERS - 200) * bucketMsOf(policy))
+    : latest;
 }
 
 function moved(
@@ -227,7 +254,11 @@ function reloaded(policy: WindowedPolicy, { fraction }: Event): WindowedPolicy {
 }
 
 /** A valid state with random contents, from a random time. */
-function arbitraryState(policy: WindowedPolicy, { fraction, whole, nudge }: Event, now: number): WindowedState {
+function arbitraryState(
+  policy: WindowedPolicy,
+  { fraction, whole, nudge }: Event,
+  now: number,
+): WindowedState {
   const bucketMs = bucketMsOf(policy);
   const most = Math.floor(MAX / policy.windowMs);
   const index = Math.max(0, Math.floor(now / bucketMs) + (whole - 65) + nudge);
@@ -236,9 +267,17 @@ function arbitraryState(policy: WindowedPolicy, { fraction, whole, nudge }: Even
       return stateOf(policy, `f:${index}:${Math.floor(fraction * most)}`);
     case 'sliding-window': {
       // The sum is below 2^32, as in real states, but sometimes far above the limit.
-      const unit = Math.min(Math.floor((fraction * policy.limit) / 3), Math.floor(MAX_SLIDING / 300));
-      const counts = Array.from({ length: policy.buckets }, (_, age) => [index - age, ((age * 7 + whole) % 5) * unit]);
-      const used = counts.filter(([number = 0, units = 0], age) => age === 0 || (number >= 0 && units > 0));
+      const unit = Math.min(
+        Math.floor((fraction * policy.limit) / 3),
+        Math.floor(MAX_SLIDING / 300),
+      );
+      const counts = Array.from({ length: policy.buckets }, (_, age) => [
+        index - age,
+        ((age * 7 + whole) % 5) * unit,
+      ]);
+      const used = counts.filter(
+        ([number = 0, units = 0], age) => age === 0 || (number >= 0 && units > 0),
+      );
       return stateOf(
         policy,
         `s:${used

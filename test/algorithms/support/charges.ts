@@ -39,7 +39,10 @@ export function unitsIn(log: readonly Charge[], from: number, to: number): numbe
  * Describes the first interval between two charges that contains more units than `bound` allows for its length.
  * @param bound returns the maximum for a length in milliseconds, and must not decrease with the length
  */
-export function spanAbove(log: readonly Charge[], bound: (length: number) => number): string | undefined {
+export function spanAbove(
+  log: readonly Charge[],
+  bound: (length: number) => number,
+): string | undefined {
   for (const [i, first] of log.entries()) {
     let units = 0;
     for (let j = i; j < log.length; j++) {
@@ -47,7 +50,8 @@ export function spanAbove(log: readonly Charge[], bound: (length: number) => num
       if (last === undefined) break;
       units += last.cost;
       const length = last.at - first.at + 1;
-      if (units > bound(length)) return `${units} units in ${length} ms from ${first.at}, bound ${bound(length)}`;
+      if (units > bound(length))
+        return `${units} units in ${length} ms from ${first.at}, bound ${bound(length)}`;
     }
   }
   return undefined;

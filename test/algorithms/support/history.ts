@@ -5,7 +5,12 @@ import type { SlidingWindowState } from '../../../src/algorithms/sliding-window.
 
 /** All policies in a history have the same algorithm and window. */
 export type Step =
-  | { readonly op: 'check'; readonly policy: WindowedPolicy; readonly now: number; readonly cost: number }
+  | {
+      readonly op: 'check';
+      readonly policy: WindowedPolicy;
+      readonly now: number;
+      readonly cost: number;
+    }
   | {
       readonly op: 'force' | 'refund';
       readonly policy: WindowedPolicy;
@@ -14,7 +19,12 @@ export type Step =
       readonly chargedAt: number;
     }
   /** Replaces the state, like another policy, clock or program might. */
-  | { readonly op: 'set'; readonly policy: WindowedPolicy; readonly now: number; readonly text: string };
+  | {
+      readonly op: 'set';
+      readonly policy: WindowedPolicy;
+      readonly now: number;
+      readonly text: string;
+    };
 
 /** The decision (`-`: none) and the resulting state of each step. */
 export function replay(steps: readonly Step[]): string[] {
@@ -48,7 +58,8 @@ export function replay(steps: readonly Step[]): string[] {
  * number=units, from the oldest to the current one.
  */
 export function textOf(policy: WindowedPolicy, state: WindowedState): string {
-  if (!('entries' in state)) return [algorithmOf(policy).luaArguments(policy)[0], ...Object.values(state)].join(':');
+  if (!('entries' in state))
+    return [algorithmOf(policy).luaArguments(policy)[0], ...Object.values(state)].join(':');
   const buckets = [...state.entries.slice(state.first, state.end), state.index, state.current];
   return `s:${buckets.map((number, i) => (i % 2 === 0 ? number : `=${number}${i + 1 < buckets.length ? ',' : ''}`)).join('')}`;
 }
@@ -57,7 +68,9 @@ export function stateOf(policy: WindowedPolicy, text: string): WindowedState {
   if (policy.algorithm === 'sliding-window') return slidingStateOf(text);
   const numbers = text.split(':').slice(1).map(Number);
   const names = Object.keys(algorithmOf(policy).decide(policy, undefined, 0, 0).next);
-  return Object.freeze(Object.fromEntries(names.map((name, i) => [name, numbers[i]]))) as unknown as WindowedState;
+  return Object.freeze(
+    Object.fromEntries(names.map((name, i) => [name, numbers[i]])),
+  ) as unknown as WindowedState;
 }
 
 export function slidingStateOf(text: string): SlidingWindowState {

@@ -41,7 +41,9 @@ export async function startLuaReplay(): Promise<LuaReplay> {
   };
   return {
     replay: async (histories) => {
-      const lines = await run(histories.flatMap((steps) => [...START, ...steps.flatMap(argumentsOf)]));
+      const lines = await run(
+        histories.flatMap((steps) => [...START, ...steps.flatMap(argumentsOf)]),
+      );
       let at = 0;
       return histories.map((steps) => {
         at += 1;
@@ -75,7 +77,9 @@ export async function startLuaReplay(): Promise<LuaReplay> {
     },
     decideOn: async (policy, now, values) => {
       const head = [...numbersOf(policy), now];
-      const lines = await run(values.flatMap((value) => ['set', ...head, value, 0, 'check', ...head, 1, 0]));
+      const lines = await run(
+        values.flatMap((value) => ['set', ...head, value, 0, 'check', ...head, 1, 0]),
+      );
       return lines.filter((_, i) => i % 2 === 1).map(([result]) => result.toString());
     },
     close,
@@ -83,12 +87,14 @@ export async function startLuaReplay(): Promise<LuaReplay> {
   };
 }
 
-const numbersOf = (policy: Policy): readonly (string | number)[] => algorithmOf(policy).luaArguments(policy);
+const numbersOf = (policy: Policy): readonly (string | number)[] =>
+  algorithmOf(policy).luaArguments(policy);
 
 function argumentsOf(step: Step): (string | number | Buffer)[] {
   const { policy, now } = step;
   const head = [step.op, ...numbersOf(policy), now];
-  if (step.op === 'set') return [...head, step.text.startsWith('s:') ? binaryOf(step.text) : step.text, 0];
+  if (step.op === 'set')
+    return [...head, step.text.startsWith('s:') ? binaryOf(step.text) : step.text, 0];
   return [...head, step.cost, step.op === 'check' ? 0 : step.chargedAt];
 }
 
@@ -96,10 +102,14 @@ function described({ policy }: Step, line: Line | undefined): string {
   assert.ok(line !== undefined);
   const [result, value, expiresAt] = line;
   if (!Buffer.isBuffer(value)) return `${result} -`;
-  const text = policy.algorithm === 'sliding-window' ? textOfBinary(value, policy) : value.toString();
+  const text =
+    policy.algorithm === 'sliding-window' ? textOfBinary(value, policy) : value.toString();
   if (result.toString().startsWith('yes') && expiresAt.toString() !== '-') {
     const needed = algorithmOf(policy).expiresAt(policy, stateOf(policy, text));
-    assert.ok(Number(expiresAt) >= needed, `the key of ${text} expires at ${expiresAt}, before ${needed}`);
+    assert.ok(
+      Number(expiresAt) >= needed,
+      `the key of ${text} expires at ${expiresAt}, before ${needed}`,
+    );
   }
   return `${result} ${text}`;
 }
@@ -120,7 +130,10 @@ function binaryOf(text: string): Buffer {
   return value;
 }
 
-function textOfBinary(value: Buffer, policy: Extract<WindowedPolicy, { algorithm: 'sliding-window' }>): string {
+function textOfBinary(
+  value: Buffer,
+  policy: Extract<WindowedPolicy, { algorithm: 'sliding-window' }>,
+): string {
   const index = value.readUIntBE(1, 6);
   const entries: number[] = [];
   let sum = 0;
@@ -132,7 +145,14 @@ function textOfBinary(value: Buffer, policy: Extract<WindowedPolicy, { algorithm
     sum += units;
   }
   assert.equal(value.readUInt32BE(7), sum, 'older is the sum of the entries');
-  return textOf(policy, { index, current: value.readUInt32BE(11), older: sum, entries, first: 0, end: entries.length });
+  return textOf(policy, {
+    index,
+    current: value.readUInt32BE(11),
+    older: sum,
+    entries,
+    first: 0,
+    end: entries.length,
+  });
 }
 
 /** The loader resolves includes relative to the script, so it is copied next to them. */

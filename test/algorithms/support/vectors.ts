@@ -19,15 +19,35 @@ type Numbers = {
 type WindowedLine =
   | Changes
   | ({ readonly at: number; readonly cost: number; readonly state: string | null } & Numbers)
-  | ({ readonly at: number; readonly force: number; readonly chargedAt?: number; readonly state: string } & Numbers)
-  | { readonly at: number; readonly refund: number; readonly chargedAt: number; readonly state: string };
+  | ({
+      readonly at: number;
+      readonly force: number;
+      readonly chargedAt?: number;
+      readonly state: string;
+    } & Numbers)
+  | {
+      readonly at: number;
+      readonly refund: number;
+      readonly chargedAt: number;
+      readonly state: string;
+    };
 
 /** `permits`: number of permits after the step. */
 type PermitLine =
   | Changes
   | ({ readonly at: number; readonly acquire: string; readonly permits: number } & Numbers)
-  | { readonly at: number; readonly renew: string; readonly held: boolean; readonly permits: number }
-  | { readonly at: number; readonly release: string; readonly held: boolean; readonly permits: number }
+  | {
+      readonly at: number;
+      readonly renew: string;
+      readonly held: boolean;
+      readonly permits: number;
+    }
+  | {
+      readonly at: number;
+      readonly release: string;
+      readonly held: boolean;
+      readonly permits: number;
+    }
   | { readonly at: number; readonly corrupt: string; readonly permits: number }
   | { readonly at: number; readonly permits: number };
 
@@ -64,10 +84,22 @@ export function windowedCases(name: WindowedPolicy['algorithm']): Case<Step>[] {
         steps.push({ op: 'check', policy, now: line.at, cost: line.cost });
         expected.push(`${decisionText(line)} ${line.state ?? '-'}`);
       } else if ('force' in line) {
-        steps.push({ op: 'force', policy, now: line.at, cost: line.force, chargedAt: line.chargedAt ?? line.at });
+        steps.push({
+          op: 'force',
+          policy,
+          now: line.at,
+          cost: line.force,
+          chargedAt: line.chargedAt ?? line.at,
+        });
         expected.push(`${decisionText(line)} ${line.state}`);
       } else {
-        steps.push({ op: 'refund', policy, now: line.at, cost: line.refund, chargedAt: line.chargedAt });
+        steps.push({
+          op: 'refund',
+          policy,
+          now: line.at,
+          cost: line.refund,
+          chargedAt: line.chargedAt,
+        });
         expected.push(`- ${line.state}`);
       }
     }

@@ -9,7 +9,10 @@ import { LUA_DIRECTORY, loadScript } from '../../../src/sharing/redis/lua-script
 export const TIME_KEY = 'time';
 
 export type VirtualScripts = Readonly<
-  Record<'check' | 'checkSingle' | 'settle' | 'peek' | 'restore' | 'recover' | 'announceReset', LuaScript>
+  Record<
+    'check' | 'checkSingle' | 'settle' | 'peek' | 'restore' | 'recover' | 'announceReset',
+    LuaScript
+  >
 >;
 
 export function virtualScripts(): VirtualScripts {

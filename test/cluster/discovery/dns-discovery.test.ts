@@ -30,9 +30,13 @@ function startProcess(t: TestContext, name: string, etc: Readonly<Record<string,
   // A single write: a lookup between truncating and writing would find an empty file.
   const put = (file: string, text: string): void =>
     writeFileSync(join(directory, file), text.padEnd(etc[file]?.length ?? 0, '\n'), { flag: 'r+' });
-  const mounts = Object.keys(etc).map((file) => `mount --bind ${join(directory, file)} /etc/${file} && `);
+  const mounts = Object.keys(etc).map(
+    (file) => `mount --bind ${join(directory, file)} /etc/${file} && `,
+  );
   const command = `${mounts.join('')}exec ${process.execPath} ${PROCESS} ${name} 7946`;
-  const child = spawn('unshare', ['-m', 'sh', '-c', command], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const child = spawn('unshare', ['-m', 'sh', '-c', command], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
   const output: unknown[] = [];
   createInterface(child.stdout).on('line', (line) => output.push(JSON.parse(line)));
   t.after(() => {
@@ -45,7 +49,12 @@ function startProcess(t: TestContext, name: string, etc: Readonly<Record<string,
 }
 
 it('localhost resolves to its addresses, each with the port', async (t) => {
-  const discovery = new DnsDiscovery({ name: 'localhost', port: 7946, clock: systemClock, logger: silentLogger });
+  const discovery = new DnsDiscovery({
+    name: 'localhost',
+    port: 7946,
+    clock: systemClock,
+    logger: silentLogger,
+  });
   t.after(() => discovery.stop());
   const lists: (readonly string[])[] = [];
   await discovery.start((hosts) => void lists.push(hosts));
@@ -56,7 +65,8 @@ it('localhost resolves to its addresses, each with the port', async (t) => {
 
 it('a name in /etc/hosts is resolved periodically', { skip }, async (t) => {
   const { output, put, until, child } = startProcess(t, 'sluice-peers.test', {
-    hosts: '10.1.0.2 sluice-peers.test\n10.1.0.1 sluice-peers.test\n2001:db8::1 sluice-peers.test\n',
+    hosts:
+      '10.1.0.2 sluice-peers.test\n10.1.0.1 sluice-peers.test\n2001:db8::1 sluice-peers.test\n',
     'resolv.conf': '',
   });
   await until(1);
@@ -71,7 +81,9 @@ it('a name in /etc/hosts is resolved periodically', { skip }, async (t) => {
   ]);
 });
 
-it('A and AAAA records are queried, and the last result is kept while the server fails', { skip }, async (t) => {
+it('A and AAAA records are queried, and the last result is kept while the server fails', {
+  skip,
+}, async (t) => {
   const server = await DnsServer.start(NAME_SERVER);
   t.after(() => server.stop());
   const name = 'sluice-peers.ns.svc.test';
@@ -103,10 +115,21 @@ it('A and AAAA records are queried, and the last result is kept while the server
 
 it('a name that does not exist causes a warning and does not delay the start', async (t) => {
   const warnings: string[] = [];
-  const logger = { ...silentLogger, warn: (_fields: object, message: string) => void warnings.push(message) };
-  const discovery = new DnsDiscovery({ name: 'missing.invalid', port: 1, clock: systemClock, logger, intervalMs: 20 });
+  const logger = {
+    ...silentLogger,
+    warn: (_fields: object, message: string) => void warnings.push(message),
+  };
+  const discovery = new DnsDiscovery({
+    name: 'missing.invalid',
+    port: 1,
+    clock: systemClock,
+    logger,
+    intervalMs: 20,
+  });
   t.after(() => discovery.stop());
   await discovery.start(() => assert.fail('the name has no addresses'));
   await eventually('a warning', () => warnings.length > 0, { within: 20_000 });
-  assert.deepEqual(warnings, ['peers: DNS lookup of missing.invalid failed, keeping the last known addresses']);
+  assert.deepEqual(warnings, [
+    'peers: DNS lookup of missing.invalid failed, keeping the last known addresses',
+  ]);
 });

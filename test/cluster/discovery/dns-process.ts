@@ -10,7 +10,13 @@ const logger = {
   info: (_fields: object, message: string) => print({ log: message }),
   warn: (_fields: object, message: string) => print({ log: message }),
 };
-const discovery = new DnsDiscovery({ name, port: Number(port), clock: systemClock, logger, intervalMs: 20 });
+const discovery = new DnsDiscovery({
+  name,
+  port: Number(port),
+  clock: systemClock,
+  logger,
+  intervalMs: 20,
+});
 await discovery.start((hosts) => print({ hosts }));
 process.stdin.resume();
 process.stdin.on('end', () => void discovery.stop().then(() => print({ stopped: true })));

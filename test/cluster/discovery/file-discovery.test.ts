@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -18,12 +26,19 @@ interface Found {
 }
 
 /** Starts file discovery in a new folder that `prepare` has filled. */
-async function discovered(t: TestContext, prepare: (directory: string) => void, pollMs?: number): Promise<Found> {
+async function discovered(
+  t: TestContext,
+  prepare: (directory: string) => void,
+  pollMs?: number,
+): Promise<Found> {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
   prepare(directory);
   const file = join(directory, 'peers.txt');
   const warnings: string[] = [];
-  const logger = { ...silentLogger, warn: (_fields: object, message: string) => void warnings.push(message) };
+  const logger = {
+    ...silentLogger,
+    warn: (_fields: object, message: string) => void warnings.push(message),
+  };
   const discovery = new FileDiscovery({
     file,
     clock: systemClock,
@@ -40,8 +55,10 @@ async function discovered(t: TestContext, prepare: (directory: string) => void, 
 }
 
 const never = 3_600_000;
-const write = (text: string) => (directory: string) => writeFileSync(join(directory, 'peers.txt'), text);
-const until = (lists: Found['lists'], count: number) => eventually(`${count} lists`, () => lists.length >= count);
+const write = (text: string) => (directory: string) =>
+  writeFileSync(join(directory, 'peers.txt'), text);
+const until = (lists: Found['lists'], count: number) =>
+  eventually(`${count} lists`, () => lists.length >= count);
 
 it('the file is read at startup, and again after each change', async (t) => {
   const { file, lists } = await discovered(t, write('a:1\nb:2\n'), never);
@@ -86,14 +103,22 @@ it('polling detects changes that the file watcher misses', async (t) => {
   const elsewhere = mkdtempSync(join(tmpdir(), 'sluice-peers-elsewhere-'));
   t.after(() => rmSync(elsewhere, { recursive: true, force: true }));
   writeFileSync(join(elsewhere, 'list'), 'a:1\n');
-  const { lists } = await discovered(t, (at) => symlinkSync(join(elsewhere, 'list'), join(at, 'peers.txt')), 20);
+  const { lists } = await discovered(
+    t,
+    (at) => symlinkSync(join(elsewhere, 'list'), join(at, 'peers.txt')),
+    20,
+  );
   writeFileSync(join(elsewhere, 'list'), 'b:2\n');
   await until(lists, 2);
   assert.deepEqual(lists, [['a:1'], ['b:2']]);
 });
 
 it('invalid lines are logged once with their position, and valid ones are used', async (t) => {
-  const { file, lists, warnings } = await discovered(t, write('a:1\nnonsense\nb:2\n10.0.0.1:99999\n'), 20);
+  const { file, lists, warnings } = await discovered(
+    t,
+    write('a:1\nnonsense\nb:2\n10.0.0.1:99999\n'),
+    20,
+  );
   assert.deepEqual(lists, [['a:1', 'b:2']]);
   const hint = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8::1]:7946';
   const expected = [

@@ -63,9 +63,15 @@ it('never throws, and returns only addresses of the form host:port', () => {
 });
 
 it('accepts at most 16,384 hosts', () => {
-  const { addresses, errors } = parseHostList(Array.from({ length: 20_000 }, (_, i) => `h${i}:1`).join('\n'));
+  const { addresses, errors } = parseHostList(
+    Array.from({ length: 20_000 }, (_, i) => `h${i}:1`).join('\n'),
+  );
   assert.equal(addresses.length, 16_384);
   assert.deepEqual(errors, [
-    { line: 16_385, message: 'more than 16384 hosts', hint: 'this line and all following lines are ignored' },
+    {
+      line: 16_385,
+      message: 'more than 16384 hosts',
+      hint: 'this line and all following lines are ignored',
+    },
   ]);
 });

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { RegistryStore } from '../../../src/cluster/discovery/registry-discovery.ts';
-import { EtcdRegistryStore, RegistryDiscovery } from '../../../src/cluster/discovery/registry-discovery.ts';
+import {
+  EtcdRegistryStore,
+  RegistryDiscovery,
+} from '../../../src/cluster/discovery/registry-discovery.ts';
 import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
@@ -42,7 +45,10 @@ interface Server {
 type Join = (port: number) => Promise<{ store: RegistryStore; close: () => void }>;
 
 async function joinEtcd(port: number): ReturnType<Join> {
-  const client = new EtcdClient({ access: accessTo(`http://127.0.0.1:${port}`), clock: systemClock });
+  const client = new EtcdClient({
+    access: accessTo(`http://127.0.0.1:${port}`),
+    clock: systemClock,
+  });
   const store = new EtcdRegistryStore({ client, prefix: 'sluice' });
   return { store, close: () => client.close() };
 }
@@ -80,7 +86,13 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       const relay = await startRelay(server.port);
       const { store, close } = await join(relay.port);
       const log: Line[] = [];
-      const registry = new RegistryDiscovery({ source, store, address, clock: systemClock, logger: loggerTo(log) });
+      const registry = new RegistryDiscovery({
+        source,
+        store,
+        address,
+        clock: systemClock,
+        logger: loggerTo(log),
+      });
       let found: readonly string[] | undefined;
       await registry.start((addresses) => {
         found = addresses;
@@ -98,7 +110,10 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       };
       return { address, registry, found: () => found, log, crash };
     };
-    const all = (instances: readonly Instance[], ...addresses: readonly string[]): Promise<unknown> =>
+    const all = (
+      instances: readonly Instance[],
+      ...addresses: readonly string[]
+    ): Promise<unknown> =>
       eventually(
         `${addresses.join(' and ')} are found`,
         () => instances.every(({ found }) => found()?.join() === addresses.join()),
@@ -137,17 +152,24 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       server.freeze();
       await eventually('a message is logged', () => instances.every(({ log }) => log.length > 0));
       server.thaw();
-      await eventually('a message is logged', () => instances.every(({ log }) => log.length > 1), { within: 10_000 });
+      await eventually('a message is logged', () => instances.every(({ log }) => log.length > 1), {
+        within: 10_000,
+      });
       await server.kill9();
       await server.restart({ empty: true });
       const late = await start('d:1');
-      await eventually('all have registered again', () => late.found()?.length === 4, { within: 10_000 });
+      await eventually('all have registered again', () => late.found()?.length === 4, {
+        within: 10_000,
+      });
       assert.deepEqual(
         unexpected.filter((line) => !line.endsWith('a:1,b:1,c:1,d:1')),
         [],
       );
       for (const { log } of instances) {
-        assert.equal(log[0]?.message, `peers: registry in ${source} unavailable, keeping the last known instances`);
+        assert.equal(
+          log[0]?.message,
+          `peers: registry in ${source} unavailable, keeping the last known instances`,
+        );
         assert.equal(log[1]?.message, `peers: registry in ${source} available`);
       }
     });
@@ -168,9 +190,12 @@ it('of two instances that register in etcd at the same time, at least one sees t
   await using etcd = await startEtcd();
   const names = ['a:1', 'b:1', 'c:1', 'd:1'];
   const joined = await Promise.all(names.map(() => joinEtcd(etcd.port)));
-  const seen = await Promise.all(names.map(async (name, i) => (await joined[i]?.store.beat(name, 5_000))?.addresses));
+  const seen = await Promise.all(
+    names.map(async (name, i) => (await joined[i]?.store.beat(name, 5_000))?.addresses),
+  );
   for (const [i, a] of names.entries()) {
-    for (const [j, b] of names.entries()) assert.ok(seen[i]?.includes(b) || seen[j]?.includes(a), `${a} and ${b}`);
+    for (const [j, b] of names.entries())
+      assert.ok(seen[i]?.includes(b) || seen[j]?.includes(a), `${a} and ${b}`);
   }
   for (const { close } of joined) close();
 });
@@ -195,7 +220,13 @@ describe('registry discovery', () => {
       leave: () => Promise.reject(new StoreError('SLUICE_STORE_TIMEOUT', 'late')),
     };
     const found: string[] = [];
-    const registry = new RegistryDiscovery({ source: 'redis', store, address: 'a:1', clock, logger: silentLogger });
+    const registry = new RegistryDiscovery({
+      source: 'redis',
+      store,
+      address: 'a:1',
+      clock,
+      logger: silentLogger,
+    });
     const started = registry.start((addresses) => void found.push(addresses.join()));
     respond({ addresses: ['b:1', 'a:1'], joined: true });
     await started;

@@ -27,7 +27,11 @@ export function accessTo(...endpoints: readonly string[]): EtcdAccess {
   return { endpoints, username: undefined, password: undefined, tls: undefined };
 }
 
-export async function startCandidate(etcd: Etcd, name: string, access?: Partial<EtcdAccess>): Promise<Candidate> {
+export async function startCandidate(
+  etcd: Etcd,
+  name: string,
+  access?: Partial<EtcdAccess>,
+): Promise<Candidate> {
   const relay = await startRelay(etcd.port);
   const log: Line[] = [];
   const client = new EtcdClient({
@@ -64,5 +68,7 @@ export function loggerTo(log: Line[]): Logger {
 
 /** Whether each knows exactly these instances, and may lead. */
 export function agree(all: readonly Candidate[], names: readonly string[]): boolean {
-  return all.every(({ candidates }) => candidates.mayHold && candidates.addresses.join() === names.join());
+  return all.every(
+    ({ candidates }) => candidates.mayHold && candidates.addresses.join() === names.join(),
+  );
 }

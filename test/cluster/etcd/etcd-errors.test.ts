@@ -74,7 +74,10 @@ describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
 
   it('is reported if its JSON API is disabled', async () => {
     await using etcd = await startEtcd({ args: ['--enable-grpc-gateway=false'] });
-    assert.match(await errorOf(accessTo(etcd.endpoint)), /^etcd: JSON API disabled: set enable-grpc-gateway/);
+    assert.match(
+      await errorOf(accessTo(etcd.endpoint)),
+      /^etcd: JSON API disabled: set enable-grpc-gateway/,
+    );
   });
 
   it('is reported if another server responds there', async () => {
@@ -137,7 +140,9 @@ describe('etcd with authentication', { timeout: 60_000 }, () => {
       paths.push(from.url);
       if (isHanging) return;
       const { url: path, method, headers } = from;
-      from.pipe(request({ port: etcd.port, path, method, headers }, (response) => response.pipe(to)));
+      from.pipe(
+        request({ port: etcd.port, path, method, headers }, (response) => response.pipe(to)),
+      );
     });
     proxy.listen(0, '127.0.0.1');
     await once(proxy, 'listening');
@@ -161,12 +166,18 @@ describe('etcd with authentication', { timeout: 60_000 }, () => {
       await errorOf({ ...access, username: 'stranger', password: 'pw' }),
       'etcd: missing permission for the keys: grant readwrite on the prefix <etcd.prefix>/',
     );
-    assert.equal(await errorOf(access), 'etcd: username and password required: set etcd.username and etcd.password');
+    assert.equal(
+      await errorOf(access),
+      'etcd: username and password required: set etcd.username and etcd.password',
+    );
   });
 
   it('accepts configured credentials before authentication is enabled', async () => {
     await using open = await startEtcd();
-    assert.equal(await errorOf({ ...accessTo(open.endpoint), username: 'sluice', password: 'pw' }), 'nothing');
+    assert.equal(
+      await errorOf({ ...accessTo(open.endpoint), username: 'sluice', password: 'pw' }),
+      'nothing',
+    );
   });
 });
 
@@ -191,16 +202,23 @@ describe('etcd with TLS', { timeout: 60_000, concurrency: 4 }, () => {
   it('is verified by its own name or the configured one', async () => {
     const ca = readFileSync(certificates.ca, 'utf8');
     assert.equal(await errorOf({ ...accessTo(etcd.endpoint), tls: tls(ca) }), 'nothing');
-    assert.equal(await errorOf({ ...accessTo(etcd.endpoint), tls: tls(ca, 'redis.test') }), 'nothing');
+    assert.equal(
+      await errorOf({ ...accessTo(etcd.endpoint), tls: tls(ca, 'redis.test') }),
+      'nothing',
+    );
   });
 
   it('reports invalid certificates and protocols', async () => {
     const ca = readFileSync(certificates.ca, 'utf8');
-    const of = (access: Partial<EtcdAccess>): Promise<string> => errorOf({ ...accessTo(etcd.endpoint), ...access });
+    const of = (access: Partial<EtcdAccess>): Promise<string> =>
+      errorOf({ ...accessTo(etcd.endpoint), ...access });
     assert.equal(await of({}), 'etcd: certificate not trusted: set etcd.tls.ca');
     assert.match(await of({ tls: tls(ca, 'other.test') }), /certificate is for another host name/);
     assert.match(await of({ tls: tls('nonsense') }), /^etcd: [^\n]+$/);
-    assert.match(await of({ endpoints: [`http://127.0.0.1:${etcd.port}`] }), /connection closed: check/);
+    assert.match(
+      await of({ endpoints: [`http://127.0.0.1:${etcd.port}`] }),
+      /connection closed: check/,
+    );
     await using plain = await startEtcd();
     const wrong = accessTo(plain.endpoint.replace('http:', 'https:'));
     assert.match(await errorOf(wrong), /connection closed: check/);
@@ -214,7 +232,10 @@ describe('etcd with TLS', { timeout: 60_000, concurrency: 4 }, () => {
     const [cert, key] = [pem(certificates.cert), pem(certificates.key)];
     const access = { ...accessTo(strict.endpoint), tls: { ca, cert, key, servername: undefined } };
     assert.equal(await errorOf(access), 'nothing');
-    assert.match(await errorOf({ ...access, tls: tls(ca) }), /client certificate missing or not accepted/);
+    assert.match(
+      await errorOf({ ...access, tls: tls(ca) }),
+      /client certificate missing or not accepted/,
+    );
     await strict.ctl('user', 'add', 'root:pw');
     await strict.ctl('user', 'grant-role', 'root', 'root');
     await strict.ctl('auth', 'enable');
@@ -225,13 +246,19 @@ describe('etcd with TLS', { timeout: 60_000, concurrency: 4 }, () => {
   });
 
   it('reports that its own certificate is not valid for its JSON API', async () => {
-    const { cert, key } = await certificates.issue('server-only', 'IP:127.0.0.1\nextendedKeyUsage=serverAuth');
+    const { cert, key } = await certificates.issue(
+      'server-only',
+      'IP:127.0.0.1\nextendedKeyUsage=serverAuth',
+    );
     const own = ['--cert-file', cert, '--key-file', key];
     const args = [...own, '--client-cert-auth', '--trusted-ca-file', certificates.ca];
     await using strict = await startEtcd({ tls: certificates, args });
     const pem = (path: string): string => readFileSync(path, 'utf8');
     const [ca, client, clientKey] = [certificates.ca, certificates.cert, certificates.key].map(pem);
-    const access = { ...accessTo(strict.endpoint), tls: { ca, cert: client, key: clientKey, servername: undefined } };
+    const access = {
+      ...accessTo(strict.endpoint),
+      tls: { ca, cert: client, key: clientKey, servername: undefined },
+    };
     assert.match(await errorOf(access), /etcd rejects its own certificate/);
   });
 });

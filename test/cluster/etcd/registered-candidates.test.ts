@@ -4,7 +4,9 @@ import { startEtcd } from '../../support/etcd.ts';
 import { eventually } from '../../support/eventually.ts';
 import { agree, startCandidate } from './candidates.ts';
 
-it('an instance that is cut off from etcd may not lead before the others replace it', { timeout: 60_000 }, async () => {
+it('an instance that is cut off from etcd may not lead before the others replace it', {
+  timeout: 60_000,
+}, async () => {
   await using etcd = await startEtcd();
   await using a = await startCandidate(etcd, 'a');
   await using b = await startCandidate(etcd, 'b');

@@ -4,7 +4,13 @@ import { UpdateQueue } from '../../../src/cluster/membership/dissemination.ts';
 import type { Update } from '../../../src/cluster/membership/swim-messages.ts';
 import { readMessage, startMessage } from '../../../src/cluster/membership/swim-messages.ts';
 
-const describe = (address: string): Update => ({ address, incarnation: 1, refutation: 0, state: 'alive', ageMs: 0 });
+const describe = (address: string): Update => ({
+  address,
+  incarnation: 1,
+  refutation: 0,
+  state: 'alive',
+  ageMs: 0,
+});
 
 function next(
   queue: UpdateQueue,

@@ -5,11 +5,19 @@ import type { Logger } from '../../../src/core/logger.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { addressOf, VirtualFleet } from './virtual-cluster.ts';
 
-function threeMachines(options: { forgetAfterMs?: number; logger?: (address: string) => Logger } = {}) {
+function threeMachines(
+  options: { forgetAfterMs?: number; logger?: (address: string) => Logger } = {},
+) {
   const fleet = new VirtualFleet({ seed: 11, ...options });
   const [a, b, c] = fleet.machines(3);
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
-  return { fleet, a, b, c, agree: (within = 12_000) => fleet.until('all agree', () => fleet.agrees(), within) };
+  return {
+    fleet,
+    a,
+    b,
+    c,
+    agree: (within = 12_000) => fleet.until('all agree', () => fleet.agrees(), within),
+  };
 }
 
 it('instances with different seeds find each other', async () => {
@@ -25,7 +33,8 @@ it('instances with different seeds find each other', async () => {
 it('a chain of 40 instances, each with its predecessor as the only seed, forms one cluster', async () => {
   const fleet = new VirtualFleet({ seed: 12, loss: 0.05 });
   const instances = fleet.machines(40);
-  for (const [i, instance] of instances.entries()) instance.start(i === 0 ? [] : [addressOf(i - 1)]);
+  for (const [i, instance] of instances.entries())
+    instance.start(i === 0 ? [] : [addressOf(i - 1)]);
   await fleet.until('all agree', () => fleet.agrees(), 15_000);
 });
 
@@ -126,7 +135,11 @@ it('all instances forget a dead peer after a while, and do not count it as missi
   for (const instance of [a, b, c]) instance.start(list);
   await agree();
   c.powerOff();
-  await fleet.until('c is missing', () => a.stateOf(c) === 'dead' && b.stateOf(c) === 'dead', 12_000);
+  await fleet.until(
+    'c is missing',
+    () => a.stateOf(c) === 'dead' && b.stateOf(c) === 'dead',
+    12_000,
+  );
   await fleet.run(55_000);
   assert.equal(a.swim?.visibleShare, 2 / 3);
   await fleet.run(20_000);
@@ -252,7 +265,10 @@ it('joined() waits for the first peer, or until all seeds have been tried', asyn
   b.start([]);
   assert.ok((await joined([], 1_000)) <= 1);
   assert.ok((await joined([a.address, b.address], 1_000)) < 20);
-  assert.ok((await joined([c.address], 1_000)) < 20, 'the connection is refused, so there is no peer to wait for');
+  assert.ok(
+    (await joined([c.address], 1_000)) < 20,
+    'the connection is refused, so there is no peer to wait for',
+  );
   c.powerOff();
   assert.ok((await joined([c.address, b.address], 1_000)) < 20);
   // Otherwise, b would remember the earlier process of a and contact it.
@@ -263,7 +279,10 @@ it('joined() waits for the first peer, or until all seeds have been tried', asyn
 
 it('another process with the same address is logged once', async () => {
   const errors: string[] = [];
-  const logger = (): Logger => ({ ...silentLogger, error: (_fields, message) => errors.push(message) });
+  const logger = (): Logger => ({
+    ...silentLogger,
+    error: (_fields, message) => errors.push(message),
+  });
   const { fleet, a, b, agree } = threeMachines({ logger });
   a.start([b.address]);
   b.start([]);

@@ -56,7 +56,8 @@ function almostFull() {
 
 it('the number of known peers is limited, whether they come from updates or messages', () => {
   const { list, suspicion } = almostFull();
-  for (let i = MAX_MEMBERS; i < MAX_MEMBERS + 20; i++) suspicion.apply({ ...update, address: address(i) });
+  for (let i = MAX_MEMBERS; i < MAX_MEMBERS + 20; i++)
+    suspicion.apply({ ...update, address: address(i) });
   assert.equal(list.size, MAX_MEMBERS);
   for (let i = 100_000; i < 100_020; i++) suspicion.seen({ address: address(i), incarnation: 1 });
   assert.equal(list.size, MAX_MEMBERS);

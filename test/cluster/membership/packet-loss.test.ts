@@ -45,7 +45,13 @@ for (const [loss, requestLoss] of [
 
 it('with 5% packet loss and without the reliable transport, suspicions are rare and are refuted', async () => {
   for (let seed = 1; seed <= randomRuns(10); seed++) {
-    const { lost, suspected } = await countLosses({ instances: 10, loss: 0.05, requestLoss: 1, hours: 4, seed });
+    const { lost, suspected } = await countLosses({
+      instances: 10,
+      loss: 0.05,
+      requestLoss: 1,
+      hours: 4,
+      seed,
+    });
     assert.equal(lost, 0, `seed ${seed}`);
     // A ping fails with a probability of 1 − 0.95² = 0.1, each of three indirect ones with 1 − 0.95⁴ = 0.19.
     // So one probe in 1,600 fails, and 9 instances receive the suspicion.
@@ -59,7 +65,9 @@ it('with 30% packet loss and without the reliable transport, few instances are d
   await fleet.until('all know each other', () => fleet.agrees(), 30_000);
   fleet.requestLoss = 1;
   await fleet.run(600_000);
-  const lost = instances.flatMap(({ seen }) => seen).filter((change) => /dead|gone/.test(change)).length;
+  const lost = instances
+    .flatMap(({ seen }) => seen)
+    .filter((change) => /dead|gone/.test(change)).length;
   // A fifth of 6,000 probes fail. An error in the refutation would cause hundreds of deaths.
   assert.ok(lost <= 20, `${lost} declared dead`);
   fleet.requestLoss = 0;

@@ -23,9 +23,12 @@ async function run(seed: number): Promise<void> {
   const instances = fleet.machines(2 + random.below(14));
   // All lists contain the first instance, so all instances can find each other.
   const lists = instances.map(() =>
-    [instances[0], ...instances.filter(() => random.next() < 0.3)].map((instance) => instance?.address ?? ''),
+    [instances[0], ...instances.filter(() => random.next() < 0.3)].map(
+      (instance) => instance?.address ?? '',
+    ),
   );
-  const start = (instance: VirtualInstance): void => void instance.start(lists[instances.indexOf(instance)] ?? []);
+  const start = (instance: VirtualInstance): void =>
+    void instance.start(lists[instances.indexOf(instance)] ?? []);
   for (const instance of instances) if (random.next() < 0.7) start(instance);
   const log: string[] = [];
   for (let i = 0; i < 12; i++) {

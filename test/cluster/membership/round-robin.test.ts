@@ -57,7 +57,8 @@ it('selects distinct items, without the excluded one', () => {
     }
   }
   const often = new Map<number, number>();
-  for (let i = 0; i < 10_000; i++) for (const item of pool.some(3)) often.set(item, (often.get(item) ?? 0) + 1);
+  for (let i = 0; i < 10_000; i++)
+    for (const item of pool.some(3)) often.set(item, (often.get(item) ?? 0) + 1);
   // 300 each on average. Five standard deviations are 85.
   for (const times of often.values()) assert.ok(times > 215 && times < 385, `${times}`);
   assert.equal(often.size, 100);

@@ -51,7 +51,9 @@ function among(count: number) {
   for (const address of addresses) {
     writeUpdate(request, { address, incarnation: 1, refutation: 0, state: 'alive', ageMs: 0 });
   }
-  const response = receiver?.request({ address: addressOf(0), incarnation: 1 }, request.view()) ?? new Uint8Array();
+  const response =
+    receiver?.request({ address: addressOf(0), incarnation: 1 }, request.view()) ??
+    new Uint8Array();
   swim.start();
   return { clock, swim, pings, sizes, addresses, response, receiver };
 }
@@ -75,7 +77,8 @@ it('peers that do not fit into one response are in the next ones', () => {
   const request = startRequest('state', 100).view();
   const received = new Set<string>();
   for (let i = 0; i < 4; i++) {
-    const response = receiver?.request({ address: addressOf(0), incarnation: 1 }, request) ?? new Uint8Array();
+    const response =
+      receiver?.request({ address: addressOf(0), incarnation: 1 }, request) ?? new Uint8Array();
     for (const { address } of readResponse(response).updates) received.add(address);
   }
   assert.equal(received.size, 10_001);
@@ -87,7 +90,13 @@ it('a thousand simultaneous updates fill at most three messages per tick', () =>
   for (let at = 0; at < 1_000; at += 20) {
     const updates = startMessage({ kind: 'updates' }, MAX_PAYLOAD);
     for (let i = at; i < at + 20; i++) {
-      writeUpdate(updates, { address: addressOf(i), incarnation: 1, refutation: 0, state: 'suspect', ageMs: 0 });
+      writeUpdate(updates, {
+        address: addressOf(i),
+        incarnation: 1,
+        refutation: 0,
+        state: 'suspect',
+        ageMs: 0,
+      });
     }
     receiver?.message({ address: addressOf(5_000), incarnation: 1 }, updates.view());
   }

@@ -24,7 +24,12 @@ async function startMember(t: TestContext, name: TransportName) {
     peerMessageRejected: (reason: PeerRejection) => void rejected.push(reason),
   };
   const common = { clock: systemClock, telemetry, logger: silentLogger };
-  const messenger = new Messenger({ ...common, self, secret: 'a secret that is only used in tests', transport });
+  const messenger = new Messenger({
+    ...common,
+    self,
+    secret: 'a secret that is only used in tests',
+    transport,
+  });
   const channel = messenger.channel('membership');
   const swim = new Swim({ ...common, self, channel, random: seededRandom(self.incarnation) });
   messenger.onReceived((from) => swim.receivedFrom(from));
@@ -37,12 +42,18 @@ async function startMember(t: TestContext, name: TransportName) {
 
 for (const name of ['udp', 'tcp'] as const) {
   it(`over ${name}: instances join, one leaves, one stops without a goodbye`, async (t) => {
-    const [a, b, c] = [await startMember(t, name), await startMember(t, name), await startMember(t, name)];
+    const [a, b, c] = [
+      await startMember(t, name),
+      await startMember(t, name),
+      await startMember(t, name),
+    ];
     b.swim.discovered([a.swim.self.address, b.swim.self.address]);
     c.swim.discovered([b.swim.self.address]);
     await Promise.all([b.swim.joined(5_000), c.swim.joined(5_000)]);
     assert.equal(b.sees(a), 'alive');
-    await eventually('all instances are peers', () => [a, b, c].every(({ swim }) => swim.peers.length === 2));
+    await eventually('all instances are peers', () =>
+      [a, b, c].every(({ swim }) => swim.peers.length === 2),
+    );
 
     c.swim.stop();
     await eventually('c has left', () => a.sees(c) === 'gone' && b.sees(c) === 'gone');
@@ -83,7 +94,8 @@ it('an invalid message is counted and has no other effect', async (t) => {
     logger: silentLogger,
   });
   const channel = stranger.channel('membership');
-  for (const bytes of ['', '\xff', '\x00', '\x04\x09']) channel.send(a.swim.self.address, Buffer.from(bytes, 'latin1'));
+  for (const bytes of ['', '\xff', '\x00', '\x04\x09'])
+    channel.send(a.swim.self.address, Buffer.from(bytes, 'latin1'));
   await eventually('four rejections', () => a.rejected.length === 4);
   assert.deepEqual(new Set(a.rejected), new Set(['malformed']));
   await assert.rejects(channel.request(a.swim.self.address, Buffer.from('\x07')));

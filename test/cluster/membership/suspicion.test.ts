@@ -24,7 +24,13 @@ function observer() {
   let tick = 0;
   const random = seededRandom(1);
   const list = new MemberList({ clock, random, forgetAfterMs: 1e9, onChange: () => {} });
-  const suspicion = new Suspicion({ list, clock, ticks: () => tick, ticksPerPeriod: 5, disseminate: () => {} });
+  const suspicion = new Suspicion({
+    list,
+    clock,
+    ticks: () => tick,
+    ticksPerPeriod: 5,
+    disseminate: () => {},
+  });
   const wait = (ticks: number): void => {
     for (let i = 0; i < ticks; i++) {
       tick++;
@@ -41,7 +47,10 @@ it('updates have a total order', () => {
       const same = !overrides(a, b) && !overrides(b, a);
       assert.ok(!(overrides(a, b) && overrides(b, a)));
       if (same) {
-        assert.deepEqual([a.incarnation, a.refutation, a.state], [b.incarnation, b.refutation, b.state]);
+        assert.deepEqual(
+          [a.incarnation, a.refutation, a.state],
+          [b.incarnation, b.refutation, b.state],
+        );
       }
       if (overrides(a, b) && overrides(b, c)) assert.ok(overrides(a, c));
     }),
@@ -53,7 +62,10 @@ it('the final state is the same for any order and number of updates', () => {
   const inOrders = fc
     .array(anyUpdate, { minLength: 1, maxLength: 8 })
     .chain((updates) =>
-      fc.tuple(fc.constant(updates), fc.shuffledSubarray([...updates, ...updates], { minLength: 2 * updates.length })),
+      fc.tuple(
+        fc.constant(updates),
+        fc.shuffledSubarray([...updates, ...updates], { minLength: 2 * updates.length }),
+      ),
     );
   const final = (updates: readonly Update[]): string | undefined => {
     const { suspicion, wait, state } = observer();
@@ -76,7 +88,13 @@ it('a peer that is alive here becomes suspect, not dead, by an update, and has t
   const { suspicion, wait, state } = observer();
   suspicion.seen({ address: ADDRESS, incarnation: 1 });
   wait(10);
-  const dead: Update = { address: ADDRESS, incarnation: 1, refutation: 0, state: 'dead', ageMs: 60_000 };
+  const dead: Update = {
+    address: ADDRESS,
+    incarnation: 1,
+    refutation: 0,
+    state: 'dead',
+    ageMs: 60_000,
+  };
   assert.ok(suspicion.apply(dead));
   assert.equal(state(), 'suspect');
   assert.ok(!suspicion.apply(dead));
@@ -126,7 +144,13 @@ it('a peer that was just seen becomes suspect, not gone, by an update', () => {
 
 it('outdated reports of a dead peer are ignored, and so are reports that an unknown peer has stopped', () => {
   const { suspicion, state } = observer();
-  const ended: Update = { address: ADDRESS, incarnation: 1, refutation: 0, state: 'dead', ageMs: 1e9 };
+  const ended: Update = {
+    address: ADDRESS,
+    incarnation: 1,
+    refutation: 0,
+    state: 'dead',
+    ageMs: 1e9,
+  };
   assert.ok(!suspicion.apply(ended));
   assert.ok(!suspicion.apply({ ...ended, state: 'gone', ageMs: 0 }));
   assert.ok(!suspicion.apply({ ...ended, state: 'left', ageMs: 0 }));
@@ -138,7 +162,13 @@ it('outdated reports of a dead peer are ignored, and so are reports that an unkn
 it('the number of peers is limited', () => {
   const { list, suspicion } = observer();
   for (let i = 0; i < 17_000; i++) {
-    suspicion.apply({ address: `h${i}:1`, incarnation: 1, refutation: 0, state: 'alive', ageMs: 0 });
+    suspicion.apply({
+      address: `h${i}:1`,
+      incarnation: 1,
+      refutation: 0,
+      state: 'alive',
+      ageMs: 0,
+    });
   }
   assert.equal(list.size, 16_384);
   assert.equal(suspicion.seen({ address: 'late:1', incarnation: 1 }), 'known');

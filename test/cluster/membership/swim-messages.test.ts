@@ -76,7 +76,13 @@ describe('a membership message', () => {
   it('causes a WireError and no other exception if it is invalid', () => {
     const readers = [readMessage, readRequest, readResponse];
     const whole = startMessage({ kind: 'ping-req', sequence: 3, target: '10.0.0.1:7946' }, 1_000);
-    writeUpdate(whole, { address: 'a:1', incarnation: 5, refutation: 1, state: 'dead', ageMs: 4_000 });
+    writeUpdate(whole, {
+      address: 'a:1',
+      incarnation: 5,
+      refutation: 1,
+      state: 'dead',
+      ageMs: 4_000,
+    });
     const bytes = Buffer.from(whole.view());
     const near = fc
       .record({ at: fc.nat(bytes.length - 1), to: fc.nat(255), cut: fc.nat(bytes.length) })
@@ -105,7 +111,13 @@ describe('a membership message', () => {
   it('contains only addresses of the form host:port', () => {
     for (const bad of ['10.0.0.1', ':7946', 'a b:1', 'a:123456', '[::1]', 'a:', '']) {
       const writer = startMessage({ kind: 'updates' }, 1_000);
-      writeUpdate(writer, { address: bad, incarnation: 1, refutation: 0, state: 'alive', ageMs: 0 });
+      writeUpdate(writer, {
+        address: bad,
+        incarnation: 1,
+        refutation: 0,
+        state: 'alive',
+        ageMs: 0,
+      });
       assert.throws(() => readMessage(writer.view()), WireError, bad);
     }
   });
@@ -146,5 +158,8 @@ it('messages, requests and responses have the recorded bytes', () => {
   }
   const writer = startResponse({ address: '10.0.0.9:7946', incarnation: 5 }, 1_300);
   writeUpdate(writer, update(2, 9_000));
-  assert.equal(Buffer.from(writer.view()).toString('hex'), `0d${hex('10.0.0.9:7946')}05${bytesOf(2)}09`);
+  assert.equal(
+    Buffer.from(writer.view()).toString('hex'),
+    `0d${hex('10.0.0.9:7946')}05${bytesOf(2)}09`,
+  );
 });

@@ -17,7 +17,8 @@ async function settled(size: number, seed = size) {
   const [victim] = instances.slice(-1);
   const [witness] = instances;
   assert.ok(victim !== undefined && witness !== undefined);
-  const agree = (what: string, periods: number) => fleet.until(what, () => fleet.agrees(), periods * PERIOD);
+  const agree = (what: string, periods: number) =>
+    fleet.until(what, () => fleet.agrees(), periods * PERIOD);
   return { fleet, instances, list, victim, witness, agree };
 }
 
@@ -54,7 +55,11 @@ for (const size of SIZES) {
     it('an unreachable machine becomes suspect, then dead and missing', async () => {
       const { fleet, instances, victim, witness, agree } = await settled(size);
       victim.powerOff();
-      await fleet.until('suspicion', () => witness.stateOf(victim) === 'suspect', noticed(size) * PERIOD);
+      await fleet.until(
+        'suspicion',
+        () => witness.stateOf(victim) === 'suspect',
+        noticed(size) * PERIOD,
+      );
       assert.ok(witness.swim?.peers.some(({ address }) => address === victim.address));
       assert.equal(witness.swim?.visibleShare, 1);
       await agree('all know', noticed(size) + suspected(size));
@@ -106,9 +111,15 @@ for (const size of SIZES) {
       const sides = [instances.slice(0, half), instances.slice(half)];
       fleet.partition(...sides);
       const isNoticed = (): boolean =>
-        sides.every((side) => side.every((instance) => instance.swim?.visibleShare === side.length / size));
+        sides.every((side) =>
+          side.every((instance) => instance.swim?.visibleShare === side.length / size),
+        );
       // Each side loses many instances at once, and detects each separately.
-      await fleet.until('both sides know', isNoticed, (2 * noticed(size) + suspected(size)) * PERIOD);
+      await fleet.until(
+        'both sides know',
+        isNoticed,
+        (2 * noticed(size) + suspected(size)) * PERIOD,
+      );
       await fleet.run(10 * PERIOD);
       assert.ok(isNoticed());
       for (const instance of instances) instance.seen.length = 0;
@@ -121,7 +132,9 @@ for (const size of SIZES) {
 }
 
 /** Instances that were declared dead or gone, and by which others. */
-function lost(instances: readonly { readonly address: string; readonly seen: readonly string[] }[]): string[] {
+function lost(
+  instances: readonly { readonly address: string; readonly seen: readonly string[] }[],
+): string[] {
   return instances.flatMap(({ address, seen }) =>
     seen.filter((change) => /dead|gone/.test(change)).map((change) => `${address} saw ${change}`),
   );
@@ -176,7 +189,12 @@ it('runs with the same seed are identical', async () => {
     const { fleet, instances, victim } = await settled(8, seed);
     victim.pause(9_000);
     await fleet.run(20_000);
-    return JSON.stringify([fleet.messages, fleet.bytes, fleet.requests, instances.map(({ seen }) => seen)]);
+    return JSON.stringify([
+      fleet.messages,
+      fleet.bytes,
+      fleet.requests,
+      instances.map(({ seen }) => seen),
+    ]);
   };
   assert.equal(await run(3), await run(3));
   assert.notEqual(await run(3), await run(4));

@@ -85,7 +85,9 @@ export class VirtualFleet {
     const start = this.agenda.now;
     while (!look()) {
       if (this.agenda.now - start >= withinMs) {
-        const seen = [...this.instances.values()].slice(0, 8).map((instance) => instance.describe());
+        const seen = [...this.instances.values()]
+          .slice(0, 8)
+          .map((instance) => instance.describe());
         throw new Error(`not within ${withinMs} ms: ${what}\n${seen.join('\n')}`);
       }
       await this.run(100);
@@ -101,7 +103,9 @@ export class VirtualFleet {
 
   /** Separates the groups by a network partition. */
   partition(...groups: readonly (readonly VirtualInstance[])[]): void {
-    const side = new Map(groups.flatMap((group, i) => group.map(({ address }) => [address, i] as const)));
+    const side = new Map(
+      groups.flatMap((group, i) => group.map(({ address }) => [address, i] as const)),
+    );
     this.reaches = (from, to) => side.get(from) === side.get(to);
   }
 
@@ -112,13 +116,17 @@ export class VirtualFleet {
   send(from: Peer, name: string, payload: Uint8Array, subject: string): void {
     const { duplication = 0, maxPayload = 1_300 } = this.options;
     const to = this.aliases.get(name) ?? name;
-    if (subject === MEMBERSHIP && payload.length > maxPayload) throw new Error(`a message of ${payload.length} bytes`);
+    if (subject === MEMBERSHIP && payload.length > maxPayload)
+      throw new Error(`a message of ${payload.length} bytes`);
     this.messages++;
     this.bytes += payload.length;
     this.largest = Math.max(this.largest, payload.length);
     for (let copies = this.random.next() < duplication ? 2 : 1; copies > 0; copies--) {
-      if (this.random.next() < this.loss || !this.reaches(from.address, to) || this.closed.has(to)) continue;
-      this.agenda.at(this.agenda.now + this.latency(), () => this.instances.get(to)?.deliver(from, payload, subject));
+      if (this.random.next() < this.loss || !this.reaches(from.address, to) || this.closed.has(to))
+        continue;
+      this.agenda.at(this.agenda.now + this.latency(), () =>
+        this.instances.get(to)?.deliver(from, payload, subject),
+      );
     }
   }
 
@@ -131,7 +139,8 @@ export class VirtualFleet {
   ): Promise<Uint8Array> {
     const { maxExchange = 65_536 } = this.options;
     const to = this.aliases.get(name) ?? name;
-    if (subject === MEMBERSHIP && payload.length > maxExchange) throw new Error(`a request of ${payload.length} bytes`);
+    if (subject === MEMBERSHIP && payload.length > maxExchange)
+      throw new Error(`a request of ${payload.length} bytes`);
     this.requests++;
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     // A pending request ends with the process that sent it.
@@ -150,10 +159,17 @@ export class VirtualFleet {
     settle(REQUEST_TIMEOUT_MS, () => reject(new PeerError('no response', false)));
     const instance = this.instances.get(to);
     const isLost = this.random.next() < this.requestLoss;
-    if (instance === undefined || !instance.isOn || !this.reaches(from.address, to) || this.closed.has(to) || isLost)
+    if (
+      instance === undefined ||
+      !instance.isOn ||
+      !this.reaches(from.address, to) ||
+      this.closed.has(to) ||
+      isLost
+    )
       return promise;
     this.agenda.at(this.agenda.now + 2 * this.latency(), () => {
-      if (instance.swim === undefined) return settle(this.latency(), () => reject(new PeerError('refused', true)));
+      if (instance.swim === undefined)
+        return settle(this.latency(), () => reject(new PeerError('refused', true)));
       instance.whenRunning(() => {
         const response = instance.ask(self, payload, subject);
         if (response === undefined || !this.reaches(to, from.address)) return;
@@ -206,7 +222,12 @@ export class VirtualInstance {
     this.clock = new InstanceClock(this.#fleet, this, generation);
     const swim = new Swim({
       self,
-      channel: this.channel(self, MEMBERSHIP, options.maxPayload ?? 1_300, options.maxExchange ?? 65_536),
+      channel: this.channel(
+        self,
+        MEMBERSHIP,
+        options.maxPayload ?? 1_300,
+        options.maxExchange ?? 65_536,
+      ),
       clock: this.clock,
       random: seededRandom(random.below(2 ** 31)),
       logger: options.logger?.(this.address) ?? silentLogger,
@@ -308,8 +329,12 @@ export class VirtualInstance {
   sees(running: readonly VirtualInstance[]): boolean {
     const peers = this.swim?.peers ?? [];
     if (peers.length !== running.length - (running.includes(this) ? 1 : 0)) return false;
-    const incarnations = new Map(running.map((instance) => [instance.address, instance.swim?.self.incarnation]));
-    return peers.every((peer) => peer.state === 'alive' && incarnations.get(peer.address) === peer.incarnation);
+    const incarnations = new Map(
+      running.map((instance) => [instance.address, instance.swim?.self.incarnation]),
+    );
+    return peers.every(
+      (peer) => peer.state === 'alive' && incarnations.get(peer.address) === peer.incarnation,
+    );
   }
 
   stateOf(other: VirtualInstance): string | undefined {
@@ -317,7 +342,9 @@ export class VirtualInstance {
   }
 
   describe(): string {
-    const all = this.swim?.all.map(({ address, state, incarnation }) => `${address} ${state} ${incarnation - EPOCH}`);
+    const all = this.swim?.all.map(
+      ({ address, state, incarnation }) => `${address} ${state} ${incarnation - EPOCH}`,
+    );
     return `  ${this.address}: ${all === undefined ? 'not running' : `${all.slice(0, 12).join(', ')} (${all.length})`}`;
   }
 }

@@ -27,7 +27,10 @@ describe('frames of a stream', () => {
         frames,
         fc.infiniteStream(fc.oneof(fc.integer({ min: 1, max: 9 }), fc.nat({ max: 50_000 }))),
         (sent, cuts) => {
-          const stream = Buffer.concat([PREFACE, ...sent.map(([type, bytes]) => frame(type, bytes))]);
+          const stream = Buffer.concat([
+            PREFACE,
+            ...sent.map(([type, bytes]) => frame(type, bytes)),
+          ]);
           const taken: (readonly [number, string])[] = [];
           const target = reader(taken);
           for (let at = 0; at < stream.length; ) {
@@ -52,7 +55,10 @@ describe('frames of a stream', () => {
     assert.equal(reader(taken).push(Buffer.from('G')), 'malformed');
     assert.equal(reader(taken).push(Buffer.from('SLU2')), 'malformed');
     assert.equal(reader(taken).push(Buffer.concat([PREFACE, Buffer.of(9, 0, 0, 0)])), 'malformed');
-    assert.equal(reader(taken).push(Buffer.concat([PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])), 'too_large');
+    assert.equal(
+      reader(taken).push(Buffer.concat([PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])),
+      'too_large',
+    );
     const slow = reader(taken);
     slow.push(PREFACE);
     assert.equal(slow.push(Buffer.of(1, 0xff, 0xff)), undefined);

@@ -20,7 +20,9 @@ export function makeTransport(
   options: Omit<TransportOptions, 'telemetry'>,
   rejections: PeerRejection[] = [],
 ): Transport {
-  const telemetry = { peerMessageRejected: (reason: PeerRejection): void => void rejections.push(reason) };
+  const telemetry = {
+    peerMessageRejected: (reason: PeerRejection): void => void rejections.push(reason),
+  };
   return name === 'udp'
     ? new UdpTransport({ ...options, telemetry })
     : new TcpTransport({ ...options, telemetry, random: seededRandom(1) });
@@ -37,7 +39,11 @@ export function network(
   return {
     create: async (address) => {
       let port = address === undefined ? 0 : Number(/\d+$/.exec(address)?.[0]);
-      const transport = makeTransport(name, { listen: { host: ip, port }, clock: systemClock, ...options }, rejections);
+      const transport = makeTransport(
+        name,
+        { listen: { host: ip, port }, clock: systemClock, ...options },
+        rejections,
+      );
       const start = transport.start.bind(transport);
       transport.start = async () => {
         port = await start();

@@ -65,7 +65,8 @@ describe('messages over TCP', () => {
     turn();
     const got: Buffer[] = [];
     accepted[0]?.on('data', (chunk: Buffer) => got.push(chunk)).resume();
-    const expected = 'SLU1\x01\0\0\x0bvalid hello\x02\0\0\x01a\x02\0\0\x02bc\x02\0\0\0\x02\0\0\x01d';
+    const expected =
+      'SLU1\x01\0\0\x0bvalid hello\x02\0\0\x01a\x02\0\0\x02bc\x02\0\0\0\x02\0\0\x01d';
     await eventually('all messages arrive', () => {
       turn();
       return Buffer.concat(got).toString('latin1') === expected;

@@ -39,7 +39,10 @@ for (const name of ['udp', 'tcp'] as const) {
       return Object.assign(socket, { ended });
     }
     async function works(): Promise<true> {
-      assert.equal(String(await instance.transport.request(instance.address, Buffer.from('ping'))), 'ping');
+      assert.equal(
+        String(await instance.transport.request(instance.address, Buffer.from('ping'))),
+        'ping',
+      );
       return true;
     }
 
@@ -64,7 +67,11 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('closes connections with an invalid greeting, and ignores the frames after it', async () => {
-      const socket = await open(PREFACE, frame(HELLO, Buffer.from('valid hello!')), frame(MESSAGE, Buffer.from('x')));
+      const socket = await open(
+        PREFACE,
+        frame(HELLO, Buffer.from('valid hello!')),
+        frame(MESSAGE, Buffer.from('x')),
+      );
       await socket.ended;
       assert.deepEqual(instance.inbox.messages, []);
     });
@@ -78,7 +85,9 @@ for (const name of ['udp', 'tcp'] as const) {
         slow.write('L'.slice(i));
       }
       await Promise.all([silent.ended, slow.ended]);
-      assert.ok(rejections.every((reason) => reason === 'unauthenticated' || reason === 'malformed'));
+      assert.ok(
+        rejections.every((reason) => reason === 'unauthenticated' || reason === 'malformed'),
+      );
       assert.equal(rejections.length, 2);
     });
 
@@ -88,7 +97,10 @@ for (const name of ['udp', 'tcp'] as const) {
       assert.equal(rejections.filter((reason) => reason === 'overloaded').length, 1);
       const more = await Promise.all(Array.from({ length: 20 }, () => open()));
       await works();
-      await eventually('the oldest are gone', () => crowd.filter(({ closed }) => closed).length >= 21);
+      await eventually(
+        'the oldest are gone',
+        () => crowd.filter(({ closed }) => closed).length >= 21,
+      );
       assert.equal(more.filter(({ closed }) => closed).length, 0);
       for (const socket of [...crowd, ...more]) socket.destroy();
     });
@@ -146,7 +158,8 @@ for (const name of ['udp', 'tcp'] as const) {
         return Buffer.alloc(4 << 20);
       };
       const accepted: Socket[] = [];
-      const onAccepted = (message: unknown): void => void accepted.push((message as { socket: Socket }).socket);
+      const onAccepted = (message: unknown): void =>
+        void accepted.push((message as { socket: Socket }).socket);
       subscribe('net.server.socket', onAccepted);
       const slowReader = connect(port, '127.0.0.1');
       slowReader.on('error', () => {});
@@ -174,7 +187,10 @@ for (const name of ['udp', 'tcp'] as const) {
       for (const socket of peers) socket.destroy();
       await Promise.all(peers.map(({ ended }) => ended));
       rejections.splice(0);
-      assert.equal((await instance.transport.request(instance.address, Buffer.alloc(4 << 20))).length, 4 << 20);
+      assert.equal(
+        (await instance.transport.request(instance.address, Buffer.alloc(4 << 20))).length,
+        4 << 20,
+      );
       assert.deepEqual(rejections, []);
     });
   });
@@ -216,8 +232,15 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('fails if the response is not from a peer', async () => {
       const instance = await startInstance(network(name));
-      for (const reply of ['HTTP/1.1 400 Bad Request\r\n\r\n', '\x04\xff\xff\xff', '\x05\0\0\0', '']) {
-        const server = createServer((socket) => socket.on('error', () => {}).end(Buffer.from(reply, 'latin1')));
+      for (const reply of [
+        'HTTP/1.1 400 Bad Request\r\n\r\n',
+        '\x04\xff\xff\xff',
+        '\x05\0\0\0',
+        '',
+      ]) {
+        const server = createServer((socket) =>
+          socket.on('error', () => {}).end(Buffer.from(reply, 'latin1')),
+        );
         server.listen(0, '127.0.0.1');
         await once(server, 'listening');
         const pending = instance.transport.request(`127.0.0.1:${portOf(server)}`, Buffer.from('?'));

@@ -31,19 +31,29 @@ describe('udp', () => {
     await instance.transport.stop();
   });
 
-  it('resolves host names, and reaches IPv4 addresses from a dual-stack socket', { skip: !HAS_IPV6 }, async () => {
+  it('resolves host names, and reaches IPv4 addresses from a dual-stack socket', {
+    skip: !HAS_IPV6,
+  }, async () => {
     const plain = await startInstance(network('udp'));
     const both = makeTransport('udp', { listen: { host: '::', port: 0 }, clock: systemClock });
     const port = await both.start();
     both.receive(plain.inbox);
     for (const name of [plain.address, plain.address.replace('127.0.0.1', 'localhost')]) {
       for (const transport of [plain.transport, both]) {
-        await deliver({ ...plain, transport }, plain, `to ${name} from ${transport === both ? 'both' : 'plain'}`);
+        await deliver(
+          { ...plain, transport },
+          plain,
+          `to ${name} from ${transport === both ? 'both' : 'plain'}`,
+        );
         assert.equal(String(await transport.request(name, Buffer.from('?'))), '?');
       }
     }
     await deliver(plain, plain, `to port ${port}`);
-    await deliver({ ...plain, transport: both }, { ...plain, address: `[::1]:${port}` }, 'over IPv6');
+    await deliver(
+      { ...plain, transport: both },
+      { ...plain, address: `[::1]:${port}` },
+      'over IPv6',
+    );
     await deliver(plain, { ...plain, address: `127.0.0.1:${port}` }, 'to the mapped address');
     await both.stop();
     await plain.transport.stop();
@@ -68,8 +78,14 @@ describe('a transport that cannot listen', () => {
         start('127.0.0.1', port),
         cannot(/^cannot listen on 127\.0\.0\.1:\d+: address in use \(.*peers\.listen.*\)$/),
       );
-      await assert.rejects(start('192.0.2.1', port), cannot(/192\.0\.2\.1:\d+: not an address of this machine/));
-      await assert.rejects(start('no-such-host.invalid', 7_946), cannot(/no-such-host\.invalid:7946: .*/));
+      await assert.rejects(
+        start('192.0.2.1', port),
+        cannot(/192\.0\.2\.1:\d+: not an address of this machine/),
+      );
+      await assert.rejects(
+        start('no-such-host.invalid', 7_946),
+        cannot(/no-such-host\.invalid:7946: .*/),
+      );
       await instance.transport.stop();
     });
   }
@@ -80,7 +96,10 @@ describe('a transport that cannot listen', () => {
     taken.bind(port, '127.0.0.1');
     await once(taken, 'listening');
     const listen = { host: '127.0.0.1', port };
-    await assert.rejects(makeTransport('udp', { listen, clock: systemClock }).start(), cannot(/address in use/));
+    await assert.rejects(
+      makeTransport('udp', { listen, clock: systemClock }).start(),
+      cannot(/address in use/),
+    );
     const server = createServer().listen(port, '127.0.0.1');
     await once(server, 'listening');
     server.close();

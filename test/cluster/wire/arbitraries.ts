@@ -6,7 +6,19 @@ const whole = fc.oneof(
   fc.nat({ max: 300 }),
   fc.nat(),
   fc.maxSafeNat(),
-  fc.constantFrom(0, 127, 128, 16_383, 16_384, 2 ** 28 - 1, 2 ** 28, 2 ** 31, 2 ** 32, 2 ** 49, 2 ** 53 - 1),
+  fc.constantFrom(
+    0,
+    127,
+    128,
+    16_383,
+    16_384,
+    2 ** 28 - 1,
+    2 ** 28,
+    2 ** 31,
+    2 ** 32,
+    2 ** 49,
+    2 ** 53 - 1,
+  ),
 );
 const printable = (min: number, max: number): fc.Arbitrary<string> =>
   fc.string({
@@ -19,7 +31,10 @@ const bucket: fc.Arbitrary<BucketId> = fc.record({
     printable(1, 200),
     printable(1, 4).map((tail) => `per-client:1m:key-${tail}`),
   ),
-  bucketMs: fc.oneof(fc.constantFrom(1, 1_000, 60_000), fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER })),
+  bucketMs: fc.oneof(
+    fc.constantFrom(1, 1_000, 60_000),
+    fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
+  ),
   bucketCount: fc.integer({ min: 1, max: 61 }),
   epoch: fc.oneof(fc.constantFrom(0, 1), whole),
   index: fc.oneof(fc.integer({ min: 1_700_000_000, max: 1_700_000_009 }), whole),
@@ -30,7 +45,10 @@ const times = <T>(arbitrary: fc.Arbitrary<T>, max: number): fc.Arbitrary<T[]> =>
 
 /** The counts of a record have different origins. */
 export const messages: fc.Arbitrary<CounterMessage> = fc
-  .array(fc.record({ address: printable(1, 255), incarnation: whole, ageMs: whole }), { minLength: 1, maxLength: 20 })
+  .array(fc.record({ address: printable(1, 255), incarnation: whole, ageMs: whole }), {
+    minLength: 1,
+    maxLength: 20,
+  })
   .chain((origins) =>
     fc.record({
       origins: fc.constant(origins),

@@ -42,7 +42,13 @@ describe('the envelope', () => {
           const { from, payload: received, ...rest } = opened(b.open(sealed.bytes));
           assert.deepEqual(from, A);
           assert.deepEqual([...received], [...payload]);
-          assert.deepEqual(rest, { kind, subject, isAddressed, time: clock.now(), tag: sealed.tag });
+          assert.deepEqual(rest, {
+            kind,
+            subject,
+            isAddressed,
+            time: clock.now(),
+            tag: sealed.tag,
+          });
         },
       ),
     );
@@ -52,7 +58,16 @@ describe('the envelope', () => {
     const { a } = pair();
     const { bytes } = a.seal('message', 3, Buffer.from('abc'));
     const body = [
-      ...['e1', '00', '03', '0d', Buffer.from(A.address).toString('hex'), '80d095ffbc31', '01', '80d095ffbc31'],
+      ...[
+        'e1',
+        '00',
+        '03',
+        '0d',
+        Buffer.from(A.address).toString('hex'),
+        '80d095ffbc31',
+        '01',
+        '80d095ffbc31',
+      ],
       Buffer.from('abc').toString('hex'),
     ].join('');
     // The tag was computed independently, from the description of the format.
@@ -67,15 +82,25 @@ describe('the envelope', () => {
         key.sign(bytes, context);
         assert.equal(key.verify(bytes, context), true);
         const hmac = createHmac('sha256', derived());
-        hmac.update(bytes.subarray(0, length)).update(context, 'latin1').update(Buffer.of(context.length));
-        assert.equal(bytes.toString('hex', length), hmac.digest('hex').slice(0, 32), `${length}, ${context.length}`);
+        hmac
+          .update(bytes.subarray(0, length))
+          .update(context, 'latin1')
+          .update(Buffer.of(context.length));
+        assert.equal(
+          bytes.toString('hex', length),
+          hmac.digest('hex').slice(0, 32),
+          `${length}, ${context.length}`,
+        );
       }
     }
   });
 
   it('rejects an address that cannot be encoded', () => {
     for (const address of ['', 'a b:1', 'ä:1', 'x'.repeat(256)]) {
-      assert.throws(() => new Envelope({ address, incarnation: 1 }, SECRET, new VirtualClock()), WireError);
+      assert.throws(
+        () => new Envelope({ address, incarnation: 1 }, SECRET, new VirtualClock()),
+        WireError,
+      );
     }
   });
 });
@@ -141,7 +166,11 @@ describe('an envelope is rejected', () => {
     const request = a.seal('request', 1, PAYLOAD).bytes;
     for (let i = 0; i < 8_192; i++) b.open(a.seal('message', 1, PAYLOAD).bytes);
     assert.equal(reason(b.open(late)), 'replayed');
-    assert.equal(reason(b.open(request)), 'opened', 'requests are slower, and have their own window');
+    assert.equal(
+      reason(b.open(request)),
+      'opened',
+      'requests are slower, and have their own window',
+    );
     assert.equal(reason(b.open(request)), 'replayed');
   });
 
@@ -166,7 +195,11 @@ describe('an envelope is rejected', () => {
     }
     clock.advance(1_100);
     assert.equal(reason(b.open(a.seal('message', 1, PAYLOAD).bytes)), 'opened');
-    assert.equal(reason(b.open(recorded)), 'clock', 'the forgotten incarnation is too old to be replayed');
+    assert.equal(
+      reason(b.open(recorded)),
+      'clock',
+      'the forgotten incarnation is too old to be replayed',
+    );
   });
 
   it('if the clock of its sender is off by more than 10 s, and the sender is reported', () => {
@@ -227,5 +260,8 @@ describe('an envelope is rejected', () => {
 function derived(): Buffer {
   // RFC 5869: extract, then the first block of expand.
   const extracted = createHmac('sha256', 'sluice peers').update(SECRET).digest();
-  return createHmac('sha256', extracted).update('wire 1: HMAC-SHA-256').update(Buffer.of(1)).digest();
+  return createHmac('sha256', extracted)
+    .update('wire 1: HMAC-SHA-256')
+    .update(Buffer.of(1))
+    .digest();
 }

@@ -70,11 +70,22 @@ export async function startInstance(
     const made = messenger.channel(traffic);
     made.receive({
       message: (from, payload) => void seen.push({ from, text: Buffer.from(payload).toString() }),
-      request: (from, payload) => Buffer.from(`${traffic} to ${from.address}: ${Buffer.from(payload)}`),
+      request: (from, payload) =>
+        Buffer.from(`${traffic} to ${from.address}: ${Buffer.from(payload)}`),
     });
     return Object.assign(made, { seen });
   };
-  return { self, transport: instance.transport, rejected, counted, senders, warnings, sent, messenger, channel };
+  return {
+    self,
+    transport: instance.transport,
+    rejected,
+    counted,
+    senders,
+    warnings,
+    sent,
+    messenger,
+    channel,
+  };
 }
 
 const running: Transport[] = [];

@@ -15,13 +15,18 @@ import { SECRET, startInstance } from './instances.ts';
 async function inject(to: Instance, ...packets: Uint8Array[]): Promise<void> {
   const socket = createSocket('udp4');
   const port = Number(/\d+$/.exec(to.self.address)?.[0]);
-  for (const each of packets) await new Promise((resolve) => socket.send(each, port, '127.0.0.1', resolve));
+  for (const each of packets)
+    await new Promise((resolve) => socket.send(each, port, '127.0.0.1', resolve));
   socket.close();
 }
 
 describe('a message', () => {
   it('is signed once for all recipients, and again if a recipient gets it twice', async () => {
-    const [a, b, c] = [await startInstance('udp'), await startInstance('udp'), await startInstance('udp')];
+    const [a, b, c] = [
+      await startInstance('udp'),
+      await startInstance('udp'),
+      await startInstance('udp'),
+    ];
     const from = a.channel('mesh');
     const to = [b.channel('mesh'), c.channel('mesh')];
     const payloads = [Buffer.from('one'), Buffer.from('two')];
@@ -29,7 +34,10 @@ describe('a message', () => {
     assert.equal(new Set(a.sent.map(({ bytes }) => bytes)).size, 2);
     for (const payload of payloads) from.send(b.self.address, payload);
     assert.equal(new Set(a.sent.map(({ bytes }) => bytes)).size, 4);
-    await eventually('all messages arrive', () => to[0]?.seen.length === 4 && to[1]?.seen.length === 2);
+    await eventually(
+      'all messages arrive',
+      () => to[0]?.seen.length === 4 && to[1]?.seen.length === 2,
+    );
     assert.deepEqual([b.rejected, c.rejected], [[], []]);
   });
 
@@ -48,14 +56,26 @@ describe('a message', () => {
   });
 
   it('is rejected if an attacker replays, truncates, modifies or redirects it', async () => {
-    const [a, b, c] = [await startInstance('udp'), await startInstance('udp'), await startInstance('udp')];
+    const [a, b, c] = [
+      await startInstance('udp'),
+      await startInstance('udp'),
+      await startInstance('udp'),
+    ];
     const [from, to, other] = [a.channel('leader'), b.channel('leader'), c.channel('leader')];
     from.send(b.self.address, Buffer.from('a total for b'));
     await eventually('the message arrives', () => to.seen.length === 1);
     const recorded = Buffer.from(a.sent[0]?.bytes ?? []);
     const changed = Buffer.from(recorded);
     changed[recorded.length - 20] = 0;
-    await inject(b, recorded, recorded, changed, recorded.subarray(0, 40), recorded.subarray(0, 5), Buffer.alloc(0));
+    await inject(
+      b,
+      recorded,
+      recorded,
+      changed,
+      recorded.subarray(0, 40),
+      recorded.subarray(0, 5),
+      Buffer.alloc(0),
+    );
     await inject(c, recorded);
     await inject(a, recorded);
     await eventually(
@@ -70,21 +90,31 @@ describe('a message', () => {
   });
 
   it('to all peers is accepted once by each, and never by its sender', async () => {
-    const [a, b, c] = [await startInstance('udp'), await startInstance('udp'), await startInstance('udp')];
+    const [a, b, c] = [
+      await startInstance('udp'),
+      await startInstance('udp'),
+      await startInstance('udp'),
+    ];
     const [from, to, other] = [a.channel('mesh'), b.channel('mesh'), c.channel('mesh')];
     from.send(b.self.address, Buffer.from('true for all'));
     await eventually('the message arrives', () => to.seen.length === 1);
     const recorded = Buffer.from(a.sent[0]?.bytes ?? []);
     await inject(c, recorded, recorded);
     await inject(a, recorded);
-    await eventually('all rejections are counted', () => c.rejected.length === 1 && a.rejected.length === 1);
+    await eventually(
+      'all rejections are counted',
+      () => c.rejected.length === 1 && a.rejected.length === 1,
+    );
     assert.equal(other.seen.length, 1);
     assert.deepEqual([c.rejected, a.rejected, from.seen], [['replayed'], ['replayed'], []]);
   });
 
   it('from another instance with the same address is rejected and logged', async () => {
     const a = await startInstance('udp');
-    const twin = await startInstance('udp', { address: a.self.address, incarnation: a.self.incarnation + 5 });
+    const twin = await startInstance('udp', {
+      address: a.self.address,
+      incarnation: a.self.incarnation + 5,
+    });
     twin.channel('mesh').send(a.self.address, Buffer.from('I am you'));
     await eventually('a message is logged', () => a.warnings.length === 1);
     assert.match(a.warnings[0] ?? '', /peers\.advertise/);
@@ -95,7 +125,10 @@ describe('a message', () => {
     const a = await startInstance('udp');
     const channel = a.channel('membership');
     const alias = a.self.address.replace('127.0.0.1', 'localhost');
-    assert.match(Buffer.from(await channel.request(alias, Buffer.from('?'))).toString(), /^membership to 127/);
+    assert.match(
+      Buffer.from(await channel.request(alias, Buffer.from('?'))).toString(),
+      /^membership to 127/,
+    );
     assert.deepEqual(a.senders, []);
   });
 
@@ -108,7 +141,8 @@ describe('a message', () => {
     const recorded = a.sent[0]?.bytes ?? new Uint8Array();
     const noise = Array.from({ length: 20_000 }, (_, i) => {
       const bytes = Buffer.from(recorded);
-      for (let j = 0; j < 1 + (i % 3); j++) bytes[(i * 31 + j * 17) % bytes.length] = (i * 7 + j) & 255;
+      for (let j = 0; j < 1 + (i % 3); j++)
+        bytes[(i * 31 + j * 17) % bytes.length] = (i * 7 + j) & 255;
       return bytes;
     });
     await inject(b, ...noise);
@@ -126,7 +160,11 @@ describe('a message', () => {
     const from = a.channel('mesh');
     from.send(b.self.address, Buffer.from('before'));
     await eventually('the message arrives', () => to.seen.length === 1);
-    const stranger = new Envelope({ ...a.self, incarnation: a.self.incarnation + 1 }, 'another secret', systemClock);
+    const stranger = new Envelope(
+      { ...a.self, incarnation: a.self.incarnation + 1 },
+      'another secret',
+      systemClock,
+    );
     const stream = Buffer.concat([
       PREFACE,
       frame(HELLO, stranger.seal('hello', 0, new Uint8Array()).bytes),
@@ -135,8 +173,11 @@ describe('a message', () => {
     ]);
     const port = Number(/\d+$/.exec(b.self.address)?.[0]);
     const noise = Array.from({ length: 500 }, (_, i) => {
-      const bytes = Buffer.from(stream.subarray(0, i % 5 === 0 ? (i * 13) % stream.length : stream.length));
-      for (let j = 0; j < i % 4 && bytes.length > 0; j++) bytes[(i * 31 + j * 17) % bytes.length] = (i * 7 + j) & 255;
+      const bytes = Buffer.from(
+        stream.subarray(0, i % 5 === 0 ? (i * 13) % stream.length : stream.length),
+      );
+      for (let j = 0; j < i % 4 && bytes.length > 0; j++)
+        bytes[(i * 31 + j * 17) % bytes.length] = (i * 7 + j) & 255;
       return bytes;
     });
     await Promise.all(
@@ -157,7 +198,9 @@ describe('a message', () => {
     await eventually('the message arrives', () => to.seen.length === 2);
     assert.ok(b.rejected.length > 300);
     assert.ok(
-      b.rejected.every((reason) => ['malformed', 'too_large', 'unauthenticated', 'overloaded'].includes(reason)),
+      b.rejected.every((reason) =>
+        ['malformed', 'too_large', 'unauthenticated', 'overloaded'].includes(reason),
+      ),
     );
   });
 });
@@ -178,7 +221,9 @@ describe('a request', () => {
       ];
       other.channel(subject);
       divert(sender, other);
-      await assert.rejects(sender.channel(subject).request(named.self.address, Buffer.from('?')), { refused: false });
+      await assert.rejects(sender.channel(subject).request(named.self.address, Buffer.from('?')), {
+        refused: false,
+      });
       assert.deepEqual(other.rejected, ['unauthenticated']);
     });
   }

@@ -14,9 +14,11 @@ for (const name of ['udp', 'tcp'] as const) {
       const [a, b] = [await startInstance(name), await startInstance(name)];
       const subjects = ['membership', 'mesh', 'gossip', 'leader', 'random-leaders'] as const;
       const [ofA, ofB] = [subjects.map(a.channel), subjects.map(b.channel)];
-      for (const [i, channel] of ofA.entries()) channel.send(b.self.address, Buffer.from(`on ${subjects[i]}`));
+      for (const [i, channel] of ofA.entries())
+        channel.send(b.self.address, Buffer.from(`on ${subjects[i]}`));
       await eventually('all messages arrive', () => ofB.every(({ seen }) => seen.length === 1));
-      for (const [i, { seen }] of ofB.entries()) assert.deepEqual(seen, [{ from: a.self, text: `on ${subjects[i]}` }]);
+      for (const [i, { seen }] of ofB.entries())
+        assert.deepEqual(seen, [{ from: a.self, text: `on ${subjects[i]}` }]);
       for (const [i, channel] of ofA.entries()) {
         const response = await channel.request(b.self.address, Buffer.from('?'));
         assert.equal(Buffer.from(response).toString(), `${subjects[i]} to ${a.self.address}: ?`);
@@ -50,14 +52,20 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('rejects messages with another secret, and counts them', async () => {
-      const [a, stranger] = [await startInstance(name), await startInstance(name, { secret: 'another secret' })];
+      const [a, stranger] = [
+        await startInstance(name),
+        await startInstance(name, { secret: 'another secret' }),
+      ];
       const [of, their] = [a.channel('mesh'), stranger.channel('mesh')];
       their.send(a.self.address, Buffer.from('believe me'));
       await eventually('the rejection is counted', () => a.rejected.length > 0);
       await assert.rejects(their.request(a.self.address, Buffer.from('?')), isPeerError(false));
       await assert.rejects(of.request(stranger.self.address, Buffer.from('?')), isPeerError(false));
       assert.ok(a.rejected.every((reason) => reason === 'unauthenticated'));
-      assert.deepEqual([of.seen, a.senders, a.counted.filter(([, way]) => way === 'received')], [[], [], []]);
+      assert.deepEqual(
+        [of.seen, a.senders, a.counted.filter(([, way]) => way === 'received')],
+        [[], [], []],
+      );
     });
 
     it('continues after any exception of a receiver', async () => {
@@ -95,7 +103,10 @@ for (const name of ['udp', 'tcp'] as const) {
     it('detects that a peer has stopped', async () => {
       const [a, b] = [await startInstance(name), await startInstance(name)];
       await b.transport.stop();
-      await assert.rejects(a.channel('membership').request(b.self.address, Buffer.from('?')), isPeerError(true));
+      await assert.rejects(
+        a.channel('membership').request(b.self.address, Buffer.from('?')),
+        isPeerError(true),
+      );
     });
 
     it('rejects a peer whose clock is off by more than 10 s, and logs its address once a minute', async () => {
@@ -117,7 +128,10 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('measures how far the clock of a peer is ahead', async () => {
       const [clock, theirs] = [new VirtualClock(1e12), new VirtualClock(1e12 + 1_500)];
-      const [a, b] = [await startInstance(name, { clock }), await startInstance(name, { clock: theirs })];
+      const [a, b] = [
+        await startInstance(name, { clock }),
+        await startInstance(name, { clock: theirs }),
+      ];
       const channel = a.channel('mesh');
       b.channel('mesh');
       for (let second = 0; second < 11; second++) {

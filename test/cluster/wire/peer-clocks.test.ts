@@ -7,9 +7,16 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 function observer() {
   const clock = new VirtualClock();
   const warned: object[] = [];
-  const clocks = new PeerClocks(clock, { ...silentLogger, warn: (fields) => void warned.push(fields) });
+  const clocks = new PeerClocks(clock, {
+    ...silentLogger,
+    warn: (fields) => void warned.push(fields),
+  });
   /** Receives a message each second. */
-  const receive = (seconds: number, aheadMs: number, latencyOf: (second: number) => number): void => {
+  const receive = (
+    seconds: number,
+    aheadMs: number,
+    latencyOf: (second: number) => number,
+  ): void => {
     for (let second = 1; second <= seconds; second++) {
       clock.advance(1_000);
       clocks.received('b', clock.now() + aheadMs - latencyOf(second));

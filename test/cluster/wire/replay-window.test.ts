@@ -5,7 +5,11 @@ import { ReplayWindow } from '../../../src/cluster/wire/envelope.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 it('accepts each number in the window once, in any order', () => {
-  const step = fc.oneof(fc.nat({ max: 40 }), fc.nat({ max: 400 }), fc.integer({ min: -200, max: 0 }));
+  const step = fc.oneof(
+    fc.nat({ max: 40 }),
+    fc.nat({ max: 400 }),
+    fc.integer({ min: -200, max: 0 }),
+  );
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const window = new ReplayWindow(128);

@@ -14,7 +14,9 @@ test('the highest version wins in any order, and only changes are reported', asy
   const clock = new VirtualClock();
   const records = new Records(clock);
   const changed: string[] = [];
-  records.onChange((entries) => changed.push(entries.map(([id, , value]) => `${id} ${JSON.stringify(value)}`).join()));
+  records.onChange((entries) =>
+    changed.push(entries.map(([id, , value]) => `${id} ${JSON.stringify(value)}`).join()),
+  );
   await records.put([['c:1', {}]]);
   const [entry] = records.entries();
   assert.ok(entry);
@@ -27,14 +29,24 @@ test('the highest version wins in any order, and only changes are reported', asy
 
 test('pages have only existing records with the prefix', async () => {
   const records = new Records(new VirtualClock());
-  await records.put([...['c:1', 'b:1', 'c:2', 'c:3', 'c:4'].map((id) => [id, {}] as const), ['c:2', null]]);
+  await records.put([
+    ...['c:1', 'b:1', 'c:2', 'c:3', 'c:4'].map((id) => [id, {}] as const),
+    ['c:2', null],
+  ]);
   const idsAfter = async (id: string) => (await records.list('c:', id, 2)).map(([each]) => each);
-  assert.deepEqual(await Promise.all(['', 'c:3', 'c:4'].map(idsAfter)), [['c:1', 'c:3'], ['c:4'], []]);
+  assert.deepEqual(await Promise.all(['', 'c:3', 'c:4'].map(idsAfter)), [
+    ['c:1', 'c:3'],
+    ['c:4'],
+    [],
+  ]);
 });
 
 test('a search through many records lets other work run', async () => {
   const records = new Records(systemClock);
-  await records.put([...Array.from({ length: 20_000 }, (_, i) => [`c:${i}`, {}] as const), ['b:1', {}]]);
+  await records.put([
+    ...Array.from({ length: 20_000 }, (_, i) => [`c:${i}`, {}] as const),
+    ['b:1', {}],
+  ]);
   const listed = records.list('b:', '', 10);
   assert.equal(await Promise.race([listed, turn('other work')]), 'other work');
   assert.deepEqual(
@@ -111,7 +123,12 @@ test('100,000 customers need at most 50 MB', () => {
   collect();
   const before = process.memoryUsage().heapUsed;
   for (let i = 0; i < 100_000; i++) {
-    const value = { plan: 'pro', label: `Customer ${i}`, team: `team-${i}`, expires: '2030-01-31T00:00:00Z' };
+    const value = {
+      plan: 'pro',
+      label: `Customer ${i}`,
+      team: `team-${i}`,
+      expires: '2030-01-31T00:00:00Z',
+    };
     records.merge([[`c:jwt:sub=auth0|${i}`, 1.8e12 + i, JSON.parse(JSON.stringify(value))]]);
   }
   collect();

@@ -41,7 +41,10 @@ test('a change reaches all peers at once, and others later', async () => {
   net.heal();
   await net.advance(30_000, 50);
   for (const each of [a, b, c]) {
-    assert.deepEqual([each.read('c:jwt:sub=1'), each.read('c:jwt:sub=2'), each.size], [undefined, undefined, 2_500]);
+    assert.deepEqual(
+      [each.read('c:jwt:sub=1'), each.read('c:jwt:sub=2'), each.size],
+      [undefined, undefined, 2_500],
+    );
   }
 });
 

@@ -17,9 +17,17 @@ import type { Redis } from '../../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 
 /** An instance with its own connection. */
-async function join(t: TestContext, { port }: Redis, records = new Records(systemClock)): Promise<Records> {
+async function join(
+  t: TestContext,
+  { port }: Redis,
+  records = new Records(systemClock),
+): Promise<Records> {
   const connection = new RedisConnection({
-    ...{ address: { host: '127.0.0.1', port, database: 0 }, access: NO_CREDENTIALS, timeoutMs: 1_000 },
+    ...{
+      address: { host: '127.0.0.1', port, database: 0 },
+      access: NO_CREDENTIALS,
+      timeoutMs: 1_000,
+    },
     ...{ clientName: 'test', clock: systemClock, logger: silentLogger },
   });
   await connection.start();
@@ -33,7 +41,8 @@ async function join(t: TestContext, { port }: Redis, records = new Records(syste
   return records;
 }
 
-const membersIn = (redis: Redis): Promise<string> => redis.cli('ZRANGE', 'team:{fleet}:records', '0', '-1');
+const membersIn = (redis: Redis): Promise<string> =>
+  redis.cli('ZRANGE', 'team:{fleet}:records', '0', '-1');
 
 test('a change applies on all instances after half a second', async (t) => {
   await using redis = await startRedis();
@@ -48,7 +57,8 @@ test('a change applies on all instances after half a second', async (t) => {
     await by.put([['c:jwt:sub=42', value]]);
     assert.deepEqual(by.read('c:jwt:sub=42'), value);
     clock.advance(500);
-    const haveIt = (): boolean => [a, b, c].every((each) => isDeepStrictEqual(each.read('c:jwt:sub=42'), value));
+    const haveIt = (): boolean =>
+      [a, b, c].every((each) => isDeepStrictEqual(each.read('c:jwt:sub=42'), value));
     await eventually('all instances have the change', haveIt);
   }
   await c.put([['c:jwt:sub=42', null]]);
@@ -66,7 +76,9 @@ test('of concurrent changes, one wins everywhere, and Redis has each record once
     ),
   );
   const last = (await membersIn(redis)).split(' ').slice(1).join(' ');
-  await eventually('all agree', () => all.every((each) => JSON.stringify(each.read('b:ip=1.1.1.1')) === last));
+  await eventually('all agree', () =>
+    all.every((each) => JSON.stringify(each.read('b:ip=1.1.1.1')) === last),
+  );
 });
 
 test('instances write back what Redis has lost, and deleted records stay deleted', async (t) => {
@@ -104,7 +116,10 @@ test('an old backup of Redis neither brings deleted records back nor loses new o
     ['b:ip=3.3.3.3', {}],
   ]);
   await redis.restart();
-  await eventually('Redis has all records', async () => (await redis.cli('ZCARD', 'team:{fleet}:records')) === '3');
+  await eventually(
+    'Redis has all records',
+    async () => (await redis.cli('ZCARD', 'team:{fleet}:records')) === '3',
+  );
   const b = await join(t, redis);
   const ids = (await b.list('', '', 10)).map(([id]) => id);
   assert.deepEqual(ids.sort(), ['b:ip=2.2.2.2', 'b:ip=3.3.3.3']);

@@ -66,7 +66,12 @@ test('each unit counts once, whatever happens to calls, processes and data', asy
       const event = pick(12);
       if (event < 4) await pass(pick(4));
       else if (event === 4)
-        fail(() => (['lost', 'no reply', undefined, undefined, undefined, undefined] as const)[network.below(6)]);
+        fail(
+          () =>
+            (['lost', 'no reply', undefined, undefined, undefined, undefined] as const)[
+              network.below(6)
+            ],
+        );
       else if (event === 5) {
         const i = pick(3);
         fail(() => undefined);
@@ -99,7 +104,8 @@ test('no key is missing if some are used while all are read', async () => {
   let calls = 0;
   fail(() => {
     calls++;
-    if (calls === 2) data.run(loadScript('usage_add'), [redisKeys('team').usage(TOTAL)], ['b', 0, 'key-0', 9_000]);
+    if (calls === 2)
+      data.run(loadScript('usage_add'), [redisKeys('team').usage(TOTAL)], ['b', 0, 'key-0', 9_000]);
     return undefined;
   });
   assert.deepEqual([...(await start('reader').read(TOTAL)).keys()].sort(), ids.sort());

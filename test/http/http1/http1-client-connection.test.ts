@@ -7,7 +7,12 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ChunkDecoder, lastChunkText } from '../../../src/http/chunked.ts';
 import { requestHeadText } from '../../../src/http/http1/http1-client-connection.ts';
 import type { ResponseHeadText } from '../../../src/http/http1/http1-parser.ts';
-import { CHUNKED, findResponseHeadEnd, parseResponseHead, UNTIL_CLOSE } from '../../../src/http/http1/http1-parser.ts';
+import {
+  CHUNKED,
+  findResponseHeadEnd,
+  parseResponseHead,
+  UNTIL_CLOSE,
+} from '../../../src/http/http1/http1-parser.ts';
 import type {
   UpstreamCall,
   UpstreamClientOptions,
@@ -46,15 +51,23 @@ describe('response headers', () => {
     assert.equal(head('HTTP/1.1 200 OK\r\nConnection: x, Close\r\n\r\n')?.keepAlive, false);
     assert.equal(head('HTTP/1.0 200 OK\r\n\r\n')?.keepAlive, false);
     assert.equal(head('HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n')?.keepAlive, true);
-    assert.equal(head('HTTP/1.1 200 OK\r\nKeep-Alive: max=5, timeout=7\r\n\r\n')?.keepAliveSeconds, 7);
+    assert.equal(
+      head('HTTP/1.1 200 OK\r\nKeep-Alive: max=5, timeout=7\r\n\r\n')?.keepAliveSeconds,
+      7,
+    );
   });
   test('may repeat that the body is chunked, and then end the connection', () => {
-    const repeated = head('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\ntransfer-encoding: Chunked\r\n\r\n');
+    const repeated = head(
+      'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\ntransfer-encoding: Chunked\r\n\r\n',
+    );
     assert.deepEqual([repeated?.length, repeated?.keepAlive], [CHUNKED, false]);
   });
   test('may end all lines with LF, and then end the connection', () => {
     const bare = head('HTTP/1.1 200 OK\nContent-Length: 5\nX: y\n\na\r\n\r\n');
-    assert.deepEqual([bare?.fields, bare?.length, bare?.keepAlive], [['Content-Length', '5', 'X', 'y'], 5, false]);
+    assert.deepEqual(
+      [bare?.fields, bare?.length, bare?.keepAlive],
+      [['Content-Length', '5', 'X', 'y'], 5, false],
+    );
   });
   test('that are malformed or ambiguous are rejected', () => {
     for (const text of [
@@ -89,7 +102,11 @@ describe('response headers', () => {
       assert.equal(head(text), undefined, JSON.stringify(text));
   });
   test('with any valid fields are parsed unchanged', () => {
-    const name = fc.string({ unit: fc.constantFrom(...'abcXYZ019-_!~'), minLength: 1, maxLength: 9 });
+    const name = fc.string({
+      unit: fc.constantFrom(...'abcXYZ019-_!~'),
+      minLength: 1,
+      maxLength: 9,
+    });
     const value = fc
       .string({ unit: fc.constantFrom(...'ab ,;:"=\t\u00e9'), maxLength: 12 })
       .map((text) => text.replace(/^[ \t]+|[ \t]+$/g, ''));
@@ -124,7 +141,13 @@ function decode(
       at += stop;
     }
   }
-  return { body, trailers: decoder.trailers, done: decoder.done, broken: false, rest: text.slice(at) };
+  return {
+    body,
+    trailers: decoder.trailers,
+    done: decoder.done,
+    broken: false,
+    rest: text.slice(at),
+  };
 }
 
 describe('chunks', () => {
@@ -137,7 +160,9 @@ describe('chunks', () => {
     fc.assert(
       fc.property(fc.array(chunk), fc.boolean(), fc.array(fc.nat(400)), (chunks, trailer, cuts) => {
         const framed = chunks
-          .map((each, i) => `${each.length.toString(16)}${i % 2 === 0 ? '' : ';x="y"'}\r\n${each}\r\n`)
+          .map(
+            (each, i) => `${each.length.toString(16)}${i % 2 === 0 ? '' : ';x="y"'}\r\n${each}\r\n`,
+          )
           .join('');
         const text = `${framed}0\r\n${trailer ? 'X-Sum: 1\r\nY: 2\r\n' : ''}\r\nNEXT`;
         const result = decode(text, cuts);
@@ -155,7 +180,9 @@ describe('chunks', () => {
   test('are passed on together if they are small', () => {
     const text = `${'1\r\nx\r\n'.repeat(1_000)}7d0\r\n${'y'.repeat(2_000)}\r\n${'2\r\nzz\r\n'.repeat(1_000)}0\r\n\r\n`;
     const parts: string[] = [];
-    new ChunkDecoder(true).decode(Buffer.from(text), 0, text.length, (part) => parts.push(part.toString()));
+    new ChunkDecoder(true).decode(Buffer.from(text), 0, text.length, (part) =>
+      parts.push(part.toString()),
+    );
     assert.deepEqual(parts, ['x'.repeat(1_000), 'y'.repeat(2_000) + 'z'.repeat(2_000)]);
   });
   test('may have whitespace after their size, as some servers send it', () => {
@@ -206,10 +233,22 @@ describe('request headers', () => {
       'GET / HTTP/1.1\r\nHost: h\r\nA: 1\r\nContent-Length: 0\r\n\r\n',
     );
     assert.match(requestHeadText({ ...REQUEST, method: 'POST' }), /\r\nContent-Length: 0\r\n\r\n$/);
-    assert.match(requestHeadText({ ...REQUEST, streaming: true }), /\r\nTransfer-Encoding: chunked\r\n\r\n$/);
-    assert.match(requestHeadText({ ...REQUEST, streaming: true, length: 5 }), /A: 1\r\nContent-Length: 5\r\n\r\n$/);
-    assert.match(requestHeadText({ ...REQUEST, fields: ['TE', 'trailers'] }), /\r\nConnection: TE\r\n/);
-    assert.match(requestHeadText({ ...REQUEST, upgrade: 'foo' }), /\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n$/);
+    assert.match(
+      requestHeadText({ ...REQUEST, streaming: true }),
+      /\r\nTransfer-Encoding: chunked\r\n\r\n$/,
+    );
+    assert.match(
+      requestHeadText({ ...REQUEST, streaming: true, length: 5 }),
+      /A: 1\r\nContent-Length: 5\r\n\r\n$/,
+    );
+    assert.match(
+      requestHeadText({ ...REQUEST, fields: ['TE', 'trailers'] }),
+      /\r\nConnection: TE\r\n/,
+    );
+    assert.match(
+      requestHeadText({ ...REQUEST, upgrade: 'foo' }),
+      /\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n$/,
+    );
     assert.equal(lastChunkText(['X', '1']), '0\r\nX: 1\r\n\r\n');
   });
 });
@@ -229,7 +268,10 @@ describe('a response', () => {
       ],
       ['HTTP/1.1 204 No Content\r\n\r\n', '204 end'],
       ['HTTP/1.1 200 OK\nContent-Length: 2\n\nhi', '200 Content-Length,2 hi end'],
-      ['HTTP/1.1 200 OK\nX: y\r\n\r\n', 'malformed response header: some lines end with CRLF, others with LF'],
+      [
+        'HTTP/1.1 200 OK\nX: y\r\n\r\n',
+        'malformed response header: some lines end with CRLF, others with LF',
+      ],
       [
         'HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nhi',
         'malformed response header: Content-Length is repeated or not a number',
@@ -272,15 +314,23 @@ describe('a response', () => {
       const more = (): void => {
         if (!socket.destroyed) socket.write(`X: ${'x'.repeat(1_000)}\r\n`, more);
       };
-      socket.once('data', () => socket.write(`HTTP/1.1 200 OK\r\nSet-Cookie: ${'x'.repeat(2_000)}\r\n`, more));
+      socket.once('data', () =>
+        socket.write(`HTTP/1.1 200 OK\r\nSet-Cookie: ${'x'.repeat(2_000)}\r\n`, more),
+      );
     });
-    assert.equal(await transcript(poolOf(origin)), 'response header larger than 64 KiB; longest field: Set-Cookie');
+    assert.equal(
+      await transcript(poolOf(origin)),
+      'response header larger than 64 KiB; longest field: Set-Cookie',
+    );
     await until(() => sockets.size === 0, 'the connection to be closed');
   });
 });
 
 test('a call that has ended does not affect the next request on its connection', async (t) => {
-  const { origin } = await startRawUpstream(t, respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'));
+  const { origin } = await startRawUpstream(
+    t,
+    respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'),
+  );
   const pool = poolOf(origin);
   t.after(() => pool.close());
   const first = send(pool);
@@ -292,7 +342,10 @@ test('a call that has ended does not affect the next request on its connection',
 });
 
 test('the memory of a large request body is free once it cannot be sent again', async (t) => {
-  const { origin } = await startRawUpstream(t, respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'));
+  const { origin } = await startRawUpstream(
+    t,
+    respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'),
+  );
   const pool = poolOf(origin);
   t.after(() => pool.close());
   const sizeAfter = async (read: Buffer, from: number, to: number): Promise<number> => {
@@ -304,8 +357,16 @@ test('the memory of a large request body is free once it cannot be sent again', 
     return read.length;
   };
   assert.equal(await sizeAfter(Buffer.alloc(60_000), 100, 60_000), 0);
-  assert.equal(await sizeAfter(Buffer.alloc(60_000), 100, 59_900), 60_000, 'the next request follows');
-  assert.equal(await sizeAfter(Buffer.alloc(60_000), 30_000, 60_000), 60_000, 'another chunk may be in use');
+  assert.equal(
+    await sizeAfter(Buffer.alloc(60_000), 100, 59_900),
+    60_000,
+    'the next request follows',
+  );
+  assert.equal(
+    await sizeAfter(Buffer.alloc(60_000), 30_000, 60_000),
+    60_000,
+    'another chunk may be in use',
+  );
 
   const silent = poolOf((await startRawUpstream(t, (socket) => socket.resume())).origin);
   const body = Buffer.alloc(60_000);
@@ -380,7 +441,10 @@ function poolOf(
   changes: Partial<UpstreamClientOptions> = {},
 ): ConnectionPool {
   const options = { ...UPSTREAM, maxConnections: 1, connectTimeoutMs: 5_000, origin };
-  return new ConnectionPool({ ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes }, clock);
+  return new ConnectionPool(
+    { ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes },
+    clock,
+  );
 }
 
 /** The events of one response, as text. */
@@ -403,7 +467,8 @@ function send(
     onData: (chunk) => {
       body += chunk.toString('latin1');
     },
-    onEnd: (trailers) => resolve([...events, body, 'end', trailers.join()].filter((part) => part !== '').join(' ')),
+    onEnd: (trailers) =>
+      resolve([...events, body, 'end', trailers.join()].filter((part) => part !== '').join(' ')),
     onPause: () => {},
     takesBuffer: () => false,
     onUpgrade: () => {},
@@ -413,5 +478,8 @@ function send(
       resolve(cause);
     },
   };
-  return { call: pool.dispatch({ ...REQUEST, ...request }, handler, '1.2.3.4'), transcript: promise };
+  return {
+    call: pool.dispatch({ ...REQUEST, ...request }, handler, '1.2.3.4'),
+    transcript: promise,
+  };
 }

@@ -22,12 +22,15 @@ function parse(text: string): Partial<RequestText & HttpError> {
 
 describe('a request header', () => {
   test('is parsed', () => {
-    assert.deepEqual(parse('GET /a?b=c HTTP/1.1\r\nHost: h\r\nX-Empty:\r\nX-Blank: \t v \t\r\n\r\nrest'), {
-      method: 'GET',
-      target: '/a?b=c',
-      version: '1.1',
-      fields: ['Host', 'h', 'X-Empty', '', 'X-Blank', 'v'],
-    });
+    assert.deepEqual(
+      parse('GET /a?b=c HTTP/1.1\r\nHost: h\r\nX-Empty:\r\nX-Blank: \t v \t\r\n\r\nrest'),
+      {
+        method: 'GET',
+        target: '/a?b=c',
+        version: '1.1',
+        fields: ['Host', 'h', 'X-Empty', '', 'X-Blank', 'v'],
+      },
+    );
     assert.equal(parse('OPTIONS * HTTP/1.0\r\n\r\n').version, '1.0');
     assert.equal(parse('QUERY / HTTP/1.1\r\n\r\n').method, 'QUERY');
   });
@@ -107,12 +110,17 @@ describe('a request header', () => {
 });
 
 /** Parses headers with the server of Node.js. The result is undefined if it rejects the header. */
-async function nodeReader(t: TestContext): Promise<(text: string) => Promise<IncomingMessage | undefined>> {
+async function nodeReader(
+  t: TestContext,
+): Promise<(text: string) => Promise<IncomingMessage | undefined>> {
   const read = new Map<number, IncomingMessage>();
-  const server = createServer({ requireHostHeader: false, shouldUpgradeCallback: () => false }, (req, res) => {
-    if (req.socket.remotePort !== undefined) read.set(req.socket.remotePort, req);
-    res.destroy();
-  });
+  const server = createServer(
+    { requireHostHeader: false, shouldUpgradeCallback: () => false },
+    (req, res) => {
+      if (req.socket.remotePort !== undefined) read.set(req.socket.remotePort, req);
+      res.destroy();
+    },
+  );
   server.on('checkExpectation', (req, res) => server.emit('request', req, res));
   await new Promise<void>((resolve) => {
     server.listen(0, '127.0.0.1', resolve);
@@ -182,7 +190,18 @@ test('headers are parsed as by Node.js, or rejected', async (t) => {
       fc.tuple(
         fc.constantFrom('Host', 'X', 'Content-Length', 'Transfer-Encoding', 'transfer-encoding'),
         fc.constantFrom(':', ': ', ' : ', ':\t'),
-        fc.constantFrom('h', '5', '5, 5', '+5', 'chunked', 'chunked, chunked', ' chunked ', 'x\u00e9', '', 'identity'),
+        fc.constantFrom(
+          'h',
+          '5',
+          '5, 5',
+          '+5',
+          'chunked',
+          'chunked, chunked',
+          ' chunked ',
+          'x\u00e9',
+          '',
+          'identity',
+        ),
       ),
       { maxLength: 4 },
     ),
@@ -219,17 +238,28 @@ test('chunk sizes are accepted only if Node.js accepts them', async (t) => {
   t.after(() => server.close());
   const { port } = server.address() as AddressInfo;
   const pieces = [' ', '\t', ';', '=', '"', '\\', 'a', '(', '\u00e9', '\u0001', ';a=b', ';a="b c"'];
-  const line = fc.array(fc.constantFrom(...pieces), { maxLength: 5 }).map((parts) => `5${parts.join('')}`);
+  const line = fc
+    .array(fc.constantFrom(...pieces), { maxLength: 5 })
+    .map((parts) => `5${parts.join('')}`);
   const property = fc.asyncProperty(line, async (size) => {
     const body = Buffer.from(`${size}\r\nhello\r\n0\r\n\r\n`, 'latin1');
     const decoder = new ChunkDecoder(false);
     if (decoder.decode(Buffer.from(body), 0, body.length, () => {}) === -1 || !decoder.done) return;
     const socket = connect({ port, host: '127.0.0.1' });
-    socket.write('POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n');
+    socket.write(
+      'POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n',
+    );
     socket.write(body);
     const [response] = await once(socket, 'data');
     socket.destroy();
-    assert.match(String(response), /^HTTP\/1.1 200/, `accepted only by Sluice: ${JSON.stringify(size)}`);
+    assert.match(
+      String(response),
+      /^HTTP\/1.1 200/,
+      `accepted only by Sluice: ${JSON.stringify(size)}`,
+    );
   });
-  await fc.assert(property, { numRuns: randomRuns(500), examples: [['5 '], ['5;a="\\\u00e9\u00e9";b']] });
+  await fc.assert(property, {
+    numRuns: randomRuns(500),
+    examples: [['5 '], ['5;a="\\\u00e9\u00e9";b']],
+  });
 });

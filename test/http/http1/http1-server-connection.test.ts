@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Echoed } from '../../proxy/helpers.ts';
-import { echo, exchange, parseResponse, RawClient, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
+import {
+  echo,
+  exchange,
+  parseResponse,
+  RawClient,
+  startGateway,
+  startUpstream,
+  until,
+} from '../../proxy/helpers.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -73,7 +81,10 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('needs little memory for the start of a header', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin], connectionBytes: 1_000_000 });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      connectionBytes: 1_000_000,
+    });
     const clients = await Promise.all(Array.from({ length: 40 }, () => RawClient.open(t, port)));
     for (const client of clients) client.send('GET /slow HTTP/1.1\r\n');
     // 1.2 MB in total, so that the memory of all connections is checked.
@@ -167,7 +178,10 @@ describe('a client connection', { concurrency: true }, () => {
     const upstream = await startUpstream(t, (_, response) => response.end('x'.repeat(100_000)));
     const missing = await startGateway(t, { routes: [] });
     const early = await startGateway(t, { servers: [upstream.origin] });
-    const limited = await startGateway(t, { servers: [upstream.origin], server: { maxBodyBytes: 5_000_000 } });
+    const limited = await startGateway(t, {
+      servers: [upstream.origin],
+      server: { maxBodyBytes: 5_000_000 },
+    });
     const size = 8_388_608;
     const body = 'x'.repeat(size);
     const withLength = `Content-Length: ${size}\r\n\r\n${body}`;
@@ -181,7 +195,9 @@ describe('a client connection', { concurrency: true }, () => {
     ] as const) {
       const raw = await RawClient.open(t, port);
       raw.socket.pause();
-      await new Promise((resolve) => raw.socket.write(`POST / HTTP/1.1\r\nHost: h\r\n${message}`, 'latin1', resolve));
+      await new Promise((resolve) =>
+        raw.socket.write(`POST / HTTP/1.1\r\nHost: h\r\n${message}`, 'latin1', resolve),
+      );
       raw.socket.resume();
       const response = parseResponse(await raw.closed());
       assert.equal(response.status, status);

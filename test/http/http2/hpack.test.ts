@@ -6,7 +6,13 @@ import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:net';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { FrameReader, HEADERS, headersFrames, SETTINGS, settingsFrame } from '../../../src/http/http2/frames.ts';
+import {
+  FrameReader,
+  HEADERS,
+  headersFrames,
+  SETTINGS,
+  settingsFrame,
+} from '../../../src/http/http2/frames.ts';
 import { HpackDecoder, HpackEncoder } from '../../../src/http/http2/hpack.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { PREFACE } from './raw-client.ts';
@@ -22,8 +28,20 @@ function decode(...blocks: string[]): (string[] | undefined)[] {
 
 const REQUESTS = [
   [':method: GET', ':scheme: http', ':path: /', ':authority: www.example.com'],
-  [':method: GET', ':scheme: http', ':path: /', ':authority: www.example.com', 'cache-control: no-cache'],
-  [':method: GET', ':scheme: https', ':path: /index.html', ':authority: www.example.com', 'custom-key: custom-value'],
+  [
+    ':method: GET',
+    ':scheme: http',
+    ':path: /',
+    ':authority: www.example.com',
+    'cache-control: no-cache',
+  ],
+  [
+    ':method: GET',
+    ':scheme: https',
+    ':path: /index.html',
+    ':authority: www.example.com',
+    'custom-key: custom-value',
+  ],
 ];
 
 const RESPONSES = [
@@ -77,7 +95,10 @@ describe('a header block', () => {
     assert.deepEqual(
       decode(
         `${TABLE_OF_256} 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133 3a32 3120
-         474d 546e 1768 7474 7073 3a2f 2f77 7777 2e65 7861 6d70 6c65 2e63 6f6d`.replaceAll(/\s/g, ''),
+         474d 546e 1768 7474 7073 3a2f 2f77 7777 2e65 7861 6d70 6c65 2e63 6f6d`.replaceAll(
+          /\s/g,
+          '',
+        ),
         '4803 3330 37c1 c0bf',
         `88c1 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133 3a32 3220 474d 54c0 5a04 677a 6970 7738 666f 6f3d 4153
          444a 4b48 514b 425a 584f 5157 454f 5049 5541 5851 5745 4f49 553b 206d 6178 2d61 6765 3d33 3630 303b 2076 6572 7369 6f6e
@@ -91,7 +112,10 @@ describe('a header block', () => {
          63c7 8f0b 97c8 e9ae 82ae 43d3`.replaceAll(/\s/g, ''),
         '4883 640e ffc1 c0bf',
         `88c1 6196 d07a be94 1054 d444 a820 0595 040b 8166 e084 a62d 1bff c05a 839b d9ab 77ad 94e7 821d d7f2 e6c7 b335 dfdf cd5b
-         3960 d5af 2708 7f36 72c1 ab27 0fb5 291f 9587 3160 65c0 03ed 4ee5 b106 3d50 07`.replaceAll(/\s/g, ''),
+         3960 d5af 2708 7f36 72c1 ab27 0fb5 291f 9587 3160 65c0 03ed 4ee5 b106 3d50 07`.replaceAll(
+          /\s/g,
+          '',
+        ),
       ),
       RESPONSES,
     );
@@ -129,10 +153,14 @@ describe('a header block', () => {
   });
 
   test('never causes an exception, whatever it contains', () => {
-    const property = fc.property(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }), (blocks) => {
-      const decoder = new HpackDecoder();
-      for (const block of blocks) if (decoder.decode(Buffer.from(block), 1_000) === undefined) break;
-    });
+    const property = fc.property(
+      fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }),
+      (blocks) => {
+        const decoder = new HpackDecoder();
+        for (const block of blocks)
+          if (decoder.decode(Buffer.from(block), 1_000) === undefined) break;
+      },
+    );
     fc.assert(property, { numRuns: randomRuns(2_000) });
   });
 
@@ -172,7 +200,10 @@ const headersArbitrary = fc.dictionary(
 );
 
 /** Requests whose header was decoded return it, encoded again. */
-async function reflect(session: ClientHttp2Session, headers: Record<string, string>): Promise<IncomingHttpHeaders> {
+async function reflect(
+  session: ClientHttp2Session,
+  headers: Record<string, string>,
+): Promise<IncomingHttpHeaders> {
   const stream = session.request({ ':path': '/', ...headers });
   return new Promise((resolve, reject) => {
     stream.on('response', resolve);
@@ -201,7 +232,8 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
         const decoded = decoder.decode(payload, 1e6);
         assert.ok(decoded);
         let block = encoder.start() + encoder.status(200);
-        for (const { name, value } of decoded.fields) if (!name.startsWith(':')) block += encoder.field(name, value);
+        for (const { name, value } of decoded.fields)
+          if (!name.startsWith(':')) block += encoder.field(name, value);
         socket.write(headersFrames(stream, block, true), 'latin1');
       },
     });
@@ -223,12 +255,18 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
   });
   const property = fc.asyncProperty(
     fc.array(headersArbitrary, { minLength: 1, maxLength: 5 }),
-    fc.option(fc.array(fc.constantFrom(0, 50, 300, 4_096, 10_000), { minLength: 1, maxLength: 3 }), { freq: 2 }),
+    fc.option(
+      fc.array(fc.constantFrom(0, 50, 300, 4_096, 10_000), { minLength: 1, maxLength: 3 }),
+      { freq: 2 },
+    ),
     async (requests, tableSizes) => {
       for (const headerTableSize of tableSizes ?? []) session.settings({ headerTableSize });
       for (const headers of requests) {
         const { ':status': status, ...fields } = await reflect(session, headers);
-        assert.deepEqual([status, Object.fromEntries(Object.entries(fields))], [200, { ...headers }]);
+        assert.deepEqual(
+          [status, Object.fromEntries(Object.entries(fields))],
+          [200, { ...headers }],
+        );
       }
     },
   );

@@ -7,7 +7,14 @@ import type { RequestEvent } from '../../../src/core/telemetry.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { bench, limit } from '../../limiter/setup.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
-import { echo, exchange, limitSet, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
+import {
+  echo,
+  exchange,
+  limitSet,
+  startGateway,
+  startUpstream,
+  until,
+} from '../../proxy/helpers.ts';
 import type { CredentialKind } from '../../support/credential-spellings.ts';
 import { CREDENTIAL_SPELLINGS } from '../../support/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/path-spellings.ts';
@@ -50,12 +57,18 @@ class BothVersions {
     const stream = this.#stream;
     const line = [':method', 'GET', ':scheme', 'http', ':path', target, ':authority', host];
     this.#client.send(
-      headers(stream, [...line, ...fields.map((text, i) => (i % 2 === 0 ? text.toLowerCase() : text))]),
+      headers(stream, [
+        ...line,
+        ...fields.map((text, i) => (i % 2 === 0 ? text.toLowerCase() : text)),
+      ]),
     );
     const status = await this.#client.status(stream);
-    const isDone = () => this.#client.frames.some((frame) => frame.stream === stream && (frame.flags & 1) === 1);
+    const isDone = () =>
+      this.#client.frames.some((frame) => frame.stream === stream && (frame.flags & 1) === 1);
     await until(isDone, 'the end of the response');
-    const body = this.#client.ofType(FRAMES.data, stream).map(({ payload }) => payload.toString('latin1'));
+    const body = this.#client
+      .ofType(FRAMES.data, stream)
+      .map(({ payload }) => payload.toString('latin1'));
     return this.#outcome(status, body.join(''));
   }
 
@@ -70,13 +83,24 @@ class BothVersions {
       const { method, url, rawHeaders, body: content } = JSON.parse(body) as Echoed;
       const fields = rawHeaders.map((text, i) => (i % 2 === 0 ? text.toLowerCase() : text));
       const via = fields.indexOf('via');
-      request = { method, url, body: content, rawHeaders: [...fields.slice(0, via), ...fields.slice(via + 2)] };
+      request = {
+        method,
+        url,
+        body: content,
+        rawHeaders: [...fields.slice(0, via), ...fields.slice(via + 2)],
+      };
     }
-    return { status, event: { route, outcome, status: event.status, path, error, keys, violated }, request };
+    return {
+      status,
+      event: { route, outcome, status: event.status, path, error, keys, violated },
+      request,
+    };
   }
 }
 
-describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurrency: true }, () => {
+describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
+  concurrency: true,
+}, () => {
   test('with any spelling of a path or host', async (t) => {
     const upstream = await startUpstream(t, echo);
     const seen: string[] = [];
@@ -85,14 +109,32 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurr
       return UNLIMITED;
     });
     const versions = await BothVersions.start(t, { servers: [upstream.origin], limits });
-    const targets = [...LOGIN_SPELLINGS.limited, ...LOGIN_SPELLINGS.rejected, ...LOGIN_SPELLINGS.forwarded];
+    const targets = [
+      ...LOGIN_SPELLINGS.limited,
+      ...LOGIN_SPELLINGS.rejected,
+      ...LOGIN_SPELLINGS.forwarded,
+    ];
     for (const target of [...targets, '/a#b', '/%', '/%zz', '/%00', '/?#', '*']) {
       assert.deepEqual(await versions.http2(target, []), await versions.http1(target, []), target);
       const [first, second] = seen.splice(0);
       assert.equal(first, second);
     }
-    for (const host of ['Example.com.:80', '[::1]:80', 'a, b', 'u@h', 'h:x', 'h/x', 'h%2e', '[::1', '.']) {
-      assert.deepEqual(await versions.http2('/', [], host), await versions.http1('/', [], host), host);
+    for (const host of [
+      'Example.com.:80',
+      '[::1]:80',
+      'a, b',
+      'u@h',
+      'h:x',
+      'h/x',
+      'h%2e',
+      '[::1',
+      '.',
+    ]) {
+      assert.deepEqual(
+        await versions.http2('/', [], host),
+        await versions.http1('/', [], host),
+        host,
+      );
       const [first, second] = seen.splice(0);
       assert.equal(first, second);
     }
@@ -108,7 +150,10 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurr
     const versions = await BothVersions.start(t, { servers: [upstream.origin], limits });
     const typed = Buffer.from('/café?q=café').toString('latin1');
     for (const target of [typed, '/caf%C3%A9?q=caf%C3%A9']) {
-      for (const { request } of [await versions.http1(target, []), await versions.http2(target, [])]) {
+      for (const { request } of [
+        await versions.http1(target, []),
+        await versions.http2(target, []),
+      ]) {
         assert.equal(request?.url, '/caf%C3%A9?q=caf%C3%A9');
       }
     }
@@ -118,7 +163,14 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurr
   test('rejected requests are logged with method and path', async (t) => {
     const { port, events } = await startGateway(t, {});
     const client = await RawHttp2Client.connect(t, port);
-    const line = (method: string, scheme: string) => [':method', method, ':scheme', scheme, ':path', '/a?key=k'];
+    const line = (method: string, scheme: string) => [
+      ':method',
+      method,
+      ':scheme',
+      scheme,
+      ':path',
+      '/a?key=k',
+    ];
     client.send(headers(1, line('post', 'http')));
     assert.equal(await client.status(1), 501);
     client.send(headers(3, line('POST', 'ftp')));
@@ -140,10 +192,16 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurr
         const { query, headers: fields } = request(`k3y${i}x`, `other${i}`);
         // HTTP/2 has neither Connection fields nor whitespace around values.
         if (fields.some((text) => text === 'Connection' || text.trim() !== text)) continue;
-        const [first, second] = [await versions.http1(`/${query}`, fields), await versions.http2(`/${query}`, fields)];
-        if (expected === 'counted') assert.deepEqual([first.status, second.status], [200, 429], title);
-        else if (expected === 'bad-request') assert.deepEqual([first.status, second.status], [400, 400], title);
-        else assert.doesNotMatch(JSON.stringify(second.request ?? {}), new RegExp(`k3y${i}x`), title);
+        const [first, second] = [
+          await versions.http1(`/${query}`, fields),
+          await versions.http2(`/${query}`, fields),
+        ];
+        if (expected === 'counted')
+          assert.deepEqual([first.status, second.status], [200, 429], title);
+        else if (expected === 'bad-request')
+          assert.deepEqual([first.status, second.status], [400, 400], title);
+        else
+          assert.doesNotMatch(JSON.stringify(second.request ?? {}), new RegExp(`k3y${i}x`), title);
       }
     });
   }
@@ -154,13 +212,26 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', { concurr
     for (const fields of [
       ['X-Forwarded-For', '192.0.2.1', 'X-Real-IP', '192.0.2.1', 'Forwarded', 'for=192.0.2.1'],
       ['X_Forwarded_For', '192.0.2.1', 'X-Forwarded-Proto', 'https', 'X-Forwarded-Host', 'other'],
-      ['Proxy-Authorization', 'x', 'Proxy', 'http://other', 'HTTP2-Settings', 'x', 'TE', 'trailers'],
+      [
+        'Proxy-Authorization',
+        'x',
+        'Proxy',
+        'http://other',
+        'HTTP2-Settings',
+        'x',
+        'TE',
+        'trailers',
+      ],
       ['Expect', '100-continue', 'Max-Forwards', '3', 'Trailer', 'x'],
       ['Expect', 'something'],
       ['Content-Length', '0'],
       ['Cookie', 'a=1', 'X', 'y', 'X', 'z', 'x', ''],
     ]) {
-      assert.deepEqual(await versions.http2('/', fields), await versions.http1('/', fields), fields.join());
+      assert.deepEqual(
+        await versions.http2('/', fields),
+        await versions.http1('/', fields),
+        fields.join(),
+      );
     }
   });
 });

@@ -58,7 +58,9 @@ async function start(
   settings = '',
 ): Promise<Target> {
   const closed: ConnectionCloseReason[] = [];
-  const telemetry = { connectionClosed: (reason: ConnectionCloseReason) => void closed.push(reason) };
+  const telemetry = {
+    connectionClosed: (reason: ConnectionCloseReason) => void closed.push(reason),
+  };
   const gateway = await startGateway(t, {
     telemetry,
     ...options,
@@ -91,8 +93,10 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
     'empty DATA frames': (i) => (i === 0 ? post : '') + frame(FRAMES.data, 0, 1),
     'DATA frames of padding': (i) => (i === 0 ? post : '') + frame(FRAMES.data, 8, 1, '\x01\0'),
     'DATA frames on closed streams': (i) =>
-      (i === 0 ? WIDE_WINDOW : '') + (i < 1_050 ? get(2 * i + 1) : frame(FRAMES.data, 0, 2 * i - 2_099, 'x')),
-    'empty CONTINUATION frames': (i) => (i === 0 ? frame(FRAMES.headers, 0, 1) : frame(FRAMES.continuation, 0, 1)),
+      (i === 0 ? WIDE_WINDOW : '') +
+      (i < 1_050 ? get(2 * i + 1) : frame(FRAMES.data, 0, 2 * i - 2_099, 'x')),
+    'empty CONTINUATION frames': (i) =>
+      i === 0 ? frame(FRAMES.headers, 0, 1) : frame(FRAMES.continuation, 0, 1),
     'a header that never ends': (i) =>
       frame(
         i === 0 ? FRAMES.headers : FRAMES.continuation,
@@ -107,7 +111,12 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
     'resets of closed streams': (i) => (i === 0 ? get(1) : '') + frame(FRAMES.reset, 0, 1, CANCEL),
     'headers that are too large': (i) =>
       (i === 0 ? WIDE_WINDOW : '') +
-      frame(FRAMES.headers, END_STREAM | END_HEADERS, 2 * i + 1, i === 0 ? LARGE_BLOCK : REFERENCES),
+      frame(
+        FRAMES.headers,
+        END_STREAM | END_HEADERS,
+        2 * i + 1,
+        i === 0 ? LARGE_BLOCK : REFERENCES,
+      ),
   };
   const senders = [
     ['a client', { routes: [], clock: FAST }, { ...floods, ...forwarded }],
@@ -123,7 +132,11 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
         }
         assert.equal(await client.goawayError(), ENHANCE_YOUR_CALM);
         assert.deepEqual(closed, ['flood']);
-        assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 404, 'others are served');
+        assert.equal(
+          (await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status,
+          404,
+          'others are served',
+        );
       });
     }
   }
@@ -133,10 +146,14 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
     // CVE-2023-44487
     'resets them': (id) => get(id) + reset(id),
     'resets them after padded content': (id) =>
-      headers(id, POST, 0) + frame(FRAMES.data, 8, id, `\xff${'x'.repeat(600)}`).repeat(2) + reset(id),
+      headers(id, POST, 0) +
+      frame(FRAMES.data, 8, id, `\xff${'x'.repeat(600)}`).repeat(2) +
+      reset(id),
     // CVE-2025-8671: the gateway resets the stream.
-    'sends an empty WINDOW_UPDATE frame': (id) => get(id) + frame(FRAMES.windowUpdate, 0, id, uint32(0)),
-    'opens the window too far': (id) => get(id) + frame(FRAMES.windowUpdate, 0, id, uint32(2 ** 31 - 1)),
+    'sends an empty WINDOW_UPDATE frame': (id) =>
+      get(id) + frame(FRAMES.windowUpdate, 0, id, uint32(0)),
+    'opens the window too far': (id) =>
+      get(id) + frame(FRAMES.windowUpdate, 0, id, uint32(2 ** 31 - 1)),
     'sends DATA after the end': (id) => get(id) + frame(FRAMES.data, 0, id, 'x'),
     'sends a header after the end': (id) => get(id) + headers(id, ['x', 'y']),
   };
@@ -218,17 +235,23 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
         .join(''),
     );
     const REFUSED_STREAM = 7;
-    for (const id of streams(150).slice(100)) assert.equal(await client.resetError(id), REFUSED_STREAM);
+    for (const id of streams(150).slice(100))
+      assert.equal(await client.resetError(id), REFUSED_STREAM);
     assert.equal(gateway.inFlight, 100);
     // The connection stays usable, also if further frames of refused streams were on their way.
     client.send(headers(201, ['x', 'y']) + frame(FRAMES.reset, 0, 1, CANCEL) + get(301));
-    await until(() => gateway.inFlight === 100 && client.ofType(FRAMES.reset, 301).length === 0, 'the next request');
+    await until(
+      () => gateway.inFlight === 100 && client.ofType(FRAMES.reset, 301).length === 0,
+      'the next request',
+    );
     assert.equal(client.ended, false);
   });
 
   test('by not reading responses without a body', async (t) => {
     const decision = { ...DENIED, headers: ['X', 'x'.repeat(10_000)] };
-    const { client, events } = await start(t, { routes: [route({ limits: limitSet(() => decision) })] });
+    const { client, events } = await start(t, {
+      routes: [route({ limits: limitSet(() => decision) })],
+    });
     client.socket.pause();
     const head = [':method', 'HEAD', ...GET.slice(2)];
     client.send(
@@ -247,8 +270,14 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
   });
 
   test('by not reading replies', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(30_000_000)));
-    const { client, closed } = await start(t, { servers: [upstream.origin] }, '\0\x04\x7f\xff\xff\xff');
+    const upstream = await startUpstream(t, (_, response) =>
+      response.end(Buffer.alloc(30_000_000)),
+    );
+    const { client, closed } = await start(
+      t,
+      { servers: [upstream.origin] },
+      '\0\x04\x7f\xff\xff\xff',
+    );
     client.send(frame(FRAMES.windowUpdate, 0, 0, uint32(2 ** 30)) + get(1));
     await client.status(1);
     client.socket.pause();
@@ -285,7 +314,11 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
 
 test('when memory is full, a trusted proxy loses its largest requests, not those of other clients', async (t) => {
   const limits = limitSet(() => new Promise(() => {}));
-  const { client, gateway } = await start(t, { limits, connectionBytes: 250_000, trustedProxies: ['127.0.0.1/32'] });
+  const { client, gateway } = await start(t, {
+    limits,
+    connectionBytes: 250_000,
+    trustedProxies: ['127.0.0.1/32'],
+  });
   client.send(
     streams(3)
       .map((id) => headers(id, POST, 0) + frame(FRAMES.data, 0, id, 'x'.repeat(10_000)))
@@ -312,7 +345,11 @@ test('a body in single bytes occupies little memory', async (t) => {
   const bytes = frame(FRAMES.data, 0, 1, 'x').repeat(60_000);
   for (const [what, options, length] of [
     ['held until the limiter decides', { limits: held }, []],
-    ['collected for the upstream', { servers: ['http://127.0.0.1:9'] }, ['content-length', '65536']],
+    [
+      'collected for the upstream',
+      { servers: ['http://127.0.0.1:9'] },
+      ['content-length', '65536'],
+    ],
   ] as const) {
     const { client, gateway } = await start(t, options);
     client.send(headers(1, [...POST, ...length], 0));
@@ -362,7 +399,9 @@ describe('an HTTP/2 client is not disconnected', () => {
     const block = headerBlock(GET) + LARGE_BLOCK;
     const rest = frame(FRAMES.continuation, 0, 1, headerBlock(['x', 'y'.repeat(16_000)]));
     client.send(
-      frame(FRAMES.headers, END_STREAM, 1, block) + rest.repeat(10) + frame(FRAMES.continuation, END_HEADERS, 1),
+      frame(FRAMES.headers, END_STREAM, 1, block) +
+        rest.repeat(10) +
+        frame(FRAMES.continuation, END_HEADERS, 1),
     );
     client.send(get(3));
     assert.deepEqual([await client.status(1), await client.status(3)], [431, 404]);
@@ -373,7 +412,8 @@ describe('an HTTP/2 client is not disconnected', () => {
     const upstream = await startUpstream(t, echo);
     const { client, closed } = await start(t, { servers: [upstream.origin] });
     client.send(headers(1, POST, 0));
-    const message = frame(FRAMES.data, 0, 1, 'x').repeat(500) + frame(FRAMES.data, 0, 1, 'y'.repeat(1_000));
+    const message =
+      frame(FRAMES.data, 0, 1, 'x').repeat(500) + frame(FRAMES.data, 0, 1, 'y'.repeat(1_000));
     client.send(`${message}${PING}`.repeat(40) + frame(FRAMES.data, END_STREAM, 1));
     assert.equal(await client.status(1), 200);
     assert.deepEqual([closed, client.ended], [[], false]);

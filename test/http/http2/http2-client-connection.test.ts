@@ -30,13 +30,20 @@ import {
   uint32,
 } from './raw-client.ts';
 
-type Listener = (stream: ServerHttp2Stream, headers: Record<string, string | string[] | undefined>) => void;
+type Listener = (
+  stream: ServerHttp2Stream,
+  headers: Record<string, string | string[] | undefined>,
+) => void;
 
 async function startServer(
   t: TestContext,
   listener: Listener,
   options: ServerOptions = {},
-): Promise<{ readonly origin: string; readonly sessions: Set<ServerHttp2Session>; readonly server: Http2Server }> {
+): Promise<{
+  readonly origin: string;
+  readonly sessions: Set<ServerHttp2Session>;
+  readonly server: Http2Server;
+}> {
   const server = createServer(options);
   const sessions = new Set<ServerHttp2Session>();
   server.on('session', (session) => {
@@ -65,7 +72,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       setTimeout(() => stream.end(headers[':path']), 20);
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
-    const responses = await Promise.all(Array.from({ length: 40 }, (_, i) => exchange(t, port, get(`/${i}`))));
+    const responses = await Promise.all(
+      Array.from({ length: 40 }, (_, i) => exchange(t, port, get(`/${i}`))),
+    );
     for (const [i, response] of responses.entries()) {
       assert.deepEqual([response.status, response.body], [200, `/${i}`]);
       assert.match(response.head, /x-authority: h/);
@@ -100,7 +109,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     // Never enlarges the windows of its streams.
     const client = await RawHttp2Client.connect(t, port);
     const streams = Array.from({ length: 15 }, (_, i) => 2 * i + 1);
-    client.send(frame(FRAMES.windowUpdate, 0, 0, uint32(1e9)) + streams.map((id) => getHttp2(id, '/large')).join(''));
+    client.send(
+      frame(FRAMES.windowUpdate, 0, 0, uint32(1e9)) +
+        streams.map((id) => getHttp2(id, '/large')).join(''),
+    );
     const received = (id: number): number =>
       client.ofType(FRAMES.data, id).reduce((n, { payload }) => n + payload.length, 0);
     await until(
@@ -138,7 +150,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       const received = (): number =>
         peers
           .flatMap((peer) => peer.ofType(FRAMES.data))
-          .reduce((sum, { payload }) => sum + payload.toString('latin1').split(letter).length - 1, 0);
+          .reduce(
+            (sum, { payload }) => sum + payload.toString('latin1').split(letter).length - 1,
+            0,
+          );
       await until(
         () => received() >= count,
         () => `${count} bytes; got ${received()}`,
@@ -161,7 +176,8 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       const header = frame(FRAMES.headers, END_HEADERS, 1, headerBlock([':status', '200']));
       socket.once('data', () => socket.write(header + frame(FRAMES.data, 0, 1, 'first'), 'latin1'));
       socket.on('data', (chunk) => {
-        if (chunk.includes('more')) socket.write(frame(FRAMES.data, 0, 1, 'x').repeat(900) + frame(0, 1, 1), 'latin1');
+        if (chunk.includes('more'))
+          socket.write(frame(FRAMES.data, 0, 1, 'x').repeat(900) + frame(0, 1, 1), 'latin1');
       });
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
@@ -184,7 +200,11 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2, connectionBytes: 4_000_000 });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      upstream: http2,
+      connectionBytes: 4_000_000,
+    });
     const client = await RawHttp2Client.connect(t, port);
     client.send(Array.from({ length: 20 }, (_, i) => getHttp2(2 * i + 1)).join(''));
     assert.equal(await client.goawayError(), 11);
@@ -203,7 +223,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const client = await RawClient.open(t, port);
     for (let i = 1; i <= 3; i++) {
       client.text = '';
-      client.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 200000\r\n\r\n${'x'.repeat(200_000)}`);
+      client.send(
+        `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 200000\r\n\r\n${'x'.repeat(200_000)}`,
+      );
       assert.equal(parseResponse(await client.until((text) => isWhole(text))).body, 'hello');
     }
     assert.deepEqual([streams.length, streams.some((stream) => stream.destroyed)], [3, false]);
@@ -248,7 +270,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     );
     upstream.server.on('session', (session) => session.setLocalWindowSize(100_000_000));
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
-    const response = await fetch(`http://127.0.0.1:${port}/`, { method: 'POST', body: Buffer.alloc(20_000_000) });
+    const response = await fetch(`http://127.0.0.1:${port}/`, {
+      method: 'POST',
+      body: Buffer.alloc(20_000_000),
+    });
     assert.equal(await response.text(), '20000000');
   });
 
@@ -262,7 +287,11 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       }
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
-    const response = await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx');
+    const response = await exchange(
+      t,
+      port,
+      'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx',
+    );
     assert.deepEqual([response.status, response.body, count], [200, 'ok', 2]);
   });
 
@@ -313,19 +342,26 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const upstream = await startServer(t, (stream) => stream.close(2));
     const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
-    assert.match((await event(0)).upstreamError?.cause ?? '', /stream reset by the server \(INTERNAL\)/);
+    assert.match(
+      (await event(0)).upstreamError?.cause ?? '',
+      /stream reset by the server \(INTERNAL\)/,
+    );
   });
 
   test('rejects a response whose content begins before its header', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => {
       socket.write(frame(FRAMES.settings, 0, 0), 'latin1');
       const header = frame(FRAMES.headers, END_HEADERS, 1, headerBlock([':status', '200']));
-      const response = frame(FRAMES.data, 0, 1, 'first') + header + frame(FRAMES.data, END_STREAM, 1, 'last');
+      const response =
+        frame(FRAMES.data, 0, 1, 'first') + header + frame(FRAMES.data, END_STREAM, 1, 'last');
       socket.once('data', () => socket.write(response, 'latin1'));
     });
     const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
-    assert.match((await event(0)).upstreamError?.cause ?? '', /invalid HTTP\/2 on the stream \(PROTOCOL\)/);
+    assert.match(
+      (await event(0)).upstreamError?.cause ?? '',
+      /invalid HTTP\/2 on the stream \(PROTOCOL\)/,
+    );
   });
 
   test('reports a server that only speaks HTTP/1.1', async (t) => {
@@ -345,7 +381,11 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       else respond();
     });
     const { clock, skip } = stoppedClock();
-    const options = { servers: [upstream.origin], upstream: { ...http2, timeoutMs: 60_000 }, clock };
+    const options = {
+      servers: [upstream.origin],
+      upstream: { ...http2, timeoutMs: 60_000 },
+      clock,
+    };
     const { port } = await startGateway(t, options);
     await exchange(t, port, get('/first'));
     const report = exchange(t, port, get('/report'));
@@ -361,11 +401,17 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     let closed = 0;
     const upstream = await startServer(t, (stream, headers) => {
       stream.on('close', () => closed++);
-      if (headers[':path'] === '/other') setTimeout(() => stream.respond({}, { endStream: true }), 100);
+      if (headers[':path'] === '/other')
+        setTimeout(() => stream.respond({}, { endStream: true }), 100);
     });
-    const { port, gateway } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, gateway } = await startGateway(t, {
+      servers: [upstream.origin],
+      upstream: http2,
+    });
     const abort = new AbortController();
-    const aborted = fetch(`http://127.0.0.1:${port}/`, { signal: abort.signal }).catch(() => 'aborted');
+    const aborted = fetch(`http://127.0.0.1:${port}/`, { signal: abort.signal }).catch(
+      () => 'aborted',
+    );
     await until(() => gateway.inFlight === 1, 'the request');
     const other = exchange(t, port, get('/other'));
     abort.abort();

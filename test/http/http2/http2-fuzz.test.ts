@@ -18,7 +18,12 @@ const SETTINGS = [
 /** Frames that are mostly valid, so that sequences of them reach many states. */
 const frames = fc
   .record({
-    type: fc.constantFrom(...Object.values(FRAMES), FRAMES.headers, FRAMES.data, FRAMES.windowUpdate),
+    type: fc.constantFrom(
+      ...Object.values(FRAMES),
+      FRAMES.headers,
+      FRAMES.data,
+      FRAMES.windowUpdate,
+    ),
     flags: fc.constantFrom(0, 1, 1, 4, 5, 5, 5, 8, 13),
     stream: fc.constantFrom(0, 1, 1, 3, 3, 5, 7, 9),
     block: fc.constantFrom(
@@ -80,7 +85,10 @@ test('any sequence of frames ends all its requests, and leaves other clients alo
       const opened = new Set(sequence.map((each) => each.charCodeAt(8)));
       assert.ok(client.frames.every(({ stream }) => opened.has(stream) || stream === 0));
       client.socket.destroy();
-      await until(() => gateway.inFlight === 0 && gateway.connections === 0, 'the end of all requests');
+      await until(
+        () => gateway.inFlight === 0 && gateway.connections === 0,
+        'the end of all requests',
+      );
     },
   );
   await fc.assert(property, { numRuns: randomRuns(600) });

@@ -13,7 +13,8 @@ import { GET } from './raw-client.ts';
 
 function fieldsOf(flat: readonly string[]): HeaderField[] {
   const fields: HeaderField[] = [];
-  for (let i = 0; i < flat.length; i += 2) fields.push(new HeaderField(flat[i] ?? '', flat[i + 1] ?? ''));
+  for (let i = 0; i < flat.length; i += 2)
+    fields.push(new HeaderField(flat[i] ?? '', flat[i + 1] ?? ''));
   return fields;
 }
 
@@ -23,8 +24,22 @@ function read(...flat: string[]): RequestHeader | undefined {
 
 describe('readRequest', () => {
   test('converts HTTP/2 fields to those of an HTTP/1.1 request', () => {
-    const put = read(':method', 'PUT', ':path', '/a?b', ':scheme', 'https', ':authority', 'h:1', 'x', 'y');
-    assert.deepEqual([put?.method, put?.target, put?.head.raw], ['PUT', '/a?b', ['host', 'h:1', 'x', 'y']]);
+    const put = read(
+      ':method',
+      'PUT',
+      ':path',
+      '/a?b',
+      ':scheme',
+      'https',
+      ':authority',
+      'h:1',
+      'x',
+      'y',
+    );
+    assert.deepEqual(
+      [put?.method, put?.target, put?.head.raw],
+      ['PUT', '/a?b', ['host', 'h:1', 'x', 'y']],
+    );
     const named = read(':method', 'GET', ':path', '/', ':scheme', 'http', 'x', 'y', 'host', 'h');
     assert.deepEqual(named?.head.raw, ['host', 'h', 'x', 'y']);
     assert.deepEqual(read(...GET, 'host', 'H')?.head.raw, ['host', 'h']);
@@ -51,23 +66,36 @@ describe('readRequest', () => {
       [...GET, 'host', 'h', 'host', 'h'],
       [...line, 'host', 'h', 'host', 'other'],
       // Targets that would split the request line, or override the host
-      ...['', 'a', 'http://other/', '/ HTTP/1.1\r\nhost: other', '/ x', '/\t', '/\0', '/\u007f'].map((path) => [
+      ...[
+        '',
+        'a',
+        'http://other/',
+        '/ HTTP/1.1\r\nhost: other',
+        '/ x',
+        '/\t',
+        '/\0',
+        '/\u007f',
+      ].map((path) => [':method', 'GET', ':scheme', 'http', ':authority', 'h', ':path', path]),
+      ...['', 'GE T', 'GET / HTTP/1.1\r\nx: y\r\n\r\nGET', 'G\0'].map((method) => [
         ':method',
-        'GET',
-        ':scheme',
-        'http',
-        ':authority',
-        'h',
-        ':path',
-        path,
+        method,
+        ...GET.slice(2),
       ]),
-      ...['', 'GE T', 'GET / HTTP/1.1\r\nx: y\r\n\r\nGET', 'G\0'].map((method) => [':method', method, ...GET.slice(2)]),
-      ...['', 'ftp', 'http://other/?'].map((scheme) => [...GET.slice(0, 2), ':scheme', scheme, ...GET.slice(4)]),
+      ...['', 'ftp', 'http://other/?'].map((scheme) => [
+        ...GET.slice(0, 2),
+        ':scheme',
+        scheme,
+        ...GET.slice(4),
+      ]),
       ...['', 'h\r\nx: y', 'h\0', ' h'].map((authority) => [...line, ':authority', authority]),
       // Names
       ...['', 'X', 'x y', 'x:', 'x\r\ny', 'x\0', '\u00e9', ' x'].map((name) => [...GET, name, 'v']),
       // Values that would add lines
-      ...['a\r\nb: c', 'a\nb', 'a\rb', 'a\0', '\u000b', ' a', 'a\t', '\u007f'].map((value) => [...GET, 'x', value]),
+      ...['a\r\nb: c', 'a\nb', 'a\rb', 'a\0', '\u000b', ' a', 'a\t', '\u007f'].map((value) => [
+        ...GET,
+        'x',
+        value,
+      ]),
       // Fields that frame or end an HTTP/1.1 message
       [...GET, 'transfer-encoding', 'chunked'],
       [...GET, 'connection', 'close'],
@@ -110,7 +138,12 @@ interface Request {
 }
 
 /** How the gateway reads a request; undefined if it is malformed. */
-function reading(method: string, target: string, version: HttpVersion, fields: readonly string[]): object {
+function reading(
+  method: string,
+  target: string,
+  version: HttpVersion,
+  fields: readonly string[],
+): object {
   const head = new RequestHead(fields);
   const request = new NormalizedRequest({ method, target, version, head }, '192.0.2.1');
   const { error, authority, host, path, forwardedPath, search } = request;
@@ -146,13 +179,26 @@ function readHttp1({ method, target, host, fields }: Request): object | undefine
 }
 
 function readHttp2({ method, target, host, fields }: Request): object | undefined {
-  const parsed = read(':method', method, ':scheme', 'http', ':path', target, ':authority', host, ...fields);
+  const parsed = read(
+    ':method',
+    method,
+    ':scheme',
+    'http',
+    ':path',
+    target,
+    ':authority',
+    host,
+    ...fields,
+  );
   if (parsed === undefined || parsed.head.contentLength === -1) return undefined;
   return reading(parsed.method, parsed.target, '2', parsed.head.raw);
 }
 
 test('requests are read as in HTTP/1.1, with the same keys', () => {
-  const text = fc.string({ unit: fc.constantFrom(...'a1/.%2f;=&?#\\"\' ,:@\t\0\r\n\u00e9'), maxLength: 12 });
+  const text = fc.string({
+    unit: fc.constantFrom(...'a1/.%2f;=&?#\\"\' ,:@\t\0\r\n\u00e9'),
+    maxLength: 12,
+  });
   const request = fc.record({
     method: fc.constantFrom('GET', 'POST', 'OPTIONS'),
     target: fc.oneof(

@@ -5,7 +5,15 @@ import { connect } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
-import { DENIED, echo, limitSet, startGateway, startUpstream, until, values } from '../../proxy/helpers.ts';
+import {
+  DENIED,
+  echo,
+  limitSet,
+  startGateway,
+  startUpstream,
+  until,
+  values,
+} from '../../proxy/helpers.ts';
 
 interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };
@@ -21,7 +29,10 @@ function send(
   trailers?: OutgoingHttpHeaders,
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
-    const stream = session.request(headers, { endStream: body === undefined, waitForTrailers: trailers !== undefined });
+    const stream = session.request(headers, {
+      endStream: body === undefined,
+      waitForTrailers: trailers !== undefined,
+    });
     const chunks: Buffer[] = [];
     let received: Response['headers'] = {};
     let receivedTrailers = {};
@@ -33,7 +44,9 @@ function send(
     });
     stream.on('wantTrailers', () => stream.sendTrailers(trailers ?? {}));
     stream.on('data', (chunk: Buffer) => chunks.push(chunk));
-    stream.on('end', () => resolve({ headers: received, body: Buffer.concat(chunks), trailers: receivedTrailers }));
+    stream.on('end', () =>
+      resolve({ headers: received, body: Buffer.concat(chunks), trailers: receivedTrailers }),
+    );
     stream.on('error', reject);
     if (body !== undefined) stream.end(body);
   });
@@ -53,15 +66,23 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   test('carries many requests at a time, which reach the upstream as HTTP/1.1', async (t) => {
     const upstream = await startUpstream(t, echo);
     // They share 32 connections.
-    const { session, event } = await start(t, { servers: [upstream.origin], upstream: { connectTimeoutMs: 10_000 } });
+    const { session, event } = await start(t, {
+      servers: [upstream.origin],
+      upstream: { connectTimeoutMs: 10_000 },
+    });
     const bodies = Array.from({ length: 50 }, (_, i) => `body ${i}`);
     const responses = await Promise.all(
-      bodies.map((body, i) => send(session, { ':method': 'POST', ':path': `/${i}?q=1`, 'x-name': 'v' }, body)),
+      bodies.map((body, i) =>
+        send(session, { ':method': 'POST', ':path': `/${i}?q=1`, 'x-name': 'v' }, body),
+      ),
     );
     for (const [i, { headers, body }] of responses.entries()) {
       const request = JSON.parse(body.toString()) as Echoed;
       assert.equal(headers[':status'], 200);
-      assert.deepEqual([request.method, request.url, request.body], ['POST', `/${i}?q=1`, bodies[i]]);
+      assert.deepEqual(
+        [request.method, request.url, request.body],
+        ['POST', `/${i}?q=1`, bodies[i]],
+      );
       assert.deepEqual(values(request.rawHeaders, 'x-name'), ['v']);
       assert.match(values(request.rawHeaders, 'host')[0] ?? '', /^127\.0\.0\.1:\d+$/);
       assert.deepEqual(values(request.rawHeaders, 'via'), ['2 sluice']);
@@ -73,7 +94,9 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
     const upstream = await startUpstream(t, (request, response) => request.pipe(response));
     const { session } = await start(t, { servers: [upstream.origin] });
     const body = randomBytes(1_500_000);
-    const responses = await Promise.all([1, 2, 3].map(() => send(session, { ':method': 'POST', ':path': '/' }, body)));
+    const responses = await Promise.all(
+      [1, 2, 3].map(() => send(session, { ':method': 'POST', ':path': '/' }, body)),
+    );
     for (const response of responses) assert.ok(response.body.equals(body));
   });
 
@@ -100,17 +123,27 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
     const { session } = await start(t, { servers: [upstream.origin], limits });
     const { body } = await send(session, { ':path': '/', cookie: ['a=1', 'b=2'] });
     assert.equal(cookie, '2');
-    assert.deepEqual(values((JSON.parse(body.toString()) as Echoed).rawHeaders, 'cookie'), ['a=1; b=2']);
+    assert.deepEqual(values((JSON.parse(body.toString()) as Echoed).rawHeaders, 'cookie'), [
+      'a=1; b=2',
+    ]);
   });
 
   test('responds to throttled requests, and does not read their bodies', async (t) => {
     const { session, event } = await start(t, { limits: limitSet(() => DENIED) });
-    const { headers, body } = await send(session, { ':method': 'POST', ':path': '/' }, Buffer.alloc(1_000_000));
+    const { headers, body } = await send(
+      session,
+      { ':method': 'POST', ':path': '/' },
+      Buffer.alloc(1_000_000),
+    );
     assert.equal(headers[':status'], 429);
     assert.equal(headers['ratelimit'], '"test";a=0;w=60');
     assert.equal(body.toString(), '{"title":"over the limit"}');
     assert.equal((await event(0)).outcome, 'denied');
-    assert.equal((await send(session, { ':path': '/' })).headers[':status'], 429, 'the connection stays open');
+    assert.equal(
+      (await send(session, { ':path': '/' })).headers[':status'],
+      429,
+      'the connection stays open',
+    );
   });
 
   test('aborts the request to the upstream when the client cancels its stream', async (t) => {
@@ -124,7 +157,10 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('ends gracefully: the client opens no more streams, and open ones complete', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => void setTimeout(() => response.end('done'), 300));
+    const upstream = await startUpstream(
+      t,
+      (_, response) => void setTimeout(() => response.end('done'), 300),
+    );
     const { session, gateway } = await start(t, { servers: [upstream.origin] });
     const response = send(session, { ':path': '/' });
     await until(() => gateway.inFlight === 1, 'the request');

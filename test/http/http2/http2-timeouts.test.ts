@@ -5,8 +5,23 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
-import { startGateway, startRawUpstream, startUpstream, stoppedClock, until } from '../../proxy/helpers.ts';
-import { END_STREAM, FRAMES, frame, get, headers, POST, RawHttp2Client, uint32 } from './raw-client.ts';
+import {
+  startGateway,
+  startRawUpstream,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../../proxy/helpers.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  get,
+  headers,
+  POST,
+  RawHttp2Client,
+  uint32,
+} from './raw-client.ts';
 
 const NO_ERROR = 0;
 
@@ -41,7 +56,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
         5_000,
         async () => skip(10),
       );
-      assert.deepEqual(events.map(({ error }) => error).sort(), ['client_aborted', 'request_timeout']);
+      assert.deepEqual(events.map(({ error }) => error).sort(), [
+        'client_aborted',
+        'request_timeout',
+      ]);
     });
   }
 
@@ -54,7 +72,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('an idle connection is closed, even if the client does not react', async (t) => {
-    const { client, gateway, skip } = await start(t, { routes: [], server: { keepAliveTimeoutMs: 100 } });
+    const { client, gateway, skip } = await start(t, {
+      routes: [],
+      server: { keepAliveTimeoutMs: 100 },
+    });
     client.send(get(1));
     assert.equal(await client.status(1), 404);
     skip(5_000);
@@ -156,7 +177,9 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     });
     client.send(get(1));
     await until(
-      () => client.ofType(FRAMES.data, 1).reduce((sum, { payload }) => sum + payload.length, 0) === 65_535,
+      () =>
+        client.ofType(FRAMES.data, 1).reduce((sum, { payload }) => sum + payload.length, 0) ===
+        65_535,
       'all',
     );
     skip(1_000);
@@ -187,19 +210,28 @@ describe('a graceful shutdown', () => {
   test('announces the end, serves requests that were on their way, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
-    const gateway = await startGateway(t, { servers: [upstream.origin], server: { headersTimeoutMs: 100 } });
+    const gateway = await startGateway(t, {
+      servers: [upstream.origin],
+      server: { headersTimeoutMs: 100 },
+    });
     const client = await RawHttp2Client.connect(t, gateway.port);
     client.send(get(1));
     await until(() => waiting.length === 1, 'the first request');
     const drained = gateway.gateway.drain(2_000);
     const first = await client.frame(FRAMES.goaway);
-    assert.deepEqual([first.payload.readUInt32BE(0), first.payload.readUInt32BE(4)], [2 ** 31 - 1, NO_ERROR]);
+    assert.deepEqual(
+      [first.payload.readUInt32BE(0), first.payload.readUInt32BE(4)],
+      [2 ** 31 - 1, NO_ERROR],
+    );
     client.send(get(3));
     await until(() => waiting.length === 2, 'the second request');
     for (const response of waiting) response.end('done');
     assert.equal(await client.goawayError(), NO_ERROR);
     assert.deepEqual([await client.status(1), await client.status(3)], [200, 200]);
-    assert.equal(client.ofType(FRAMES.goaway)[1]?.payload.subarray(0, 4).toString('latin1'), uint32(3));
+    assert.equal(
+      client.ofType(FRAMES.goaway)[1]?.payload.subarray(0, 4).toString('latin1'),
+      uint32(3),
+    );
     client.socket.destroy();
     assert.equal(await drained, true);
   });

@@ -7,7 +7,14 @@ import { describe, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Clock } from '../../../src/core/clock.ts';
-import { exchange, RawClient, startGateway, startRawUpstream, stoppedClock, until } from '../../proxy/helpers.ts';
+import {
+  exchange,
+  RawClient,
+  startGateway,
+  startRawUpstream,
+  stoppedClock,
+  until,
+} from '../../proxy/helpers.ts';
 import { FRAMES, frame, get, headers, RawHttp2Client, uint32 } from './raw-client.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -39,9 +46,15 @@ async function attacker(
 }
 
 /** Sends requests over HTTP/2, and resets them at once. */
-async function abortRequests(t: TestContext, port: number, count: number, path = '/'): Promise<void> {
+async function abortRequests(
+  t: TestContext,
+  port: number,
+  count: number,
+  path = '/',
+): Promise<void> {
   const client = await RawHttp2Client.connect(t, port);
-  for (let id = 1; id < 2 * count; id += 2) client.send(get(id, path) + frame(FRAMES.reset, 0, id, CANCEL));
+  for (let id = 1; id < 2 * count; id += 2)
+    client.send(get(id, path) + frame(FRAMES.reset, 0, id, CANCEL));
   client.send(PING);
   await client.frame(FRAMES.ping);
 }
@@ -88,7 +101,10 @@ test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes',
     const { heapUsed, arrayBuffers } = process.memoryUsage();
     return heapUsed + arrayBuffers;
   };
-  const upstream = await attacker(t, (socket) => void socket.write(headers(1, [':status', '200'], 0), 'latin1'));
+  const upstream = await attacker(
+    t,
+    (socket) => void socket.write(headers(1, [':status', '200'], 0), 'latin1'),
+  );
   const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
   const client = await RawHttp2Client.connect(t, port, '\0\x04\0\0\0\0');
   client.send(get(1));
@@ -129,7 +145,9 @@ test('informational responses are dropped while the client does not read them', 
   assert.ok(client.text.length < 15_000_000, `${client.text.length} bytes`);
 });
 
-describe('an HTTP/2 upstream that floods its connection is disconnected', { concurrency: true }, () => {
+describe('an HTTP/2 upstream that floods its connection is disconnected', {
+  concurrency: true,
+}, () => {
   const floods: Record<string, string> = {
     'PING frames': PING,
     'SETTINGS frames': frame(FRAMES.settings, 0, 0, '\0\x04\0\0\xff\xff'),
@@ -146,10 +164,16 @@ describe('an HTTP/2 upstream that floods its connection is disconnected', { conc
     test(`by ${what}`, async (t) => {
       const upstream = await attacker(t, (socket) => {
         const isBlock = flood.charCodeAt(3) === FRAMES.continuation;
-        const start = isBlock ? frame(FRAMES.headers, 0, 1, '\x88') : headers(1, [':status', '200'], 0);
+        const start = isBlock
+          ? frame(FRAMES.headers, 0, 1, '\x88')
+          : headers(1, [':status', '200'], 0);
         socket.write(start + flood.repeat(2_100), 'latin1');
       });
-      const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2, clock: FAST });
+      const { port } = await startGateway(t, {
+        servers: [upstream.origin],
+        upstream: http2,
+        clock: FAST,
+      });
       const client = await RawClient.open(t, port);
       client.send(GET);
       await until(() => upstream.sockets.size === 1, 'the connection');

@@ -90,7 +90,12 @@ export class RawHttp2Client extends RawClient {
       const end = this.#read + 9 + header.readUIntBE(0, 3);
       if (this.text.length < end) return this.#frames;
       const payload = Buffer.from(this.text.slice(this.#read + 9, end), 'latin1');
-      const received = { type: header[3] ?? 0, flags: header[4] ?? 0, stream: header.readUInt32BE(5), payload };
+      const received = {
+        type: header[3] ?? 0,
+        flags: header[4] ?? 0,
+        stream: header.readUInt32BE(5),
+        payload,
+      };
       this.#read = end;
       this.#frames.push(received);
       if (received.type === FRAMES.headers) {
@@ -102,14 +107,17 @@ export class RawHttp2Client extends RawClient {
   }
 
   ofType(type: number, stream?: number): Frame[] {
-    return this.frames.filter((each) => each.type === type && (stream === undefined || each.stream === stream));
+    return this.frames.filter(
+      (each) => each.type === type && (stream === undefined || each.stream === stream),
+    );
   }
 
   /** Waits for the first frame of a type. */
   async frame(type: number, stream?: number): Promise<Frame> {
     await until(
       () => this.ofType(type, stream).length > 0,
-      () => `frame ${type} on stream ${stream}; got ${this.frames.map((each) => `${each.type}/${each.stream}`)}`,
+      () =>
+        `frame ${type} on stream ${stream}; got ${this.frames.map((each) => `${each.type}/${each.stream}`)}`,
     );
     const [first] = this.ofType(type, stream);
     assert.ok(first);

@@ -32,7 +32,10 @@ test('a connection to an upstream is replaced before its stream numbers run out'
   });
   assert.ok(isChanged);
   for (let i = 0; i < 5; i++) {
-    assert.equal((await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx')).status, 200);
+    assert.equal(
+      (await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx')).status,
+      200,
+    );
   }
   const last = 2 ** 31 - 1;
   assert.deepEqual(streams, [last - 4, last - 2, last, last - 4, last - 2]);

@@ -46,7 +46,10 @@ describe('the check of a history', () => {
   it('reports requests above the limit, and false denials', async () => {
     const played = await playHistory(history);
     const checkWith = (rate: string): string =>
-      checkHistory(history, { ...played, configs: [{ from: 0, config: configOf(history, { a: { rate } }) }] }).join();
+      checkHistory(history, {
+        ...played,
+        configs: [{ from: 0, config: configOf(history, { a: { rate } }) }],
+      }).join();
     assert.equal(checkWith('10/10s'), '');
     assert.match(checkWith('7/10s'), /3 above the limit/);
     assert.match(checkWith('15/10s'), /false denial/);
@@ -69,7 +72,9 @@ describe('the check of a history', () => {
     const request = { do: 'request', on: 0, client: 0 } as const;
     const wrongClock: History = {
       ...{ seed: 4_000_249, instances: 4, nodes: 0, delays, peers: { settings: {}, loss: 0 } },
-      limits: { a: { sharing: 'random-leaders', onFailure: 'local', rate: '17/10s', cost: 'header:x-cost' } },
+      limits: {
+        a: { sharing: 'random-leaders', onFailure: 'local', rate: '17/10s', cost: 'header:x-cost' },
+      },
       events: [
         { at: 11_268, do: 'stop', on: 2, ms: 9_000 },
         { at: 11_382, do: 'set clock', on: 2, by: -3_600_000 },
@@ -88,7 +93,10 @@ describe('the check of a history', () => {
       events: [
         { at: 3_000, do: 'request', on: 1, client: 0 },
         { at: 3_003, do: 'crash', on: 0, ms: 1_000 },
-        ...Array.from({ length: 10 }, (_, i) => ({ at: 7_000 + i, do: 'request', on: 1, client: 0 }) as const),
+        ...Array.from(
+          { length: 10 },
+          (_, i) => ({ at: 7_000 + i, do: 'request', on: 1, client: 0 }) as const,
+        ),
       ],
     };
     const played = await playHistory(crash);
@@ -97,8 +105,11 @@ describe('the check of a history', () => {
   });
 
   it('shortens a history to the events that it needs to fail', async () => {
-    const needed: readonly HistoryEvent[] = [requests[3], requests[4], requests[17]].flatMap((event) => event ?? []);
-    const fails = async ({ events }: History): Promise<boolean> => needed.every((event) => events.includes(event));
+    const needed: readonly HistoryEvent[] = [requests[3], requests[4], requests[17]].flatMap(
+      (event) => event ?? [],
+    );
+    const fails = async ({ events }: History): Promise<boolean> =>
+      needed.every((event) => events.includes(event));
     assert.deepEqual((await shrinkHistory(history, fails)).events, needed);
   });
 });

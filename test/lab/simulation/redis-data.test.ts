@@ -21,7 +21,8 @@ interface Call {
 it('replies like Redis to all calls of random histories', async () => {
   const calls = await recordCalls([1, 2]);
   const names = new Set(calls.map(({ name }) => name));
-  for (const name of ['check', 'check_single', 'settle', 'peek', 'heartbeat']) assert.ok(names.has(name), name);
+  for (const name of ['check', 'check_single', 'settle', 'peek', 'heartbeat'])
+    assert.ok(names.has(name), name);
 
   const scripts = timelessScripts([...names]);
   const data = new RedisData(() => 0);
@@ -48,7 +49,11 @@ it('replies like Redis to all calls of random histories', async () => {
 });
 
 const TIME_KEY = 'time';
-const SET: LuaScript = { name: 'set', sha: 'set', source: "return redis.call('SET', KEYS[1], ARGV[1])" };
+const SET: LuaScript = {
+  name: 'set',
+  sha: 'set',
+  source: "return redis.call('SET', KEYS[1], ARGV[1])",
+};
 /** Reads the time from a key, and lets no key expire, because real time would pass meanwhile. */
 const SERVER_TIME = `
 local real = redis
@@ -78,12 +83,22 @@ async function recordCalls(seeds: readonly number[]): Promise<readonly Call[]> {
   const calls: Call[] = [];
   let seed = 0;
   const run = RedisData.prototype.run;
-  mock.method(RedisData.prototype, 'run', function (this: RedisData, ...[script, keys, args]: Parameters<typeof run>) {
-    calls.push({ name: script.name, keys: keys.map((key) => `${seed}:${key}`), args, now: this.now() });
-    return run.call(this, script, keys, args);
-  });
+  mock.method(
+    RedisData.prototype,
+    'run',
+    function (this: RedisData, ...[script, keys, args]: Parameters<typeof run>) {
+      calls.push({
+        name: script.name,
+        keys: keys.map((key) => `${seed}:${key}`),
+        args,
+        now: this.now(),
+      });
+      return run.call(this, script, keys, args);
+    },
+  );
   try {
-    for (seed of seeds) await playHistory({ ...drawHistory(seed, { disturbances: ['crash'] }), nodes: 1 });
+    for (seed of seeds)
+      await playHistory({ ...drawHistory(seed, { disturbances: ['crash'] }), nodes: 1 });
   } finally {
     mock.restoreAll();
   }

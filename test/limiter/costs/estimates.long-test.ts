@@ -7,7 +7,8 @@ const SEEDS = [1, 2, 3];
 for (const algorithm of ['fixed-window', 'sliding-window']) {
   it(`${algorithm}: streams use 93 to 102% of a limit in the median, and at most 107% in 99 of 100 windows`, async () => {
     const used: number[] = [];
-    for (const seed of SEEDS) used.push(...(await playStreams({ rate: '100000/1m', algorithm }, 100, seed)));
+    for (const seed of SEEDS)
+      used.push(...(await playStreams({ rate: '100000/1m', algorithm }, 100, seed)));
     used.sort((a, b) => a - b);
     const [median = 0, high = 0] = [used[used.length * 0.5], used[used.length * 0.99 - 1]];
     assert(median >= 93_000 && median <= 102_000, `${median} in the median`);

@@ -6,7 +6,12 @@ import { playStreams } from './play-streams.ts';
 const LIMIT = 100_000;
 
 describe('estimates of costs', () => {
-  const learned = (key: string, units: number, count = 100, known = new Estimates(1 / 200, LIMIT, 0.9)): Estimates => {
+  const learned = (
+    key: string,
+    units: number,
+    count = 100,
+    known = new Estimates(1 / 200, LIMIT, 0.9),
+  ): Estimates => {
     for (let i = 0; i < count; i++) known.learn(key, units, units * 200);
     return known;
   };
@@ -36,7 +41,8 @@ describe('estimates of costs', () => {
 
   it('hardly change with hidden tokens, such as those of reasoning', () => {
     const estimates = learned('a', 100);
-    for (let i = 0; i < 30; i++) estimates.learn(i % 3 ? 'a' : 'b', i % 3 ? 100 : 20_000, i % 3 ? 20_000 : 300);
+    for (let i = 0; i < 30; i++)
+      estimates.learn(i % 3 ? 'a' : 'b', i % 3 ? 100 : 20_000, i % 3 ? 20_000 : 300);
     const charged = estimates.soFar('new', 20_000);
     assert(charged > 90 && charged < 250, `${charged} for 100 tokens`);
   });

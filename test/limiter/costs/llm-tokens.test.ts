@@ -41,7 +41,12 @@ test('only calls that generate or embed something use tokens', () => {
     assert(uses('POST', `/v1/${path}`), path);
     assert(!uses('GET', `/v1/${path}`), path);
   }
-  for (const path of ['/v1/models', '/v1/messages/count_tokens', '/v1/old-completions', '/v1/messages/batches']) {
+  for (const path of [
+    '/v1/models',
+    '/v1/messages/count_tokens',
+    '/v1/old-completions',
+    '/v1/messages/batches',
+  ]) {
     assert(!uses('POST', path), path);
   }
 });
@@ -74,7 +79,10 @@ test('the input has at most one token for each byte, except for files', () => {
   const text = `{"messages":[{"content":"${'word '.repeat(10_000)}"}]}`;
   assert.equal(chat(text).input, text.length);
   const file = 'A9+/'.repeat(100_000);
-  for (const image of [`{"url":"data:image/png;base64,${file}"}`, `{"type":"base64","data": "${file}"}`]) {
+  for (const image of [
+    `{"url":"data:image/png;base64,${file}"}`,
+    `{"type":"base64","data": "${file}"}`,
+  ]) {
     assert(chat(`{"messages":[{"content":[${image},${image}]}]}`).input < 5_000);
   }
 });
@@ -86,7 +94,8 @@ test('files have the same size wherever they begin, and however large they are',
   };
   const expected = sizeOf(0, 2_000);
   assert.equal(sizeOf(0, 8_000_000), expected);
-  for (let padding = 14_000; padding < 17_000; padding += 7) assert.equal(sizeOf(padding, 20_000), expected);
+  for (let padding = 14_000; padding < 17_000; padding += 7)
+    assert.equal(sizeOf(padding, 20_000), expected);
 });
 
 test('streams are asked for their usage, and the rest of the request stays as it is', () => {
@@ -94,12 +103,19 @@ test('streams are asked for their usage, and the rest of the request stays as it
   const asked = ',"stream_options":{"include_usage":true}';
   const others = ['', 'null', '{}', '{"include_usage":false}'];
   for (const rest of others.map((options) => options && `,"stream_options":${options}`)) {
-    assert.deepEqual(bodies(chat(`${stream}${rest}}\n`)), [`${stream}${rest}${asked}}\n`, undefined]);
+    assert.deepEqual(bodies(chat(`${stream}${rest}}\n`)), [
+      `${stream}${rest}${asked}}\n`,
+      undefined,
+    ]);
   }
 });
 
 test('a made-up signature does not hide the usage of a stream', () => {
-  const headers = { authorization: 'Bearer a', 'x-amz-date': '20261224T031500Z', 'signature-input': 'sig1=()' };
+  const headers = {
+    authorization: 'Bearer a',
+    'x-amz-date': '20261224T031500Z',
+    'signature-input': 'sig1=()',
+  };
   assert.match(String(chat('{"stream":true}', { headers }).body), /include_usage/);
 });
 
@@ -117,14 +133,20 @@ test('other requests are not changed', () => {
 
 test('requests without a maximum get one, in the field that the server accepts', () => {
   const options = { maxOutput: 50 };
-  assert.deepEqual(bodies(chat('{"n":1}', options)), ['{"n":1,"max_tokens":50}', '{"n":1,"max_completion_tokens":50}']);
+  assert.deepEqual(bodies(chat('{"n":1}', options)), [
+    '{"n":1,"max_tokens":50}',
+    '{"n":1,"max_completion_tokens":50}',
+  ]);
   assert.deepEqual(bodies(chat('{"max_tokens":7}', options)), [undefined]);
   assert.deepEqual(bodies(chat('{"stream":true,"max_tokens":null}', options)), [
     '{"stream":true,"max_tokens":null,"max_tokens":50,"stream_options":{"include_usage":true}}',
     '{"stream":true,"max_tokens":null,"max_completion_tokens":50,"stream_options":{"include_usage":true}}',
     '{"stream":true,"max_tokens":null,"max_tokens":50}',
   ]);
-  const signed = chat('{"n":1}', { ...options, headers: { authorization: 'AWS4-HMAC-SHA256 Credential=a' } });
+  const signed = chat('{"n":1}', {
+    ...options,
+    headers: { authorization: 'AWS4-HMAC-SHA256 Credential=a' },
+  });
   assert.equal(signed.body?.toString(), '{"n":1,"max_tokens":50}');
   const other = chat('{"max_tokens":5,"n_predict":-1}', options);
   assert.equal(other.body?.toString(), '{"max_tokens":5,"n_predict":-1,"n_predict":5}');
@@ -151,7 +173,8 @@ function streamed(call: LlmCall, text: string, size: number): string {
   call.begin(STREAM);
   const bytes = Buffer.from(text);
   const out: Buffer[] = [];
-  for (let at = 0; at < bytes.length; at += size) out.push(call.data(bytes.subarray(at, at + size)));
+  for (let at = 0; at < bytes.length; at += size)
+    out.push(call.data(bytes.subarray(at, at + size)));
   out.push(call.end() ?? Buffer.of());
   return Buffer.concat(out).toString();
 }
@@ -160,8 +183,14 @@ test('clients do not get the usage that they have not requested', () => {
   const long = `data: {"choices":[{"text":"${'x'.repeat(40_000)}"}]}\n\n`;
   for (const size of [1, 3, 5_000, 100_000]) {
     const before = CHOICE + FILTERED + LAST + (size > 3 ? long : '');
-    assert.equal(streamed(chat('{"stream":true}'), `${before}${USAGE}\n\n${DONE}`, size), before + DONE);
-    assert.equal(streamed(chat('{"stream":true}'), `${CHOICE}${USAGE}\r\n\r\n${DONE}`, size), CHOICE + DONE);
+    assert.equal(
+      streamed(chat('{"stream":true}'), `${before}${USAGE}\n\n${DONE}`, size),
+      before + DONE,
+    );
+    assert.equal(
+      streamed(chat('{"stream":true}'), `${CHOICE}${USAGE}\r\n\r\n${DONE}`, size),
+      CHOICE + DONE,
+    );
     assert.equal(streamed(chat('{"stream":true}'), `${CHOICE}: end`, size), `${CHOICE}: end`);
   }
   const asked = chat('{"stream":true,"stream_options":{"include_usage":true}}');
@@ -201,7 +230,10 @@ test('responses report their tokens in several ways', () => {
       'data: {"message":{"usage":{"input_tokens":1,"cache_read_input_tokens":23,"output_tokens":2}}}\n\ndata: {"usage":{"output_tokens":8}}\n\n',
       { input: 24, cachedInput: 23, output: 8 },
     ],
-    ['{"data":[],"usage":{"prompt_tokens":24,"total_tokens":24}}', { input: 24, cachedInput: 0, output: 0 }],
+    [
+      '{"data":[],"usage":{"prompt_tokens":24,"total_tokens":24}}',
+      { input: 24, cachedInput: 0, output: 0 },
+    ],
     // Reasoning counts only in the total.
     [
       '{"usage":{"prompt_tokens":24,"completion_tokens":8,"total_tokens":132}}',

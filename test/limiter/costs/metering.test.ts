@@ -13,7 +13,9 @@ function units(count: number, extra: Partial<LimitConfig>): LimitConfig {
   return limit({ name: 'units', rates: [{ count, windowMs: 60_000 }], ...extra });
 }
 
-function allowed(decided: RequestDecision | Promise<RequestDecision>): RequestDecision & { readonly meter: Meter } {
+function allowed(
+  decided: RequestDecision | Promise<RequestDecision>,
+): RequestDecision & { readonly meter: Meter } {
   const decision = decided as RequestDecision;
   assert.equal(decision.response, undefined);
   const meter = decision.charges?.meter;
@@ -21,14 +23,21 @@ function allowed(decided: RequestDecision | Promise<RequestDecision>): RequestDe
   return { ...decision, meter };
 }
 
-function respond({ meter }: { readonly meter: Meter }, status: number, fields: string[] = [], body = ''): void {
+function respond(
+  { meter }: { readonly meter: Meter },
+  status: number,
+  fields: string[] = [],
+  body = '',
+): void {
   meter.begin(status, fields);
   if (body !== '') meter.data(Buffer.from(body));
   meter.end();
 }
 
 const usage = (input: number, output: number): string =>
-  JSON.stringify({ usage: { prompt_tokens: input, completion_tokens: output, total_tokens: input + output } });
+  JSON.stringify({
+    usage: { prompt_tokens: input, completion_tokens: output, total_tokens: input + output },
+  });
 
 describe('charge: only some responses count', () => {
   const failures = units(5, {
@@ -111,13 +120,17 @@ describe('costs in responses', () => {
   });
 
   it('a field of the body', () => {
-    const limits = bench([units(100, { cost: { request: 0, response: { body: 'meta.credits' } } })]);
+    const limits = bench([
+      units(100, { cost: { request: 0, response: { body: 'meta.credits' } } }),
+    ]);
     assert.equal(spend(limits, 200, [], '{"meta":{"credits":12}}'), 12);
     assert.equal(spend(limits, 404, [], '{"meta":{}}'), 0);
   });
 
   it('the size of both bodies', () => {
-    const { set, local } = bench([units(10_000, { cost: { request: 'bytes', response: 'bytes' } })]);
+    const { set, local } = bench([
+      units(10_000, { cost: { request: 'bytes', response: 'bytes' } }),
+    ]);
     const request = allowed(set.decide({ ...facts(), bodyBytes: 300 }));
     request.meter.begin(200, []);
     request.meter.data(Buffer.alloc(500));
@@ -127,7 +140,9 @@ describe('costs in responses', () => {
   });
 
   it('a client that disconnects before the cost arrives is charged the reservation', () => {
-    const { set, local } = bench([units(100, { cost: { request: 0, response: { body: 'credits' } } })]);
+    const { set, local } = bench([
+      units(100, { cost: { request: 0, response: { body: 'credits' } } }),
+    ]);
     const request = allowed(set.decide(facts()));
     const reserved = local.total;
     assert(reserved > 0);
@@ -207,11 +222,13 @@ describe('LLM tokens', () => {
 
   it('responses without streaming do not change what a streamed byte costs', () => {
     const { set, local } = tokens({ rates: [{ count: 10_000, windowMs: 60_000 }] });
-    for (let i = 0; i < 30; i++) respond(allowed(set.decide(post(set, {}))), 200, [], usage(0, 100));
+    for (let i = 0; i < 30; i++)
+      respond(allowed(set.decide(post(set, {}))), 200, [], usage(0, 100));
     const before = local.total;
     const request = allowed(set.decide(post(set, { stream: true })));
     request.meter.begin(200, EVENTS);
-    for (let i = 0; i < 20; i++) request.meter.data(Buffer.from('data: {"choices":[{"delta":{"content":"x"}}]}\n\n'));
+    for (let i = 0; i < 20; i++)
+      request.meter.data(Buffer.from('data: {"choices":[{"delta":{"content":"x"}}]}\n\n'));
     assert(local.total - before < 150, `${local.total - before} for 20 tokens`);
   });
 
@@ -238,7 +255,10 @@ describe('LLM tokens', () => {
     const { response, headers } = set.decide(post(set, { max_tokens: 1_000 })) as RequestDecision;
     assert.equal(response?.status, 400);
     assert.deepEqual(headers, []);
-    assert.match(response.detail, /could use 1019 units, 19 of them for its input\. The limit units allows 1000\./);
+    assert.match(
+      response.detail,
+      /could use 1019 units, 19 of them for its input\. The limit units allows 1000\./,
+    );
   });
 
   it('shadow limits leave requests as they are', () => {
@@ -253,10 +273,15 @@ describe('LLM tokens', () => {
 });
 
 it('a route can replace the cost of a limit', () => {
-  const { compiled, local } = bench([limit({ name: 'monthly', rates: [{ count: 100, windowMs: 60_000 }] })]);
+  const { compiled, local } = bench([
+    limit({ name: 'monthly', rates: [{ count: 100, windowMs: 60_000 }] }),
+  ]);
   const set = compiled.set([{ name: 'monthly', cost: { request: 10 } }]);
   const { headers } = set.decide(facts()) as RequestDecision;
   assert.equal(field(headers, 'RateLimit'), '"monthly";c=10;a=90;w=54');
-  assert.equal((compiled.set([{ name: 'monthly' }]).decide(facts()) as RequestDecision).response, undefined);
+  assert.equal(
+    (compiled.set([{ name: 'monthly' }]).decide(facts()) as RequestDecision).response,
+    undefined,
+  );
   assert.deepEqual([...local.used.values()], [11]);
 });

@@ -20,12 +20,22 @@ const TOKENS_PER_SECOND = 50;
  * @returns the tokens of all responses to the requests of each minute
  */
 export async function playStreams(limit: object, windows: number, seed = 1): Promise<number[]> {
-  const config = configOf({ instances: INSTANCES, nodes: 1 }, { tokens: { ...limit, cost: 'llm-tokens' } });
+  const config = configOf(
+    { instances: INSTANCES, nodes: 1 },
+    { tokens: { ...limit, cost: 'llm-tokens' } },
+  );
   const modules = await loadSharing(config, false, systemClock);
   const { redis } = modules;
-  const sharing = { ...modules, redis: redis && config.redis && { ...redis, config: config.redis } };
+  const sharing = {
+    ...modules,
+    redis: redis && config.redis && { ...redis, config: config.redis },
+  };
   const random = seededRandom(seed);
-  const world = new World({ seed, nodes: 1, delays: { minMs: 0.2, maxMs: 0.4, slowShare: 0.01, slowMs: 1 } });
+  const world = new World({
+    seed,
+    nodes: 1,
+    delays: { minMs: 0.2, maxMs: 0.4, slowShare: 0.01, slowMs: 1 },
+  });
   const { clock } = world;
   const used = Array.from({ length: windows }, () => 0);
   // Instances need up to a second until they use Redis.
@@ -41,9 +51,18 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
       const length = drawLength(random);
       used[window] = sum + length;
       respond(decision, length, TOKENS_PER_SECOND * (0.5 + random.next()), () => void ask(limits));
-    } else clock.after(Number(headers[headers.indexOf('Retry-After') + 1]) * 1_000, () => void ask(limits));
+    } else
+      clock.after(
+        Number(headers[headers.indexOf('Retry-After') + 1]) * 1_000,
+        () => void ask(limits),
+      );
   };
-  const respond = ({ charges }: RequestDecision, length: number, perSecond: number, done: () => void): void => {
+  const respond = (
+    { charges }: RequestDecision,
+    length: number,
+    perSecond: number,
+    done: () => void,
+  ): void => {
     const meter = charges?.meter;
     meter?.begin(200, ['Content-Type', 'text/event-stream']);
     const send = (left: number): void => {
@@ -66,7 +85,15 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
       try {
         const instances = Array.from({ length: INSTANCES }, (_, on) => {
           const name = `i${on}`;
-          const instance = new Instance({ world, name, on, peers: undefined, config, sharing, driftPpm: 0 });
+          const instance = new Instance({
+            world,
+            name,
+            on,
+            peers: undefined,
+            config,
+            sharing,
+            driftPpm: 0,
+          });
           void instance.start();
           const limits = instance.limiter.limits.set([...config.limits.values()]);
           for (let client = on; client < CLIENTS; client += INSTANCES)
@@ -86,7 +113,8 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
 
 /** Log-normal, as in real use: half of the responses have at most 150 tokens, and the longest 4,000. */
 function drawLength(random: Random): number {
-  const normal = Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next());
+  const normal =
+    Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next());
   return Math.min(4_000, Math.ceil(150 * Math.exp(normal)));
 }
 

@@ -7,7 +7,11 @@ const PATHS = ['usage.output_tokens', 'message.usage.input_tokens', 'cost'];
 const EVENTS = ['Content-Type', 'text/event-stream; charset=utf-8'];
 
 /** Reads a body that arrives in pieces of this size. */
-async function read(body: string | Buffer, size: number, fields: readonly string[] = []): Promise<ResponseFields> {
+async function read(
+  body: string | Buffer,
+  size: number,
+  fields: readonly string[] = [],
+): Promise<ResponseFields> {
   const response = new ResponseFields(PATHS, fields);
   const bytes = Buffer.from(body);
   for (let at = 0; at < bytes.length; at += size) response.write(bytes.subarray(at, at + size));
@@ -20,10 +24,14 @@ function amounts(response: ResponseFields): (number | undefined)[] {
 }
 
 test('JSON is read in pieces of any size, on one or several lines', async () => {
-  const body = '{"id":"x","cost":2.5,"message":{"usage":{"input_tokens":3}},"usage":{"output_tokens":0}}\n';
+  const body =
+    '{"id":"x","cost":2.5,"message":{"usage":{"input_tokens":3}},"usage":{"output_tokens":0}}\n';
   for (const size of [1, 2, 7, 1_000]) {
     assert.deepEqual(amounts(await read(body, size)), [0, 3, 2.5]);
-    assert.deepEqual(amounts(await read(JSON.stringify(JSON.parse(body), undefined, 2), size)), [0, 3, 2.5]);
+    assert.deepEqual(
+      amounts(await read(JSON.stringify(JSON.parse(body), undefined, 2), size)),
+      [0, 3, 2.5],
+    );
   }
 });
 
@@ -37,7 +45,8 @@ test('of several events, the last one with a value counts', async () => {
     'data: [DONE]\n\n',
     'data: {"cost":7}\n',
   ].join('');
-  for (const size of [1, 2, 3, 5, 64, 10_000]) assert.deepEqual(amounts(await read(body, size, EVENTS)), [8, 24, 7]);
+  for (const size of [1, 2, 3, 5, 64, 10_000])
+    assert.deepEqual(amounts(await read(body, size, EVENTS)), [8, 24, 7]);
 });
 
 test('what is not an amount is missing', async () => {
@@ -49,7 +58,12 @@ test('what is not an amount is missing', async () => {
 
 test('compressed responses are read', async () => {
   const body = `{"text":"${'x'.repeat(100_000)}","cost":5}`;
-  const compressed = { gzip: gzipSync, deflate: deflateSync, br: brotliCompressSync, zstd: zstdCompressSync };
+  const compressed = {
+    gzip: gzipSync,
+    deflate: deflateSync,
+    br: brotliCompressSync,
+    zstd: zstdCompressSync,
+  };
   for (const [coding, compress] of Object.entries(compressed)) {
     const response = await read(compress(body), 50, ['content-encoding', coding]);
     assert.equal(response.get('cost'), 5, coding);
@@ -74,6 +88,10 @@ test('a response that cannot be decompressed has no amounts', async () => {
     [gzipSync(body), 'gzip, br'],
   ] as const;
   for (const [bytes, coding] of cases) {
-    assert.equal((await read(bytes, 5, ['content-encoding', coding])).get('cost'), undefined, coding);
+    assert.equal(
+      (await read(bytes, 5, ['content-encoding', coding])).get('cost'),
+      undefined,
+      coding,
+    );
   }
 });

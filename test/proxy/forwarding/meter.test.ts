@@ -19,7 +19,10 @@ import {
 } from '../helpers.ts';
 
 /** A decision whose meter changes the response to upper case, and the events that it got. */
-function metered(bodies: (string | undefined)[] = [undefined]): { decision: RequestDecision; events: string[] } {
+function metered(bodies: (string | undefined)[] = [undefined]): {
+  decision: RequestDecision;
+  events: string[];
+} {
   const events: string[] = [];
   const left = [...bodies];
   const meter: Meter = {
@@ -52,7 +55,10 @@ test('a meter follows the response and changes it', async (t) => {
     setTimeout(() => res.end('two'), 5);
   });
   const { decision, events } = metered();
-  const { port, event } = await startGateway(t, { servers: [origin], limits: limitSet(() => decision) });
+  const { port, event } = await startGateway(t, {
+    servers: [origin],
+    limits: limitSet(() => decision),
+  });
   const { body } = await exchange(t, port, GET);
   assert.equal(body, 'ONETWO!');
   assert.equal((await event(0)).bytesOut, 7);
@@ -61,8 +67,14 @@ test('a meter follows the response and changes it', async (t) => {
 
 test('units are settled with the knowledge whether the server may still process the request', async (t) => {
   const silent = await startRawUpstream(t, () => {});
-  const closing = await startRawUpstream(t, (socket) => void socket.on('data', () => socket.destroy()));
-  const partial = await startRawUpstream(t, respondWith('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc'));
+  const closing = await startRawUpstream(
+    t,
+    (socket) => void socket.on('data', () => socket.destroy()),
+  );
+  const partial = await startRawUpstream(
+    t,
+    respondWith('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc'),
+  );
   const cases = [
     [silent.origin, ['settle true']],
     [closing.origin, ['settle false']],
@@ -96,7 +108,10 @@ test('a server that rejects a changed body gets the next one', async (t) => {
     });
   });
   const { decision, events } = metered(['{"a":1}', '{"a":1,"b":2}', undefined]);
-  const limits = { ...limitSet(() => decision), body: { isRequired: false, paths: ['original'], keyPaths: [] } };
+  const limits = {
+    ...limitSet(() => decision),
+    body: { isRequired: false, paths: ['original'], keyPaths: [] },
+  };
   const { port } = await startGateway(t, { servers: [origin], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
   const { status, body } = await exchange(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
@@ -144,7 +159,11 @@ test('a body that a server rejects is sent again over HTTP/2, too', async (t) =>
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { port } = await startGateway(t, { servers: [origin], upstream: { http2: true }, limits });
   for (let i = 0; i < 2; i++) {
-    const { status, body } = await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 8\r\n\r\noriginal');
+    const { status, body } = await exchange(
+      t,
+      port,
+      'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 8\r\n\r\noriginal',
+    );
     assert.deepEqual([status, body.length], [200, 100_001]);
   }
   assert.deepEqual(bodies, ['changed', 'original', 'changed', 'original']);

@@ -97,7 +97,11 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'right', match: { host: 'right' } })];
     const { port } = await startGateway(t, { servers: [upstream.origin], routes });
-    const response = await exchange(t, port, 'GET http://right:1/p?q HTTP/1.1\r\nHost: wrong\r\n\r\n');
+    const response = await exchange(
+      t,
+      port,
+      'GET http://right:1/p?q HTTP/1.1\r\nHost: wrong\r\n\r\n',
+    );
     const { url, rawHeaders } = JSON.parse(response.body) as Echoed;
     assert.equal(url, '/p?q');
     assert.deepEqual(values(rawHeaders, 'host'), ['right:1']);
@@ -105,7 +109,10 @@ describe('edge cases of HTTP', () => {
   });
 
   for (const [name, fields] of [
-    ['an empty Transfer-Encoding and Content-Length', 'Transfer-Encoding:\r\nContent-Length: 5\r\n'],
+    [
+      'an empty Transfer-Encoding and Content-Length',
+      'Transfer-Encoding:\r\nContent-Length: 5\r\n',
+    ],
     ['Transfer-Encoding: ,chunked', 'Transfer-Encoding: ,chunked\r\n'],
     ['Transfer-Encoding and Content-Length', 'Transfer-Encoding: chunked\r\nContent-Length: 5\r\n'],
     ['two Content-Length fields', 'Content-Length: 5\r\nContent-Length: 5\r\n'],
@@ -125,7 +132,9 @@ describe('edge cases of HTTP', () => {
       });
       const { port } = await startGateway(t, { servers: [upstream.origin] });
       const client = await RawClient.open(t, port);
-      client.send(`POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n`);
+      client.send(
+        `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n`,
+      );
       const text = await client.closed();
       assert.equal(parseResponse(text).status, 400);
       assert.deepEqual(seen, []);
@@ -141,7 +150,9 @@ describe('edge cases of HTTP', () => {
     });
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
-    client.send('OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n');
+    client.send(
+      'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n',
+    );
     assert.equal(parseResponse(await client.closed()).status, 501);
     assert.deepEqual(seen, []);
   });
@@ -162,11 +173,19 @@ describe('edge cases of HTTP', () => {
   test('100 Continue is sent once the request is allowed, and Expect is not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
-    for (const framing of ['Content-Length: 5', 'Content-Length: 20000', 'Transfer-Encoding: chunked']) {
+    for (const framing of [
+      'Content-Length: 5',
+      'Content-Length: 20000',
+      'Transfer-Encoding: chunked',
+    ]) {
       const client = await RawClient.open(t, port);
       client.send(`POST / HTTP/1.1\r\nHost: h\r\n${framing}\r\nExpect: 100-continue\r\n\r\n`);
       await client.until((text) => text === 'HTTP/1.1 100 Continue\r\n\r\n');
-      client.send(framing.includes('chunked') ? '5\r\nhello\r\n0\r\n\r\n' : 'x'.repeat(Number(framing.split(' ')[1])));
+      client.send(
+        framing.includes('chunked')
+          ? '5\r\nhello\r\n0\r\n\r\n'
+          : 'x'.repeat(Number(framing.split(' ')[1])),
+      );
       const text = await client.until((all) => all.endsWith('"}'), 'the echo');
       const echoed = JSON.parse(parseResponse(text.slice(25)).body) as Echoed;
       assert.ok(echoed.body.length >= 5);
@@ -219,7 +238,10 @@ describe('edge cases of HTTP', () => {
       [200, ['100'], ['x'], ''],
     );
     const bare = await exchange(t, port, 'HEAD /bare HTTP/1.1\r\nHost: h\r\n\r\n');
-    assert.deepEqual([bare.status, values(bare.fields, 'content-length'), bare.body], [200, [], '']);
+    assert.deepEqual(
+      [bare.status, values(bare.fields, 'content-length'), bare.body],
+      [200, [], ''],
+    );
     const none = await exchange(t, port, 'GET /204 HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [none.status, values(none.fields, 'content-length'), values(none.fields, 'x'), none.body],
@@ -249,7 +271,10 @@ describe('edge cases of HTTP', () => {
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     const text = await client.until((all) => all.endsWith('ok'));
-    assert.match(text, /^HTTP\/1\.1 103 Early Hints\r\nLink: <\/a\.css>\r\n\r\nHTTP\/1\.1 200 OK\r\n/);
+    assert.match(
+      text,
+      /^HTTP\/1\.1 103 Early Hints\r\nLink: <\/a\.css>\r\n\r\nHTTP\/1\.1 200 OK\r\n/,
+    );
     const old = await exchange(t, port, 'GET / HTTP/1.0\r\n\r\n');
     assert.equal(old.status, 200);
   });
@@ -298,7 +323,10 @@ describe('edge cases of HTTP', () => {
   test('clients cannot send a header that the route sets as a trailer', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: undefined, set: ['X-User', 'anonymous'], names: ['X-User'] };
-    const { port } = await startGateway(t, { servers: [upstream.origin], routes: [route({ requestHeaders })] });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      routes: [route({ requestHeaders })],
+    });
     const response = await exchange(
       t,
       port,
@@ -312,22 +340,57 @@ describe('edge cases of HTTP', () => {
   test('a request without Host gets that of the server, although the route sets the requested one', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: '{host}', set: [], names: ['Host'] };
-    const { port } = await startGateway(t, { servers: [upstream.origin], routes: [route({ requestHeaders })] });
-    const { rawHeaders } = JSON.parse((await exchange(t, port, 'GET / HTTP/1.0\r\n\r\n')).body) as Echoed;
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      routes: [route({ requestHeaders })],
+    });
+    const { rawHeaders } = JSON.parse(
+      (await exchange(t, port, 'GET / HTTP/1.0\r\n\r\n')).body,
+    ) as Echoed;
     assert.deepEqual(values(rawHeaders, 'host'), [new URL(upstream.origin).host]);
   });
 
   test('information about the client is accepted from trusted proxies only', async (t) => {
     const upstream = await startUpstream(t, echo);
     const names = [
-      ...['X-Forwarded-Port', 'X-Forwarded-Server', 'X-Forwarded-Prefix', 'X-Forwarded-Scheme', 'X-Forwarded-Ssl'],
-      ...['X-Forwarded-Client-Cert', 'X-Forwarded-User', 'X-Forwarded', 'Forwarded-For', 'X-Real-IP', 'X-Client-IP'],
-      ...['Client-IP', 'True-Client-IP', 'CF-Connecting-IP', 'Fastly-Client-IP', 'X-Cluster-Client-IP'],
+      ...[
+        'X-Forwarded-Port',
+        'X-Forwarded-Server',
+        'X-Forwarded-Prefix',
+        'X-Forwarded-Scheme',
+        'X-Forwarded-Ssl',
+      ],
+      ...[
+        'X-Forwarded-Client-Cert',
+        'X-Forwarded-User',
+        'X-Forwarded',
+        'Forwarded-For',
+        'X-Real-IP',
+        'X-Client-IP',
+      ],
+      ...[
+        'Client-IP',
+        'True-Client-IP',
+        'CF-Connecting-IP',
+        'Fastly-Client-IP',
+        'X-Cluster-Client-IP',
+      ],
       ...['X-Original-URL', 'X-Rewrite-URL', 'X-Original-Host', 'Client-Cert', 'Front-End-Https'],
     ];
-    const others = ['X-HTTP-Method-Override', 'X-Original-Filename', 'X-Request-Id', 'X-Forward', 'X-Real-Estate'];
-    const underscored = names.map((name) => name.replaceAll('-', '_')).filter((name) => name.includes('_'));
-    const lines = [...names, ...underscored, ...others].flatMap((name) => [`${name}: 1`, `${name.toLowerCase()}: 2`]);
+    const others = [
+      'X-HTTP-Method-Override',
+      'X-Original-Filename',
+      'X-Request-Id',
+      'X-Forward',
+      'X-Real-Estate',
+    ];
+    const underscored = names
+      .map((name) => name.replaceAll('-', '_'))
+      .filter((name) => name.includes('_'));
+    const lines = [...names, ...underscored, ...others].flatMap((name) => [
+      `${name}: 1`,
+      `${name.toLowerCase()}: 2`,
+    ]);
     const request = `GET / HTTP/1.1\r\nHost: h\r\n${lines.join('\r\n')}\r\n\r\n`;
     for (const [trustedProxies, expected] of [
       [[], others],
@@ -339,7 +402,9 @@ describe('edge cases of HTTP', () => {
         server: { maxHeaderCount: 200 },
       });
       const { rawHeaders } = JSON.parse((await exchange(t, port, request)).body) as Echoed;
-      const got = rawHeaders.filter((_, i) => i % 2 === 0 && ['1', '2'].includes(rawHeaders[i + 1] ?? ''));
+      const got = rawHeaders.filter(
+        (_, i) => i % 2 === 0 && ['1', '2'].includes(rawHeaders[i + 1] ?? ''),
+      );
       assert.deepEqual(
         got,
         expected.flatMap((name) => [name, name.toLowerCase()]),
@@ -353,7 +418,8 @@ describe('edge cases of HTTP', () => {
       'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\nX-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
     const untrusting = await startGateway(t, { servers: [upstream.origin] });
-    const replaced = (JSON.parse((await exchange(t, untrusting.port, request)).body) as Echoed).rawHeaders;
+    const replaced = (JSON.parse((await exchange(t, untrusting.port, request)).body) as Echoed)
+      .rawHeaders;
     assert.deepEqual(values(replaced, 'x-forwarded-for'), ['127.0.0.1']);
     assert.deepEqual(values(replaced, 'x-forwarded-proto'), ['http']);
     assert.deepEqual(values(replaced, 'x-forwarded-host'), ['h']);
@@ -363,7 +429,8 @@ describe('edge cases of HTTP', () => {
       servers: [upstream.origin],
       trustedProxies: ['127.0.0.0/8'],
     });
-    const extended = (JSON.parse((await exchange(t, trusting.port, request)).body) as Echoed).rawHeaders;
+    const extended = (JSON.parse((await exchange(t, trusting.port, request)).body) as Echoed)
+      .rawHeaders;
     assert.deepEqual(values(extended, 'x-forwarded-for'), ['1.1.1.1, 2.2.2.2, 127.0.0.1']);
     assert.deepEqual(values(extended, 'x-forwarded-proto'), ['https']);
     assert.deepEqual(values(extended, 'x-forwarded-host'), ['outer']);
@@ -380,8 +447,15 @@ describe('edge cases of HTTP', () => {
       })(socket),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
-    const dated = await exchange(t, port, 'GET /dated HTTP/1.0\r\nHost: h\r\nVia: 1.1 outer\r\n\r\n');
-    assert.match(JSON.parse(dated.body) as string, /\r\nVia: 1\.1 outer\r\n(.*\r\n)*Via: 1\.0 sluice\r\n/);
+    const dated = await exchange(
+      t,
+      port,
+      'GET /dated HTTP/1.0\r\nHost: h\r\nVia: 1.1 outer\r\n\r\n',
+    );
+    assert.match(
+      JSON.parse(dated.body) as string,
+      /\r\nVia: 1\.1 outer\r\n(.*\r\n)*Via: 1\.0 sluice\r\n/,
+    );
     assert.deepEqual(values(dated.fields, 'via'), ['1.0 inner', '1.1 sluice']);
     assert.deepEqual(values(dated.fields, 'date'), ['Thu, 01 Jan 1970 00:00:00 GMT']);
     const undated = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
@@ -391,7 +465,9 @@ describe('edge cases of HTTP', () => {
   test('an HTTP/1.0 client gets a body that ends with the connection, not chunks', async (t) => {
     const upstream = await startRawUpstream(
       t,
-      respondWith('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\n\r\n'),
+      respondWith(
+        'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\n\r\n',
+      ),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
@@ -408,7 +484,11 @@ describe('edge cases of HTTP', () => {
     ] as const) {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
       const { port } = await startGateway(t, { servers: [upstream.origin] });
-      const { fields } = await exchange(t, port, 'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
+      const { fields } = await exchange(
+        t,
+        port,
+        'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n',
+      );
       assert.deepEqual(values(fields, 'connection'), [connection]);
     }
   });
@@ -428,7 +508,9 @@ describe('edge cases of HTTP', () => {
     });
     const { port, events } = await startGateway(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
-    client.send(['/1', '/2', '/3'].map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(''));
+    client.send(
+      ['/1', '/2', '/3'].map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(''),
+    );
     const text = await client.until((all) => all.includes('</3>'));
     assert.match(text, /<\/1>.*<\/2>.*<\/3>/s);
     await until(() => events.length === 3, 'three events');
@@ -474,16 +556,28 @@ describe('edge cases of HTTP', () => {
   test('Max-Forwards is decremented, and at zero Sluice responds itself', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
-    const passed = await exchange(t, port, 'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 3\r\n\r\n');
+    const passed = await exchange(
+      t,
+      port,
+      'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 3\r\n\r\n',
+    );
     assert.deepEqual(values((JSON.parse(passed.body) as Echoed).rawHeaders, 'max-forwards'), ['2']);
-    const stopped = await exchange(t, port, 'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n');
+    const stopped = await exchange(
+      t,
+      port,
+      'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n',
+    );
     assert.equal(stopped.status, 204);
   });
 
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
-    const response = await exchange(t, port, 'GET /%61//b/../c%2fd?x=%61/../&y HTTP/1.1\r\nHost: h\r\n\r\n');
+    const response = await exchange(
+      t,
+      port,
+      'GET /%61//b/../c%2fd?x=%61/../&y HTTP/1.1\r\nHost: h\r\n\r\n',
+    );
     assert.equal((JSON.parse(response.body) as Echoed).url, '/a//c%2fd?x=%61/../&y');
   });
 

@@ -226,7 +226,11 @@ describe('streaming', () => {
 
   test('bodies of unknown length get a Content-Length if they are small and arrive at once', async (t) => {
     const upstream = await startUpstream(t, (req, res) => {
-      req.resume().on('end', () => res.end(`${req.headers['content-length']} ${req.headers['transfer-encoding']}`));
+      req
+        .resume()
+        .on('end', () =>
+          res.end(`${req.headers['content-length']} ${req.headers['transfer-encoding']}`),
+        );
     });
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     for (const [pieces, framing] of [
@@ -236,7 +240,9 @@ describe('streaming', () => {
       [[`10001\r\n${'x'.repeat(65_537)}\r\n0\r\n\r\n`], 'undefined chunked'],
     ] as const) {
       const client = await RawClient.open(t, port);
-      client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n');
+      client.send(
+        'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n',
+      );
       for (const piece of pieces) {
         await new Promise(setImmediate);
         client.send(piece);
@@ -258,7 +264,9 @@ describe('streaming', () => {
     });
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     for (const size of [0, 1, 100, 8_191, 8_193, 16_384, 16_385, 70_000, 300_000]) {
-      const body = Array.from({ length: size }, (_, i) => String.fromCharCode(33 + ((i * 7) % 90))).join('');
+      const body = Array.from({ length: size }, (_, i) =>
+        String.fromCharCode(33 + ((i * 7) % 90)),
+      ).join('');
       const sized = `Content-Length: ${size}\r\n\r\n${body}`;
       const chunked = `Transfer-Encoding: chunked\r\n\r\n${size === 0 ? '' : `${size.toString(16)}\r\n${body}\r\n`}0\r\n\r\n`;
       for (const path of ['/length', '/chunks']) {
@@ -289,13 +297,16 @@ function download(port: number, path: string): Promise<number> {
 function upload(port: number, block: Buffer, sized: boolean): Promise<string> {
   return new Promise((resolve, reject) => {
     const headers = sized ? { 'content-length': BIG } : {};
-    const req = httpRequest({ port, host: '127.0.0.1', method: 'POST', agent: false, headers }, (res) => {
-      let text = '';
-      res.on('data', (chunk: Buffer) => {
-        text += chunk.toString();
-      });
-      res.on('end', () => resolve(text));
-    });
+    const req = httpRequest(
+      { port, host: '127.0.0.1', method: 'POST', agent: false, headers },
+      (res) => {
+        let text = '';
+        res.on('data', (chunk: Buffer) => {
+          text += chunk.toString();
+        });
+        res.on('end', () => resolve(text));
+      },
+    );
     req.on('error', reject);
     let left = BIG / block.length;
     const push = (): void => {

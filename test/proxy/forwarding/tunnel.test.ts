@@ -21,7 +21,8 @@ import {
 } from '../helpers.ts';
 
 const UPGRADE = 'GET /chat HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n';
-const SWITCHED = 'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: foo\r\nX: 1\r\n\r\n';
+const SWITCHED =
+  'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: foo\r\nX: 1\r\n\r\n';
 
 function withLength(body: string): string {
   return `Content-Length: ${body.length}\r\n\r\n${body}`;
@@ -74,7 +75,10 @@ describe('upgrades', { concurrency: true }, () => {
     );
     socket.close(4_000, 'done');
     const { status, outcome, bytesIn, bytesOut, upstream } = await event(0);
-    assert.deepEqual({ status, outcome, upstream }, { status: 101, outcome: 'allowed', upstream: 'main' });
+    assert.deepEqual(
+      { status, outcome, upstream },
+      { status: 101, outcome: 'allowed', upstream: 'main' },
+    );
     assert.ok(bytesIn > 5_201_001 && bytesOut > 5_201_001);
   });
 
@@ -91,7 +95,10 @@ describe('upgrades', { concurrency: true }, () => {
       await until(() => messages.length === 1, 'the greeting');
       end(socket);
       const { status, outcome, error } = await event(i);
-      assert.deepEqual({ status, outcome, error }, { status: 101, outcome: 'allowed', error: undefined });
+      assert.deepEqual(
+        { status, outcome, error },
+        { status: 101, outcome: 'allowed', error: undefined },
+      );
     }
   });
 
@@ -139,7 +146,9 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('a tunnel that the upstream closes is closed for the client after its last byte', async (t) => {
     const last = 'x'.repeat(300_000);
-    const upstream = await startRawUpstream(t, (socket) => socket.once('data', () => socket.end(SWITCHED + last)));
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.once('data', () => socket.end(SWITCHED + last)),
+    );
     const { port, event } = await startGateway(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
@@ -151,7 +160,9 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('a client that disconnects closes the upstream side of the tunnel', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => socket.on('data', () => socket.write(SWITCHED)));
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.on('data', () => socket.write(SWITCHED)),
+    );
     const { port, event } = await startGateway(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
@@ -203,7 +214,10 @@ describe('upgrades', { concurrency: true }, () => {
       'GET /a HTTP/1.1\r\nHost: h\r\nUpgrade: TLS/1.2\r\nConnection: Upgrade\r\n\r\n',
     );
     assert.deepEqual(values((JSON.parse(tls.body) as Echoed).rawHeaders, 'upgrade'), []);
-    for (const body of ['Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n', withLength('x'.repeat(65_537))]) {
+    for (const body of [
+      'Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n',
+      withLength('x'.repeat(65_537)),
+    ]) {
       const text = `POST /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n${body}`;
       const posted = JSON.parse((await exchange(t, port, text)).body) as Echoed;
       assert.deepEqual(values(posted.rawHeaders, 'upgrade'), []);
@@ -239,7 +253,9 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('a 101 without an upgrade request becomes a 502', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => socket.on('data', () => socket.write(SWITCHED)));
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.on('data', () => socket.write(SWITCHED)),
+    );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
   });
@@ -277,7 +293,9 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('an idle tunnel is closed after the timeout', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => socket.on('data', () => socket.write(SWITCHED)));
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.on('data', () => socket.write(SWITCHED)),
+    );
     const { port, event } = await startGateway(t, {
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 150 },

@@ -44,7 +44,15 @@ interface Content {
 const contents: fc.Arbitrary<Content> = fc.record({
   parts: fc.oneof(
     fc.constant([]),
-    fc.array(fc.constantFrom('', 'x', '0\r\n\r\n', 'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n', LARGE_PART)),
+    fc.array(
+      fc.constantFrom(
+        '',
+        'x',
+        '0\r\n\r\n',
+        'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n',
+        LARGE_PART,
+      ),
+    ),
     fc.constant(Array.from({ length: 5 }, () => LARGE_PART)),
   ),
   hasLength: fc.boolean(),
@@ -69,12 +77,21 @@ const requests: fc.Arbitrary<SentRequest> = fc
     fc.record({
       method: fc.constantFrom('POST', 'PUT', 'GET', 'DELETE'),
       path: fc.constantFrom('/plain', '/plain', '/read', '/denied'),
-      fields: fc.constantFrom([], ['trailer', 'x-sum'], ['te', 'trailers'], ['content_length', '7']),
+      fields: fc.constantFrom(
+        [],
+        ['trailer', 'x-sum'],
+        ['te', 'trailers'],
+        ['content_length', '7'],
+      ),
       isBroken: fc.constantFrom(false, false, false, true),
       isSlow: fc.boolean(),
     }),
   )
-  .map(([content, rest]) => ({ ...content, ...rest, isBroken: rest.isBroken && !content.hasLength }));
+  .map(([content, rest]) => ({
+    ...content,
+    ...rest,
+    isBroken: rest.isBroken && !content.hasLength,
+  }));
 
 /** Starts a server of Node.js. Its `errors` are those of its parser. */
 async function startOracle(
@@ -102,29 +119,54 @@ async function startOracle(
   return { origin: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, errors };
 }
 
-function http1Writes({ method, path, fields, parts, hasLength, trailer, isBroken }: SentRequest): string[] {
+function http1Writes({
+  method,
+  path,
+  fields,
+  parts,
+  hasLength,
+  trailer,
+  isBroken,
+}: SentRequest): string[] {
   const field = fields.length === 0 ? '' : `${fields.join(': ')}\r\n`;
   const start = `${method} ${path} HTTP/1.1\r\nHost: h\r\n${field}`;
   if (hasLength) return [`${start}Content-Length: ${parts.join('').length}\r\n\r\n`, ...parts];
 
-  const chunks = parts.filter((part) => part !== '').map((part) => `${part.length.toString(16)}\r\n${part}\r\n`);
+  const chunks = parts
+    .filter((part) => part !== '')
+    .map((part) => `${part.length.toString(16)}\r\n${part}\r\n`);
   const trailers = trailer === undefined ? '' : `x-sum: ${trailer}\r\nContent-Length: 3\r\n`;
   const end = isBroken ? '0\n\n' : `0\r\n${trailers}\r\n`;
   return [`${start}Transfer-Encoding: chunked\r\n\r\n`, ...chunks, end];
 }
 
-function http2Writes({ method, path, fields, parts, hasLength, trailer, isBroken }: SentRequest): string[] {
+function http2Writes({
+  method,
+  path,
+  fields,
+  parts,
+  hasLength,
+  trailer,
+  isBroken,
+}: SentRequest): string[] {
   const start = [':method', method, ':scheme', 'http', ':path', path, ':authority', 'h', ...fields];
   if (hasLength) start.push('content-length', String(parts.join('').length));
 
-  let end = trailer === undefined ? frame(FRAMES.data, END_STREAM, 1) : headers(1, ['x-sum', trailer]);
+  let end =
+    trailer === undefined ? frame(FRAMES.data, END_STREAM, 1) : headers(1, ['x-sum', trailer]);
   if (isBroken) end = headers(1, ['x-sum', '1\r\n\r\nGET /smuggled HTTP/1.1']);
   return [headers(1, start, 0), ...parts.map((part) => frame(FRAMES.data, 0, 1, part)), end];
 }
 
 /** Sends a request on a new connection, which the caller closes. */
-async function send(t: TestContext, port: number, version: Version, request: SentRequest): Promise<RawClient> {
-  const client = version === 'HTTP/2' ? await RawHttp2Client.connect(t, port) : await RawClient.open(t, port);
+async function send(
+  t: TestContext,
+  port: number,
+  version: Version,
+  request: SentRequest,
+): Promise<RawClient> {
+  const client =
+    version === 'HTTP/2' ? await RawHttp2Client.connect(t, port) : await RawClient.open(t, port);
   client.socket.setNoDelay();
   const writes = version === 'HTTP/2' ? http2Writes(request) : http1Writes(request);
   for (const text of request.isSlow ? writes : [writes.join('')]) {
@@ -141,7 +183,11 @@ interface Parsed {
   readonly trailer: unknown;
 }
 
-async function checkRequests(t: TestContext, clientVersion: Version, upstreamVersion: Version): Promise<void> {
+async function checkRequests(
+  t: TestContext,
+  clientVersion: Version,
+  upstreamVersion: Version,
+): Promise<void> {
   const parsed: Parsed[] = [];
   const oracle = await startOracle(t, upstreamVersion, (request, response) => {
     let body = '';
@@ -151,39 +197,57 @@ async function checkRequests(t: TestContext, clientVersion: Version, upstreamVer
     });
     request.on('end', () => {
       if (request.aborted) return;
-      parsed.push({ start: `${request.method} ${request.url}`, body, trailer: request.trailers['x-sum'] });
+      parsed.push({
+        start: `${request.method} ${request.url}`,
+        body,
+        trailer: request.trailers['x-sum'],
+      });
       response.end();
     });
   });
   const plain = limitSet(({ path }) => (path === '/denied' ? DENIED : UNLIMITED));
-  const reading: LimitSet = { ...plain, body: { paths: ['user'], keyPaths: [], isRequired: false } };
+  const reading: LimitSet = {
+    ...plain,
+    body: { paths: ['user'], keyPaths: [], isRequired: false },
+  };
   const { port, events } = await startGateway(t, {
     servers: [oracle.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2', maxConnections: 1 },
-    routes: [route({ name: 'read', match: { path: '/read' }, limits: reading }), route({ limits: plain })],
+    routes: [
+      route({ name: 'read', match: { path: '/read' }, limits: reading }),
+      route({ limits: plain }),
+    ],
   });
 
-  const property = fc.asyncProperty(fc.array(requests, { minLength: 1, maxLength: 4 }), async (sent) => {
-    parsed.length = 0;
-    oracle.errors.length = 0;
-    for (const request of [...sent, LAST_REQUEST]) {
-      events.length = 0;
-      const client = await send(t, port, clientVersion, request);
-      await until(() => events.length > 0, 'the end of the request');
-      client.socket.destroy();
-    }
+  const property = fc.asyncProperty(
+    fc.array(requests, { minLength: 1, maxLength: 4 }),
+    async (sent) => {
+      parsed.length = 0;
+      oracle.errors.length = 0;
+      for (const request of [...sent, LAST_REQUEST]) {
+        events.length = 0;
+        const client = await send(t, port, clientVersion, request);
+        await until(() => events.length > 0, 'the end of the request');
+        client.socket.destroy();
+      }
 
-    const accepted = [...sent, LAST_REQUEST].filter(({ path, isBroken }) => path !== '/denied' && !isBroken);
-    assert.deepEqual(oracle.errors, []);
-    assert.deepEqual(
-      parsed.map(({ start, body }) => ({ start, body })),
-      accepted.map(({ method, path, parts }) => ({ start: `${method} ${path}`, body: parts.join('') })),
-    );
-    // A request with Content-Length may lose its trailers.
-    for (const [i, { hasLength, trailer }] of accepted.entries()) {
-      if (!hasLength) assert.equal(parsed[i]?.trailer, trailer);
-    }
-  });
+      const accepted = [...sent, LAST_REQUEST].filter(
+        ({ path, isBroken }) => path !== '/denied' && !isBroken,
+      );
+      assert.deepEqual(oracle.errors, []);
+      assert.deepEqual(
+        parsed.map(({ start, body }) => ({ start, body })),
+        accepted.map(({ method, path, parts }) => ({
+          start: `${method} ${path}`,
+          body: parts.join(''),
+        })),
+      );
+      // A request with Content-Length may lose its trailers.
+      for (const [i, { hasLength, trailer }] of accepted.entries()) {
+        if (!hasLength) assert.equal(parsed[i]?.trailer, trailer);
+      }
+    },
+  );
   await fc.assert(property, { numRuns: randomRuns(200), examples: [[[ONLY_TRAILERS]]] });
 }
 
@@ -197,7 +261,12 @@ const LAST_REQUEST: SentRequest = {
   isBroken: false,
   isSlow: false,
 };
-const ONLY_TRAILERS: SentRequest = { ...LAST_REQUEST, method: 'POST', hasLength: false, trailer: '1' };
+const ONLY_TRAILERS: SentRequest = {
+  ...LAST_REQUEST,
+  method: 'POST',
+  hasLength: false,
+  trailer: '1',
+};
 
 interface SentResponse extends Content {
   readonly status: number;
@@ -208,13 +277,32 @@ interface SentResponse extends Content {
 }
 
 const responses: fc.Arbitrary<SentResponse> = fc
-  .tuple(contents, fc.constantFrom(200, 200, 200, 204, 304), fc.constantFrom('GET', 'GET', 'HEAD'), fc.boolean())
+  .tuple(
+    contents,
+    fc.constantFrom(200, 200, 200, 204, 304),
+    fc.constantFrom('GET', 'GET', 'HEAD'),
+    fc.boolean(),
+  )
   .map(([content, status, method, isSlow]) => {
     const hasBody = status === 200 && method === 'GET';
     // The client of Node.js closes its connection after a response to HEAD without a length.
-    if (!hasBody) return { parts: [], hasLength: method === 'HEAD', trailer: undefined, status, method, isSlow };
+    if (!hasBody)
+      return {
+        parts: [],
+        hasLength: method === 'HEAD',
+        trailer: undefined,
+        status,
+        method,
+        isSlow,
+      };
     // After an empty write, the HTTP/2 server of Node.js 24 can send wrong bytes.
-    return { ...content, parts: content.parts.filter((part) => part !== ''), status, method, isSlow };
+    return {
+      ...content,
+      parts: content.parts.filter((part) => part !== ''),
+      status,
+      method,
+      isSlow,
+    };
   });
 
 async function respond(response: OutgoingResponse, sent: SentResponse): Promise<void> {
@@ -240,7 +328,11 @@ const METER_WITH_EMPTY_REST: Meter = {
 };
 
 /** Returns a function that gets a response with a client of Node.js, always on the same connection. */
-function clientOf(t: TestContext, port: number, version: Version): (method: string) => Promise<Omit<Parsed, 'start'>> {
+function clientOf(
+  t: TestContext,
+  port: number,
+  version: Version,
+): (method: string) => Promise<Omit<Parsed, 'start'>> {
   if (version === 'HTTP/2') {
     const session = http2.connect(`http://127.0.0.1:${port}`);
     t.after(() => session.destroy());
@@ -270,7 +362,11 @@ function clientOf(t: TestContext, port: number, version: Version): (method: stri
   };
 }
 
-async function checkResponses(t: TestContext, clientVersion: Version, upstreamVersion: Version): Promise<void> {
+async function checkResponses(
+  t: TestContext,
+  clientVersion: Version,
+  upstreamVersion: Version,
+): Promise<void> {
   const pending: SentResponse[] = [];
   const upstream = await startOracle(t, upstreamVersion, (_request, response) => {
     void respond(response, pending.pop() ?? assert.fail('a request that the client did not send'));
@@ -289,14 +385,22 @@ async function checkResponses(t: TestContext, clientVersion: Version, upstreamVe
     assert.equal(body, sent.parts.join(''));
     if (!sent.hasLength) assert.equal(trailer, sent.trailer);
   });
-  const onlyTrailers = { status: 200, method: 'GET', parts: [], hasLength: false, trailer: '1', isSlow: false };
+  const onlyTrailers = {
+    status: 200,
+    method: 'GET',
+    parts: [],
+    hasLength: false,
+    trailer: '1',
+    isSlow: false,
+  };
   await fc.assert(property, { numRuns: randomRuns(300), examples: [[onlyTrailers]] });
 }
 
 for (const client of VERSIONS) {
   for (const upstream of VERSIONS) {
     describe(`between an ${client} client and an ${upstream} upstream`, () => {
-      test('the upstream reads exactly the accepted requests', (t) => checkRequests(t, client, upstream));
+      test('the upstream reads exactly the accepted requests', (t) =>
+        checkRequests(t, client, upstream));
       test('the client reads exactly the responses', (t) => checkResponses(t, client, upstream));
     });
   }

@@ -75,7 +75,9 @@ describe('upstream failures', () => {
     ['without either', 'HTTP/1.1 200 OK\r\n\r\nhalf', 'resetAndDestroy'],
   ] as const) {
     test(`an upstream that crashes in the middle of a body ${name} truncates the message`, async (t) => {
-      const upstream = await startRawUpstream(t, (socket) => socket.once('data', () => socket.write(answer)));
+      const upstream = await startRawUpstream(t, (socket) =>
+        socket.once('data', () => socket.write(answer)),
+      );
       const { port, event } = await startGateway(t, { servers: [upstream.origin] });
       const raw = await RawClient.open(t, port);
       raw.send(GET);
@@ -84,13 +86,18 @@ describe('upstream failures', () => {
       const text = await raw.closed();
       assert.ok(!text.includes('\r\n0\r\n'), 'no clean end');
       const { outcome, error, status } = await event(0);
-      assert.deepEqual({ outcome, error, status }, { outcome: 'error', error: 'upstream_truncated', status: 200 });
+      assert.deepEqual(
+        { outcome, error, status },
+        { outcome: 'error', error: 'upstream_truncated', status: 200 },
+      );
     });
   }
 
   test('an HTTP/1.0 client gets a reset instead, because the end of the connection would look like the end of the body', async (t) => {
     const upstream = await startRawUpstream(t, (socket) =>
-      socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n')),
+      socket.once('data', () =>
+        socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
+      ),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
@@ -123,7 +130,8 @@ describe('upstream failures', () => {
       servers: [DEAD, upstream.origin],
       telemetry: { upstreamRetry: () => void retries++ },
     });
-    for (const request of [GET, GET, POST, POST]) assert.equal((await exchange(t, port, request)).body, 'alive');
+    for (const request of [GET, GET, POST, POST])
+      assert.equal((await exchange(t, port, request)).body, 'alive');
     assert.equal(retries, 2);
   });
 
@@ -179,7 +187,10 @@ describe('upstream failures', () => {
           else socket.destroy();
         });
       });
-      const { port } = await startGateway(t, { servers: [upstream.origin], upstream: { retries: 0 } });
+      const { port } = await startGateway(t, {
+        servers: [upstream.origin],
+        upstream: { retries: 0 },
+      });
       assert.equal((await exchange(t, port, GET)).status, 200);
       assert.equal((await exchange(t, port, request)).status, status);
       assert.equal(seen.filter((each) => each === method).length, method === 'GET' ? 3 : 1);
@@ -204,7 +215,10 @@ describe('upstream failures', () => {
         isClosed = true;
       });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], clock: { ...stoppedClock().clock, every } });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      clock: { ...stoppedClock().clock, every },
+    });
     assert.equal((await exchange(t, port, POST)).status, 200);
     await until(() => isClosed, 'the end of the idle connection');
     assert.ok(timer.elapsedMs < 2_000, `closed after ${timer.elapsedMs} ms`);
@@ -274,7 +288,10 @@ describe('upstream failures', () => {
         socket.end('nonsense\r\n\r\n');
       }),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: { ejectAfter: 1 } });
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      upstream: { ejectAfter: 1 },
+    });
     for (let i = 0; i < 3; i++) assert.equal((await exchange(t, port, GET)).status, 502);
     assert.equal(requests, 3);
   });
@@ -292,7 +309,9 @@ describe('upstream failures', () => {
       const { port } = await startGateway(t, { servers: [upstream.origin] });
       const upload = async (): Promise<string> => {
         const raw = await RawClient.open(t, port);
-        raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${'x'.repeat(1_000_000)}`);
+        raw.send(
+          `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${'x'.repeat(1_000_000)}`,
+        );
         return await raw.closed();
       };
       for (const text of await Promise.all(Array.from({ length: 20 }, upload))) {
@@ -336,7 +355,10 @@ describe('upstream failures', () => {
       '204 No Content\r\nTransfer-Encoding: chunked',
       '304 Not Modified\r\nTransfer-Encoding: chunked',
     ]) {
-      const upstream = await startRawUpstream(t, respondWith(`${KEPT.replace('200 OK', head)}\r\n`));
+      const upstream = await startRawUpstream(
+        t,
+        respondWith(`${KEPT.replace('200 OK', head)}\r\n`),
+      );
       const { port } = await startGateway(t, { servers: [upstream.origin] });
       assert.equal((await exchange(t, port, GET)).status, Number(head.slice(0, 3)));
       await until(() => upstream.sockets.size === 0, `the connection to be closed after ${head}`);

@@ -12,7 +12,9 @@ const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
 /** A gateway with servers that respond with their names. Its function sends a request, and returns the name. */
 async function startNamed(t: TestContext, names: string, upstream: Partial<UpstreamConfig>) {
-  const servers = await Promise.all(Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))));
+  const servers = await Promise.all(
+    Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))),
+  );
   const origins = servers.map(({ origin }) => origin);
   const { gateway, port, snapshot } = await startGateway(t, { servers: origins, upstream });
   const send = async (fields = ''): Promise<string> =>
@@ -65,7 +67,9 @@ describe('sticky', { concurrency: true }, () => {
 
   test('a failed request is retried on another server', async (t) => {
     const { gateway, snapshot, origins, send } = await startNamed(t, 'a', {});
-    gateway.apply(snapshot({ servers: ['http://127.0.0.1:9', ...origins], upstream: { sticky: HEADER } }));
+    gateway.apply(
+      snapshot({ servers: ['http://127.0.0.1:9', ...origins], upstream: { sticky: HEADER } }),
+    );
     for (const key of KEYS) assert.equal(await send(`X-User: ${key}\r\n`), 'a');
   });
 
@@ -74,7 +78,10 @@ describe('sticky', { concurrency: true }, () => {
     const options = { ...UPSTREAM, name: 'main', servers, weights: [3, 1], sticky: HEADER };
     const deps = { clock: systemClock, random: seededRandom(1), logger: silentLogger };
     const upstream = new Upstream(options, 56, deps, undefined);
-    const picked = Array.from({ length: 4_000 }, (_, i) => upstream.pick(0, undefined, `user-${i}`)?.entry.origin);
+    const picked = Array.from(
+      { length: 4_000 },
+      (_, i) => upstream.pick(0, undefined, `user-${i}`)?.entry.origin,
+    );
     const share = picked.filter((origin) => origin === 'http://a').length / picked.length;
     assert.ok(share > 0.72 && share < 0.78, String(share));
   });

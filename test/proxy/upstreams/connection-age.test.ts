@@ -49,7 +49,11 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
     },
   });
   t.after(() => server.forceShutdown());
-  const gateway = await startGateway(t, { servers: [`http://127.0.0.1:${port}`], upstream: { http2: true }, clock });
+  const gateway = await startGateway(t, {
+    servers: [`http://127.0.0.1:${port}`],
+    upstream: { http2: true },
+    clock,
+  });
   const client = new EchoClient(gateway.port);
   t.after(() => client.close());
   const streams = [];

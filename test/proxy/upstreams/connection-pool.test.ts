@@ -15,7 +15,10 @@ import {
 } from '../helpers.ts';
 
 /** Clients are identified by the address that a trusted proxy forwards. */
-const PROXY: GatewayOptions = { trustedProxies: ['127.0.0.1'], upstream: { maxConnections: 8, connectTimeoutMs: 300 } };
+const PROXY: GatewayOptions = {
+  trustedProxies: ['127.0.0.1'],
+  upstream: { maxConnections: 8, connectTimeoutMs: 300 },
+};
 const GREEDY = '192.0.2.1';
 const OTHER = '192.0.2.2';
 
@@ -52,7 +55,10 @@ describe('connections to a server', { concurrency: true }, () => {
     await until(() => streams === 5, 'the streams');
     await assertServed(t, port, OTHER);
     // The client's other requests do not wait for long.
-    await until(() => greedy.filter(({ text }) => text.includes('upstream_client_limit')).length === 15, 'the errors');
+    await until(
+      () => greedy.filter(({ text }) => text.includes('upstream_client_limit')).length === 15,
+      'the errors',
+    );
     assert.equal(streams, 5);
   });
 
@@ -68,9 +74,17 @@ describe('connections to a server', { concurrency: true }, () => {
       }),
     );
     const { port } = await startGateway(t, { ...PROXY, servers: [upstream.origin] });
-    const greedy = await open(t, port, request(GREEDY, '/', 'Connection: Upgrade\r\nUpgrade: x\r\n'));
-    const count = (text: string): number => greedy.filter((client) => client.text.includes(text)).length;
-    await until(() => count('HTTP/1.1 101') === 5 && count('upstream_client_limit') === 15, 'the responses');
+    const greedy = await open(
+      t,
+      port,
+      request(GREEDY, '/', 'Connection: Upgrade\r\nUpgrade: x\r\n'),
+    );
+    const count = (text: string): number =>
+      greedy.filter((client) => client.text.includes(text)).length;
+    await until(
+      () => count('HTTP/1.1 101') === 5 && count('upstream_client_limit') === 15,
+      'the responses',
+    );
     await assertServed(t, port, OTHER);
     for (const client of greedy) client.socket.destroy();
     await until(() => upstream.sockets.size <= 1, 'the connections to close');
@@ -103,14 +117,17 @@ describe('connections to a server', { concurrency: true }, () => {
       const [, message] = (headers.authorization ?? '').split(' ');
       if (message !== undefined) users.set(socket, message);
       const user = users.get(socket);
-      if (user === undefined || user === 'negotiate') res.writeHead(401, { 'WWW-Authenticate': 'NTLM' });
+      if (user === undefined || user === 'negotiate')
+        res.writeHead(401, { 'WWW-Authenticate': 'NTLM' });
       res.end(user ?? 'unknown');
     });
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const [alice, bob] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     const ask = async (client: RawClient, message = ''): Promise<string> => {
       const before = client.text.length;
-      client.send(`GET / HTTP/1.1\r\nHost: h\r\n${message && `Authorization: NTLM ${message}\r\n`}\r\n`);
+      client.send(
+        `GET / HTTP/1.1\r\nHost: h\r\n${message && `Authorization: NTLM ${message}\r\n`}\r\n`,
+      );
       await client.until((text) => /\r\n\r\n\w+$/.test(text.slice(before)));
       return parseResponse(client.text.slice(before)).body;
     };

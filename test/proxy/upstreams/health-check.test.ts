@@ -34,7 +34,11 @@ async function startServer(t: TestContext, name: string) {
 }
 
 /** A server that uses HTTP/2. On its first `silent` connections, it receives requests, but never responds. */
-async function startHttp2Server(t: TestContext, silent: number, respond: (stream: ServerHttp2Stream) => void) {
+async function startHttp2Server(
+  t: TestContext,
+  silent: number,
+  respond: (stream: ServerHttp2Stream) => void,
+) {
   const server = createHttp2Server();
   server.on('stream', (stream) => {
     stream.on('error', () => {});
@@ -56,7 +60,8 @@ async function start(t: TestContext, options: GatewayOptions) {
   const logger: Logger = { ...silentLogger, info: log('info'), warn: log('warn') };
   const upstream = { healthCheck: CHECK, ...options.upstream };
   const running = await startGateway(t, { logger, ...options, upstream });
-  const isUnhealthy = (index = 0): boolean | undefined => running.gateway.upstreams()[0]?.servers[index]?.isUnhealthy;
+  const isUnhealthy = (index = 0): boolean | undefined =>
+    running.gateway.upstreams()[0]?.servers[index]?.isUnhealthy;
   const names = async (count: number): Promise<string> => {
     let all = '';
     for (let i = 0; i < count; i++) all += (await exchange(t, running.port, GET)).body;
@@ -104,7 +109,10 @@ describe('health checks', { concurrency: true }, () => {
     const { gateway, isUnhealthy } = await start(t, { servers, upstream: { healthCheck } });
     await eventually('both are unhealthy', () => isUnhealthy(0) && isUnhealthy(1));
     const errors = gateway.upstreams()[0]?.servers.map(({ lastError }) => lastError?.error.cause);
-    assert.deepEqual(errors, ['no response for /healthz?full within 50ms', 'connect ECONNREFUSED 127.0.0.1:9']);
+    assert.deepEqual(errors, [
+      'no response for /healthz?full within 50ms',
+      'connect ECONNREFUSED 127.0.0.1:9',
+    ]);
   });
 
   test('a server whose connections are all in use stays healthy', async (t) => {
@@ -125,7 +133,12 @@ describe('health checks', { concurrency: true }, () => {
       every: (ms, fn) => systemClock.every(ms, fn),
       endOfTurn: (fn) => systemClock.endOfTurn(fn),
     };
-    const upstream = { healthCheck, maxConnections: 1, maxConnectionsPerClient: 1, connectTimeoutMs: 300 };
+    const upstream = {
+      healthCheck,
+      maxConnections: 1,
+      maxConnectionsPerClient: 1,
+      connectTimeoutMs: 300,
+    };
     const { port, lines } = await start(t, { clock, servers: [origin], upstream });
     (await RawClient.open(t, port)).send(GET);
     await eventually('a request that uses the connection', () => isBusy);
@@ -138,11 +151,20 @@ describe('health checks', { concurrency: true }, () => {
   });
 
   test('a server is healthy again although its HTTP/2 connection was lost without notice', async (t) => {
-    const server = await startHttp2Server(t, 1, (stream) => stream.respond({ ':status': 200 }, { endStream: true }));
-    const upstream = { http2: true, connectTimeoutMs: 500, healthCheck: { ...CHECK, timeoutMs: 550 } };
+    const server = await startHttp2Server(t, 1, (stream) =>
+      stream.respond({ ':status': 200 }, { endStream: true }),
+    );
+    const upstream = {
+      http2: true,
+      connectTimeoutMs: 500,
+      healthCheck: { ...CHECK, timeoutMs: 550 },
+    };
     const { port, lines } = await start(t, { servers: [server], upstream });
     // The server is unhealthy for only 50 ms.
-    await eventually('a check times out, and one on another connection succeeds', () => lines.length >= 2);
+    await eventually(
+      'a check times out, and one on another connection succeeds',
+      () => lines.length >= 2,
+    );
     assert.match(lines.join(), /^warn .*no response for .*,info .* passed its health check again/);
     assert.equal((await exchange(t, port, GET)).status, 200);
   });

@@ -4,5 +4,7 @@ import { fuzzHttp1, fuzzHttp2 } from './response-fuzz.ts';
 
 const runs = { seed: chosenSeed ?? 4, numRuns: randomRuns(1_000) };
 
-test('clients get their own response or an error, whatever an HTTP/1.1 upstream sends', (t) => fuzzHttp1(t, runs));
-test('clients get their own response or an error, whatever an HTTP/2 upstream sends', (t) => fuzzHttp2(t, runs));
+test('clients get their own response or an error, whatever an HTTP/1.1 upstream sends', (t) =>
+  fuzzHttp1(t, runs));
+test('clients get their own response or an error, whatever an HTTP/2 upstream sends', (t) =>
+  fuzzHttp2(t, runs));

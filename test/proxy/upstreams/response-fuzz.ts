@@ -51,7 +51,12 @@ const ownFields = (fields: object): object =>
   Object.fromEntries(Object.entries(fields).filter(([name]) => name.startsWith('x-')));
 
 /** Sends a request with the client of Node.js. */
-function receive(port: number, method: string, path: string, agent: Agent | false): Promise<Received> {
+function receive(
+  port: number,
+  method: string,
+  path: string,
+  agent: Agent | false,
+): Promise<Received> {
   return new Promise((resolve) => {
     const call = request({ port, host: '127.0.0.1', method, path, agent });
     let hasResponse = false;
@@ -64,7 +69,13 @@ function receive(port: number, method: string, path: string, agent: Agent | fals
       response.on('error', () => {});
       response.on('close', () => {
         const { statusCode: status = 0, headers, trailers, complete: isComplete } = response;
-        resolve({ status, fields: ownFields(headers), trailers: ownFields(trailers), body, isComplete });
+        resolve({
+          status,
+          fields: ownFields(headers),
+          trailers: ownFields(trailers),
+          body,
+          isComplete,
+        });
       });
     });
     call.on('upgrade', (_response, socket) => {
@@ -80,7 +91,11 @@ function receive(port: number, method: string, path: string, agent: Agent | fals
 }
 
 /** Sends a request on an HTTP/2 connection, which has to remain usable. */
-async function receiveHttp2(session: ClientHttp2Session, method: string, path: string): Promise<Received> {
+async function receiveHttp2(
+  session: ClientHttp2Session,
+  method: string,
+  path: string,
+): Promise<Received> {
   const stream = session.request({ ':method': method, ':path': path });
   let received = NOTHING;
   let body = '';
@@ -95,12 +110,19 @@ async function receiveHttp2(session: ClientHttp2Session, method: string, path: s
   });
   stream.on('error', () => {});
   await new Promise((resolve) => stream.on('close', resolve));
-  assert.notEqual(stream.rstCode, constants.NGHTTP2_PROTOCOL_ERROR, `an invalid response to ${path}`);
+  assert.notEqual(
+    stream.rstCode,
+    constants.NGHTTP2_PROTOCOL_ERROR,
+    `an invalid response to ${path}`,
+  );
   return { ...received, body, isComplete: stream.rstCode === 0 };
 }
 
 /** A client that sends some of its requests with HTTP/2. */
-function clientOf(t: TestContext, port: number): (isHttp2: boolean, method: string, path: string) => Promise<Received> {
+function clientOf(
+  t: TestContext,
+  port: number,
+): (isHttp2: boolean, method: string, path: string) => Promise<Received> {
   const agent = new Agent({ keepAlive: true });
   const session = connect(`http://127.0.0.1:${port}`);
   t.after(() => {
@@ -114,7 +136,8 @@ function clientOf(t: TestContext, port: number): (isHttp2: boolean, method: stri
 /** Fails if a client has received bytes of another request. @returns the details for further checks */
 function checkTokens(path: string, received: Received, sent: unknown): string {
   const details = JSON.stringify({ path, received, sent });
-  for (const [token] of JSON.stringify(received).matchAll(/t\d{6}_/g)) assert.equal(`/${token}`, path, details);
+  for (const [token] of JSON.stringify(received).matchAll(/t\d{6}_/g))
+    assert.equal(`/${token}`, path, details);
   return details;
 }
 
@@ -129,7 +152,25 @@ interface Script {
 }
 
 const PIECES = [
-  ...['\r\n', '\r\n\r\n', '\n', '\r', '\0', ' ', '\t', ':', ';', ',', '0', '1', '5', TOKEN, 'x', '\x7f', '\xff'],
+  ...[
+    '\r\n',
+    '\r\n\r\n',
+    '\n',
+    '\r',
+    '\0',
+    ' ',
+    '\t',
+    ':',
+    ';',
+    ',',
+    '0',
+    '1',
+    '5',
+    TOKEN,
+    'x',
+    '\x7f',
+    '\xff',
+  ],
   ...[
     '0\r\n\r\n',
     `1\r\n${TOKEN}\r\n`,
@@ -137,12 +178,39 @@ const PIECES = [
     'Transfer-Encoding: chunked\r\n',
     'HTTP/1.1 200 OK\r\n',
   ],
-  ...['HTTP/1.1 100 Continue\r\n\r\n', 'HTTP/1.1 101 Switching Protocols\r\n\r\n', 'X-A: b\r\n', ' folded\r\n'],
+  ...[
+    'HTTP/1.1 100 Continue\r\n\r\n',
+    'HTTP/1.1 101 Switching Protocols\r\n\r\n',
+    'X-A: b\r\n',
+    ' folded\r\n',
+  ],
 ];
-const BODIES = ['', TOKEN, TOKEN.repeat(3), `${TOKEN}\r\n\r\n${TOKEN}`, `HTTP/1.1 200 OK\r\n\r\n${TOKEN}`];
-const STATUSES = ['200 OK', '200 OK', '200 OK', '200', '404 Not Found', '204 No Content', '304 x', '999 '];
+const BODIES = [
+  '',
+  TOKEN,
+  TOKEN.repeat(3),
+  `${TOKEN}\r\n\r\n${TOKEN}`,
+  `HTTP/1.1 200 OK\r\n\r\n${TOKEN}`,
+];
+const STATUSES = [
+  '200 OK',
+  '200 OK',
+  '200 OK',
+  '200',
+  '404 Not Found',
+  '204 No Content',
+  '304 x',
+  '999 ',
+];
 const FIELDS = [
-  ...[`X-Token: ${TOKEN}`, 'x-a:b', 'X-Empty:', 'Connection: close', 'Connection: keep-alive', 'Upgrade: x'],
+  ...[
+    `X-Token: ${TOKEN}`,
+    'x-a:b',
+    'X-Empty:',
+    'Connection: close',
+    'Connection: keep-alive',
+    'Upgrade: x',
+  ],
   'Keep-Alive: timeout=1',
 ];
 
@@ -166,12 +234,20 @@ const response = fc
     return `${head}Transfer-Encoding: chunked\r\n\r\n${chunk}0\r\n${trailer}\r\n`;
   });
 
-const INFORMATION = [`HTTP/1.1 103 Early Hints\r\nX-Token: ${TOKEN}\r\n\r\n`, 'HTTP/1.1 100\r\n\r\n', '\r\n'];
+const INFORMATION = [
+  `HTTP/1.1 103 Early Hints\r\nX-Token: ${TOKEN}\r\n\r\n`,
+  'HTTP/1.1 100\r\n\r\n',
+  '\r\n',
+];
 const script = fc
   .record({
     before: fc.constantFrom('', '', '', '', ...INFORMATION),
     response,
-    after: fc.oneof({ arbitrary: fc.constant(''), weight: 6 }, response, fc.constantFrom(...PIECES)),
+    after: fc.oneof(
+      { arbitrary: fc.constant(''), weight: 6 },
+      response,
+      fc.constantFrom(...PIECES),
+    ),
     mutations: fc.oneof(
       fc.constant([]),
       fc.array(fc.tuple(fc.nat(150), fc.nat(3), fc.constantFrom(...PIECES)), { maxLength: 2 }),
@@ -181,7 +257,8 @@ const script = fc
   })
   .map(({ before, response, after, mutations, cuts, closesAt }): Script => {
     let text = before + response;
-    for (const [at, removed, piece] of mutations) text = text.slice(0, at) + piece + text.slice(at + removed);
+    for (const [at, removed, piece] of mutations)
+      text = text.slice(0, at) + piece + text.slice(at + removed);
     return { text: text + after, cuts: [...cuts].sort((a, b) => a - b), closesAt };
   });
 
@@ -202,7 +279,10 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
       clearTimeout(timer);
       const path = /^\S+ (\S+)/.exec(chunk.toString('latin1'))?.[1] ?? '';
       const { text, cuts, closesAt } = scripts.get(path) ?? { text: '', cuts: [], closesAt: 0 };
-      const bytes = Buffer.from(text.replaceAll(TOKEN, path.slice(1)), 'latin1').subarray(0, closesAt);
+      const bytes = Buffer.from(text.replaceAll(TOKEN, path.slice(1)), 'latin1').subarray(
+        0,
+        closesAt,
+      );
       sending++;
       let at = 0;
       for (const end of [...cuts, bytes.length]) {
@@ -219,31 +299,34 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
   const send = clientOf(t, port);
   const method = fc.constantFrom('GET', 'GET', 'GET', 'HEAD', 'DELETE');
   const exchange = fc.record({ script, method, isHttp2: fc.boolean() });
-  const property = fc.asyncProperty(fc.array(exchange, { minLength: 1, maxLength: 5 }), async (exchanges) => {
-    const checks = exchanges.map(async ({ script, method, isHttp2 }) => {
-      const path = nextPath();
-      scripts.set(path, script);
-      const [ours, theirs] = await Promise.all([
-        send(isHttp2, method, path),
-        receive(Number(new URL(origin).port), method, path, false),
-      ]);
-      const details = checkTokens(path, ours, { script, theirs });
-      if (REJECTED_BY_NODE.some((pattern) => pattern.test(script.text))) return;
-      if (ours.status === 502 && ours.isComplete) return;
-      assert.deepEqual([ours.status, ours.fields], [theirs.status, theirs.fields], details);
-      // Only chunks can carry trailers to the client.
-      const trailers = Object.keys(ours.trailers).length === 0 ? {} : theirs.trailers;
-      // Without a body, the header is all of it.
-      const isComplete = theirs.isComplete || ours.status === 204 || ours.status === 304;
-      if (ours.isComplete) assert.deepEqual(ours, { ...theirs, trailers, isComplete }, details);
-      else assert.ok(theirs.body.startsWith(ours.body), details);
-    });
-    await Promise.all(checks);
-    // Otherwise the late rest of a response could not be distinguished from the next response.
-    await until(() => gateway.inFlight === 0 && sending === 0, 'the end of all responses');
-    await read();
-    scripts.clear();
-  });
+  const property = fc.asyncProperty(
+    fc.array(exchange, { minLength: 1, maxLength: 5 }),
+    async (exchanges) => {
+      const checks = exchanges.map(async ({ script, method, isHttp2 }) => {
+        const path = nextPath();
+        scripts.set(path, script);
+        const [ours, theirs] = await Promise.all([
+          send(isHttp2, method, path),
+          receive(Number(new URL(origin).port), method, path, false),
+        ]);
+        const details = checkTokens(path, ours, { script, theirs });
+        if (REJECTED_BY_NODE.some((pattern) => pattern.test(script.text))) return;
+        if (ours.status === 502 && ours.isComplete) return;
+        assert.deepEqual([ours.status, ours.fields], [theirs.status, theirs.fields], details);
+        // Only chunks can carry trailers to the client.
+        const trailers = Object.keys(ours.trailers).length === 0 ? {} : theirs.trailers;
+        // Without a body, the header is all of it.
+        const isComplete = theirs.isComplete || ours.status === 204 || ours.status === 304;
+        if (ours.isComplete) assert.deepEqual(ours, { ...theirs, trailers, isComplete }, details);
+        else assert.ok(theirs.body.startsWith(ours.body), details);
+      });
+      await Promise.all(checks);
+      // Otherwise the late rest of a response could not be distinguished from the next response.
+      await until(() => gateway.inFlight === 0 && sending === 0, 'the end of all responses');
+      await read();
+      scripts.clear();
+    },
+  );
   await fc.assert(property, parameters);
 }
 
@@ -262,13 +345,23 @@ interface Frame {
   readonly payload: string;
 }
 
-const frameOf = (type: number, flags: number, payload: string): Frame => ({ type, flags, payload, stream: 0 });
-const head = (...fields: string[]): Frame => frameOf(FRAMES.headers, END_HEADERS, headerBlock([':status', ...fields]));
+const frameOf = (type: number, flags: number, payload: string): Frame => ({
+  type,
+  flags,
+  payload,
+  stream: 0,
+});
+const head = (...fields: string[]): Frame =>
+  frameOf(FRAMES.headers, END_HEADERS, headerBlock([':status', ...fields]));
 
 const OK = head('200', 'x-token', TOKEN);
 const HEADERS = [
   ...[OK, OK, OK, head('200', 'x-token', TOKEN, 'content-length', '8')],
-  ...[head('204'), head('304', 'content-length', '8'), frameOf(FRAMES.headers, END_HEADERS, '\x88')],
+  ...[
+    head('204'),
+    head('304', 'content-length', '8'),
+    frameOf(FRAMES.headers, END_HEADERS, '\x88'),
+  ],
 ];
 const INTERIM = [head('103', 'x-token', TOKEN), head('100')];
 const content = fc.constantFrom(TOKEN, TOKEN, TOKEN, '', `${TOKEN}${TOKEN}`, TOKEN.repeat(2_000));
@@ -277,8 +370,24 @@ const last = fc.oneof(
   content.map((text) => frameOf(FRAMES.data, END_STREAM, text)),
   fc.constant(frameOf(FRAMES.headers, END_HEADERS | END_STREAM, headerBlock(['x-sum', TOKEN]))),
 );
-const SETTINGS = ['', '\0\x01\0\0\0\0', '\0\x03\0\0\0\0', '\0\x03\0\0\0\x01', '\0\x04\0\0\0\0', '\0\x05\0\0\0\0'];
-const PAYLOADS = ['', TOKEN, '\0', '\0\0\0\0', `\x01${TOKEN}\0`, '\0\0\0\x01\x10\x88', '\x88', '\xbe'];
+const SETTINGS = [
+  '',
+  '\0\x01\0\0\0\0',
+  '\0\x03\0\0\0\0',
+  '\0\x03\0\0\0\x01',
+  '\0\x04\0\0\0\0',
+  '\0\x05\0\0\0\0',
+];
+const PAYLOADS = [
+  '',
+  TOKEN,
+  '\0',
+  '\0\0\0\0',
+  `\x01${TOKEN}\0`,
+  '\0\0\0\x01\x10\x88',
+  '\x88',
+  '\xbe',
+];
 const mutation = fc.record({
   at: fc.nat(14),
   removed: fc.nat(1),
@@ -287,7 +396,9 @@ const mutation = fc.record({
     last,
     fc.constantFrom(...HEADERS, ...INTERIM),
     fc.constantFrom(...[0, 1, 7, 8, 13].map((code) => frameOf(FRAMES.reset, 0, uint32(code)))),
-    fc.constantFrom(...[0, 1, 3, 2 ** 31 - 1].map((id) => frameOf(FRAMES.goaway, 0, uint32(id) + uint32(0)))),
+    fc.constantFrom(
+      ...[0, 1, 3, 2 ** 31 - 1].map((id) => frameOf(FRAMES.goaway, 0, uint32(id) + uint32(0))),
+    ),
     fc.constantFrom(...SETTINGS.map((payload) => frameOf(FRAMES.settings, 0, payload))),
     fc
       .tuple(fc.nat(12), fc.constantFrom(0, 1, 4, 5, 8, 0x20, 0xff), fc.constantFrom(...PAYLOADS))
@@ -299,10 +410,13 @@ const mutation = fc.record({
 /** The frames of complete responses in any order, with a few changes. */
 const conversation = fc
   .record({
-    responses: fc.array(fc.tuple(fc.constantFrom(...HEADERS), fc.array(data, { maxLength: 2 }), last), {
-      minLength: 1,
-      maxLength: 4,
-    }),
+    responses: fc.array(
+      fc.tuple(fc.constantFrom(...HEADERS), fc.array(data, { maxLength: 2 }), last),
+      {
+        minLength: 1,
+        maxLength: 4,
+      },
+    ),
     order: fc.array(fc.nat(3), { maxLength: 12 }),
     mutations: fc.array(mutation, { maxLength: 3 }),
     isSlow: fc.boolean(),
@@ -330,7 +444,11 @@ interface Sent {
 }
 
 /** Calls `respond` when that many requests have arrived on the connection, with their paths by stream. */
-function onRequests(socket: Socket, expected: () => number, respond: (paths: Map<number, string>) => void): void {
+function onRequests(
+  socket: Socket,
+  expected: () => number,
+  respond: (paths: Map<number, string>) => void,
+): void {
   const decoder = new HpackDecoder();
   const paths = new Map<number, string>();
   let preface = PREFACE.length;
@@ -341,7 +459,8 @@ function onRequests(socket: Socket, expected: () => number, respond: (paths: Map
     invalidFrame: () => {},
     frame: (type, _flags, stream, payload) => {
       if (type !== FRAMES.headers) return;
-      const path = decoder.decode(payload, 65_536)?.fields.find(({ name }) => name === ':path')?.value ?? '';
+      const path =
+        decoder.decode(payload, 65_536)?.fields.find(({ name }) => name === ':path')?.value ?? '';
       paths.set(stream, path);
       if (paths.size === expected()) respond(paths);
     },
@@ -373,7 +492,8 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
         const isPadded = (flags & 8) !== 0;
         state.body += isPadded ? text.slice(1, text.length - text.charCodeAt(0)) : text;
       }
-      if ((type === FRAMES.data || type === FRAMES.headers) && (flags & END_STREAM) !== 0) state.isEnded = true;
+      if ((type === FRAMES.data || type === FRAMES.headers) && (flags & END_STREAM) !== 0)
+        state.isEnded = true;
       if (!isSlow) continue;
       socket.write(held, 'latin1');
       held = '';
@@ -399,11 +519,16 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
     const paths = Array.from({ length: next.requests }, nextPath);
     const checks = paths.map(async (path) => {
       const received = await send(isHttp2, 'GET', path);
-      const { body, isEnded, hasLength } = sent.get(path) ?? { body: '', isEnded: false, hasLength: false };
+      const { body, isEnded, hasLength } = sent.get(path) ?? {
+        body: '',
+        isEnded: false,
+        hasLength: false,
+      };
       const details = checkTokens(path, received, { frames: next.frames, body });
       if (received.status === 502 || received.status === 204 || received.status === 304) return;
       assert.ok(body.startsWith(received.body), details);
-      if (received.isComplete && !hasLength) assert.deepEqual([received.body, isEnded], [body, true], details);
+      if (received.isComplete && !hasLength)
+        assert.deepEqual([received.body, isEnded], [body, true], details);
     });
     await Promise.all(checks);
     await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of all requests');
@@ -431,7 +556,11 @@ function usedBytes(): number {
 const flood = fc.oneof(
   fc.record({
     isHttp2: fc.constant(false),
-    before: fc.constantFrom('', 'HTTP/1.1 200 OK\r\n', 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n'),
+    before: fc.constantFrom(
+      '',
+      'HTTP/1.1 200 OK\r\n',
+      'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n',
+    ),
     repeated: fc.constantFrom(...PIECES, ...INFORMATION),
   }),
   fc.record({
@@ -442,7 +571,9 @@ const flood = fc.oneof(
     repeated: fc
       .oneof(
         fc.constantFrom(...HEADERS, ...INTERIM),
-        fc.tuple(fc.nat(10), fc.constantFrom(0, 4), fc.constantFrom(...PAYLOADS)).map((parts) => frameOf(...parts)),
+        fc
+          .tuple(fc.nat(10), fc.constantFrom(0, 4), fc.constantFrom(...PAYLOADS))
+          .map((parts) => frameOf(...parts)),
       )
       .map(textOf),
   }),
@@ -455,7 +586,10 @@ function textOf({ type, flags, payload }: Frame): string {
 }
 
 /** The memory stays within bounds if an upstream floods a client that does not read. */
-export async function fuzzFloods(t: TestContext, parameters: fc.Parameters<unknown>): Promise<void> {
+export async function fuzzFloods(
+  t: TestContext,
+  parameters: fc.Parameters<unknown>,
+): Promise<void> {
   let current = { before: '', repeated: '' };
   let sent = 0;
   const { origin, sockets } = await startRawUpstream(t, (socket) => {
@@ -472,23 +606,32 @@ export async function fuzzFloods(t: TestContext, parameters: fc.Parameters<unkno
     http1: await startGateway(t, { servers: [origin] }),
     http2: await startGateway(t, { servers: [origin], upstream: { http2: true } }),
   };
-  const property = fc.asyncProperty(flood, fc.boolean(), async ({ isHttp2, ...next }, isClientHttp2) => {
-    current = next;
-    sent = 0;
-    const before = usedBytes();
-    const { port, gateway } = isHttp2 ? gateways.http2 : gateways.http1;
-    const client = await RawClient.open(t, port);
-    client.socket.pause();
-    client.send(isClientHttp2 ? PREFACE + frame(FRAMES.settings, 0, 0) + get(1) : 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
-    await until(() => sent > 0, 'the request');
-    const end = performance.now() + 2_000;
-    while (gateway.inFlight === 1 && sent < FLOOD_BYTES && performance.now() < end) await sleep(10);
-    const grown = usedBytes() - before;
-    assert.ok(grown < MAX_GROWTH, `${grown} bytes more after ${sent}`);
-    client.socket.destroy();
-    for (const socket of sockets) socket.destroy();
-    await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of the request');
-    await read();
-  });
+  const property = fc.asyncProperty(
+    flood,
+    fc.boolean(),
+    async ({ isHttp2, ...next }, isClientHttp2) => {
+      current = next;
+      sent = 0;
+      const before = usedBytes();
+      const { port, gateway } = isHttp2 ? gateways.http2 : gateways.http1;
+      const client = await RawClient.open(t, port);
+      client.socket.pause();
+      client.send(
+        isClientHttp2
+          ? PREFACE + frame(FRAMES.settings, 0, 0) + get(1)
+          : 'GET / HTTP/1.1\r\nHost: h\r\n\r\n',
+      );
+      await until(() => sent > 0, 'the request');
+      const end = performance.now() + 2_000;
+      while (gateway.inFlight === 1 && sent < FLOOD_BYTES && performance.now() < end)
+        await sleep(10);
+      const grown = usedBytes() - before;
+      assert.ok(grown < MAX_GROWTH, `${grown} bytes more after ${sent}`);
+      client.socket.destroy();
+      for (const socket of sockets) socket.destroy();
+      await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of the request');
+      await read();
+    },
+  );
   await fc.assert(property, parameters);
 }

@@ -32,14 +32,19 @@ function makeCertificate(folder: string, name: string, subject: string): Identit
   const [key, cert] = [join(folder, `${name}.key`), join(folder, `${name}.crt`)];
   const curve = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes'];
   const who = ['-subj', '/CN=sluice test', '-addext', `subjectAltName=${subject}`, '-days', '2'];
-  execFileSync('openssl', ['req', '-x509', ...curve, ...who, '-keyout', key, '-out', cert], { stdio: 'pipe' });
+  execFileSync('openssl', ['req', '-x509', ...curve, ...who, '-keyout', key, '-out', cert], {
+    stdio: 'pipe',
+  });
   return { key: readFileSync(key, 'utf8'), cert: readFileSync(cert, 'utf8') };
 }
 
 /** The same, but it expired yesterday. */
 function expire(key: string, folder: string): Identity {
   const args = ['x509', '-in', 'right.crt', '-signkey', 'right.key', '-days', '-1'];
-  return { key, cert: execFileSync('openssl', args, { cwd: folder, encoding: 'utf8', stdio: 'pipe' }) };
+  return {
+    key,
+    cert: execFileSync('openssl', args, { cwd: folder, encoding: 'utf8', stdio: 'pipe' }),
+  };
 }
 
 async function startTlsUpstream(
@@ -87,12 +92,19 @@ describe('an upstream over TLS', () => {
         [`Content-Length: ${long.length}`, long],
         ['Transfer-Encoding: chunked', `5\r\nhello\r\n0\r\n\r\n`],
       ] as const) {
-        const answer = await exchange(t, port, `PUT /a HTTP/1.1\r\nHost: a\r\n${framing}\r\n\r\n${body}`);
+        const answer = await exchange(
+          t,
+          port,
+          `PUT /a HTTP/1.1\r\nHost: a\r\n${framing}\r\n\r\n${body}`,
+        );
         assert.equal(answer.status, 200);
         const echoed = JSON.parse(answer.body) as Echoed;
         assert.equal(echoed.body, body.startsWith('5\r\n') ? 'hello' : body);
       }
-      assert.ok(connections() - seenBefore <= most, `${name}: ${connections() - seenBefore} connections`);
+      assert.ok(
+        connections() - seenBefore <= most,
+        `${name}: ${connections() - seenBefore} connections`,
+      );
     }
   });
 
@@ -175,6 +187,9 @@ describe('an upstream over TLS', () => {
     assert.equal((await exchange(t, port, GET)).status, 502);
     const { upstreamError } = await event(0);
     assert.equal(upstreamError?.cause, 'wrong version number');
-    assert.equal(upstreamError?.hint, 'the server does not use TLS: write http:// in upstreams.main.servers');
+    assert.equal(
+      upstreamError?.hint,
+      'the server does not use TLS: write http:// in upstreams.main.servers',
+    );
   });
 });

@@ -3,19 +3,34 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/core/telemetry.ts';
 import type { GatewayOptions } from '../helpers.ts';
-import { exchange, RawClient, respondWith, startGateway, startRawUpstream, startUpstream, until } from '../helpers.ts';
+import {
+  exchange,
+  RawClient,
+  respondWith,
+  startGateway,
+  startRawUpstream,
+  startUpstream,
+  until,
+} from '../helpers.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 /** The recorded reason why one request failed. The response does not contain it. */
-async function errorOf(t: TestContext, options: GatewayOptions, status = 502): Promise<UpstreamError> {
+async function errorOf(
+  t: TestContext,
+  options: GatewayOptions,
+  status = 502,
+): Promise<UpstreamError> {
   const { port, event } = await startGateway(t, options);
   const response = await exchange(t, port, GET);
   assert.equal(response.status, status);
   const { upstreamError } = await event(0);
   assert.ok(upstreamError);
   const { server = '', cause } = upstreamError;
-  assert.ok(!response.body.includes(new URL(server).hostname) && !response.body.includes(cause), response.body);
+  assert.ok(
+    !response.body.includes(new URL(server).hostname) && !response.body.includes(cause),
+    response.body,
+  );
   return upstreamError;
 }
 
@@ -55,16 +70,28 @@ describe('a failed request is logged with cause, server and hint', () => {
     await until(() => sockets.size === 1, 'the first request to take the connection');
     assert.equal((await exchange(t, port, GET)).status, 503);
     const { upstreamError } = await event(0);
-    assert.match(upstreamError?.cause ?? '', /^no free connection within 100ms: 1 of 1 connections in use/);
-    assert.equal(upstreamError?.hint, 'raise upstreams.main.maxConnections if the server can handle more');
+    assert.match(
+      upstreamError?.cause ?? '',
+      /^no free connection within 100ms: 1 of 1 connections in use/,
+    );
+    assert.equal(
+      upstreamError?.hint,
+      'raise upstreams.main.maxConnections if the server can handle more',
+    );
   });
 
   for (const [name, answer, cause] of [
     ['before the response', '', 'connection closed before the response'],
-    ['within its header', 'HTTP/1.1 200 OK\r\nContent-', 'connection closed within the response header'],
+    [
+      'within its header',
+      'HTTP/1.1 200 OK\r\nContent-',
+      'connection closed within the response header',
+    ],
   ] as const) {
     test(`the server closes the connection ${name}`, async (t) => {
-      const { origin } = await startRawUpstream(t, (socket) => socket.once('data', () => socket.end(answer)));
+      const { origin } = await startRawUpstream(t, (socket) =>
+        socket.once('data', () => socket.end(answer)),
+      );
       assert.equal((await errorOf(t, { servers: [origin] })).cause, cause);
     });
   }
@@ -77,11 +104,20 @@ describe('a failed request is logged with cause, server and hint', () => {
   for (const [field, cause] of [
     ['X-Note: a\r\n b', 'X-Note continues on a second line'],
     ['X-Note : a', 'invalid field "X-Note "'],
-    ['Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked', 'unsupported Transfer-Encoding: gzip, chunked'],
-    ['Content-Length: 1\r\nTransfer-Encoding: chunked', 'both Content-Length and Transfer-Encoding'],
+    [
+      'Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked',
+      'unsupported Transfer-Encoding: gzip, chunked',
+    ],
+    [
+      'Content-Length: 1\r\nTransfer-Encoding: chunked',
+      'both Content-Length and Transfer-Encoding',
+    ],
   ] as const) {
     test(`a response in which ${cause}`, async (t) => {
-      const { origin } = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\nServer: x\r\n${field}\r\n\r\n`));
+      const { origin } = await startRawUpstream(
+        t,
+        respondWith(`HTTP/1.1 200 OK\r\nServer: x\r\n${field}\r\n\r\n`),
+      );
       assert.deepEqual(await errorOf(t, { servers: [origin] }), {
         server: origin,
         cause: `malformed response header: ${cause}`,

@@ -7,7 +7,10 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { SharingName } from '../../../src/core/types.ts';
 import type { Handlers } from '../../../src/runtime/workers/link.ts';
 import { Link } from '../../../src/runtime/workers/link.ts';
-import { StrategyServer, SupervisorStrategy } from '../../../src/runtime/workers/supervisor-strategy.ts';
+import {
+  StrategyServer,
+  SupervisorStrategy,
+} from '../../../src/runtime/workers/supervisor-strategy.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Check, Strategy } from '../../../src/sharing/strategy.ts';
 import { NOT_COUNTED, UNAVAILABLE } from '../../../src/sharing/strategy.ts';
@@ -39,24 +42,36 @@ function connect(
   return { worker, messages: () => messages };
 }
 
-function share(strategy: Strategy): { readonly strategy: SupervisorStrategy; readonly server: StrategyServer } {
+function share(strategy: Strategy): {
+  readonly strategy: SupervisorStrategy;
+  readonly server: StrategyServer;
+} {
   const server = new StrategyServer(new Map<SharingName, Strategy>([['local', strategy]]));
   return { strategy: new SupervisorStrategy('local', connect(server.handlers).worker), server };
 }
 
-const SLIDING = { algorithm: 'sliding-window', limit: 5, windowMs: 3_600_000, buckets: 36 } as const;
+const SLIDING = {
+  algorithm: 'sliding-window',
+  limit: 5,
+  windowMs: 3_600_000,
+  buckets: 36,
+} as const;
 
 const local = (): LocalStrategy =>
   new LocalStrategy({ clock: systemClock, maxKeys: 10_000, telemetry: silentTelemetry });
 
-strategyConformance('a strategy of the supervisor', async () => ({ strategy: share(local()).strategy }));
+strategyConformance('a strategy of the supervisor', async () => ({
+  strategy: share(local()).strategy,
+}));
 
 describe('a strategy of the supervisor', () => {
   it('returns decisions without the state of the counter', async () => {
     const { decisions } = await share(local()).strategy.reserve([check(SLIDING)]);
     const { resetMs, at } = decisions[0] ?? {};
     const none = { by: undefined, permit: undefined };
-    assert.deepEqual(decisions, [{ allowed: true, remaining: 4, retryAfterMs: 0, resetMs, at, ...none }]);
+    assert.deepEqual(decisions, [
+      { allowed: true, remaining: 4, retryAfterMs: 0, resetMs, at, ...none },
+    ]);
   });
 
   it('returns decisions that were made without counters', async () => {
@@ -64,13 +79,19 @@ describe('a strategy of the supervisor', () => {
     const { strategy } = share(shared);
     await shared.close();
     const checks = (['allow', 'deny'] as const).map((onFailure) => check(SLIDING, { onFailure }));
-    assert.deepEqual(await strategy.reserve(checks), { allowed: false, decisions: [NOT_COUNTED.allow, UNAVAILABLE] });
+    assert.deepEqual(await strategy.reserve(checks), {
+      allowed: false,
+      decisions: [NOT_COUNTED.allow, UNAVAILABLE],
+    });
   });
 
   it('rejects when the supervisor has ended, so that the limiter decides', async () => {
     const { worker } = connect({});
     worker.close(new Error('exited'));
-    await assert.rejects(new SupervisorStrategy('local', worker).reserve([check(SLIDING)]), /exited/);
+    await assert.rejects(
+      new SupervisorStrategy('local', worker).reserve([check(SLIDING)]),
+      /exited/,
+    );
   });
 
   it('releases the permits of a worker that has exited', async () => {

@@ -83,7 +83,10 @@ describe('two workers', { concurrency: 3 }, () => {
     await eventually('all processes are counted', async () => (await maxFds()) === maxFdsOfThree);
 
     const input = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
-    const check = spawnSync(requireServer('promtool'), ['check', 'metrics'], { input, encoding: 'utf8' });
+    const check = spawnSync(requireServer('promtool'), ['check', 'metrics'], {
+      input,
+      encoding: 'utf8',
+    });
     assert.deepEqual([check.status, check.stdout + check.stderr], [0, '']);
     assert.match(input, /^process_start_time_seconds \d{10}$/m);
 
@@ -111,7 +114,10 @@ describe('two workers', { concurrency: 3 }, () => {
     await eventually('both block it', async () => (await statuses(gateway, 20)).get(403) === 20);
     const [first = 0] = workersOf(gateway);
     process.kill(first, 'SIGKILL');
-    await eventually('it was replaced', () => workersOf(gateway).length === 2 && !workersOf(gateway).includes(first));
+    await eventually(
+      'it was replaced',
+      () => workersOf(gateway).length === 2 && !workersOf(gateway).includes(first),
+    );
     assert.deepEqual(await statuses(gateway, 50), new Map([[403, 50]]));
   });
 
@@ -133,7 +139,8 @@ describe('two workers', { concurrency: 3 }, () => {
       }
     });
     await eventually('requests are being served', () => answered > 100);
-    const cpuSeconds = (): Promise<number> => metric(gateway.adminUrl, /^process_cpu_seconds_total /);
+    const cpuSeconds = (): Promise<number> =>
+      metric(gateway.adminUrl, /^process_cpu_seconds_total /);
     const cpuBefore = await cpuSeconds();
     process.kill(victim, 'SIGKILL');
     await eventually('another worker replaces it', () => {
@@ -145,7 +152,10 @@ describe('two workers', { concurrency: 3 }, () => {
     isRunning = false;
     await Promise.all(clients);
     assert.ok(lost <= 8, `${lost} requests failed`);
-    assert.match(gateway.stdout(), /"signal":"SIGKILL","msg":"worker exited unexpectedly, starting another"/);
+    assert.match(
+      gateway.stdout(),
+      /"signal":"SIGKILL","msg":"worker exited unexpectedly, starting another"/,
+    );
     assert.equal(await metric(gateway.adminUrl, /^sluice_worker_exits_total /), 1);
     assert.ok((await cpuSeconds()) >= cpuBefore, 'the CPU time includes that of the killed worker');
     await eventually('the metrics count both workers', async () => {
@@ -165,28 +175,39 @@ describe('two workers', { concurrency: 3 }, () => {
     });
     process.kill(victim, 'SIGKILL');
     assert.match(JSON.stringify(await reloaded), /"result":"success"/);
-    await eventually('both workers run', async () => (await metric(gateway.adminUrl, /^sluice_workers /)) === 2);
+    await eventually(
+      'both workers run',
+      async () => (await metric(gateway.adminUrl, /^sluice_workers /)) === 2,
+    );
     assert.deepEqual(await statuses(gateway, 20), new Map([[429, 20]]));
   });
 
   it('a worker that cannot start is replaced until one can, and delays neither reloads nor the shutdown', async () => {
     await using redis = await startRedis();
     const limits = { 'per-client': { key: 'ip', rate: '100/1h', sharing: 'redis' } };
-    await using gateway = await startGateway({ config: config({ redis: { url: redis.url }, limits }) });
+    await using gateway = await startGateway({
+      config: config({ redis: { url: redis.url }, limits }),
+    });
     const [victim = 0] = workersOf(gateway);
     // Open connections stay authenticated.
     await redis.cli('CONFIG', 'SET', 'requirepass', 'secret');
     process.kill(victim, 'SIGKILL');
-    await eventually('the error is logged', () => /"reason":"redis: .*starting another/.test(gateway.stdout()));
+    await eventually('the error is logged', () =>
+      /"reason":"redis: .*starting another/.test(gateway.stdout()),
+    );
     assert.match(JSON.stringify(await reload(gateway)), /"result":"unchanged"/);
     await redis.cli('-a', 'secret', 'CONFIG', 'SET', 'requirepass', '');
-    await eventually('both workers run', async () => (await metric(gateway.adminUrl, /^sluice_workers /)) === 2);
+    await eventually(
+      'both workers run',
+      async () => (await metric(gateway.adminUrl, /^sluice_workers /)) === 2,
+    );
     assert.equal(await gateway.stop(), 0);
   });
 
   it('are not ready while none of them runs', async () => {
     await using gateway = await startGateway({ config: config() });
-    const statusOf = async (): Promise<number> => (await fetch(`${gateway.adminUrl}/readyz`)).status;
+    const statusOf = async (): Promise<number> =>
+      (await fetch(`${gateway.adminUrl}/readyz`)).status;
     assert.equal(await statusOf(), 200);
     for (const pid of workersOf(gateway)) process.kill(pid, 'SIGKILL');
     await eventually('the instance is not ready', async () => (await statusOf()) === 503);
@@ -205,7 +226,10 @@ describe('two workers', { concurrency: 3 }, () => {
       return (await metric(gateway.adminUrl, /^sluice_requests_total\{/)) > 200;
     });
     await gateway.kill9();
-    await eventually('the workers have exited', () => !workers.some((pid) => existsSync(`/proc/${pid}`)));
+    await eventually(
+      'the workers have exited',
+      () => !workers.some((pid) => existsSync(`/proc/${pid}`)),
+    );
     isRunning = false;
     await Promise.all(clients);
     assert.equal(gateway.stderrWithoutGreeting(), '');
@@ -219,19 +243,25 @@ describe('two workers', { concurrency: 3 }, () => {
     });
     assert.equal((await request({ port: gateway.port })).status, 200);
     await eventually('each limit has the client', async () => {
-      const tops = names.map(async (name) => (await fetch(`${gateway.adminUrl}/v1/top?limit=${name}`)).text());
+      const tops = names.map(async (name) =>
+        (await fetch(`${gateway.adminUrl}/v1/top?limit=${name}`)).text(),
+      );
       return (await Promise.all(tops)).every((text) => text.includes('127.0.0.1'));
     });
   });
 
   it('apply a reload, and finish requests in flight when they stop', async () => {
-    await using slow = await startUpstream((_request, response) => void setTimeout(() => response.end('late'), 500));
+    await using slow = await startUpstream(
+      (_request, response) => void setTimeout(() => response.end('late'), 500),
+    );
     await using gateway = await startGateway({ config: config() });
     assert.ok(gateway.configFile);
     const changed = config({ upstreams: { shop: { servers: [slow.url] } } });
     writeFileSync(gateway.configFile, JSON.stringify(changed));
     assert.match(JSON.stringify(await reload(gateway)), /"result":"success"/);
-    const connections = await Promise.all(Array.from({ length: 6 }, () => Connection.open(gateway.port)));
+    const connections = await Promise.all(
+      Array.from({ length: 6 }, () => Connection.open(gateway.port)),
+    );
     for (const connection of connections) connection.write(formatRequest({ port: gateway.port }));
     await eventually('the requests are in flight', async () => {
       return (await metric(gateway.adminUrl, /^sluice_requests_in_flight /)) === 6;

@@ -32,8 +32,20 @@ test('a daily quota survives a restart of all instances, and a later one of a si
     const loaded = loadConfig(JSON.stringify({ peers, routes: [{ respond: {} }] }), 'f', {});
     assert.ok('config' in loaded && loaded.config.peers);
     const sharing = new PeerSharing(loaded.config.peers, {
-      ...{ address, clock: systemClock, random: systemRandom, telemetry: silentTelemetry, logger: silentLogger },
-      ...{ data: directory, etcd: undefined, redisRegistry: undefined, records: undefined, top: () => undefined },
+      ...{
+        address,
+        clock: systemClock,
+        random: systemRandom,
+        telemetry: silentTelemetry,
+        logger: silentLogger,
+      },
+      ...{
+        data: directory,
+        etcd: undefined,
+        redisRegistry: undefined,
+        records: undefined,
+        top: () => undefined,
+      },
       ...{ maxKeys: 10_000, memory: new CounterMemory(1e8), startedAt: systemClock.now() },
     });
     await sharing.start(['random-leaders']);
@@ -44,19 +56,26 @@ test('a daily quota survives a restart of all instances, and a later one of a si
     assert.ok(strategy);
     return strategy;
   };
-  const checks = Array.from({ length: 50 }, (_, i) => check(DAILY, { counter: `daily:f:${i}`, cost: 300 }));
+  const checks = Array.from({ length: 50 }, (_, i) =>
+    check(DAILY, { counter: `daily:f:${i}`, cost: 300 }),
+  );
   const shows = async (sharing: PeerSharing, expected: readonly number[]): Promise<void> => {
     let remaining: readonly number[] = [];
     const peek = async (): Promise<boolean> => {
-      remaining = await Promise.all(checks.map(async (c) => (await strategyOf(sharing).peek(c)).remaining));
+      remaining = await Promise.all(
+        checks.map(async (c) => (await strategyOf(sharing).peek(c)).remaining),
+      );
       return remaining.join() === expected.join();
     };
-    await eventually('the counters are as expected', peek).catch(() => assert.deepEqual(remaining, expected));
+    await eventually('the counters are as expected', peek).catch(() =>
+      assert.deepEqual(remaining, expected),
+    );
   };
   const expected = checks.map(() => 700);
 
   let instances = await Promise.all(ports.map(start));
-  for (const c of checks) assert.equal((await strategyOf(instances[0] as PeerSharing).reserve([c])).allowed, true);
+  for (const c of checks)
+    assert.equal((await strategyOf(instances[0] as PeerSharing).reserve([c])).allowed, true);
   // Some were charged while instances still claimed their partitions.
   await shows(instances[1] as PeerSharing, expected);
   await Promise.all(instances.map((instance) => instance.stop()));

@@ -12,7 +12,8 @@ import { CHECK, LeaderFleet, LIMIT } from './leader-fleet.ts';
 
 /** One for each partition. */
 const COUNTERS = Array.from({ length: PARTITIONS }, (_, partition) => {
-  for (let i = 0; ; i++) if (partitionOf(`limit:s:client-${i}`) === partition) return `limit:s:client-${i}`;
+  for (let i = 0; ; i++)
+    if (partitionOf(`limit:s:client-${i}`) === partition) return `limit:s:client-${i}`;
 });
 /** Those of other limits, for the same keys. */
 const LATER = COUNTERS.map((counter) => counter.replace('limit', 'later'));
@@ -22,7 +23,10 @@ const ONE = COUNTERS.map(() => 1);
 const NONE = COUNTERS.map(() => 0);
 
 /** Starts `count` instances one by one, and uses up all counters. */
-async function started(count: number, seed = 1): Promise<{ fleet: LeaderFleet; instances: readonly Leader[] }> {
+async function started(
+  count: number,
+  seed = 1,
+): Promise<{ fleet: LeaderFleet; instances: readonly Leader[] }> {
   const fleet = new LeaderFleet(count, seed);
   for (const instance of fleet.instances) await fleet.start(instance);
   assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
@@ -101,7 +105,9 @@ describe('counters move with the partitions', () => {
     const fleet = new LeaderFleet(2, 1, 80);
     const [a, b] = fleet.instances as [Leader, Leader];
     await fleet.start(a);
-    const many = Array.from({ length: 200_000 }, (_, i) => `limit:s:${i}`).filter((name) => partitionOf(name) === 0);
+    const many = Array.from({ length: 200_000 }, (_, i) => `limit:s:${i}`).filter(
+      (name) => partitionOf(name) === 0,
+    );
     for (const counter of many) a.ledger?.run('check', [counter], CHECK);
     await fleet.wait(b.start());
     const stopped = a.stop();
@@ -121,7 +127,8 @@ describe('counters move with the partitions', () => {
     for (const counter of many) a.ledger?.run('check', [counter], CHECK);
     void b.start();
     let free = 0;
-    for (; !b.holdings?.holds(partition); await fleet.run(5)) if (!a.holdings?.holds(partition)) free += 5;
+    for (; !b.holdings?.holds(partition); await fleet.run(5))
+      if (!a.holdings?.holds(partition)) free += 5;
     assert.ok(free < 150, `no instance decided for ${free} ms`);
     assert.equal([...(b.ledger?.read(partition) ?? [])].length, many.length);
   });
@@ -129,7 +136,17 @@ describe('counters move with the partitions', () => {
   it('also units that were returned, if older copies exist', async () => {
     const { fleet, instances } = await started(2);
     for (let i = 0; i < 2; i++) await fleet.start(fleet.add());
-    const refund = [1, 's', LIMIT, 3_600_000, 10, 'g', 1, LIMIT, instances[0]?.machine.clock?.now() ?? 0];
+    const refund = [
+      1,
+      's',
+      LIMIT,
+      3_600_000,
+      10,
+      'g',
+      1,
+      LIMIT,
+      instances[0]?.machine.clock?.now() ?? 0,
+    ];
     for (const [partition, [holder]] of fleet.holders().entries()) {
       holder?.ledger?.run('settle', [COUNTERS[partition] ?? ''], refund);
     }
@@ -190,7 +207,8 @@ describe('a partition has one holder', () => {
     const { instances } = fleet;
     await fleet.wait(Promise.all(instances.map((instance) => instance.start())));
     for (const { holdings } of instances) {
-      for (const partition of COUNTERS.keys()) assert.notEqual(holdings?.holderOf(partition), undefined);
+      for (const partition of COUNTERS.keys())
+        assert.notEqual(holdings?.holderOf(partition), undefined);
     }
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT), USED);
   });
@@ -272,7 +290,9 @@ describe('a leader', () => {
   it('that crashes is replaced within half a second, with a copy of its counters', async () => {
     const { fleet, instances } = await started(5);
     const [victim, ...others] = instances as [Leader, ...Leader[]];
-    const lost = fleet.holders().flatMap(([holder], partition) => (holder === victim ? [partition] : []));
+    const lost = fleet
+      .holders()
+      .flatMap(([holder], partition) => (holder === victim ? [partition] : []));
     victim.machine.crash();
     const start = fleet.network.agenda.now;
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
@@ -332,7 +352,9 @@ it('while an instance joins and another one hangs, the partitions of all others 
   const { fleet, instances } = await started(4);
   const hanging = instances[1];
   hanging?.machine.pause(4_000);
-  const others = fleet.holders().flatMap(([holder], partition) => (holder === hanging ? [] : [partition]));
+  const others = fleet
+    .holders()
+    .flatMap(([holder], partition) => (holder === hanging ? [] : [partition]));
   const joining = fleet.add();
   void joining.start();
   let free: readonly number[] = [];
@@ -453,8 +475,13 @@ describe('a claim', () => {
 
 describe('counters of a file', () => {
   /** What `instance` would save now. */
-  function save({ machine, ledger }: Leader): readonly [savedAt: number, counters: readonly SavedCounter[]] {
-    const partitions = Array.from({ length: PARTITIONS }, (_, partition) => [...(ledger?.read(partition) ?? [])]);
+  function save({
+    machine,
+    ledger,
+  }: Leader): readonly [savedAt: number, counters: readonly SavedCounter[]] {
+    const partitions = Array.from({ length: PARTITIONS }, (_, partition) => [
+      ...(ledger?.read(partition) ?? []),
+    ]);
     return [machine.clock?.now() ?? 0, partitions.flat()];
   }
 
@@ -476,7 +503,8 @@ describe('counters of a file', () => {
     const [x, y] = instances as [Leader, Leader];
     const saved = save(y);
     await fleet.run(1_000);
-    for (const { ledger } of instances) for (const counter of COUNTERS) ledger?.run('reset', [counter], []);
+    for (const { ledger } of instances)
+      for (const counter of COUNTERS) ledger?.run('reset', [counter], []);
     await fleet.wait(y.stop());
     await fleet.start(y);
     await fleet.wait(y.holdings?.offer(...saved) ?? Promise.resolve());

@@ -38,7 +38,12 @@ export async function startLeader(
   await transport.start();
   const self = { address: address(), incarnation: systemClock.now() };
   const common = { clock: systemClock, random: systemRandom, telemetry, logger: silentLogger };
-  const messenger = new Messenger({ ...common, self, secret: 'a secret that is only used in tests', transport });
+  const messenger = new Messenger({
+    ...common,
+    self,
+    secret: 'a secret that is only used in tests',
+    transport,
+  });
   const membership = new Swim({ ...common, self, channel: messenger.channel('membership') });
   messenger.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
   const channel = messenger.channel('random-leaders');

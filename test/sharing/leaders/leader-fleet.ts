@@ -74,7 +74,11 @@ export class LeaderFleet {
   }
 
   /** Sends `times` checks of each counter, from all instances in turn. Returns how many each counter has allowed. */
-  async check(counters: readonly string[], times: number, from = this.running): Promise<readonly number[]> {
+  async check(
+    counters: readonly string[],
+    times: number,
+    from = this.running,
+  ): Promise<readonly number[]> {
     const allowed = counters.map(() => 0);
     for (let i = 0; i < times; i++) {
       const checks = counters.map((counter, n) => from[(i + n) % from.length]?.check(counter));
@@ -128,9 +132,21 @@ export class Leader {
       },
     });
     const ledger = new Ledger({
-      ...{ clock, telemetry: silentTelemetry, sharing: 'random-leaders', maxKeys: 100_000, memory: undefined },
+      ...{
+        clock,
+        telemetry: silentTelemetry,
+        sharing: 'random-leaders',
+        maxKeys: 100_000,
+        memory: undefined,
+      },
     });
-    const holdings = new Holdings({ membership: swim, candidates: this.#fleet.candidates, link, ledger, clock });
+    const holdings = new Holdings({
+      membership: swim,
+      candidates: this.#fleet.candidates,
+      link,
+      ledger,
+      clock,
+    });
     link.on('call', (_from, body) => {
       const counter = String(listOf(body)[0]);
       void holdings.claim(partitionOf(counter), true);

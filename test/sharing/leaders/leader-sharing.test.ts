@@ -21,7 +21,12 @@ strategyConformance('random-leaders with three instances', async () => {
   };
 });
 
-const TEN_A_DAY: Policy = { algorithm: 'sliding-window', limit: 10, windowMs: 86_400_000, buckets: 25 };
+const TEN_A_DAY: Policy = {
+  algorithm: 'sliding-window',
+  limit: 10,
+  windowMs: 86_400_000,
+  buckets: 25,
+};
 
 describe('limits that leaders decide on', () => {
   /** A counter on which `holder` decides. */
@@ -69,7 +74,8 @@ describe('limits that leaders decide on', () => {
     const [a, b, c] = all as [LeaderInstance, LeaderInstance, LeaderInstance];
     t.after(() => Promise.all([a.crash(), c.crash()]));
     const counters = Array.from({ length: 20 }, (_, i) => counterOn(b, `crash${i}-`));
-    for (let i = 0; i < 6; i++) await Promise.all(counters.map((counter) => use(a, counter, 'deny')));
+    for (let i = 0; i < 6; i++)
+      await Promise.all(counters.map((counter) => use(a, counter, 'deny')));
     const saved = (instance: LeaderInstance, counter: string): string | undefined => {
       const all = [...instance.sharing.ledger.read(partitionOf(counter))];
       return JSON.stringify(all.find(([name]) => name === counter));
@@ -105,7 +111,9 @@ describe('limits that leaders decide on', () => {
     const events: string[] = [];
     const note = (name: string) => () => void events.push(name);
     const telemetry = { ...silentTelemetry, circuit: note('circuit'), storeError: note('error') };
-    const a = await startLeader([], { telemetry: { ...telemetry, storeRoundtrip: note('roundtrip') } });
+    const a = await startLeader([], {
+      telemetry: { ...telemetry, storeRoundtrip: note('roundtrip') },
+    });
     t.after(() => a.crash());
     await use(a, 'limit:s:key');
     assert.deepEqual(events, []);

@@ -29,7 +29,12 @@ const COUNTERS = Object.keys(POLICIES);
 /** Of a limit with permits. */
 const PERMITS = 'e:c:k';
 
-const OPTIONS = { telemetry: silentTelemetry, sharing: 'random-leaders', maxKeys: 100, memory: undefined } as const;
+const OPTIONS = {
+  telemetry: silentTelemetry,
+  sharing: 'random-leaders',
+  maxKeys: 100,
+  memory: undefined,
+} as const;
 
 /** Random calls at random times, which go to the ledger and to the Lua scripts. */
 class Calls {
@@ -96,9 +101,19 @@ class Calls {
       const checks = counters.map((counter): Check => {
         const policy = isSingle ? single : this.#policyOf(counter);
         const cost = isSingle || policy.algorithm === 'concurrency' ? 1 : this.#below(5);
-        return { limit: '', counter, policy, cost, shadow: this.#below(4) === 0, onFailure: 'local', lease: false };
+        return {
+          limit: '',
+          counter,
+          policy,
+          cost,
+          shadow: this.#below(4) === 0,
+          onFailure: 'local',
+          lease: false,
+        };
       });
-      const permits = checks.map(({ policy }) => (policy.algorithm === 'concurrency' ? this.#permit() : undefined));
+      const permits = checks.map(({ policy }) =>
+        policy.algorithm === 'concurrency' ? this.#permit() : undefined,
+      );
       const leases = checks.map(({ policy }) =>
         !isSingle && least(policy) === 0 && this.#below(3) === 0
           ? { units: 2 + this.#below(10), parts: 1 + this.#below(8), share: this.#below(3) }
@@ -107,7 +122,11 @@ class Calls {
       return { checks, permits, leases: isSingle ? undefined : leases, deadline: undefined };
     });
     const batch = encodeBatch(groups, '');
-    const { expected, reply } = this.#run(batch.script === 'check' ? 'check' : 'check_single', batch.keys, batch.args);
+    const { expected, reply } = this.#run(
+      batch.script === 'check' ? 'check' : 'check_single',
+      batch.keys,
+      batch.args,
+    );
     const replies = batch.decode(reply);
     for (const [i, { allowed, decisions }] of batch.decode(expected).entries()) {
       const group = replies[i];
@@ -118,7 +137,8 @@ class Calls {
         assert.deepEqual(here, rest);
         const check = groups[i]?.checks[j] as Check;
         // Redis keeps counters a little longer, and deletes them at a reset.
-        const hadUnits = rest.remaining + check.cost < algorithmOf(check.policy).capacity(check.policy);
+        const hadUnits =
+          rest.remaining + check.cost < algorithmOf(check.policy).capacity(check.policy);
         if (hadUnits) assert.equal(isNewHere, isNew);
         if (allowed && rest.allowed) this.#charges.push({ check, at: rest.at });
       }
@@ -127,7 +147,10 @@ class Calls {
 
   #permit(): string {
     if (this.#below(5) > 0) this.#permits.push(`p${this.#permits.length}`);
-    return this.#permits[this.#permits.length - 1 - this.#below(Math.min(6, this.#permits.length))] ?? 'p';
+    return (
+      this.#permits[this.#permits.length - 1 - this.#below(Math.min(6, this.#permits.length))] ??
+      'p'
+    );
   }
 
   #settle(): void {
@@ -157,19 +180,36 @@ class Calls {
     const counter = COUNTERS[this.#below(4)] ?? '';
     const policy = this.#policyOf(counter) as WindowedPolicy;
     const algorithm = algorithmOf(policy);
-    let state = algorithm.decide(policy, undefined, this.#below(10), this.now - this.#below(1_500)).next;
+    let state = algorithm.decide(
+      policy,
+      undefined,
+      this.#below(10),
+      this.now - this.#below(1_500),
+    ).next;
     const later = algorithm.decide(policy, state, this.#below(10), this.now);
     if (later.allowed) state = later.next;
     const { remaining } = algorithm.decide(policy, state, 0, this.now);
     const numbers = this.#below(4) === 0 ? [] : algorithm.luaState(state);
-    const args = [1, ...algorithm.luaArguments(policy), 1, this.#below(6), remaining, numbers.length, ...numbers];
+    const args = [
+      1,
+      ...algorithm.luaArguments(policy),
+      1,
+      this.#below(6),
+      remaining,
+      numbers.length,
+      ...numbers,
+    ];
     const { expected, reply } = this.#run('restore', [counter], args);
     assert.deepEqual(reply, expected);
   }
 
   #peek(counter: string): void {
     const policy = this.#policyOf(counter);
-    const { expected, reply } = this.#run('peek', [counter], [1, ...algorithmOf(policy).luaArguments(policy)]);
+    const { expected, reply } = this.#run(
+      'peek',
+      [counter],
+      [1, ...algorithmOf(policy).luaArguments(policy)],
+    );
     const [present, ...rest] = expected as number[];
     const [presentHere, ...here] = reply as number[];
     assert.deepEqual(here, rest);

@@ -73,7 +73,9 @@ interface Runner {
   readonly runner: PeerRunner;
 }
 
-async function startRunner(options: { address?: string; incarnation?: number } = {}): Promise<Runner> {
+async function startRunner(
+  options: { address?: string; incarnation?: number } = {},
+): Promise<Runner> {
   const instance = await startInstance('tcp', options);
   const membership = new TestMembership(instance.self);
   const holdings = new AssignedHoldings();
@@ -101,7 +103,11 @@ async function startRunner(options: { address?: string; incarnation?: number } =
 function meet(...runners: readonly Runner[]): void {
   for (const { membership } of runners) {
     const others = runners.filter((each) => each.membership !== membership);
-    membership.peers = others.map(({ instance }) => ({ ...instance.self, state: 'alive', since: 0 }));
+    membership.peers = others.map(({ instance }) => ({
+      ...instance.self,
+      state: 'alive',
+      since: 0,
+    }));
   }
 }
 
@@ -118,7 +124,9 @@ function counters(...names: readonly string[]): string[] {
 const isError =
   (code: StoreError['code'], isRedirected: boolean) =>
   (error: unknown): boolean =>
-    error instanceof StoreError && error.code === code && error instanceof RedirectedError === isRedirected;
+    error instanceof StoreError &&
+    error.code === code &&
+    error instanceof RedirectedError === isRedirected;
 
 describe('calls of the strategy to the instance that decides', () => {
   const [key = ''] = counters('a');
@@ -236,12 +244,20 @@ describe('calls of the strategy to the instance that decides', () => {
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);
     const { incarnation } = b.instance.self;
-    const malformed: Json[] = [null, [incarnation], [incarnation, [1]], [incarnation, [['1', 'peek', [key], []]]]];
+    const malformed: Json[] = [
+      null,
+      [incarnation],
+      [incarnation, [1]],
+      [incarnation, [['1', 'peek', [key], []]]],
+    ];
     malformed.push([incarnation, [[1, 'peek', [1], []]]], [incarnation, [[1, 'peek', 'keys', []]]]);
     malformed.push([incarnation, [[1, 3, 0]]], [incarnation, [[1, 1, 0]]]);
     for (const body of malformed) a.link.send(b.address, 'call', body);
     assert.deepEqual(remainingIn(await a.run(SINGLE, [key], TEN_A_DAY)), [9]);
     assert.deepEqual(new Set(b.instance.rejected), new Set(['malformed']));
-    await assert.rejects(a.run(SINGLE, [key], [10, 0, 0]), isError('SLUICE_STORE_CONNECTION', true));
+    await assert.rejects(
+      a.run(SINGLE, [key], [10, 0, 0]),
+      isError('SLUICE_STORE_CONNECTION', true),
+    );
   });
 });

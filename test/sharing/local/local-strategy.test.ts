@@ -10,7 +10,11 @@ import { check, release, strategyConformance } from '../../conformance/strategy.
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: 60_000 };
 
-function setup(maxKeys: number): { clock: VirtualClock; strategy: LocalStrategy; evicted: () => number } {
+function setup(maxKeys: number): {
+  clock: VirtualClock;
+  strategy: LocalStrategy;
+  evicted: () => number;
+} {
   const clock = new VirtualClock(1_700_000_040_000); // the start of a minute
   let evicted = 0;
   const telemetry = { ...silentTelemetry, evicted: () => void evicted++ };
@@ -84,7 +88,8 @@ describe('the local strategy', () => {
 
   it('exceeds the maximum number of counters only for requests in progress', () => {
     const { strategy } = setup(10);
-    for (let i = 0; i < 50; i++) send(strategy, check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 }));
+    for (let i = 0; i < 50; i++)
+      send(strategy, check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 }));
     assert.equal(strategy.size, 50);
   });
 
@@ -103,7 +108,8 @@ describe('the local strategy', () => {
   it('applies failure policies after close', async () => {
     const { strategy } = setup(10);
     await strategy.close();
-    const allowed = (extra: Partial<Check>): boolean => send(strategy, check(PER_MINUTE, extra)).allowed;
+    const allowed = (extra: Partial<Check>): boolean =>
+      send(strategy, check(PER_MINUTE, extra)).allowed;
     assert.deepEqual(
       [allowed({}), allowed({ onFailure: 'deny' }), allowed({ onFailure: 'deny', shadow: true })],
       [true, false, true],

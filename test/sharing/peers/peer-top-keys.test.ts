@@ -17,7 +17,8 @@ const NONE = new SpaceSaving(1).summary();
 
 function counted(counts: Readonly<Record<string, number>>): TopSummary {
   const requested = new SpaceSaving(256);
-  for (const [key, count] of Object.entries(counts)) for (let i = 0; i < count; i++) requested.add(key);
+  for (const [key, count] of Object.entries(counts))
+    for (let i = 0; i < count; i++) requested.add(key);
   return { seconds: 60, requested: requested.summary(), denied: NONE, used: NONE };
 }
 
@@ -41,7 +42,11 @@ function membership(self: string, all: readonly Member[]) {
 }
 
 /** An instance that requests the busiest keys. `request` responds for its peers. */
-function setup(all: readonly Member[], request: (to: string) => Promise<Uint8Array>, own?: TopSummary) {
+function setup(
+  all: readonly Member[],
+  request: (to: string) => Promise<Uint8Array>,
+  own?: TopSummary,
+) {
   const clock = new VirtualClock();
   const refused: PeerRejection[] = [];
   let receiver: Receiver | undefined;
@@ -82,7 +87,11 @@ describe('the busiest keys of all instances', () => {
     ];
     const addresses = instances.map(({ self }) => self.address);
     const [a = '', , , d = ''] = addresses;
-    const all = [...addresses.map((address) => member(address)), member('gone:1', 'gone'), member('dead:1', 'dead')];
+    const all = [
+      ...addresses.map((address) => member(address)),
+      member('gone:1', 'gone'),
+      member('dead:1', 'dead'),
+    ];
     const tops = instances.map(({ messenger, self }, i) => {
       const others = all.filter(({ address }) => address !== self.address);
       const own = i === 3 ? undefined : counted({ alice: 10 * (i + 1), bob: i });
@@ -110,7 +119,9 @@ describe('the busiest keys of all instances', () => {
       instances.flatMap(({ rejected }) => rejected),
       [],
     );
-    assert.ok(instances.every(({ counted: messages }) => messages.every(([traffic]) => traffic === 'top')));
+    assert.ok(
+      instances.every(({ counted: messages }) => messages.every(([traffic]) => traffic === 'top')),
+    );
   });
 
   it('are returned after a timeout, without the peers that did not respond', async () => {
@@ -146,7 +157,10 @@ describe('the busiest keys of all instances', () => {
     );
     const [one, other] = await Promise.all([top.collect('l'), top.collect('l')]);
     assert.equal(one, other);
-    assert.deepEqual([most, requested, one.instances.length, one.missing.length], [32, 256, 256, 744]);
+    assert.deepEqual(
+      [most, requested, one.instances.length, one.missing.length],
+      [32, 256, 256, 744],
+    );
     assert.equal(one.requested.keys[0]?.count, 256);
   });
 
@@ -172,8 +186,14 @@ describe('an invalid response', () => {
   for (const [what, bytes] of [
     ['is of another version', Buffer.from(valid.replace('1', '2'))],
     ['is cut short', Buffer.from(valid.slice(0, -1))],
-    ['has a key with a terminal escape code', Buffer.from('[1,"h",1,[0,[["\\u001b[2J",1,0]]],[0,[]]]')],
-    ['has a host name with a terminal escape code', Buffer.from('[1,"\\u001b[2J",1,[0,[]],[0,[]]]')],
+    [
+      'has a key with a terminal escape code',
+      Buffer.from('[1,"h",1,[0,[["\\u001b[2J",1,0]]],[0,[]]]'),
+    ],
+    [
+      'has a host name with a terminal escape code',
+      Buffer.from('[1,"\\u001b[2J",1,[0,[]],[0,[]]]'),
+    ],
     ['has an empty key', Buffer.from('[1,"h",1,[0,[["",1,0]]],[0,[]]]')],
   ] as const) {
     it(`${what}: the peer is listed as missing, and the response is counted as refused`, async () => {

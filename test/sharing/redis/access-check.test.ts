@@ -56,10 +56,12 @@ describe('the check of Redis permissions', () => {
   it('names the missing permission, and the node if there are several', async () => {
     await assert.rejects(check({ a: () => [['GET', 'PEXPIRE', 'PEXPIRE'], []] }), {
       code: 'SLUICE_STORE_REFUSED',
-      message: 'redis: missing permission for get, pexpire (NOPERM): grant +get +pexpire, see docs/redis.md',
+      message:
+        'redis: missing permission for get, pexpire (NOPERM): grant +get +pexpire, see docs/redis.md',
     });
     await assert.rejects(check({ a: allPermitted, b: () => [[], ['SET']], c: unreachable }), {
-      message: 'redis: b: missing permission for the keys of set (NOPERM): grant ~team:*, see docs/redis.md',
+      message:
+        'redis: b: missing permission for the keys of set (NOPERM): grant ~team:*, see docs/redis.md',
     });
   });
 });

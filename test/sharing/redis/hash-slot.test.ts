@@ -12,14 +12,19 @@ const tagged = fc.tuple(ascii, ascii, ascii).map(([a, b, c]) => `${a}{${b}}${c}`
 describe('hashSlot', () => {
   it('matches CLUSTER KEYSLOT, with and without hash tags', async () => {
     const busPort = await freePort();
-    await using server = await startRedis({ args: ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)] });
+    await using server = await startRedis({
+      args: ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)],
+    });
     const client = new Redis(server.url);
     try {
       await fc.assert(
-        fc.asyncProperty(fc.array(fc.oneof(ascii, tagged), { minLength: 1, maxLength: 50 }), async (keys) => {
-          const expected = await Promise.all(keys.map((key) => client.cluster('KEYSLOT', key)));
-          assert.deepEqual(keys.map(hashSlot), expected);
-        }),
+        fc.asyncProperty(
+          fc.array(fc.oneof(ascii, tagged), { minLength: 1, maxLength: 50 }),
+          async (keys) => {
+            const expected = await Promise.all(keys.map((key) => client.cluster('KEYSLOT', key)));
+            assert.deepEqual(keys.map(hashSlot), expected);
+          },
+        ),
       );
     } finally {
       client.disconnect();

@@ -110,7 +110,10 @@ describe('resets by operators', () => {
 describe('heartbeats in Redis', () => {
   it('include live instances, and neither stopped nor crashed ones', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 }, { timeoutMs: 2_000 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 2_000 },
+    );
     const keys = redisKeys('team');
     const clock = new VirtualClock();
     const join = async (instance: string): Promise<Heartbeat> => {

@@ -15,23 +15,41 @@ interface Played extends PlayedHistory {
 }
 
 /** Plays a history with one limit. */
-async function play(limit: object, events: readonly HistoryEvent[], more: Partial<History> = {}): Promise<Played> {
+async function play(
+  limit: object,
+  events: readonly HistoryEvent[],
+  more: Partial<History> = {},
+): Promise<Played> {
   const limits = { a: { cost: 'header:x-cost', ...limit } };
   const ordered = events.toSorted((a, b) => a.at - b.at);
-  const history: History = { seed: 1, instances: 2, nodes: 1, delays: NEAR, limits, events: ordered, ...more };
+  const history: History = {
+    seed: 1,
+    instances: 2,
+    nodes: 1,
+    delays: NEAR,
+    limits,
+    events: ordered,
+    ...more,
+  };
   const trace: string[] = [];
   const played = { ...(await playHistory(history, (line) => trace.push(line))), trace };
   assert.deepEqual([...played.problems], []);
   return played;
 }
 
-const request = (at: number, on: number, cost = 1, more: { ms?: number; units?: number; retries?: true } = {}) =>
-  ({ at, do: 'request', on, client: 0, cost, ...more }) as const;
+const request = (
+  at: number,
+  on: number,
+  cost = 1,
+  more: { ms?: number; units?: number; retries?: true } = {},
+) => ({ at, do: 'request', on, client: 0, cost, ...more }) as const;
 const reset = (at: number, on: number) => ({ at, do: 'reset', on, limit: 'a', client: 0 }) as const;
 const read = (at: number) => ({ at, do: 'read', on: 0, limit: 'a', client: 0 }) as const;
-const outage = (at: number, ms: number) => ({ at, do: 'redis crashes', node: 0, ms, losesData: false }) as const;
+const outage = (at: number, ms: number) =>
+  ({ at, do: 'redis crashes', node: 0, ms, losesData: false }) as const;
 
-const isAllowed = ({ decision }: PlayedRequest): boolean => decision !== undefined && decision.response === undefined;
+const isAllowed = ({ decision }: PlayedRequest): boolean =>
+  decision !== undefined && decision.response === undefined;
 const outcomes = ({ requests }: PlayedHistory): readonly boolean[] => requests.map(isAllowed);
 
 /** The remaining units when an operator read the counter. */
@@ -41,12 +59,23 @@ function remaining({ reads }: PlayedHistory): number | undefined {
 
 describe('after an operator has reset a key', () => {
   it('a request from before the reset refunds nothing', async () => {
-    const events = [request(2_000, 0, 4, { ms: 8_000, units: 0 }), reset(6_000, 0), request(9_000, 0), read(12_000)];
+    const events = [
+      request(2_000, 0, 4, { ms: 8_000, units: 0 }),
+      reset(6_000, 0),
+      request(9_000, 0),
+      read(12_000),
+    ];
     assert.equal(remaining(await play({ algorithm: 'fixed-window', rate: '22/20s' }, events)), 21);
   });
 
   it('an instance that has not heard of it refunds what Redis has charged for requests that it denies', async () => {
-    const events = [request(2_000, 1, 5), reset(3_100, 0), request(3_200, 1, 5), request(3_250, 1, 5), read(5_000)];
+    const events = [
+      request(2_000, 1, 5),
+      reset(3_100, 0),
+      request(3_200, 1, 5),
+      request(3_250, 1, 5),
+      read(5_000),
+    ];
     const played = await play({ rate: '6/10s' }, events, { delays: FAR });
     const allowed = played.requests.filter((each) => each.sentAt > 3_100 && isAllowed(each));
     assert.equal(remaining(played), 6 - 5 * allowed.length);
@@ -82,7 +111,13 @@ describe('while Redis is unavailable', () => {
       outage(7_500, 1_000),
       request(8_000, 0),
     ];
-    assert.deepEqual(outcomes(await play({ rate: '5/5s' }, events)), [true, false, true, true, false]);
+    assert.deepEqual(outcomes(await play({ rate: '5/5s' }, events)), [
+      true,
+      false,
+      true,
+      true,
+      false,
+    ]);
   });
 
   it('a wall clock that is set back does not change what is counted', async () => {
@@ -105,7 +140,9 @@ describe('while Redis is unavailable', () => {
       events.push(request(1_600, on, 1, { ms: 300 }));
       for (let i = 0; i < 8; i++) events.push(request(5_500 + i, on, 1, { ms: 400 }));
     }
-    const played = await play({ algorithm: 'concurrency', max: 6, cost: 1 }, events, { instances: 3 });
+    const played = await play({ algorithm: 'concurrency', max: 6, cost: 1 }, events, {
+      instances: 3,
+    });
     const during = played.requests.filter(({ sentAt }) => sentAt > 5_000);
     assert.equal(during.filter(isAllowed).length, 6);
     assert.equal(remaining(played), 6, 'all permits are released');
@@ -124,17 +161,29 @@ describe('while Redis is unavailable', () => {
   it('a token bucket is refilled at its rate, without a new burst afterwards', async () => {
     const events: HistoryEvent[] = [outage(6_000, 4_000)];
     for (let at = 1_500; at < 15_000; at += 10) events.push(request(at, (at / 10) % 2));
-    const { requests } = await play({ algorithm: 'token-bucket', rate: '25/1s', burst: 100 }, events);
+    const { requests } = await play(
+      { algorithm: 'token-bucket', rate: '25/1s', burst: 100 },
+      events,
+    );
     for (let from = 7_000; from < 14_000; from += 1_000) {
-      const allowed = requests.filter((each) => each.sentAt >= from && each.sentAt < from + 1_000 && isAllowed(each));
-      assert.ok(allowed.length >= 20 && allowed.length <= 30, `${allowed.length} in the second from ${from} on`);
+      const allowed = requests.filter(
+        (each) => each.sentAt >= from && each.sentAt < from + 1_000 && isAllowed(each),
+      );
+      assert.ok(
+        allowed.length >= 20 && allowed.length <= 30,
+        `${allowed.length} in the second from ${from} on`,
+      );
     }
   });
 });
 
 describe('a denied client', () => {
   it('gets units that another instance has refunded', async () => {
-    const events = [request(2_000, 0, 5, { ms: 300, units: 1 }), request(2_100, 1), request(2_900, 1)];
+    const events = [
+      request(2_000, 0, 5, { ms: 300, units: 1 }),
+      request(2_100, 1),
+      request(2_900, 1),
+    ];
     assert.deepEqual(outcomes(await play({ rate: '5/10s' }, events)), [true, false, true]);
   });
 
@@ -142,8 +191,17 @@ describe('a denied client', () => {
     const full = [request(2_000, 0, 5), request(5_000, 0)];
     const denied = [2_100, 2_700, 3_800, 5_900].map((at) => request(at, 1, 5));
     // When the first units have expired, the others are used, and refunded.
-    const later = [request(12_400, 1), request(12_500, 0, 4, { ms: 200, units: 0 }), request(12_600, 1)];
-    const played = await play({ rate: '6/10s' }, [...full, ...denied, ...later, request(13_300, 1)]);
+    const later = [
+      request(12_400, 1),
+      request(12_500, 0, 4, { ms: 200, units: 0 }),
+      request(12_600, 1),
+    ];
+    const played = await play({ rate: '6/10s' }, [
+      ...full,
+      ...denied,
+      ...later,
+      request(13_300, 1),
+    ]);
     const last = played.requests.filter(({ sentAt }) => sentAt > 12_000);
     assert.deepEqual(last.map(isAllowed), [true, true, false, true]);
   });
@@ -151,7 +209,11 @@ describe('a denied client', () => {
   it('is allowed after `Retry-After`, if the last units were charged at the end of a bucket', async () => {
     const bucketMs = 1_715;
     const edge = bucketMs - ((EPOCH + 3_000) % bucketMs) + 3_000;
-    const events = [request(edge - 20, 0, 100), request(edge + 5, 1, 1, { retries: true }), read(edge + 65_000)];
+    const events = [
+      request(edge - 20, 0, 100),
+      request(edge + 5, 1, 1, { retries: true }),
+      read(edge + 65_000),
+    ];
     assert.deepEqual(outcomes(await play({ rate: '100/1m' }, events)), [true, false, true]);
   });
 });
@@ -172,7 +234,10 @@ describe('a busy key with leases', () => {
     ];
     const { requests } = await play({ rate: '314/2s', lease: 'auto' }, events, { delays: FAR });
     for (const { sentAt, decidedAt, fallbacks } of requests) {
-      assert.ok(decidedAt - sentAt < 50 && fallbacks.size === 0, `${decidedAt - sentAt} ms at ${sentAt}`);
+      assert.ok(
+        decidedAt - sentAt < 50 && fallbacks.size === 0,
+        `${decidedAt - sentAt} ms at ${sentAt}`,
+      );
     }
   });
 });

@@ -24,7 +24,10 @@ function documentedBound(): { bytes: number; inFlight: number } {
 describe('the memory of one counter', { timeout: 60_000 }, () => {
   it('stays within the documented maximum for every key, algorithm and count', async (t) => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 }, { timeoutMs: 5_000 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 5_000 },
+    );
     const { bytes, inFlight } = documentedBound();
     const policies: readonly Policy[] = [
       { algorithm: 'fixed-window', limit: MAX, windowMs: 400 * DAY_MS },
@@ -36,7 +39,9 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
     for (const [i, policy] of policies.entries()) {
       const check = { ...checkOf(`${i}${LONGEST}`.slice(0, 200), policy), cost: 1_000_007 };
       // All buckets of the longest window are in use, with at least one check in each of their 20 ms.
-      const until = performance.now() + (policy.algorithm === 'sliding-window' && policy.buckets === 60 ? 1_180 : 0);
+      const until =
+        performance.now() +
+        (policy.algorithm === 'sliding-window' && policy.buckets === 60 ? 1_180 : 0);
       do {
         assert.equal((await reserveIn(gateway, check)).allowed, true);
         await sleep(5);
@@ -46,8 +51,12 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
     const flight: Policy = { algorithm: 'concurrency', limit: 1_000_000, leaseMs: DAY_MS };
     const held = 500;
     const counter = `c${LONGEST}`.slice(0, 200);
-    await Promise.all(Array.from({ length: held }, () => reserveIn(gateway, checkOf(counter, flight))));
-    const concurrency = Number(await redis.cli('MEMORY', 'USAGE', redisKey(counter), 'SAMPLES', '0'));
+    await Promise.all(
+      Array.from({ length: held }, () => reserveIn(gateway, checkOf(counter, flight))),
+    );
+    const concurrency = Number(
+      await redis.cli('MEMORY', 'USAGE', redisKey(counter), 'SAMPLES', '0'),
+    );
     t.diagnostic(`bytes: ${sizes.join(', ')}; concurrency with ${held} in flight ${concurrency}`);
     assert.ok(Math.max(...sizes) <= bytes, `${sizes}`);
     assert.ok(concurrency <= bytes + held * inFlight, `${concurrency}`);
@@ -55,7 +64,10 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
 
   it('is zero for a request that another limit denies', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 }, { timeoutMs: 5_000 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 5_000 },
+    );
     const one: Policy = { algorithm: 'fixed-window', limit: 1, windowMs: DAY_MS };
     const guard = checkOf('guard', one);
     for (const policy of [

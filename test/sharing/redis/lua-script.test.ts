@@ -16,7 +16,8 @@ describe('the Lua script loader', () => {
   });
   afterEach(() => rmSync(dir, { recursive: true, force: true }));
   const script = (text: string): void => writeFileSync(join(dir, 'main.lua'), HEADER + text);
-  const include = (name: string, text: string): void => writeFileSync(join(dir, 'include', `${name}.lua`), text);
+  const include = (name: string, text: string): void =>
+    writeFileSync(join(dir, 'include', `${name}.lua`), text);
 
   it('inserts each include once, after its own includes', () => {
     include('a', '--- @include "b"\nlocal a = b');
@@ -36,12 +37,18 @@ describe('the Lua script loader', () => {
 
   it('rejects a script whose header does not describe KEYS, ARGV and Reply', () => {
     writeFileSync(join(dir, 'main.lua'), '--[[ KEYS none, Reply 1 ]]\nreturn 1');
-    assert.throws(() => loadScript('main', dir), { code: 'SLUICE_SCRIPT_INVALID', message: /main\.lua: .*ARGV/ });
+    assert.throws(() => loadScript('main', dir), {
+      code: 'SLUICE_SCRIPT_INVALID',
+      message: /main\.lua: .*ARGV/,
+    });
   });
 
   it('reports a missing include and a circular include', () => {
     script('--- @include "gone"');
-    assert.throws(() => loadScript('main', dir), { code: 'SLUICE_SCRIPT_INVALID', message: /gone\.lua: ENOENT/ });
+    assert.throws(() => loadScript('main', dir), {
+      code: 'SLUICE_SCRIPT_INVALID',
+      message: /gone\.lua: ENOENT/,
+    });
     include('x', '--- @include "y"');
     include('y', '--- @include "x"');
     script('--- @include "x"');

@@ -6,7 +6,14 @@ import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import { strategyConformance } from '../../conformance/strategy.ts';
 import type { TestGateway } from '../../integration/redis-gateways.ts';
-import { assertOrdered, checkOf, forever, gatewayOn, gatewaysOn, redisKey } from '../../integration/redis-gateways.ts';
+import {
+  assertOrdered,
+  checkOf,
+  forever,
+  gatewayOn,
+  gatewaysOn,
+  redisKey,
+} from '../../integration/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
@@ -39,7 +46,8 @@ describe('groups of checks on several shards', () => {
     gateways = await gatewaysOn(3, cluster.addresses, { timeoutMs: TIMEOUT_MS });
     await eventually('every gateway counts on every shard', async () => {
       for (const { strategy } of gateways) {
-        for (let i = 0; i < 12; i++) await strategy.reserve([checkOf(`warm${i}`, forever(1_000_000))]);
+        for (let i = 0; i < 12; i++)
+          await strategy.reserve([checkOf(`warm${i}`, forever(1_000_000))]);
       }
       return true;
     });
@@ -57,7 +65,9 @@ describe('groups of checks on several shards', () => {
 
   it('have counters on different shards', async () => {
     const counters = Array.from({ length: 6 }, (_, i) => `spread${i}`);
-    const homes = await Promise.all(counters.map(async (counter) => (await cluster.primaryOf(redisKey(counter))).port));
+    const homes = await Promise.all(
+      counters.map(async (counter) => (await cluster.primaryOf(redisKey(counter))).port),
+    );
     assert.equal(new Set(homes).size, 3);
   });
 
@@ -67,7 +77,10 @@ describe('groups of checks on several shards', () => {
       (limit) => ({ algorithm: 'sliding-window', limit, windowMs: 864_000_000_000, buckets: 4 }),
       (limit) => ({ algorithm: 'token-bucket', limit, windowMs: 864_000_000_000, burst: limit }),
     ];
-    const counter = fc.record({ limit: fc.integer({ min: 1, max: 12 }), kind: fc.integer({ min: 0, max: 2 }) });
+    const counter = fc.record({
+      limit: fc.integer({ min: 1, max: 12 }),
+      kind: fc.integer({ min: 0, max: 2 }),
+    });
     const group = fc.record({
       picks: fc.uniqueArray(fc.nat(5), { minLength: 1, maxLength: 4 }),
       cost: fc.integer({ min: 1, max: 3 }),
@@ -88,11 +101,14 @@ describe('groups of checks on several shards', () => {
           }),
           by,
         }));
-        const decisions = await Promise.all(requests.map(({ group, by }) => gateways[by]?.strategy.reserve(group)));
+        const decisions = await Promise.all(
+          requests.map(({ group, by }) => gateways[by]?.strategy.reserve(group)),
+        );
         const charged = new Map<string, number>(base.map(({ counter }) => [counter, 0]));
         requests.forEach(({ group }, i) => {
           if (decisions[i]?.allowed !== true) return;
-          for (const { counter, cost } of group) charged.set(counter, (charged.get(counter) ?? 0) + cost);
+          for (const { counter, cost } of group)
+            charged.set(counter, (charged.get(counter) ?? 0) + cost);
         });
         for (const check of base) {
           const allowed = charged.get(check.counter) ?? 0;
@@ -113,8 +129,12 @@ describe('groups of checks on several shards', () => {
 
   it('acquire permits on all shards or on none', async () => {
     const limits = [2, 5, 9];
-    const checks = limits.map((limit, i) => checkOf(`held${i}`, { algorithm: 'concurrency', limit, leaseMs: 60_000 }));
-    const all = await Promise.all(Array.from({ length: 30 }, (_, n) => gateways[n % 3]?.strategy.reserve(checks)));
+    const checks = limits.map((limit, i) =>
+      checkOf(`held${i}`, { algorithm: 'concurrency', limit, leaseMs: 60_000 }),
+    );
+    const all = await Promise.all(
+      Array.from({ length: 30 }, (_, n) => gateways[n % 3]?.strategy.reserve(checks)),
+    );
     const allowed = all.filter((reservation) => reservation?.allowed);
     assert.ok(allowed.length <= 2);
     await eventually('only allowed groups hold permits', async () => {

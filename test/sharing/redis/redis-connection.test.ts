@@ -15,13 +15,19 @@ describe('the connection to Redis', () => {
     await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
     await assertOrdered(gateway);
     await redis.restart();
-    await eventually('it counts again', async () => (await gateway.strategy.reserve([ONE])).failure === undefined);
+    await eventually(
+      'it counts again',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
     await assertOrdered(gateway);
   });
 
   it('delivers replies that arrive while the event loop is blocked for longer than the timeout', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 }, { timeoutMs: 50 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
     for (let i = 0; i < 3; i++) {
       const reservation = gateway.strategy.reserve([ONE]);
       // The check is sent at the end of this turn.
@@ -37,7 +43,10 @@ describe('the connection to Redis', () => {
 
   it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 }, { timeoutMs: 50 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
     const idOf = async (): Promise<string | undefined> =>
       /^id=(\d+) .* name=test /m.exec(await redis.cli('CLIENT', 'LIST'))?.[1];
     const before = await idOf();
@@ -46,9 +55,14 @@ describe('the connection to Redis', () => {
     const started = performance.now();
     assert.notEqual((await gateway.strategy.reserve([ONE])).failure, undefined);
     assert.ok(performance.now() - started < 250);
-    await eventually('the connection is closed', () => gateway.logs.some((line) => line.includes('connection failed')));
+    await eventually('the connection is closed', () =>
+      gateway.logs.some((line) => line.includes('connection failed')),
+    );
     redis.thaw();
-    await eventually('it counts again', async () => (await gateway.strategy.reserve([ONE])).failure === undefined);
+    await eventually(
+      'it counts again',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
     assert.notEqual(await idOf(), before);
   });
 });

@@ -37,11 +37,16 @@ class FakeCluster implements ScriptRunner {
   nodeOf(slot: number): string | undefined {
     return this.owners[slot];
   }
-  async run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
+  async run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
     const node = this.nodeOf(this.slotOf(keys[0] ?? '')) ?? '';
     this.calls.push({ node, script: script.name, args });
     if (this.frozen.has(node)) return new Promise(() => {});
-    if (this.down.has(node)) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: connection refused');
+    if (this.down.has(node))
+      throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: connection refused');
     return script.name === 'check' ? [1_000, ...keys.flatMap(() => [9, 1_000])] : keys.length;
   }
   onReconnect(): void {}
@@ -50,7 +55,13 @@ class FakeCluster implements ScriptRunner {
   }
 }
 
-async function setup({ down = [], isKnown = true }: { down?: readonly string[]; isKnown?: boolean } = {}) {
+async function setup({
+  down = [],
+  isKnown = true,
+}: {
+  down?: readonly string[];
+  isKnown?: boolean;
+} = {}) {
   const clock = new VirtualClock();
   const cluster = new FakeCluster();
   if (!isKnown) cluster.owners = [];
@@ -76,7 +87,9 @@ async function setup({ down = [], isKnown = true }: { down?: readonly string[]; 
     }
   };
   const callsOf = (script: string, node?: string): readonly Call[] =>
-    cluster.calls.filter((call) => call.script === script && (node === undefined || call.node === node));
+    cluster.calls.filter(
+      (call) => call.script === script && (node === undefined || call.node === node),
+    );
   return { cluster, strategy, pass, callsOf, state: () => states.at(-1) };
 }
 
@@ -114,7 +127,11 @@ describe('the nodes of a cluster', () => {
       assert.equal(state(), 'open');
       cluster.frozen.add(first);
       await pass(110);
-      assert.equal(state(), 'open', 'one is half open while its probe is pending, the other is open');
+      assert.equal(
+        state(),
+        'open',
+        'one is half open while its probe is pending, the other is open',
+      );
       cluster.frozen.delete(first);
       cluster.down.delete(first);
       await pass(2_000);
@@ -185,11 +202,19 @@ describe('an unexpected error while a reply is processed', () => {
       onState: () => {},
     });
     const reserve = (n: number): Reservation | Promise<Reservation> =>
-      node.reserve(0, { checks: [check(n)], permits: undefined, leases: undefined, deadline: undefined });
+      node.reserve(0, {
+        checks: [check(n)],
+        permits: undefined,
+        leases: undefined,
+        deadline: undefined,
+      });
     const decided = Promise.all([reserve(2), reserve(4)]);
     node.flush();
     const [broken, other] = await decided;
-    assert.deepEqual([broken.allowed, broken.decisions[0]?.remaining, broken.failure], [true, 9, bug]);
+    assert.deepEqual(
+      [broken.allowed, broken.decisions[0]?.remaining, broken.failure],
+      [true, 9, bug],
+    );
     assert.deepEqual([other.allowed, other.failure], [true, undefined]);
     runner.down.add('a');
     const failed = reserve(2);

@@ -43,14 +43,18 @@ describe('the redis strategy', { concurrency: false }, () => {
   it('sends all checks of one turn of the event loop in one script call', async () => {
     await using instance = await instanceOn(redis);
     const c = check(forever(100));
-    await Promise.all(Array.from({ length: 40 }, () => reserveIn(instance, c, check(forever(100)))));
+    await Promise.all(
+      Array.from({ length: 40 }, () => reserveIn(instance, c, check(forever(100)))),
+    );
     assert.deepEqual(instance.batches, [80]);
   });
 
   it('splits large batches into several calls, to avoid blocking Redis', async () => {
     await using instance = await instanceOn(redis);
     const c = check(forever(100));
-    const decisions = await Promise.all(Array.from({ length: 1_000 }, () => reserveIn(instance, c)));
+    const decisions = await Promise.all(
+      Array.from({ length: 1_000 }, () => reserveIn(instance, c)),
+    );
     assert.equal(decisions.filter(({ allowed }) => allowed).length, 100);
     assert.deepEqual(instance.batches, [256, 256, 256, 232]);
   });
@@ -115,7 +119,8 @@ describe('the redis strategy', { concurrency: false }, () => {
       ),
     );
     const timeouts = instance.errors.get('timeout');
-    for (let i = 0; i < 100; i++) await assert.rejects(decide(), { code: 'SLUICE_STORE_CIRCUIT_OPEN' });
+    for (let i = 0; i < 100; i++)
+      await assert.rejects(decide(), { code: 'SLUICE_STORE_CIRCUIT_OPEN' });
     assert.equal(instance.errors.get('timeout'), timeouts);
     redis.thaw();
     assert.equal((await eventually('it counts again', decide, { within: 10_000 })).allowed, true);
@@ -127,13 +132,17 @@ describe('the redis strategy', { concurrency: false }, () => {
     await using instance = await instanceOn(gone);
     await assert.rejects(reserveIn(instance, check(forever(1))), { name: 'SluiceError' });
     await gone.restart();
-    await eventually('Redis is found', () => reserveIn(instance, check(forever(1))), { within: 10_000 });
+    await eventually('Redis is found', () => reserveIn(instance, check(forever(1))), {
+      within: 10_000,
+    });
   });
 
   it('detects at startup that Redis is a read-only replica, before the first request', async () => {
     await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
     await using instance = await instanceOn(replica);
-    await assert.rejects(reserveIn(instance, check(forever(1))), { code: 'SLUICE_STORE_CIRCUIT_OPEN' });
+    await assert.rejects(reserveIn(instance, check(forever(1))), {
+      code: 'SLUICE_STORE_CIRCUIT_OPEN',
+    });
   });
 
   it('joins the recovery of a read-only replica without an error, after which it would reconnect at once', async () => {
@@ -161,7 +170,9 @@ describe('the redis strategy', { concurrency: false }, () => {
   it('rejects checks after close', async () => {
     const instance = await instanceOn(redis);
     await instance[Symbol.asyncDispose]();
-    await assert.rejects(reserveIn(instance, check(forever(1))), { code: 'SLUICE_STORE_CONNECTION' });
+    await assert.rejects(reserveIn(instance, check(forever(1))), {
+      code: 'SLUICE_STORE_CONNECTION',
+    });
   });
 });
 
@@ -172,7 +183,8 @@ describe('keys in Redis', () => {
     const short: string[] = [];
     for (const policy of [...WINDOWED, PERMIT]) {
       for (const periodMs of [50, 60_000]) {
-        const period = policy.algorithm === 'concurrency' ? { leaseMs: periodMs } : { windowMs: periodMs };
+        const period =
+          policy.algorithm === 'concurrency' ? { leaseMs: periodMs } : { windowMs: periodMs };
         // Counters of a calendar remain for another minute.
         const end = 'end' in policy ? { end: Date.now() + periodMs - 60_000 } : {};
         const c = check({ ...policy, ...period, ...end, limit: 1_000 });
@@ -186,12 +198,18 @@ describe('keys in Redis', () => {
         }
         const leftMs = Number(await redis.cli('PTTL', redisKey(c.counter)));
         const resetMs = decisions[0]?.resetMs ?? Number.NaN;
-        assert.ok(leftMs + performance.now() - since >= resetMs, `${policy.algorithm}: ${leftMs} of ${resetMs} ms`);
+        assert.ok(
+          leftMs + performance.now() - since >= resetMs,
+          `${policy.algorithm}: ${leftMs} of ${resetMs} ms`,
+        );
         assert.ok(leftMs <= 4 * periodMs, `${policy.algorithm}: ${leftMs} ms`);
       }
     }
     instance.connection.close();
-    await eventually('those of short periods are gone', async () => (await redis.cli('EXISTS', ...short)) === '0');
+    await eventually(
+      'those of short periods are gone',
+      async () => (await redis.cli('EXISTS', ...short)) === '0',
+    );
   });
 });
 
@@ -244,11 +262,16 @@ describe('permits', () => {
     await using own = await startRedis();
     await using instance = await instanceOn(own);
     const c = check({ ...PERMIT, limit: 2 });
-    const [a, b] = [await reserveIn(instance, c), await reserveIn(instance, c)].map(({ decisions }) => decisions[0]);
+    const [a, b] = [await reserveIn(instance, c), await reserveIn(instance, c)].map(
+      ({ decisions }) => decisions[0],
+    );
     assert.ok(a?.permit !== undefined && b?.permit !== undefined);
     await own.restart();
     const permits = (): Promise<string> => own.cli('ZRANGE', redisKey(c.counter), '0', '-1');
-    await eventually('both are registered', async () => (await permits()) === `${a.permit}\n${b.permit}`);
+    await eventually(
+      'both are registered',
+      async () => (await permits()) === `${a.permit}\n${b.permit}`,
+    );
     instance.strategy.settle(c, a, 1);
     await eventually('one is released', async () => (await permits()) === b.permit);
   });

@@ -15,7 +15,12 @@ import { startRedisCluster } from '../../support/redis-cluster.ts';
 
 const NONE = new SpaceSaving(1).summary();
 const keys = redisKeys('team');
-const common = { access: NO_CREDENTIALS, timeoutMs: 2_000, clock: systemClock, logger: silentLogger };
+const common = {
+  access: NO_CREDENTIALS,
+  timeoutMs: 2_000,
+  clock: systemClock,
+  logger: silentLogger,
+};
 
 interface Instance {
   readonly fleetTop: RedisTopKeys;
@@ -69,7 +74,11 @@ describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () 
     ];
     try {
       assert.deepEqual((await redis.cli('KEYS', '*top*')).trim(), '');
-      const results = await Promise.all([a.fleetTop.collect('l'), a.fleetTop.collect('l'), b.fleetTop.collect('l')]);
+      const results = await Promise.all([
+        a.fleetTop.collect('l'),
+        a.fleetTop.collect('l'),
+        b.fleetTop.collect('l'),
+      ]);
       for (const result of results) {
         assert.deepEqual(
           result.requested.keys.map(({ key, count }) => [key, count]),
@@ -104,7 +113,11 @@ describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () 
 
   it('work on a cluster, with all exchanged data in one slot', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    const runner = new RedisClusterConnection({ ...common, nodes: cluster.addresses, clientName: 't' });
+    const runner = new RedisClusterConnection({
+      ...common,
+      nodes: cluster.addresses,
+      clientName: 't',
+    });
     await runner.start();
     const [a, b] = [await join(runner, 'a', { alice: 5 }), await join(runner, 'b', { alice: 2 })];
     try {

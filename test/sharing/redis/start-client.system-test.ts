@@ -4,7 +4,13 @@ import { once } from 'node:events';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { TestGateway } from '../../integration/redis-gateways.ts';
-import { checkOf, forever, gatewayOn, reserveIn, sentinelAddress } from '../../integration/redis-gateways.ts';
+import {
+  checkOf,
+  forever,
+  gatewayOn,
+  reserveIn,
+  sentinelAddress,
+} from '../../integration/redis-gateways.ts';
 import { hasEnded, spawnOwned } from '../../support/child.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
@@ -14,7 +20,9 @@ const UNREACHED = { code: /^SLUICE_STORE_(?:CONNECTION|CIRCUIT_OPEN)$/ };
 const ONE = checkOf('one', forever(1_000));
 
 async function eventuallyCounts(gateway: TestGateway): Promise<void> {
-  await eventually('it counts', async () => (await reserveIn(gateway, ONE)).allowed, { within: 15_000 });
+  await eventually('it counts', async () => (await reserveIn(gateway, ONE)).allowed, {
+    within: 15_000,
+  });
 }
 
 describe('start', { timeout: 60_000, concurrency: 2 }, () => {
@@ -57,10 +65,14 @@ describe('start', { timeout: 60_000, concurrency: 2 }, () => {
     const [lost, other] = cluster.nodes;
     assert.ok(lost && other);
     await lost.kill9();
-    await eventually('it is down', async () => (await other.cli('CLUSTER', 'INFO')).includes('state:fail'), {
-      within: 20_000,
-      every: 50,
-    });
+    await eventually(
+      'it is down',
+      async () => (await other.cli('CLUSTER', 'INFO')).includes('state:fail'),
+      {
+        within: 20_000,
+        every: 50,
+      },
+    );
     await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 500 });
     await assert.rejects(reserveIn(gateway, ONE), UNREACHED);
     await lost.restart();

@@ -37,7 +37,8 @@ class Scene {
         if (this.isDown) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected');
         if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
         const reply = this.#data.run(script, keys, args);
-        if (this.delayMs > 0) await new Promise<void>((resolve) => this.clock.after(this.delayMs, resolve));
+        if (this.delayMs > 0)
+          await new Promise<void>((resolve) => this.clock.after(this.delayMs, resolve));
         return reply;
       },
     };
@@ -127,7 +128,10 @@ describe('a key that Redis has denied', () => {
 
     const reload = await denied();
     const policy = { ...WINDOW, limit: 9 };
-    assert.equal((await reload.scene.reserve(reload.strategy, { ...reload.c, policy })).allowed, true);
+    assert.equal(
+      (await reload.scene.reserve(reload.strategy, { ...reload.c, policy })).allowed,
+      true,
+    );
 
     const scene = new Scene();
     const strategy = await scene.start();
@@ -201,7 +205,10 @@ describe('a busy key in a month of the calendar', () => {
     scene.clock.advance(30);
     const strategy = await scene.start();
     const end = scene.clock.now() + DAY;
-    const c = check({ algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end }, { lease: true });
+    const c = check(
+      { algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end },
+      { lease: true },
+    );
     // Leases end every quarter of an hour.
     scene.clock.advance(MINUTE - 1_330);
     const allowed = await send(scene, strategy, c);
@@ -214,7 +221,12 @@ describe('a busy key in a month of the calendar', () => {
       const scene = new Scene();
       const strategy = await scene.start();
       const end = scene.clock.now() + MINUTE;
-      const month = { algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end } as const;
+      const month = {
+        algorithm: 'calendar-window',
+        limit: LIMIT,
+        windowMs: 31 * DAY,
+        end,
+      } as const;
       const c = check(month, { lease: true });
       scene.clock.advance(MINUTE - 1_000 + slowMs);
       await send(scene, strategy, c);
@@ -279,7 +291,8 @@ describe('while Redis is down', () => {
   /** The number of requests that an instance allows for a key. */
   async function allowed(scene: Scene, strategy: RedisStrategy, c: Check): Promise<number> {
     let count = 0;
-    for (let i = 0; i < c.policy.limit; i++) if ((await scene.reserve(strategy, c)).allowed) count += 1;
+    for (let i = 0; i < c.policy.limit; i++)
+      if ((await scene.reserve(strategy, c)).allowed) count += 1;
     return count;
   }
 

@@ -16,11 +16,37 @@ const RECORDED_COUNTS = [
   ...['00', '0d', hexOf('10.0.0.1:7946'), '80d095ffbc31', '00'],
   ...['00', '0e', hexOf('[fd00::2]:7946'), 'e7d795ffbc31', 'fa01'],
   // Same epoch; name, bucket length, bucket count, index; two counts.
-  ...['04', '00', '10', hexOf('per-client:alice'), 'e0d403', '02', '95aac10d', '00', '07', '0f', 'ac02', '02', 'f403'],
+  ...[
+    '04',
+    '00',
+    '10',
+    hexOf('per-client:alice'),
+    'e0d403',
+    '02',
+    '95aac10d',
+    '00',
+    '07',
+    '0f',
+    'ac02',
+    '02',
+    'f403',
+  ],
   // Same counter, buckets and epoch; the previous bucket.
   ...['07', '01', '0e', '01', '09'],
   // Shares 11 characters of the name; everything else is written.
-  ...['00', '0b', '03', hexOf('bob'), 'e807', '01', '03', '80e2cfaa06', '05', 'ffffffffffffff0f', '01'],
+  ...[
+    '00',
+    '0b',
+    '03',
+    hexOf('bob'),
+    'e807',
+    '01',
+    '03',
+    '80e2cfaa06',
+    '05',
+    'ffffffffffffff0f',
+    '01',
+  ],
 ].join('');
 const MAX = 1_330;
 
@@ -28,7 +54,11 @@ const MAX = 1_330;
 function linesOf(message: CounterMessage): string[] {
   return message.records.flatMap(({ counts, ...bucket }) =>
     counts.map(({ origin, ...count }) =>
-      JSON.stringify([Object.entries(bucket).sort(), Object.entries(count).sort(), message.origins[origin]]),
+      JSON.stringify([
+        Object.entries(bucket).sort(),
+        Object.entries(count).sort(),
+        message.origins[origin],
+      ]),
     ),
   );
 }
@@ -77,7 +107,8 @@ describe('the counter codec', () => {
     fc.assert(
       fc.property(messages, fc.integer({ min: 700, max: 5_000 }), (message, max) => {
         const payloads = encodeCounters(message, max);
-        for (const payload of payloads) assert.ok(payload.length <= max, `${payload.length} bytes, not ${max}`);
+        for (const payload of payloads)
+          assert.ok(payload.length <= max, `${payload.length} bytes, not ${max}`);
         const back = payloads.map(decodeCounters);
         assert.deepEqual(back.flatMap(linesOf), linesOf(message));
       }),
@@ -180,10 +211,15 @@ describe('an invalid counter message', () => {
   it('is decoded or causes a WireError, with limited memory, for random and mutated payloads', () => {
     const seed = chosenSeed ?? 1;
     const next = numbers(seed);
-    const samples = fc.sample(messages, { numRuns: 300, seed }).flatMap((message) => encodeCounters(message, MAX));
+    const samples = fc
+      .sample(messages, { numRuns: 300, seed })
+      .flatMap((message) => encodeCounters(message, MAX));
     let read = 0;
     for (let i = 0; i < randomRuns(100_000); i++) {
-      const bytes = i % 4 === 0 ? randomBytes(next) : mutated(samples[i % samples.length] ?? new Uint8Array(), next);
+      const bytes =
+        i % 4 === 0
+          ? randomBytes(next)
+          : mutated(samples[i % samples.length] ?? new Uint8Array(), next);
       try {
         const back = tryDecode(bytes);
         if (back === undefined) continue;
@@ -191,13 +227,19 @@ describe('an invalid counter message', () => {
         // A record has at least 4 bytes, a count 2, an origin 4.
         assert.ok(back.records.length * 4 <= bytes.length);
         assert.ok(back.origins.length * 4 <= bytes.length);
-        assert.ok(back.records.reduce((sum, { counts }) => sum + counts.length, 0) * 2 <= bytes.length);
+        assert.ok(
+          back.records.reduce((sum, { counts }) => sum + counts.length, 0) * 2 <= bytes.length,
+        );
         for (const { counter, bucketCount, index } of back.records) {
           assert.match(counter, /^[\x21-\x7e]{1,200}$/);
-          assert.ok(bucketCount >= 1 && bucketCount <= 61 && Number.isSafeInteger(index) && index >= 0);
+          assert.ok(
+            bucketCount >= 1 && bucketCount <= 61 && Number.isSafeInteger(index) && index >= 0,
+          );
         }
       } catch (error) {
-        assert.fail(`seed ${seed}, input ${i}: ${String(error)}\n${Buffer.from(bytes).toString('hex')}`);
+        assert.fail(
+          `seed ${seed}, input ${i}: ${String(error)}\n${Buffer.from(bytes).toString('hex')}`,
+        );
       }
     }
     assert.ok(read > randomRuns(100), `only ${read} inputs could be read: too few for this test`);

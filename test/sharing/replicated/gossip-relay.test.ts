@@ -24,7 +24,9 @@ function relay(): Replica {
 
 function countsOf(origin: string, charged: number, incarnation = 1): CounterMessage {
   const counts = [{ origin: 0, charged, refunded: 0, requested: charged }];
-  const records = [{ counter: 'c', bucketMs: BUCKET_MS, bucketCount: 2, epoch: 0, depth: 0, index: INDEX, counts }];
+  const records = [
+    { counter: 'c', bucketMs: BUCKET_MS, bucketCount: 2, epoch: 0, depth: 0, index: INDEX, counts },
+  ];
   return { origins: [{ address: origin, incarnation, ageMs: 0 }], records };
 }
 
@@ -34,7 +36,9 @@ function forwarded(replica: Replica, rounds = 8): string[] {
   const since = replica.changes.round - rounds;
   for (const bucket of replica.changes.recent(rounds)) delta.addAll(bucket, since);
   const { origins, records } = delta.message();
-  return records.flatMap(({ counts }) => counts.map(({ origin, charged }) => `${origins[origin]?.address} ${charged}`));
+  return records.flatMap(({ counts }) =>
+    counts.map(({ origin, charged }) => `${origins[origin]?.address} ${charged}`),
+  );
 }
 
 function receive(replica: Replica, message: CounterMessage, times = 1): void {
@@ -92,7 +96,10 @@ describe('a replica that forwards counts', () => {
     for (const [i, origin] of origins.entries()) receive(replica, countsOf(origin, i + 1));
     for (const origin of origins.slice(0, 150))
       receive(replica, countsOf(origin, origins.indexOf(origin) + 1), MAX_ECHOES);
-    assert.deepEqual(forwarded(replica), origins.map((origin, i) => `${origin} ${i + 1}`).slice(150));
+    assert.deepEqual(
+      forwarded(replica),
+      origins.map((origin, i) => `${origin} ${i + 1}`).slice(150),
+    );
     assert.equal(replica.find('c')?.buckets[0]?.peerCounts?.charged, (200 * 201) / 2);
   });
 });

@@ -39,7 +39,9 @@ describe('gossip', () => {
       fleet.check(seed, c);
       for (let reached = false; !reached; total++) {
         await fleet.net.advance(INTERVAL);
-        reached = (await Promise.all(fleet.instances.map((_, i) => fleet.remaining(i, c)))).every((n) => n === 99);
+        reached = (await Promise.all(fleet.instances.map((_, i) => fleet.remaining(i, c)))).every(
+          (n) => n === 99,
+        );
       }
       await fleet.close();
     }

@@ -83,7 +83,11 @@ describe('mesh', () => {
     assert.equal((await again.strategy.peek(c)).remaining, 97);
     await again.strategy.reserve([c]);
     await fleet.net.advance(3 * INTERVAL);
-    assert.equal(await fleet.remaining(1, c), 96, 'counts from before and after the restart are added');
+    assert.equal(
+      await fleet.remaining(1, c),
+      96,
+      'counts from before and after the restart are added',
+    );
     await fleet.close();
   });
 

@@ -18,7 +18,11 @@ import { PeerSharing } from '../../../src/sharing/peers/peer-sharing.ts';
 import { freePort } from '../../support/free-port.ts';
 
 function peersOf(peers: object): PeersConfig {
-  const text = { peers: { secret: 'a secret of these tests', ...peers }, upstreams: {}, routes: [{ respond: {} }] };
+  const text = {
+    peers: { secret: 'a secret of these tests', ...peers },
+    upstreams: {},
+    routes: [{ respond: {} }],
+  };
   const result = loadConfig(JSON.stringify(text), 'f', {});
   assert.ok('config' in result && result.config.peers, JSON.stringify(result));
   return result.config.peers;
@@ -30,7 +34,10 @@ async function found(discovery: object): Promise<Address> {
 
 test('the address of this machine that discovery lists is its own', async (t) => {
   const own = { host: '127.0.0.1', port: 7946 };
-  assert.deepEqual(await found({ hosts: ['192.0.2.9:7946', '127.0.0.1:7947', '127.0.0.1:7946'] }), own);
+  assert.deepEqual(
+    await found({ hosts: ['192.0.2.9:7946', '127.0.0.1:7947', '127.0.0.1:7946'] }),
+    own,
+  );
   assert.deepEqual(await found({ dns: 'localhost' }), own);
   const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
   t.after(() => rmSync(directory, { recursive: true }));
@@ -39,7 +46,11 @@ test('the address of this machine that discovery lists is its own', async (t) =>
 });
 
 test('otherwise, it is an address that peers may reach, even if discovery does not work', async () => {
-  for (const discovery of [{ hosts: ['203.0.113.9:7946'] }, { dns: 'none.invalid' }, { registry: 'redis' }]) {
+  for (const discovery of [
+    { hosts: ['203.0.113.9:7946'] },
+    { dns: 'none.invalid' },
+    { registry: 'redis' },
+  ]) {
     const peers = { ...peersOf({ discovery: { dns: 'a' } }), discovery } as unknown as PeersConfig;
     const { host, port } = await ownAddress(peers, systemClock);
     assert.equal(port, 7946);
@@ -50,7 +61,12 @@ test('otherwise, it is an address that peers may reach, even if discovery does n
 let incarnation = 1;
 
 /** Starts an instance that listens on a port, but has found another address. Returns the errors that it has logged. */
-async function start(t: TestContext, port: number, address: Address, settings: object): Promise<readonly string[]> {
+async function start(
+  t: TestContext,
+  port: number,
+  address: Address,
+  settings: object,
+): Promise<readonly string[]> {
   const errors: string[] = [];
   // Peers cannot connect to another port, so the time in which they may do it is skipped.
   let skippedMs = 0;
@@ -66,7 +82,14 @@ async function start(t: TestContext, port: number, address: Address, settings: o
     endOfTurn: (run) => systemClock.endOfTurn(run),
   };
   const sharing = new PeerSharing(peersOf({ listen: `0.0.0.0:${port}`, ...settings }), {
-    ...{ address, clock, random: systemRandom, telemetry: silentTelemetry, maxKeys: 100, top: () => undefined },
+    ...{
+      address,
+      clock,
+      random: systemRandom,
+      telemetry: silentTelemetry,
+      maxKeys: 100,
+      top: () => undefined,
+    },
     logger: { ...silentLogger, info: joined, error: (_, message) => void errors.push(message) },
     memory: new CounterMemory(1e6),
     startedAt: incarnation++,
@@ -92,7 +115,9 @@ test('an instance does not start if peers cannot connect to the address that it 
   });
   // A configured address may become reachable later, for example when a firewall opens its port.
   const advertise = `${host}:${closed}`;
-  assert.deepEqual(await start(t, second, { host, port: closed }, { discovery, advertise }), [message]);
+  assert.deepEqual(await start(t, second, { host, port: closed }, { discovery, advertise }), [
+    message,
+  ]);
   assert.deepEqual(await start(t, closed, { host, port: closed }, { discovery }), []);
 });
 

@@ -82,7 +82,10 @@ describe('no window exceeds the limit by more than the published bound', () => {
         }
       }
       // Ensures that the instances use up the limit.
-      assert.ok(Math.abs(total / windows - LIMIT) <= 0.05 * LIMIT, `${total / windows} allowed on average`);
+      assert.ok(
+        Math.abs(total / windows - LIMIT) <= 0.05 * LIMIT,
+        `${total / windows} allowed on average`,
+      );
       assert.ok(highest > LIMIT, 'the traffic never reaches the limit');
     });
   }

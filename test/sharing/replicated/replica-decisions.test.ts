@@ -42,9 +42,27 @@ const policies: fc.Arbitrary<Policy> = fc.oneof(
 
 const steps = fc.array(
   fc.oneof(
-    { weight: 6, arbitrary: fc.record({ op: fc.constant('take' as const), cost: fc.integer({ min: 1, max: 4 }) }) },
-    { weight: 2, arbitrary: fc.record({ op: fc.constant('pass' as const), ms: fc.integer({ min: 0, max: 20_000 }) }) },
-    { weight: 1, arbitrary: fc.record({ op: fc.constant('back' as const), ms: fc.integer({ min: 1, max: 20 }) }) },
+    {
+      weight: 6,
+      arbitrary: fc.record({
+        op: fc.constant('take' as const),
+        cost: fc.integer({ min: 1, max: 4 }),
+      }),
+    },
+    {
+      weight: 2,
+      arbitrary: fc.record({
+        op: fc.constant('pass' as const),
+        ms: fc.integer({ min: 0, max: 20_000 }),
+      }),
+    },
+    {
+      weight: 1,
+      arbitrary: fc.record({
+        op: fc.constant('back' as const),
+        ms: fc.integer({ min: 1, max: 20 }),
+      }),
+    },
     { weight: 1, arbitrary: fc.record({ op: fc.constant('refund' as const) }) },
     { weight: 1, arbitrary: fc.record({ op: fc.constant('reset' as const) }) },
   ),
@@ -56,12 +74,19 @@ describe('a key that one instance uses', () => {
     await fc.assert(
       fc.asyncProperty(policies, steps, async (policy, script) => {
         const { simulation, instance } = alone();
-        const local = new LocalStrategy({ clock: simulation.clock, maxKeys: 10, telemetry: silentTelemetry });
+        const local = new LocalStrategy({
+          clock: simulation.clock,
+          maxKeys: 10,
+          telemetry: silentTelemetry,
+        });
         const c = check(policy);
         // `local` uses as many buckets as the policy states.
         const localPolicy =
           'buckets' in policy
-            ? { ...policy, buckets: algorithmOf(policy).replicaBuckets(policy, INTERVAL).bucketCount }
+            ? {
+                ...policy,
+                buckets: algorithmOf(policy).replicaBuckets(policy, INTERVAL).bucketCount,
+              }
             : policy;
         let last: { actual: [Check, Decision]; expected: [Check, Decision] } | undefined;
         for (const step of script) {
@@ -85,7 +110,9 @@ describe('a key that one instance uses', () => {
               [actual.allowed, actual.remaining, actual.retryAfterMs, actual.resetMs],
               [expected.allowed, expected.remaining, expected.retryAfterMs, expected.resetMs],
             );
-            last = actual.allowed ? { actual: [own, actual], expected: [reference, expected] } : undefined;
+            last = actual.allowed
+              ? { actual: [own, actual], expected: [reference, expected] }
+              : undefined;
           }
         }
       }),
@@ -108,7 +135,8 @@ describe('the share of an instance', () => {
           for (const index of requests) {
             const instance = simulation.instances[index];
             const before = instance?.counts.peek(c).remaining ?? 0;
-            if (instance?.check(c) === true) assert.ok(before >= 1, 'allowed although nothing was left');
+            if (instance?.check(c) === true)
+              assert.ok(before >= 1, 'allowed although nothing was left');
             simulation.clock.advance(37);
             if (seed % 3 === 0) simulation.broadcast();
           }
@@ -131,7 +159,10 @@ describe('the share of an instance', () => {
         const allowed = simulation.allowed - before;
         const offered = 3 * 40 * instances;
         assert.ok(allowed <= limit, `${allowed} of ${limit} by ${instances} instances`);
-        assert.ok(allowed >= 0.9 * Math.min(limit, offered), `only ${allowed} of ${limit} by ${instances} instances`);
+        assert.ok(
+          allowed >= 0.9 * Math.min(limit, offered),
+          `only ${allowed} of ${limit} by ${instances} instances`,
+        );
       }
     }
   });
@@ -153,7 +184,9 @@ describe('the share of an instance', () => {
     simulation.run(c, 20_000, (instance) => (instance === 0 ? 300 : 100));
     const before = simulation.instances.map((instance) => instance.allowed);
     simulation.run(c, 30_000, (instance) => (instance === 0 ? 300 : 100));
-    const [a = 0, b = 0] = simulation.instances.map((instance, i) => instance.allowed - (before[i] ?? 0));
+    const [a = 0, b = 0] = simulation.instances.map(
+      (instance, i) => instance.allowed - (before[i] ?? 0),
+    );
     assert.ok(a / b > 2 && a / b < 6, `${a} to ${b}`);
   });
 
@@ -178,7 +211,8 @@ describe('the share of an instance', () => {
     const simulation = new Simulation(10);
     const c = check({ algorithm: 'fixed-window', limit: 3, windowMs: 1_000 });
     simulation.run(c, 120_000, () => 20);
-    for (const { allowed } of simulation.instances) assert.ok(allowed > 15 && allowed < 70, `${allowed}`);
+    for (const { allowed } of simulation.instances)
+      assert.ok(allowed > 15 && allowed < 70, `${allowed}`);
   });
 
   it('adds up to the limit if only some of the instances have demand', () => {
@@ -203,7 +237,10 @@ describe('the share of an instance', () => {
       simulation.run(c, 59_000, () => 0);
       counts.push(simulation.allowed - before);
     }
-    assert.ok((counts[0] ?? 0) > 4, 'at first, the instances do not know the demand of their peers');
+    assert.ok(
+      (counts[0] ?? 0) > 4,
+      'at first, the instances do not know the demand of their peers',
+    );
     for (const allowed of counts.slice(1)) assert.ok(allowed >= 4 && allowed <= 6, `${counts}`);
   });
 });
@@ -300,7 +337,10 @@ describe('a reset', () => {
 
 describe('refunded units', () => {
   it('are available on other instances once they receive the refund', () => {
-    for (const policy of [FIXED, { algorithm: 'token-bucket', limit: 100, windowMs: 60_000, burst: 100 }] as const) {
+    for (const policy of [
+      FIXED,
+      { algorithm: 'token-bucket', limit: 100, windowMs: 60_000, burst: 100 },
+    ] as const) {
       const simulation = new Simulation(2);
       const [a, b] = simulation.instances;
       const c = { ...check(policy), cost: 70 };
@@ -334,7 +374,11 @@ describe('while peers are unreachable', () => {
     assert.equal(a.counts.reserve([{ ...c, cost: 5 }], 0.5).allowed, true);
     simulation.instances[2]?.check({ ...c, cost: 40 });
     a.visible = { addresses: new Set(['h1:1']) };
-    assert.equal(a.counts.reserve([{ ...c, cost: 36 }], 0.5).allowed, false, 'the full limit applies, too');
+    assert.equal(
+      a.counts.reserve([{ ...c, cost: 36 }], 0.5).allowed,
+      false,
+      'the full limit applies, too',
+    );
   });
 
   it('a token bucket refills at its share of the rate, and at the full rate once all peers are back', () => {
@@ -373,7 +417,8 @@ describe('a group of checks', () => {
   it('rejects `concurrency`', () => {
     const { instance } = alone();
     assert.throws(
-      () => instance.counts.reserve([check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 })], 1),
+      () =>
+        instance.counts.reserve([check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 })], 1),
       /concurrency/,
     );
   });

@@ -51,7 +51,10 @@ export class Simulation {
   readonly instances: readonly Instance[];
 
   constructor(instances: number) {
-    this.instances = Array.from({ length: instances }, (_, i) => new Instance(this.clock, i, instances));
+    this.instances = Array.from(
+      { length: instances },
+      (_, i) => new Instance(this.clock, i, instances),
+    );
   }
 
   get allowed(): number {
@@ -65,7 +68,8 @@ export class Simulation {
       const delta = new Delta(from.replica, now, this.clock.monotonic());
       for (const bucket of from.replica.changes.recent(2)) delta.addOwn(bucket);
       from.replica.changes.nextRound();
-      for (const to of this.instances) if (to !== from) to.replica.merge(delta.message(), now, this.clock.monotonic());
+      for (const to of this.instances)
+        if (to !== from) to.replica.merge(delta.message(), now, this.clock.monotonic());
     }
   }
 

@@ -35,11 +35,21 @@ interface CountFields {
 }
 
 function countsOf(of: CountFields): CounterMessage {
-  const { origin = 'a:1', incarnation = 1, counter = 'c', index = INDEX, epoch = 0, charged = 0, refunded = 0 } = of;
+  const {
+    origin = 'a:1',
+    incarnation = 1,
+    counter = 'c',
+    index = INDEX,
+    epoch = 0,
+    charged = 0,
+    refunded = 0,
+  } = of;
   const count = { origin: 0, charged, refunded, requested: of.requested ?? charged };
   return {
     origins: [{ address: origin, incarnation, ageMs: of.ageMs ?? 0 }],
-    records: [{ counter, bucketMs: BUCKET_MS, bucketCount: 2, epoch, depth: 0, index, counts: [count] }],
+    records: [
+      { counter, bucketMs: BUCKET_MS, bucketCount: 2, epoch, depth: 0, index, counts: [count] },
+    ],
   };
 }
 
@@ -50,12 +60,18 @@ function stateOf(of: Replica): unknown {
     for (const bucket of buckets) {
       const { peerCounts } = bucket;
       const peers = (peerCounts?.peers ?? []).map(({ address, incarnation }, i) =>
-        [address, incarnation, peerCounts?.chargedAt(i), peerCounts?.refundedAt(i), peerCounts?.requestedAt(i)].join(
-          ' ',
-        ),
+        [
+          address,
+          incarnation,
+          peerCounts?.chargedAt(i),
+          peerCounts?.refundedAt(i),
+          peerCounts?.requestedAt(i),
+        ].join(' '),
       );
       const sums = [peerCounts?.charged, peerCounts?.refunded, peerCounts?.requested];
-      lines.push(JSON.stringify([counter, bucket.index, bucket.epoch, bucket.charged, sums, peers.sort()]));
+      lines.push(
+        JSON.stringify([counter, bucket.index, bucket.epoch, bucket.charged, sums, peers.sort()]),
+      );
     }
   }
   return lines.sort();
@@ -112,7 +128,8 @@ describe('a replica', () => {
         for (const message of forOther) other.merge(message, NOW, 0);
         for (const message of [...forOne, ...forOther]) both.merge(message, NOW, 0);
         const delta = new Delta(one, NOW, 0);
-        for (const counter of one.counters()) for (const bucket of counter.buckets) delta.addAll(bucket);
+        for (const counter of one.counters())
+          for (const bucket of counter.buckets) delta.addAll(bucket);
         other.merge(delta.message(), NOW, 0);
         assert.deepEqual(stateOf(other), stateOf(both));
       }),
@@ -124,7 +141,11 @@ describe('a replica', () => {
     one.merge(countsOf({ charged: 9, refunded: 1, requested: 12 }), NOW, 0);
     const other = replica();
     for (const charged of [2, 5, 9])
-      other.merge(countsOf({ charged, refunded: charged === 9 ? 1 : 0, requested: charged + 3 }), NOW, 0);
+      other.merge(
+        countsOf({ charged, refunded: charged === 9 ? 1 : 0, requested: charged + 3 }),
+        NOW,
+        0,
+      );
     assert.deepEqual(stateOf(one), stateOf(other));
   });
 
@@ -154,7 +175,11 @@ describe('a replica', () => {
       [0, 0],
     );
     one.merge(countsOf({ charged: 9 }), NOW, 0);
-    assert.equal(one.find('c')?.buckets[0]?.net, 0, 'sent by an instance that has not received the reset');
+    assert.equal(
+      one.find('c')?.buckets[0]?.net,
+      0,
+      'sent by an instance that has not received the reset',
+    );
     const delta = new Delta(one, NOW, 0);
     for (const bucket of one.find('c')?.buckets ?? []) delta.addOwn(bucket);
     other.merge(delta.message(), NOW, 0);
@@ -190,7 +215,8 @@ describe('a replica', () => {
 
   it('removes old buckets of a counter in use', () => {
     const r = replica();
-    for (let i = 0; i < 100; i++) r.merge(countsOf({ index: INDEX + i, charged: 1 }), NOW + i * BUCKET_MS, 0);
+    for (let i = 0; i < 100; i++)
+      r.merge(countsOf({ index: INDEX + i, charged: 1 }), NOW + i * BUCKET_MS, 0);
     // The two buckets of the window, and one more for a second.
     assert.equal(r.find('c')?.buckets.length, 3);
     assert.equal(r.peerCounts, 3);
@@ -202,7 +228,8 @@ describe('a replica', () => {
     for (let i = 0; i < 500; i++) r.merge(countsOf({ counter: `c${i}`, charged: 1 }), NOW, 0);
     assert.equal(r.size, 100);
     assert.equal(evicted, 400);
-    for (let i = 0; i < 500; i++) r.merge(countsOf({ origin: `h${i}:1`, counter: `c${i % 50}`, charged: 1 }), NOW, 0);
+    for (let i = 0; i < 500; i++)
+      r.merge(countsOf({ origin: `h${i}:1`, counter: `c${i % 50}`, charged: 1 }), NOW, 0);
     assert.ok(r.peerCounts <= 150, `${r.peerCounts} counts`);
   });
 

@@ -19,7 +19,11 @@ function mostWithin(charges: readonly Charge[], lengthMs: number): number {
   let [most, sum, first] = [0, 0, 0];
   for (const { at, units } of charges) {
     sum += units;
-    for (let oldest = charges[first]; oldest !== undefined && oldest.at <= at - lengthMs; oldest = charges[++first]) {
+    for (
+      let oldest = charges[first];
+      oldest !== undefined && oldest.at <= at - lengthMs;
+      oldest = charges[++first]
+    ) {
       sum -= oldest.units;
     }
     most = Math.max(most, sum);
@@ -33,10 +37,13 @@ function sliding(limit: number, windowMs: number): SlidingWindowPolicy {
 
 describe('a sliding window on one instance', () => {
   it('never allows more than the limit in any interval of one window length', () => {
-    const bursts = fc.array(fc.tuple(fc.nat(1_200), fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 3 })), {
-      minLength: 5,
-      maxLength: 120,
-    });
+    const bursts = fc.array(
+      fc.tuple(fc.nat(1_200), fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 3 })),
+      {
+        minLength: 5,
+        maxLength: 120,
+      },
+    );
     fc.assert(
       fc.property(
         fc.constantFrom(200, 250, 1_000, 1_001, 10_000),
@@ -74,7 +81,10 @@ describe('a sliding window on one instance', () => {
         simulation.clock.advance(5);
       }
       const part = simulation.allowed / (100 * windows);
-      assert.ok(part >= (bucketCount - 1) / bucketCount, `${part} with ${bucketCount} buckets of ${windowMs} ms`);
+      assert.ok(
+        part >= (bucketCount - 1) / bucketCount,
+        `${part} with ${bucketCount} buckets of ${windowMs} ms`,
+      );
     }
   });
 });
@@ -107,7 +117,10 @@ describe('a sliding window on several instances', () => {
         }
         const bound = limit + Math.min(mostRequested, (instances - 1) * limit);
         const most = mostWithin(charges, windowMs);
-        assert.ok(most <= bound, `${most} of ${limit} on ${instances} instances, more than ${bound}`);
+        assert.ok(
+          most <= bound,
+          `${most} of ${limit} on ${instances} instances, more than ${bound}`,
+        );
       }
     }
   });

@@ -5,7 +5,12 @@ import { seededRandom } from '../../../src/core/random.ts';
 import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
 import { Replica } from '../../../src/sharing/replicated/replica.ts';
-import { levelsFor, positionOf, sharedLevels, subtreeAt } from '../../../src/sharing/replicated/subtrees.ts';
+import {
+  levelsFor,
+  positionOf,
+  sharedLevels,
+  subtreeAt,
+} from '../../../src/sharing/replicated/subtrees.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const BUCKET_MS = 1_000;
@@ -27,7 +32,13 @@ const [FAR = '', FAR_TOO = ''] = addressesIn('~1', 2);
 
 function instance(address: string, levels = 1): Replica {
   const self = { address, incarnation: 1 };
-  const replica = new Replica({ self, maxCounters: 100, relays: true, onEvict: () => {}, onMerge: () => {} });
+  const replica = new Replica({
+    self,
+    maxCounters: 100,
+    relays: true,
+    onEvict: () => {},
+    onMerge: () => {},
+  });
   replica.levels = levels;
   return replica;
 }
@@ -48,7 +59,9 @@ function send(from: Replica, to: Replica): void {
 
 /** The names and charged units in a message. */
 function contentOf({ origins, records }: CounterMessage): string[] {
-  return records.flatMap(({ counts }) => counts.map((each) => `${origins[each.origin]?.address} ${each.charged}`));
+  return records.flatMap(({ counts }) =>
+    counts.map((each) => `${origins[each.origin]?.address} ${each.charged}`),
+  );
 }
 
 function netOf(replica: Replica): number | undefined {
@@ -149,7 +162,9 @@ describe('a total of a subtree', () => {
 it('no instance counts a unit twice, and all have the same total in the end', () => {
   for (const seed of randomSeeds(200)) {
     const random = seededRandom(seed);
-    const replicas = Array.from({ length: 24 }, (_, i) => instance(`h${i}:${seed}`, random.below(3)));
+    const replicas = Array.from({ length: 24 }, (_, i) =>
+      instance(`h${i}:${seed}`, random.below(3)),
+    );
     const pick = (): Replica => replicas[random.below(replicas.length)] ?? assert.fail();
     const late: (() => void)[] = [];
     let charged = 0;
@@ -172,7 +187,8 @@ it('no instance counts a unit twice, and all have the same total in the end', ()
       if (random.below(5) === 0) late.splice(random.below(late.length), 1)[0]?.();
       assertNotHigher(to);
     }
-    for (let round = 0; round < 4; round++) for (const from of replicas) for (const to of replicas) send(from, to);
+    for (let round = 0; round < 4; round++)
+      for (const from of replicas) for (const to of replicas) send(from, to);
     assert.deepEqual(new Set(replicas.map(netOf)), new Set([charged]), `seed ${seed}`);
   }
 });

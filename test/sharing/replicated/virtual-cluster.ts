@@ -3,7 +3,10 @@ import type { Telemetry } from '../../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { GossipStrategy } from '../../../src/sharing/replicated/gossip-strategy.ts';
 import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
-import type { ReplicatedOptions, ReplicatedStrategy } from '../../../src/sharing/replicated/replicated-strategy.ts';
+import type {
+  ReplicatedOptions,
+  ReplicatedStrategy,
+} from '../../../src/sharing/replicated/replicated-strategy.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import type { NetHost } from '../../support/peer-net.ts';
 import { CODEC, PeerNet, settle } from '../../support/peer-net.ts';

@@ -6,8 +6,10 @@ const TRACE = '4bf92f3577b34da6a3ce929d0e0e4736';
 const SPAN = '00f067aa0ba902b7';
 const PARENT = `00-${TRACE}-${SPAN}-01`;
 
-const read = (parent: string, ...more: string[]) => readTraceContext(['Host', 'x', 'traceparent', parent, ...more]);
-const stateOf = (...states: string[]) => read(PARENT, ...states.flatMap((state) => ['tracestate', state]))?.state;
+const read = (parent: string, ...more: string[]) =>
+  readTraceContext(['Host', 'x', 'traceparent', parent, ...more]);
+const stateOf = (...states: string[]) =>
+  read(PARENT, ...states.flatMap((state) => ['tracestate', state]))?.state;
 
 describe('traceparent', () => {
   it('is parsed as in the specification, and its field name is case-insensitive', () => {
@@ -51,14 +53,21 @@ describe('traceparent', () => {
     ['starts with a space', ` ${PARENT}`],
     ['is a list', `${PARENT}, ${PARENT}`],
   ] as const) {
-    it(`${what}: a new trace starts`, () => assert.equal(read(parent, 'tracestate', 'a=1'), undefined));
+    it(`${what}: a new trace starts`, () =>
+      assert.equal(read(parent, 'tracestate', 'a=1'), undefined));
   }
 
-  it('is repeated: a new trace starts', () => assert.equal(read(PARENT, 'Traceparent', PARENT), undefined));
+  it('is repeated: a new trace starts', () =>
+    assert.equal(read(PARENT, 'Traceparent', PARENT), undefined));
 
   it('has a later version: the fields of version 00 are read', () => {
     for (const parent of [`cc-${TRACE}-${SPAN}-01`, `cc-${TRACE}-${SPAN}-01-additional-field`]) {
-      assert.deepEqual(read(parent), { traceId: TRACE, spanId: SPAN, sampled: true, state: undefined });
+      assert.deepEqual(read(parent), {
+        traceId: TRACE,
+        spanId: SPAN,
+        sampled: true,
+        state: undefined,
+      });
     }
   });
 });
@@ -79,7 +88,10 @@ describe('tracestate', () => {
     ['a key of 257 characters', `${'a'.repeat(257)}=1`],
     ['a value of 257 characters', `a=${'1'.repeat(257)}`],
     ['33 members', Array.from({ length: 33 }, (_, i) => `k${i}=1`).join(',')],
-    ['more characters than the maximum', Array.from({ length: 20 }, (_, i) => `k${i}=${'1'.repeat(250)}`).join(',')],
+    [
+      'more characters than the maximum',
+      Array.from({ length: 20 }, (_, i) => `k${i}=${'1'.repeat(250)}`).join(','),
+    ],
   ] as const) {
     it(`with ${what} is dropped, and the trace continues`, () => {
       assert.equal(stateOf(state), undefined);

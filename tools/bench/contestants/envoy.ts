@@ -27,14 +27,19 @@ export async function startEnvoy(setting: Setting): Promise<Running> {
       timeout: '1s',
       failure_mode_deny: true,
       enable_x_ratelimit_headers: 'DRAFT_VERSION_03',
-      rate_limit_service: { transport_api_version: 'V3', grpc_service: { envoy_grpc: { cluster_name: 'limiter' } } },
+      rate_limit_service: {
+        transport_api_version: 'V3',
+        grpc_service: { envoy_grpc: { cluster_name: 'limiter' } },
+      },
     },
   };
   const route = {
     match: { prefix: '/' },
     route: {
       cluster: 'backend',
-      rate_limits: [{ actions: [{ request_headers: { header_name: 'x-api-key', descriptor_key: 'key' } }] }],
+      rate_limits: [
+        { actions: [{ request_headers: { header_name: 'x-api-key', descriptor_key: 'key' } }] },
+      ],
     },
   };
   const connections = {
@@ -62,7 +67,15 @@ export async function startEnvoy(setting: Setting): Promise<Running> {
       },
     }),
   );
-  const args = ['-c', config, '--concurrency', '1', '--use-dynamic-base-id', '--log-level', 'error'];
+  const args = [
+    '-c',
+    config,
+    '--concurrency',
+    '1',
+    '--use-dynamic-base-id',
+    '--log-level',
+    'error',
+  ];
   const envoy = await startServer(requireServer('envoy'), args, port);
   return {
     ...envoy,
@@ -87,7 +100,14 @@ function cluster(name: string, port: number, http2: boolean): object {
       endpoints: [{ lb_endpoints: [{ endpoint: { address: address(port) } }] }],
     },
     circuit_breakers: {
-      thresholds: [{ max_connections: most, max_pending_requests: most, max_requests: most, max_retries: most }],
+      thresholds: [
+        {
+          max_connections: most,
+          max_pending_requests: most,
+          max_requests: most,
+          max_retries: most,
+        },
+      ],
     },
     typed_extension_protocol_options: http2
       ? {
@@ -101,7 +121,11 @@ function cluster(name: string, port: number, http2: boolean): object {
 }
 
 /** Envoy's rate limit service, which combines calls to Redis and caches denials as its documentation recommends. */
-async function startRatelimit({ dir, redisPort, limit }: Setting): Promise<Running & { readonly grpcPort: number }> {
+async function startRatelimit({
+  dir,
+  redisPort,
+  limit,
+}: Setting): Promise<Running & { readonly grpcPort: number }> {
   mkdirSync(join(dir, 'config'));
   writeFileSync(
     join(dir, 'config/bench.yaml'),

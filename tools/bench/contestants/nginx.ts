@@ -7,7 +7,17 @@ import { startServer } from '../process.ts';
 
 /** Counts in memory with `limit_req`, and in Redis with Lua. */
 export async function startNginx(setting: Setting): Promise<Running> {
-  const { dir, upstream, certificate, counters, limit, http2, tls, accessLog = false, forwardAuth } = setting;
+  const {
+    dir,
+    upstream,
+    certificate,
+    counters,
+    limit,
+    http2,
+    tls,
+    accessLog = false,
+    forwardAuth,
+  } = setting;
   // This version accepts HTTP/2 without TLS only on a port of its own.
   const [port, loadPort] = [await freePort(), await freePort()];
   const running = await runNginx(

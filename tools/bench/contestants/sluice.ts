@@ -6,7 +6,16 @@ import { WINDOW_SECONDS } from '../contestant.ts';
 const ROOT = join(import.meta.dirname, '../../..');
 
 export async function startSluice(setting: Setting): Promise<Running> {
-  const { upstream, certificate, counters, limit, http2, tls, accessLog = false, checkout = ROOT } = setting;
+  const {
+    upstream,
+    certificate,
+    counters,
+    limit,
+    http2,
+    tls,
+    accessLog = false,
+    checkout = ROOT,
+  } = setting;
   const { forwardAuth } = setting;
   const gateway = await startGateway({
     env: { NODE_ENV: 'production' },
@@ -17,7 +26,9 @@ export async function startSluice(setting: Setting): Promise<Running> {
       ...(forwardAuth === undefined ? {} : { forwardAuth: { listen: `127.0.0.1:${forwardAuth}` } }),
       ...(tls ? { tls: { certificates: [{ cert: certificate.cert, key: certificate.key }] } } : {}),
       log: { level: 'warn', access: accessLog ? 1 : 'off' },
-      ...(counters === 'redis' ? { redis: { url: `redis://127.0.0.1:${setting.redisPort}`, timeout: '1s' } } : {}),
+      ...(counters === 'redis'
+        ? { redis: { url: `redis://127.0.0.1:${setting.redisPort}`, timeout: '1s' } }
+        : {}),
       upstreams: {
         backend: {
           servers: [`http://127.0.0.1:${http2 ? upstream.http2Port : upstream.port}`],
@@ -28,7 +39,13 @@ export async function startSluice(setting: Setting): Promise<Running> {
       ...(counters === undefined
         ? {}
         : {
-            limits: { 'per-key': { key: 'header:x-api-key', rate: `${limit}/${WINDOW_SECONDS}s`, onFailure: 'deny' } },
+            limits: {
+              'per-key': {
+                key: 'header:x-api-key',
+                rate: `${limit}/${WINDOW_SECONDS}s`,
+                onFailure: 'deny',
+              },
+            },
           }),
     },
   });

@@ -73,7 +73,8 @@ function effectOf(event: Disturbance, { peers, events }: History): 'none' | 'una
   if (peers === undefined) return EFFECTS[event.do];
   // Counters that move between instances with different clocks may count as expired.
   const isMoved =
-    event.do === 'stop' && events.some(({ do: name, at }) => name === 'set clock' && at < event.at + event.ms);
+    event.do === 'stop' &&
+    events.some(({ do: name, at }) => name === 'set clock' && at < event.at + event.ms);
   return isMoved ? 'loss' : EFFECTS_ON_PEERS[event.do];
 }
 
@@ -96,9 +97,12 @@ export function checkHistory(history: History, played: PlayedHistory): readonly 
   for (const { sentAt, decidedAt, fallbacks } of played.requests) {
     const waited = decidedAt - sentAt;
     if (waited > TIMEOUT_MS + 5 && waited < NEVER && !isPaused) {
-      violations.add(`a request waited ${waited.toFixed(0)} ms for its decision at ${sentAt.toFixed(0)}`);
+      violations.add(
+        `a request waited ${waited.toFixed(0)} ms for its decision at ${sentAt.toFixed(0)}`,
+      );
     }
-    if (failures.length === 0 && fallbacks.size > 0) violations.add(`onFailure has decided at ${sentAt.toFixed(0)}`);
+    if (failures.length === 0 && fallbacks.size > 0)
+      violations.add(`onFailure has decided at ${sentAt.toFixed(0)}`);
   }
   const calmFrom = Math.max(0, ...failures.map(({ endsAt }) => endsAt));
   // Redis only reports sums, so restored units count as if they had just been charged.
@@ -140,36 +144,59 @@ class Counter {
   readonly #client: number;
 
   /** @param crashes of leaders */
-  constructor(name: string, client: number, played: PlayedHistory, calmFrom: number, crashes: readonly number[]) {
-    const ofCounter = (action: PlayedAction): boolean => action.limit === name && action.client === client;
+  constructor(
+    name: string,
+    client: number,
+    played: PlayedHistory,
+    calmFrom: number,
+    crashes: readonly number[],
+  ) {
+    const ofCounter = (action: PlayedAction): boolean =>
+      action.limit === name && action.client === client;
     const versions = played.configs.flatMap(({ config }) => config.limits.get(name) ?? []);
     const [first] = versions;
     if (first === undefined) throw new RangeError(`no limit ${name}`);
     // Reloads only change the rates. The highest ones are the bound.
-    const highest = (i: number): number => Math.max(...versions.map(({ rates }) => rates[i]?.count ?? 0));
-    this.limit = { ...first, rates: first.rates.map((rate, i) => ({ ...rate, count: highest(i) })) };
+    const highest = (i: number): number =>
+      Math.max(...versions.map(({ rates }) => rates[i]?.count ?? 0));
+    this.limit = {
+      ...first,
+      rates: first.rates.map((rate, i) => ({ ...rate, count: highest(i) })),
+    };
     this.#name = name;
     this.#client = client;
     this.#played = played;
     this.#crashes = crashes;
     this.#requests = played.requests.filter((request) => request.client === client);
-    this.#resets = played.resets.filter(ofCounter).map((reset) => ({ ...reset, to: reset.from + RESET_MS }));
+    this.#resets = played.resets
+      .filter(ofCounter)
+      .map((reset) => ({ ...reset, to: reset.from + RESET_MS }));
     this.#charges = this.#requests
       .flatMap((request) => this.#chargesOf(request, calmFrom))
       .sort((a, b) => a.from - b.from);
   }
 
   #chargesOf(request: PlayedRequest, calmFrom: number): readonly Charge[] {
-    const { cost, units, estimates, sentAt, decidedAt, settledAt, lostAt, decision, fallbacks } = request;
+    const { cost, units, estimates, sentAt, decidedAt, settledAt, lostAt, decision, fallbacks } =
+      request;
     const isFallback = fallbacks.has(this.#name);
     // Redis may receive a check without a reply at the end of the failure.
     const isLate = decision === undefined || isFallback;
     const to = isLate ? Math.max(sentAt + 2 * TIMEOUT_MS, calmFrom) : decidedAt;
-    const charge: Charge = { request, from: sentAt, to, least: 0, most: cost, until: NEVER, isForced: false };
+    const charge: Charge = {
+      request,
+      from: sentAt,
+      to,
+      least: 0,
+      most: cost,
+      until: NEVER,
+      isForced: false,
+    };
     if (decision === undefined) return [charge];
     // Another limit may deny a request that this one has already charged. In a failure, the refund can get lost.
     const isCalm = decidedAt >= calmFrom;
-    if (!this.#isCharged(request)) return [isCalm ? { ...charge, until: decidedAt + SETTLING_MS } : charge];
+    if (!this.#isCharged(request))
+      return [isCalm ? { ...charge, until: decidedAt + SETTLING_MS } : charge];
     const corrections = settledAt === NEVER ? estimates : [...estimates, units];
     const lowest = Math.min(cost, ...corrections);
     const more = Math.max(lowest, ...corrections) - lowest;
@@ -177,7 +204,8 @@ class Counter {
     // In a failure, additional units are charged later. They count from the decision, unless its window has passed.
     const late = Math.max(Math.min(settledAt, lostAt) + SETTLING_MS, calmFrom);
     const additional: Charge = { ...charge, to: late, most: more, isForced: true };
-    if (this.#resets.some((reset) => reset.from <= to && reset.to >= sentAt)) return [charge, additional];
+    if (this.#resets.some((reset) => reset.from <= to && reset.to >= sentAt))
+      return [charge, additional];
     // Leased units were charged up to half a second earlier.
     const leaseMs = this.limit.lease === 'auto' ? 500 : 0;
     // The leader may have crashed while its reply was on the way.
@@ -185,7 +213,9 @@ class Counter {
       this.#crashes.some((at) => from <= at + leaseMs && to > at - UNCOPIED_MS);
     const least = isLost(sentAt, decidedAt) ? 0 : lowest;
     // Units charged after the window of the decision are not refunded, so increases add up.
-    const isLong = this.limit.rates.some((rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm));
+    const isLong = this.limit.rates.some(
+      (rate) => settledAt >= endOfWindow(sentAt, rate, this.limit.algorithm),
+    );
     const most = isLong ? Math.max(more, sumOfIncreases(cost, corrections)) : more;
     if (settledAt === NEVER) {
       return [
@@ -196,10 +226,16 @@ class Counter {
     // A token bucket refunds less, because it has been refilled in the meantime.
     const until = settledAt >= calmFrom && this.limit.algorithm !== 'token-bucket' ? late : NEVER;
     const isForgotten =
-      isLost(settledAt, settledAt) || this.#resets.some((reset) => reset.from <= late && reset.to >= sentAt);
+      isLost(settledAt, settledAt) ||
+      this.#resets.some((reset) => reset.from <= late && reset.to >= sentAt);
     return [
       { ...charge, least, until },
-      { ...additional, most, least: isForgotten ? 0 : units - lowest, until: isLong ? NEVER : until },
+      {
+        ...additional,
+        most,
+        least: isForgotten ? 0 : units - lowest,
+        until: isLong ? NEVER : until,
+      },
     ];
   }
 
@@ -225,22 +261,28 @@ class Counter {
   /** Requests above the limit that were sent after `from`. */
   excess(from: number): string | undefined {
     const units = this.#worst(from);
-    return units > 0 ? `${units} above the limit${from > 0 ? ' after the recovery' : ''}` : undefined;
+    return units > 0
+      ? `${units} above the limit${from > 0 ? ' after the recovery' : ''}`
+      : undefined;
   }
 
   /** More than the published excess of a single failure: a share from each instance that does not know the client. */
   excessOfFailure(history: History): string | undefined {
     const { instances, events } = history;
     const { onFailure, rates, burst } = this.limit;
-    const failure = events.find((event) => event.do !== 'request' && effectOf(event, history) !== 'none');
+    const failure = events.find(
+      (event) => event.do !== 'request' && effectOf(event, history) !== 'none',
+    );
     if (onFailure !== 'local' || failure === undefined) return undefined;
     const share = Math.ceil(capacityOf(this.limit) / instances);
     const durationMs = ('ms' in failure ? (failure.ms ?? 0) : 0) + RECOVERY_MS;
     // During the failure, each share of a token bucket is refilled.
-    const refilled = burst === undefined ? 0 : Math.ceil((refillOf(rates[0]) * durationMs) / instances);
+    const refilled =
+      burst === undefined ? 0 : Math.ceil((refillOf(rates[0]) * durationMs) / instances);
     // What is left of a share may be less than the cost of a request.
     const rounding = Math.max(...this.#requests.map(({ cost }) => cost)) - 1;
-    const bound = (failure.do === 'partition' ? 1 : instances - 1) * (share + rounding) + 1 + refilled;
+    const bound =
+      (failure.do === 'partition' ? 1 : instances - 1) * (share + rounding) + 1 + refilled;
     const units = this.#worst(0);
     return units > bound
       ? `${units} above the limit because of one failure (${failure.do}), published: ${bound}`
@@ -249,17 +291,25 @@ class Counter {
 
   /** Whether this limit has allowed the request. */
   #isCharged({ decision }: PlayedRequest): boolean {
-    return decision !== undefined && decision.response === undefined && !decision.shadowDenied.includes(this.#name);
+    return (
+      decision !== undefined &&
+      decision.response === undefined &&
+      !decision.shadowDenied.includes(this.#name)
+    );
   }
 
   #worst(since: number): number {
     const { algorithm, max, rates } = this.limit;
     if (algorithm === 'concurrency') {
-      const allowed = this.#requests.filter((request) => request.sentAt >= since && this.#isCharged(request));
+      const allowed = this.#requests.filter(
+        (request) => request.sentAt >= since && this.#isCharged(request),
+      );
       const held = (at: number): number => {
         // A reset also deletes the permits of requests in progress.
         const from = this.#resets.findLast((reset) => reset.from <= at)?.to ?? 0;
-        return allowed.filter((r) => r.sentAt >= from && r.decidedAt <= at && r.settledAt > at && r.lostAt > at).length;
+        return allowed.filter(
+          (r) => r.sentAt >= from && r.decidedAt <= at && r.settledAt > at && r.lostAt > at,
+        ).length;
       };
       return Math.max(0, ...allowed.map(({ decidedAt }) => held(decidedAt) - max));
     }
@@ -289,8 +339,11 @@ class Counter {
         last = Math.max(last, charge.to);
         let total = units;
         // This request should have been denied because of these.
-        for (const each of forced) if (each.from >= from && each.to <= charge.from) total += each.least;
-        const allowed = isBucket ? (burst ?? rate.count) + refillOf(rate) * (last - from + 1) : rate.count;
+        for (const each of forced)
+          if (each.from >= from && each.to <= charge.from) total += each.least;
+        const allowed = isBucket
+          ? (burst ?? rate.count) + refillOf(rate) * (last - from + 1)
+          : rate.count;
         worst = Math.max(worst, Math.floor(total - allowed));
       }
     }
@@ -309,7 +362,9 @@ class Counter {
       if (this.#resets.some((reset) => sentAt >= reset.from && sentAt < reset.to)) continue;
       if (this.#played.configs.some(({ from }) => from > 0 && from > sentAt - 100_000)) continue;
       const at = `at ${sentAt.toFixed(0)}, cost ${cost}`;
-      const others = this.#charges.filter((charge) => charge.from <= decidedAt && charge.request !== request);
+      const others = this.#charges.filter(
+        (charge) => charge.from <= decidedAt && charge.request !== request,
+      );
       if (
         retryOf !== undefined &&
         algorithm !== 'concurrency' &&
@@ -318,7 +373,8 @@ class Counter {
         return `denied after waiting for Retry-After, ${at}`;
       }
       // Charges that are refunded in one node can deny requests in the meantime.
-      if (lease === 'auto' || (nodes > 1 && Object.keys(limits).length + rates.length > 2)) continue;
+      if (lease === 'auto' || (nodes > 1 && Object.keys(limits).length + rates.length > 2))
+        continue;
       // Each repeated denial by Redis is kept for twice as long as the one before, up to the maximum.
       const knownAt = Math.max(deniedSince - DENIAL_MS, sentAt - MAX_DENIAL_MS);
       let hasRoom: boolean;
@@ -336,10 +392,13 @@ class Counter {
         for (const charge of others.toSorted((a, b) => a.to - b.to)) {
           const now = Math.min(charge.to, sentAt);
           used =
-            Math.max(0, used - refillOf(rate) * (now - last)) + (charge.until < knownAt ? charge.least : charge.most);
+            Math.max(0, used - refillOf(rate) * (now - last)) +
+            (charge.until < knownAt ? charge.least : charge.most);
           last = now;
         }
-        hasRoom = Math.max(0, used - refillOf(rate) * (sentAt - last)) + cost + 1 <= (burst ?? rate?.count ?? 0);
+        hasRoom =
+          Math.max(0, used - refillOf(rate) * (sentAt - last)) + cost + 1 <=
+          (burst ?? rate?.count ?? 0);
       } else {
         hasRoom = rates.every(
           (rate) => unitsOf(others, this.#countedSince(sentAt, rate), knownAt) + cost <= rate.count,
@@ -362,14 +421,16 @@ class Counter {
     const { algorithm, rates, lease } = this.limit;
     if (algorithm === 'token-bucket' || algorithm === 'concurrency') return undefined;
     for (const read of this.#played.reads) {
-      if (read.limit !== this.#name || read.client !== this.#client || read.from < calmFrom) continue;
+      if (read.limit !== this.#name || read.client !== this.#client || read.from < calmFrom)
+        continue;
       const reset = this.#resets.findLast(({ from }) => from <= read.from);
       if (this.#resets.some(({ from, to }) => from <= read.to && to >= read.from)) continue;
       for (const [i, counter] of read.counters?.entries() ?? []) {
         const rate = rates[i];
         if (rate === undefined) continue;
         const used = counter.limit - counter.remaining;
-        const since = algorithm === 'fixed-window' ? windowAt(read.to, rate) : read.to - rate.windowMs + 1;
+        const since =
+          algorithm === 'fixed-window' ? windowAt(read.to, rate) : read.to - rate.windowMs + 1;
         const certain = this.#charges.filter(
           ({ from, to, request }) =>
             from >= Math.max(since, reset?.to ?? 0) &&
@@ -382,10 +443,15 @@ class Counter {
           certain.reduce((sum, charge) => sum + charge.least, 0),
         );
         const possible = this.#charges.filter((charge) => charge.from <= read.to);
-        const most = unitsOf(possible, Math.max(this.#countedSince(read.from, rate), reset?.from ?? 0), read.from);
+        const most = unitsOf(
+          possible,
+          Math.max(this.#countedSince(read.from, rate), reset?.from ?? 0),
+          read.from,
+        );
         const what = `the counter has ${used} units at ${read.from.toFixed(0)}`;
         if (used < least && !isLossy) return `${what} instead of ${least}`;
-        if (used > most && !isLossy && lease === 'none') return `${what} instead of at most ${most}`;
+        if (used > most && !isLossy && lease === 'none')
+          return `${what} instead of at most ${most}`;
       }
     }
     return undefined;
@@ -405,12 +471,17 @@ function sumOfIncreases(cost: number, corrections: readonly number[]): number {
 
 /** Units that were possibly charged after `since`, without those refunded until `at`. */
 function unitsOf(charges: readonly Charge[], since: number, at: number): number {
-  return charges.reduce((sum, { to, until, least, most }) => (to < since ? sum : sum + (until < at ? least : most)), 0);
+  return charges.reduce(
+    (sum, { to, until, least, most }) => (to < since ? sum : sum + (until < at ? least : most)),
+    0,
+  );
 }
 
 /** The last time at which a charge certainly counts together with one at `at`. */
 function endOfWindow(at: number, rate: Rate, algorithm: string): number {
-  return algorithm === 'fixed-window' ? windowAt(at, rate) + rate.windowMs - 0.01 : at + rate.windowMs - 1;
+  return algorithm === 'fixed-window'
+    ? windowAt(at, rate) + rate.windowMs - 0.01
+    : at + rate.windowMs - 1;
 }
 
 /** Start of the fixed window at a time. */

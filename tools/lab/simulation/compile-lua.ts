@@ -19,7 +19,8 @@ interface Expression {
 }
 
 const SKIPPED = /(?:\s+|--\[\[[\s\S]*?\]\]|--[^\n]*)*/y;
-const TOKEN = /[A-Za-z_]\w*|\d+(?:\.\d+)?|'[^'\\\n]*'|"[^"\\\n]*"|\.{2,3}|[=~<>]=|[-+*/%#<>=(){}[\],.]|$/y;
+const TOKEN =
+  /[A-Za-z_]\w*|\d+(?:\.\d+)?|'[^'\\\n]*'|"[^"\\\n]*"|\.{2,3}|[=~<>]=|[-+*/%#<>=(){}[\],.]|$/y;
 const KEYWORDS = new Set(
   'and break do else elseif end false for function if in local nil not or repeat return then true until while'.split(
     ' ',
@@ -181,7 +182,10 @@ class Compiler {
       };
     }
     const values = list.map((_, i) => `${js}_${i}`);
-    return { before: `const ${list.map((value, i) => `${values[i]} = ${one(value)}`).join(', ')};`, values };
+    return {
+      before: `const ${list.map((value, i) => `${values[i]} = ${one(value)}`).join(', ')};`,
+      values,
+    };
   }
 
   #if(): string {
@@ -238,7 +242,11 @@ class Compiler {
       if (precedence <= above) return left;
       this.#next();
       // `..` is right-associative.
-      left = binary(operator, left, this.#expression(operator === '..' ? precedence - 1 : precedence));
+      left = binary(
+        operator,
+        left,
+        this.#expression(operator === '..' ? precedence - 1 : precedence),
+      );
     }
   }
 
@@ -257,21 +265,25 @@ class Compiler {
     if (/^\d/.test(token)) return { js: this.#next(), type: 'number' };
     if (/^['"]/.test(token)) return { js: JSON.stringify(this.#next().slice(1, -1)) };
     if (this.#accept('nil')) return { js: 'undefined' };
-    if (token === 'true' || token === 'false') return { js: this.#next(), type: 'boolean', test: token };
+    if (token === 'true' || token === 'false')
+      return { js: this.#next(), type: 'boolean', test: token };
     if (this.#accept('...')) return { js: 'rest', type: 'several' };
     if (token === '{') return { js: this.#table() };
     if (this.#accept('function')) return { js: this.#function() };
     let value: Expression;
     if (this.#accept('(')) {
       const { js, test, type } = this.#expression();
-      value = type === 'several' ? { js: `${js}[0]` } : { js: `(${js})`, type, ...(test && { test }) };
+      value =
+        type === 'several' ? { js: `${js}[0]` } : { js: `(${js})`, type, ...(test && { test }) };
       this.#expect(')');
     } else value = { js: this.#find(this.#identifier()) };
     for (;;) {
       if (this.#accept('.')) value = { js: `${one(value)}.$${this.#identifier()}` };
       else if (this.#accept('[')) {
         const index = this.#expression();
-        value = { js: `${one(value)}[${index.type === 'number' ? index.js : `keyOf(${one(index)})`}]` };
+        value = {
+          js: `${one(value)}[${index.type === 'number' ? index.js : `keyOf(${one(index)})`}]`,
+        };
         this.#expect(']');
       } else if (this.#accept('(')) {
         const args = this.#token === ')' ? [] : this.#list(() => this.#expression());
@@ -310,7 +322,9 @@ function spread(value: Expression, i = 0, all: readonly Expression[] = [value]):
 }
 
 function several(list: readonly Expression[]): string {
-  return list.length === 1 && list[0]?.type === 'several' ? list[0].js : `[${list.map(spread).join(', ')}]`;
+  return list.length === 1 && list[0]?.type === 'several'
+    ? list[0].js
+    : `[${list.map(spread).join(', ')}]`;
 }
 
 function truth(value: Expression): string {
@@ -327,7 +341,8 @@ function binary(operator: string, left: Expression, right: Expression): Expressi
     case 'or': {
       const isAnd = operator === 'and';
       const test = `(${truth(left)} ${isAnd ? '&&' : '||'} ${truth(right)})`;
-      if (left.type === 'boolean' && right.type === 'boolean') return { js: test, type: 'boolean', test };
+      if (left.type === 'boolean' && right.type === 'boolean')
+        return { js: test, type: 'boolean', test };
       const choice = isAnd ? `${one(right)} : t` : `t : ${one(right)}`;
       return { js: `(isTrue(t = ${one(left)}) ? ${choice})`, test };
     }

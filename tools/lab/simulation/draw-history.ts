@@ -13,7 +13,16 @@ export interface DrawOptions {
 
 const HARMLESS = ['crash', 'stop', 'set clock', 'reset', 'reload'];
 const OUTAGES = ['partition', 'redis crashes', 'redis hangs'];
-const ALL = [...HARMLESS, ...OUTAGES, 'pause', 'slow network', 'failover', 'evict', 'flush', 'set redis clock'];
+const ALL = [
+  ...HARMLESS,
+  ...OUTAGES,
+  'pause',
+  'slow network',
+  'failover',
+  'evict',
+  'flush',
+  'set redis clock',
+];
 /** Without Redis. */
 const OF_PEERS = ['stop', 'reset', 'reload'];
 const OUTAGES_OF_PEERS = ['crash', 'isolate'];
@@ -48,14 +57,28 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   const isCorrected = isCostly && chance(0.5);
 
   /** @returns also the time after which the whole quota is available again */
-  const drawLimit = (): { readonly capacity: number; readonly restMs: number; readonly settings: object } => {
+  const drawLimit = (): {
+    readonly capacity: number;
+    readonly restMs: number;
+    readonly settings: object;
+  } => {
     const algorithm =
-      options.algorithm ?? pick(['sliding-window', 'sliding-window', 'fixed-window', 'token-bucket', 'concurrency']);
-    const common = { algorithm, onFailure, ...(sharing && { sharing }), ...(chance(0.2) && { mode: 'shadow' }) };
+      options.algorithm ??
+      pick(['sliding-window', 'sliding-window', 'fixed-window', 'token-bucket', 'concurrency']);
+    const common = {
+      algorithm,
+      onFailure,
+      ...(sharing && { sharing }),
+      ...(chance(0.2) && { mode: 'shadow' }),
+    };
     if (algorithm === 'concurrency') {
       const max = between(1, 6);
       const leaseTime = onFailure === 'deny' ? 15 : pick([5, 10]);
-      return { capacity: max, restMs: leaseTime * 1_000, settings: { ...common, max, leaseTime: `${leaseTime}s` } };
+      return {
+        capacity: max,
+        restMs: leaseTime * 1_000,
+        settings: { ...common, max, leaseTime: `${leaseTime}s` },
+      };
     }
     const rate = [`${count}/${windowMs}ms`];
     const burst = algorithm === 'token-bucket' && chance(0.5) ? between(1, 2 * count) : undefined;
@@ -74,15 +97,21 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
     };
   };
   const drawn = chance(0.25) ? [drawLimit(), drawLimit()] : [drawLimit()];
-  const limits: Limits = Object.fromEntries(drawn.map(({ settings }, i) => [i === 0 ? 'a' : 'b', settings]));
+  const limits: Limits = Object.fromEntries(
+    drawn.map(({ settings }, i) => [i === 0 ? 'a' : 'b', settings]),
+  );
 
   const events: HistoryEvent[] = [];
   // Some clients stay on one instance.
-  const homes = Array.from({ length: clients }, () => (chance(0.3) ? random.below(instances) : undefined));
+  const homes = Array.from({ length: clients }, () =>
+    chance(0.3) ? random.below(instances) : undefined,
+  );
   const request = (at: number, client: number, more: Partial<RequestEvent> = {}): void => {
     const cost = isCostly && chance(0.4) ? between(1, Math.min(5, count)) : 1;
     const used = (): number => pick([0, 1, cost, cost + between(0, 5)]);
-    const units = isCorrected ? { units: used(), estimates: Array.from({ length: between(0, 3) }, used) } : {};
+    const units = isCorrected
+      ? { units: used(), estimates: Array.from({ length: between(0, 3) }, used) }
+      : {};
     const ms = chance(0.1) ? between(1_000, 8_000) : between(0, 400);
     events.push({
       at: Math.round(at * 10) / 10,
@@ -98,13 +127,17 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   const durationMs = Math.min(20_000, Math.max(4_000, 3 * windowMs));
   const endsAt = START_MS + durationMs;
   const demand = (count / windowMs) * (0.5 + 3 * random.next());
-  const perMs = isLeased ? Math.min(0.4, Math.max(0.06, demand)) : Math.min(0.06, Math.max(0.005, demand));
-  for (let at = START_MS; at < endsAt; at += -Math.log(1 - random.next()) / perMs) request(at, random.below(clients));
+  const perMs = isLeased
+    ? Math.min(0.4, Math.max(0.06, demand))
+    : Math.min(0.06, Math.max(0.005, demand));
+  for (let at = START_MS; at < endsAt; at += -Math.log(1 - random.next()) / perMs)
+    request(at, random.below(clients));
   for (let bursts = between(0, 4); bursts > 0; bursts--) {
     const at = START_MS + random.next() * durationMs;
     const client = random.below(clients);
     const spread = pick([0, 3, 100]);
-    for (let i = between(2, Math.min(60, 2 * count)); i > 0; i--) request(at + random.next() * spread, client);
+    for (let i = between(2, Math.min(60, 2 * count)); i > 0; i--)
+      request(at + random.next() * spread, client);
   }
 
   const drawDisturbance = (name: string): Disturbance => {
@@ -145,7 +178,8 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
         return { at, do: name, on, limit: 'a', client };
       case 'reload': {
         const factor = between(2, 2 * count) / count;
-        const scaled = (units: string): string => String(Math.max(1, Math.round(Number(units) * factor)));
+        const scaled = (units: string): string =>
+          String(Math.max(1, Math.round(Number(units) * factor)));
         const change = JSON.stringify(limits).replace(/\d+(?=\/\d+ms)/g, scaled);
         return { at, do: name, limits: JSON.parse(change) };
       }
@@ -153,17 +187,26 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
         throw new RangeError(`unknown disturbance ${name}`);
     }
   };
-  const disturbances = Array.from({ length: kind === outages ? 1 : between(0, kind === all ? 6 : 3) }, () =>
-    drawDisturbance(pick(options.disturbances ?? kind)),
+  const disturbances = Array.from(
+    { length: kind === outages ? 1 : between(0, kind === all ? 6 : 3) },
+    () => drawDisturbance(pick(options.disturbances ?? kind)),
   );
   events.push(...disturbances);
   for (let at = START_MS; at < endsAt + 4_000; at += 700) {
-    events.push({ at, do: 'read', on: random.below(instances), limit: 'a', client: random.below(clients) });
+    events.push({
+      at,
+      do: 'read',
+      on: random.below(instances),
+      limit: 'a',
+      client: random.below(clients),
+    });
   }
 
   // When everything has expired, each client has its whole quota again.
   const restMs = 4_000 + Math.max(...drawn.map((limit) => limit.restMs));
-  const calmAt = Math.max(endsAt, ...disturbances.map((event) => event.at + ('ms' in event ? event.ms : 0))) + restMs;
+  const calmAt =
+    Math.max(endsAt, ...disturbances.map((event) => event.at + ('ms' in event ? event.ms : 0))) +
+    restMs;
   for (let client = 0; client < clients; client++) {
     const requests = Math.min(...drawn.map(({ capacity }) => capacity)) + 2;
     for (let i = 0; i < requests; i++)
@@ -179,5 +222,13 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
     sharing === undefined ? { minMs: 5, maxMs: 9, slowShare: 0, slowMs: 0 } : usual,
   ]);
   const peers = sharing && { peers: { settings: {}, loss: 0 } };
-  return { seed, instances, nodes: sharing === undefined ? nodes : 0, delays, ...peers, limits, events };
+  return {
+    seed,
+    instances,
+    nodes: sharing === undefined ? nodes : 0,
+    delays,
+    ...peers,
+    limits,
+    events,
+  };
 }

@@ -55,7 +55,12 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'isolate'; readonly all: readonly number[]; readonly ms: number }
   | { readonly do: 'etcd hangs'; readonly ms: number }
   | { readonly do: 'slow network'; readonly by: number; readonly ms: number }
-  | { readonly do: 'redis crashes'; readonly node: number; readonly ms: number; readonly losesData: boolean }
+  | {
+      readonly do: 'redis crashes';
+      readonly node: number;
+      readonly ms: number;
+      readonly losesData: boolean;
+    }
   | { readonly do: 'redis hangs'; readonly node: number; readonly ms: number }
   /** A replica takes over that has not received the last `lag` milliseconds. */
   | { readonly do: 'failover'; readonly node: number; readonly ms: number; readonly lag: number }
@@ -76,14 +81,18 @@ export function configOf(
   limits: Limits,
 ): Config {
   const text = JSON.stringify({
-    ...(nodes > 0 && { redis: { url: 'redis://127.0.0.1', timeout: `${TIMEOUT_MS}ms`, instances } }),
+    ...(nodes > 0 && {
+      redis: { url: 'redis://127.0.0.1', timeout: `${TIMEOUT_MS}ms`, instances },
+    }),
     ...(peers && {
       peers: { listen: '127.0.0.1:7946', discovery: { dns: 'sluice.internal' }, ...peers.settings },
       etcd: { endpoints: ['http://127.0.0.1:2379'] },
     }),
     upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
     routes: [{ upstream: 'api', limits: Object.keys(limits) }],
-    limits: Object.fromEntries(Object.entries(limits).map(([name, limit]) => [name, { key: 'ip', ...limit }])),
+    limits: Object.fromEntries(
+      Object.entries(limits).map(([name, limit]) => [name, { key: 'ip', ...limit }]),
+    ),
   });
   const loaded = loadConfig(text, 'history', {});
   if ('config' in loaded) return loaded.config;

@@ -51,7 +51,9 @@ export class InstanceClock implements Clock {
     const run = (): void => {
       if (!isCanceled) fn();
     };
-    const timer = this.#base.after(Math.max(0, ms) / this.#rate, () => this.#run(run, this.#timers));
+    const timer = this.#base.after(Math.max(0, ms) / this.#rate, () =>
+      this.#run(run, this.#timers),
+    );
     return {
       cancel: () => {
         isCanceled = true;
@@ -89,7 +91,8 @@ export class InstanceClock implements Clock {
   resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
-    for (const fn of [...this.#timers.splice(0), ...this.#input.splice(0)]) this.#base.after(0, () => this.receive(fn));
+    for (const fn of [...this.#timers.splice(0), ...this.#input.splice(0)])
+      this.#base.after(0, () => this.receive(fn));
   }
   kill(): void {
     this.#isDead = true;

@@ -14,7 +14,10 @@ import { decodeCounters, encodeCounters } from '../../../src/sharing/replicated/
 import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { GossipStrategy } from '../../../src/sharing/replicated/gossip-strategy.ts';
 import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
-import type { CounterCodec, ReplicatedStrategy } from '../../../src/sharing/replicated/replicated-strategy.ts';
+import type {
+  CounterCodec,
+  ReplicatedStrategy,
+} from '../../../src/sharing/replicated/replicated-strategy.ts';
 import type { Strategy } from '../../../src/sharing/strategy.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { PeerNetwork, PeerProcess } from './peer-network.ts';
@@ -89,16 +92,26 @@ export class InstancePeers {
     this.#network = network;
     this.#clock = clock;
     const common = { clock, random, telemetry: silentTelemetry, logger: silentLogger };
-    this.#swim = canFail ? new Swim({ ...common, self, channel: network.channel(process, 'membership') }) : undefined;
+    this.#swim = canFail
+      ? new Swim({ ...common, self, channel: network.channel(process, 'membership') })
+      : undefined;
     const membership = this.#swim ?? new FixedMembership(self, network.addresses);
     const memory = new CounterMemory(1e9);
     for (const sharing of new Set([...config.limits.values()].map((limit) => limit.sharing))) {
       if (!usesPeers(sharing)) continue;
-      const options = { ...common, membership, channel: network.channel(process, sharing), maxKeys: 100_000, memory };
+      const options = {
+        ...common,
+        membership,
+        channel: network.channel(process, sharing),
+        maxKeys: 100_000,
+        memory,
+      };
       if (sharing === 'mesh' || sharing === 'gossip') {
         const replicated = { ...options, codec: CODEC, intervalMs };
         const strategy =
-          sharing === 'mesh' ? new MeshStrategy(replicated) : new GossipStrategy({ ...replicated, fanout });
+          sharing === 'mesh'
+            ? new MeshStrategy(replicated)
+            : new GossipStrategy({ ...replicated, fanout });
         this.#replicated.push(strategy);
         this.strategies.set(sharing, strategy);
         continue;
@@ -109,7 +122,13 @@ export class InstancePeers {
       }
       const candidates = sharing === 'leader' ? this.#registered : undefined;
       const liveInstances = (): number => membership.peers.length + 1;
-      const leaders = new LeaderSharing({ ...options, sharing, candidates, liveInstances, timeoutMs: TIMEOUT_MS });
+      const leaders = new LeaderSharing({
+        ...options,
+        sharing,
+        candidates,
+        liveInstances,
+        timeoutMs: TIMEOUT_MS,
+      });
       this.#leaders.push(leaders);
       this.strategies.set(sharing, leaders.strategy);
     }

@@ -1,6 +1,13 @@
 /** The standard library of Lua and Redis for compiled scripts, as far as Sluice's scripts use it. */
 
-export type LuaValue = undefined | boolean | number | string | LuaFunction | LuaTable | readonly LuaValue[];
+export type LuaValue =
+  | undefined
+  | boolean
+  | number
+  | string
+  | LuaFunction
+  | LuaTable
+  | readonly LuaValue[];
 export type LuaFunction = (...args: LuaValue[]) => LuaValue[];
 export interface LuaTable {
   [key: number | string]: LuaValue;
@@ -23,7 +30,9 @@ function isTrue(value: LuaValue): boolean {
 }
 
 function toNumber(value: LuaValue): number {
-  return typeof value === 'number' ? value : (numberIn(value) ?? fail(`arithmetic on a ${typeof value} value`));
+  return typeof value === 'number'
+    ? value
+    : (numberIn(value) ?? fail(`arithmetic on a ${typeof value} value`));
 }
 
 function numberIn(value: LuaValue): number | undefined {
@@ -37,7 +46,9 @@ function toText(value: LuaValue): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'number') fail(`a ${typeof value} value in a text`);
   // Lua writes 14 digits.
-  return Math.abs(value) < 1e14 ? String(value) : fail(`the number ${value} loses digits in a text`);
+  return Math.abs(value) < 1e14
+    ? String(value)
+    : fail(`the number ${value} loses digits in a text`);
 }
 
 function modulo(a: number, b: number): number {
@@ -71,7 +82,9 @@ function cached<T>(create: (key: string) => T): (key: LuaValue) => T {
   };
 }
 
-const patternOf = cached((pattern) => new RegExp(pattern.replace(/%(.)/g, (_, c) => (c === 'd' ? '\\d' : `\\${c}`))));
+const patternOf = cached(
+  (pattern) => new RegExp(pattern.replace(/%(.)/g, (_, c) => (c === 'd' ? '\\d' : `\\${c}`))),
+);
 
 /** The sizes of big-endian unsigned integers. */
 const sizesOf = cached((format) => {
@@ -85,7 +98,8 @@ const struct = {
     for (const [i, size] of sizesOf(format).entries()) {
       const value = toNumber(values[i]);
       if (!Number.isSafeInteger(value)) fail(`struct.pack of ${value}`);
-      for (let at = size - 1; at >= 0; at--) out += String.fromCharCode(modulo(Math.floor(value / 256 ** at), 256));
+      for (let at = size - 1; at >= 0; at--)
+        out += String.fromCharCode(modulo(Math.floor(value / 256 ** at), 256));
     }
     return [out];
   },
@@ -122,7 +136,8 @@ const string = {
     };
     return [text(format).replace(/%([ds])/g, write)];
   },
-  $match: (value: LuaValue, pattern: LuaValue) => patternOf(pattern).exec(text(value))?.slice(1) ?? NOTHING,
+  $match: (value: LuaValue, pattern: LuaValue) =>
+    patternOf(pattern).exec(text(value))?.slice(1) ?? NOTHING,
   $find: (value: LuaValue, part: LuaValue, _from: LuaValue, isPlain: LuaValue) => {
     if (isPlain !== true) fail('string.find with a pattern');
     const at = text(value).indexOf(text(part));
@@ -156,12 +171,15 @@ export const LIBRARY = {
     const pairs: LuaValue[][] = [];
     for (const key in table) {
       const value = table[key];
-      if (value !== undefined) pairs.push([key.startsWith('$') ? key.slice(1) : Number(key), value]);
+      if (value !== undefined)
+        pairs.push([key.startsWith('$') ? key.slice(1) : Number(key), value]);
     }
     return [pairs];
   },
   tonumber: (value: LuaValue) => [numberIn(value)],
-  type: (value: LuaValue) => [value === undefined ? 'nil' : typeof value === 'object' ? 'table' : typeof value],
+  type: (value: LuaValue) => [
+    value === undefined ? 'nil' : typeof value === 'object' ? 'table' : typeof value,
+  ],
   unpack: (table: readonly LuaValue[]) => table.slice(1),
   error: (value: LuaValue) => fail(text(value)),
   math: {

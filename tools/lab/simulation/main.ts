@@ -18,19 +18,29 @@ const unhandled = new Set<string>();
 process.on('unhandledRejection', (error) => unhandled.add(`unhandled rejection: ${error}`));
 
 const options = new Command('simulate')
-  .description('Plays random histories with the shipped limiter and Lua scripts, and checks the guarantees.')
+  .description(
+    'Plays random histories with the shipped limiter and Lua scripts, and checks the guarantees.',
+  )
   .option('--seed <number>', 'seed of the first history', Number, 1)
   .option('--count <number>', 'number of histories', Number, 100)
-  .option('--shrink', 'print the shortest history of the seed that fails in the same way, with its trace')
+  .option(
+    '--shrink',
+    'print the shortest history of the seed that fails in the same way, with its trace',
+  )
   .option('--algorithm <name>', 'only limits with this algorithm')
   .option('--lease <auto|none>', 'only limits with or without leases')
   .option('--sharing <name>', 'redis, leader or random-leaders', 'redis')
-  .option('--disturbances <list>', 'only these, such as "crash,redis hangs"', (list) => list.split(','))
+  .option('--disturbances <list>', 'only these, such as "crash,redis hangs"', (list) =>
+    list.split(','),
+  )
   .parse()
   .opts<Options>();
 process.exitCode = (await (options.shrink ? shrink(options) : simulate(options))) ? 0 : 1;
 
-async function violationsOf(history: History, trace?: (line: string) => void): Promise<readonly string[]> {
+async function violationsOf(
+  history: History,
+  trace?: (line: string) => void,
+): Promise<readonly string[]> {
   unhandled.clear();
   const violations = checkHistory(history, await playHistory(history, trace));
   // Rejections without a handler are reported at the end of the turn.
@@ -64,7 +74,9 @@ async function shrink({ seed, ...draw }: Options): Promise<boolean> {
   const lines: string[] = [];
   const violations = await violationsOf(shortest, (line) => lines.push(line));
   const { events, ...rest } = shortest;
-  process.stdout.write(`${JSON.stringify(rest)}\n${events.map((event) => `${JSON.stringify(event)}\n`).join('')}\n`);
+  process.stdout.write(
+    `${JSON.stringify(rest)}\n${events.map((event) => `${JSON.stringify(event)}\n`).join('')}\n`,
+  );
   process.stdout.write(`${lines.join('\n')}\n\n${violations.join('\n')}\n`);
   return false;
 }

@@ -55,7 +55,11 @@ export class PeerNetwork {
   /** Instances that reach only each other. */
   #apart: ReadonlySet<number> = new Set();
 
-  constructor(world: World, instances: number, { loss, counted = [0, 0] }: NonNullable<History['peers']>) {
+  constructor(
+    world: World,
+    instances: number,
+    { loss, counted = [0, 0] }: NonNullable<History['peers']>,
+  ) {
     this.#world = world;
     this.#loss = loss;
     this.#counted = counted;
@@ -112,7 +116,9 @@ export class PeerNetwork {
       request: (address, payload) => {
         count(from.on, payload.length);
         return this.#request(from, this.#numbers.get(address), (process) => {
-          const response = this.#guard(() => process.receivers.get(subject)?.request(from.self, payload));
+          const response = this.#guard(() =>
+            process.receivers.get(subject)?.request(from.self, payload),
+          );
           if (response !== undefined) count(process.on, response.length);
           return response;
         });
@@ -141,7 +147,8 @@ export class PeerNetwork {
       at = Math.max(at, this.#lastArrivals.get(link) ?? 0);
       this.#lastArrivals.set(link, at);
       clock.after(at - clock.monotonic(), () => {
-        if (this.#connects(from.on, to) && this.#processes[to]?.clock.isDead === false) this.#arrive(message);
+        if (this.#connects(from.on, to) && this.#processes[to]?.clock.isDead === false)
+          this.#arrive(message);
         else if (clock.monotonic() < until && !from.clock.isDead) clock.after(RECONNECT_MS, send);
       });
     };
@@ -193,13 +200,16 @@ export class PeerNetwork {
     respond: (process: PeerProcess) => Uint8Array | undefined,
   ): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const fail = (reason: string, isRefused: boolean): void => reject(new PeerError(reason, isRefused));
+      const fail = (reason: string, isRefused: boolean): void =>
+        reject(new PeerError(reason, isRefused));
       from.clock.after(REQUEST_TIMEOUT_MS, () => fail('no response', false));
       if (to === undefined) return;
-      const back = (arrive: () => void): void => this.#travel(from.on, to, () => from.clock.receive(arrive));
+      const back = (arrive: () => void): void =>
+        this.#travel(from.on, to, () => from.clock.receive(arrive));
       this.#travel(from.on, to, () => {
         const process = this.#processes[to];
-        if (process === undefined || process.clock.isDead) return back(() => fail('connection refused', true));
+        if (process === undefined || process.clock.isDead)
+          return back(() => fail('connection refused', true));
         back(() =>
           this.#travel(from.on, to, () =>
             process.clock.receive(() => {

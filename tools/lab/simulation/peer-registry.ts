@@ -1,4 +1,7 @@
-import type { Registrations, RegistryStore } from '../../../src/cluster/discovery/registry-discovery.ts';
+import type {
+  Registrations,
+  RegistryStore,
+} from '../../../src/cluster/discovery/registry-discovery.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { World } from './world.ts';
 
@@ -39,7 +42,8 @@ export class PeerRegistry {
   }
   resume(leaseMs = 5_000): void {
     this.#isHung = false;
-    for (const address of this.#ends.keys()) this.#ends.set(address, this.#world.clock.monotonic() + leaseMs);
+    for (const address of this.#ends.keys())
+      this.#ends.set(address, this.#world.clock.monotonic() + leaseMs);
   }
 
   #register(address: string, leaseMs: number): Registrations {

@@ -69,7 +69,10 @@ export function addressOf(client: number): string {
  * Plays a history with real limiters.
  * @param trace receives one line for each thing that happens
  */
-export async function playHistory(history: History, trace?: (line: string) => void): Promise<PlayedHistory> {
+export async function playHistory(
+  history: History,
+  trace?: (line: string) => void,
+): Promise<PlayedHistory> {
   const modules = await loading;
   return new Promise((resolve, reject) => {
     // Promises settle in virtual time only outside of promise callbacks.
@@ -123,7 +126,12 @@ class Player {
     }
     this.#world.run((events.at(-1)?.at ?? 0) + restMs);
     for (const instance of this.#instances) instance.kill();
-    const [requests, reads, resets, configs] = [this.#requests, this.#reads, this.#resets, this.#configs];
+    const [requests, reads, resets, configs] = [
+      this.#requests,
+      this.#reads,
+      this.#resets,
+      this.#configs,
+    ];
     return { requests, reads, resets, configs, problems, network: this.#peers?.network };
   }
 
@@ -137,7 +145,10 @@ class Player {
       on,
       peers: this.#peers,
       config,
-      sharing: { ...this.#modules, redis: redis && config.redis && { ...redis, config: config.redis } },
+      sharing: {
+        ...this.#modules,
+        redis: redis && config.redis && { ...redis, config: config.redis },
+      },
       // Between peers, differences of clocks are disturbances.
       driftPpm: this.#peers === undefined ? ((on * 71 + this.#history.seed) % 401) - 200 : 0,
     });
@@ -177,25 +188,36 @@ class Player {
     };
     this.#requests.push(request);
     instance.clock.receive(() => {
-      const decision = instance.decide(addressOf(client), cost, (limit) => request.fallbacks.add(limit));
-      const decided = (decision: RequestDecision): void => this.#decided(request, decision, event, instance);
+      const decision = instance.decide(addressOf(client), cost, (limit) =>
+        request.fallbacks.add(limit),
+      );
+      const decided = (decision: RequestDecision): void =>
+        this.#decided(request, decision, event, instance);
       if (decision instanceof Promise) this.#watch(decision.then(decided));
       else decided(decision);
     });
   }
 
-  #decided(request: PlayedRequest, decision: RequestDecision, event: RequestEvent, instance: Instance): void {
+  #decided(
+    request: PlayedRequest,
+    decision: RequestDecision,
+    event: RequestEvent,
+    instance: Instance,
+  ): void {
     const { response, headers } = decision;
     request.decision = decision;
     request.decidedAt = this.#now;
     const what = `${instance.name}: client ${request.client}, cost ${request.cost}, sent at ${request.sentAt.toFixed(1)}`;
-    this.#world.trace(`${what}: ${response?.status ?? 'allowed'}${request.fallbacks.size > 0 ? ' by onFailure' : ''}`);
+    this.#world.trace(
+      `${what}: ${response?.status ?? 'allowed'}${request.fallbacks.size > 0 ? ' by onFailure' : ''}`,
+    );
     if (response === undefined) {
       const { charges } = decision;
       const { ms = 0 } = event;
       const { estimates, units } = request;
       const correct = (to: number): void => {
-        if (charges instanceof Evaluation) for (const applied of charges.limits) charges.correct(applied, to);
+        if (charges instanceof Evaluation)
+          for (const applied of charges.limits) charges.correct(applied, to);
       };
       for (const [i, estimate] of estimates.entries()) {
         const at = (ms * (i + 1)) / (estimates.length + 1);
@@ -299,12 +321,16 @@ class Player {
       }
       case 'read':
       case 'reset':
-        if (instance?.isReady === true) instance.clock.receive(() => this.#useAdmin(event, instance));
+        if (instance?.isReady === true)
+          instance.clock.receive(() => this.#useAdmin(event, instance));
     }
     return undefined;
   }
 
-  #useAdmin(event: Extract<Disturbance, { readonly do: 'read' | 'reset' }>, instance: Instance): void {
+  #useAdmin(
+    event: Extract<Disturbance, { readonly do: 'read' | 'reset' }>,
+    instance: Instance,
+  ): void {
     const { limit, client } = event;
     const action: PlayedAction = { limit, client, from: this.#now, to: NEVER };
     (event.do === 'read' ? this.#reads : this.#resets).push(action);
@@ -315,7 +341,9 @@ class Player {
       action.counters = counters;
     };
     const work =
-      event.do === 'read' ? keys.peek(limit, address).then(done) : keys.reset(limit, address).then(() => done());
+      event.do === 'read'
+        ? keys.peek(limit, address).then(done)
+        : keys.reset(limit, address).then(() => done());
     // Fails if Redis is unavailable.
     work.catch(() => {});
   }

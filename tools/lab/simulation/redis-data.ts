@@ -20,7 +20,9 @@ interface Entry {
 const NEVER = Number.POSITIVE_INFINITY;
 const NO_SCORES: Scores = new Map();
 const OK: LuaValue = { $ok: 'OK' };
-const WRONG_TYPE: LuaValue = { $err: 'WRONGTYPE Operation against a key holding the wrong kind of value' };
+const WRONG_TYPE: LuaValue = {
+  $err: 'WRONGTYPE Operation against a key holding the wrong kind of value',
+};
 /** Writes can be undone for this long. */
 const UNDO_MS = 10_000;
 const compiled = new Map<string, CompiledScript>();
@@ -50,7 +52,11 @@ export class RedisData {
 
   /** Undoes the writes since `at`, which a replica has not received. */
   undoSince(at: number): void {
-    for (let last = this.#writes.at(-1); last !== undefined && last.at >= at; last = this.#writes.at(-1)) {
+    for (
+      let last = this.#writes.at(-1);
+      last !== undefined && last.at >= at;
+      last = this.#writes.at(-1)
+    ) {
       this.#writes.pop();
       if (last.before === undefined) this.#entries.delete(last.key);
       else this.#entries.set(last.key, last.before);
@@ -67,8 +73,10 @@ export class RedisData {
   #write(key: string, value: string | Scores, expiresAt: number): void {
     const at = this.now();
     this.#writes.push({ at, key, before: this.#entries.get(key) });
-    if (this.#writes.length > 20_000) this.#writes = this.#writes.filter((write) => write.at > at - UNDO_MS);
-    if (expiresAt <= at || (typeof value !== 'string' && value.size === 0)) this.#entries.delete(key);
+    if (this.#writes.length > 20_000)
+      this.#writes = this.#writes.filter((write) => write.at > at - UNDO_MS);
+    if (expiresAt <= at || (typeof value !== 'string' && value.size === 0))
+      this.#entries.delete(key);
     else this.#entries.set(key, { value, expiresAt });
   }
 
@@ -76,7 +84,11 @@ export class RedisData {
     const [key = '', a = '', b = '', c = ''] = args.map(String);
     if (name === 'TIME') {
       const now = this.now();
-      return [undefined, String(Math.floor(now / 1_000)), String(Math.floor((now % 1_000) * 1_000))];
+      return [
+        undefined,
+        String(Math.floor(now / 1_000)),
+        String(Math.floor((now % 1_000) * 1_000)),
+      ];
     }
     if (name === 'MGET') {
       const values = args.map((each) => this.#read(String(each))?.value);
@@ -86,8 +98,13 @@ export class RedisData {
     switch (name) {
       case 'SET':
         if (b !== '' && b !== 'PX' && b !== 'KEEPTTL') throw new LuaError(`SET with ${b}`);
-        if (b === 'PX' && integer(c) <= 0) return { $err: "ERR invalid expire time in 'set' command" };
-        this.#write(key, a, b === 'PX' ? this.now() + integer(c) : b === 'KEEPTTL' ? expiresAt : NEVER);
+        if (b === 'PX' && integer(c) <= 0)
+          return { $err: "ERR invalid expire time in 'set' command" };
+        this.#write(
+          key,
+          a,
+          b === 'PX' ? this.now() + integer(c) : b === 'KEEPTTL' ? expiresAt : NEVER,
+        );
         return OK;
       case 'DEL':
         this.#write(key, '', 0);
@@ -160,7 +177,9 @@ export class RedisData {
         const range = sorted.slice(integer(a), last < 0 ? sorted.length + last + 1 : last + 1);
         return [
           undefined,
-          ...range.flatMap(([member, score]) => (c === 'WITHSCORES' ? [member, String(score)] : [member])),
+          ...range.flatMap(([member, score]) =>
+            c === 'WITHSCORES' ? [member, String(score)] : [member],
+          ),
         ];
       }
       default:
@@ -171,7 +190,8 @@ export class RedisData {
 
 function integer(text: string): number {
   const value = Number(text);
-  if (!Number.isSafeInteger(value)) throw new LuaError(`ERR value is not an integer or out of range: ${text}`);
+  if (!Number.isSafeInteger(value))
+    throw new LuaError(`ERR value is not an integer or out of range: ${text}`);
   return value;
 }
 

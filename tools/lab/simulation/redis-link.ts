@@ -79,7 +79,8 @@ export class RedisLink {
     world.trace(`${instance} lost ${node.name}: ${reason}`);
     this.#isReady = false;
     this.#retry();
-    for (const settle of [...this.#pending]) settle(new StoreError('SLUICE_STORE_CONNECTION', `redis: ${reason}`));
+    for (const settle of [...this.#pending])
+      settle(new StoreError('SLUICE_STORE_CONNECTION', `redis: ${reason}`));
   }
 
   #toNode(arrived: () => void): void {
@@ -99,8 +100,13 @@ export class RedisLink {
     });
   }
 
-  run(script: LuaScript, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown> {
-    if (!this.#isReady) return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected'));
+  run(
+    script: LuaScript,
+    keys: readonly string[],
+    args: readonly (string | number)[],
+  ): Promise<unknown> {
+    if (!this.#isReady)
+      return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected'));
     const { clock, node, timeoutMs } = this.#options;
     const session = this.#session;
     const life = this.#life;

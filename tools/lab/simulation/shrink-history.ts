@@ -1,7 +1,10 @@
 import type { History } from './history.ts';
 
 /** Removes events, half of them first, then single ones, as long as the history still fails. */
-export async function shrinkHistory(history: History, fails: (shorter: History) => Promise<boolean>): Promise<History> {
+export async function shrinkHistory(
+  history: History,
+  fails: (shorter: History) => Promise<boolean>,
+): Promise<History> {
   let shortest = history;
   for (let size = Math.ceil(history.events.length / 2); ; ) {
     const before = shortest.events.length;

@@ -10,7 +10,9 @@ import { counterItem } from './explain.js';
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
 const [ofKey, quota, error] = [byId('client-key'), byId('client-quota'), byId('client-error')];
-const [client, address] = ['c-client', 'x-address'].map((id) => /** @type {HTMLInputElement} */ (byId(id)));
+const [client, address] = ['c-client', 'x-address'].map(
+  (id) => /** @type {HTMLInputElement} */ (byId(id)),
+);
 /** The path of the key that is shown, and its address if it is one. */
 let [path, ip] = ['', ''];
 
@@ -53,7 +55,9 @@ export function clientDialog() {
   form.addEventListener('submit', (event) => {
     event.preventDefault();
     const { client, reason, hours } = Object.fromEntries(new FormData(form));
-    const expires = hours ? new Date(Date.now() + Number(hours) * 3_600_000).toISOString() : undefined;
+    const expires = hours
+      ? new Date(Date.now() + Number(hours) * 3_600_000).toISOString()
+      : undefined;
     void attempt(async () => {
       await changeList(event.submitter?.dataset['list'], client, { reason, expires });
       dialog.close();
@@ -101,7 +105,8 @@ function clientOf({ key: parts }, key) {
   if (first !== '' && !isHash && key.includes('=')) return key;
   // The hash could be that of another alternative, unless it is the same credential.
   const isUnclear =
-    isHash && others.some((other) => !/^ip$|:(authorization|x-api-key|api_key|access_token)$/.test(other));
+    isHash &&
+    others.some((other) => !/^ip$|:(authorization|x-api-key|api_key|access_token)$/.test(other));
   if (isUnclear || !/^(ip|header|cookie|query|jwt|certificate)\b/.test(first)) return undefined;
   return first === 'ip' ? key : `${first}=${key}`;
 }

@@ -31,8 +31,12 @@ export class Clients {
     try {
       const pages = await Promise.all(LISTS.map((list) => callApi(`/v1/${list}`)));
       const lists = /** @type {{ clients: Listed[] }[]} */ (pages);
-      const listed = lists.flatMap(({ clients }, i) => clients.map((entry) => ({ ...entry, list: LISTS[i] ?? '' })));
-      this.#until = listed.map(({ expires = '9' }) => expires).reduce((a, b) => (a < b ? a : b), '9');
+      const listed = lists.flatMap(({ clients }, i) =>
+        clients.map((entry) => ({ ...entry, list: LISTS[i] ?? '' })),
+      );
+      this.#until = listed
+        .map(({ expires = '9' }) => expires)
+        .reduce((a, b) => (a < b ? a : b), '9');
       this.#table.hidden = listed.length === 0;
       this.#none.hidden = listed.length > 0;
       this.#table.replaceChildren(
@@ -48,18 +52,34 @@ export class Clients {
 
 /** Changes a list, and shows it. @param {unknown} list @param {unknown} client @param {object} [record] undefined: removes it */
 export async function changeList(list, client, record) {
-  await callApi(`/v1/${list}/${encodeURIComponent(String(client))}`, record, record ? 'PUT' : 'DELETE');
+  await callApi(
+    `/v1/${list}/${encodeURIComponent(String(client))}`,
+    record,
+    record ? 'PUT' : 'DELETE',
+  );
   byId('clients').dispatchEvent(new Event('change'));
 }
 
 /** @param {Listed & { readonly list: string }} entry */
 function row({ client, list, reason, expires, source }) {
-  const end = el('button', { type: 'button', class: 'small', 'aria-label': `Remove ${client}` }, 'Remove');
+  const end = el(
+    'button',
+    { type: 'button', class: 'small', 'aria-label': `Remove ${client}` },
+    'Remove',
+  );
   end.addEventListener('click', async () => {
     end.disabled = true;
     await changeList(list, client).catch(() => (end.disabled = false));
   });
   const until = expires && `until ${expires.slice(0, 16).replace('T', ' ')} UTC`;
-  const status = [list, until, source ? 'by the configuration file' : reason].filter(Boolean).join(' · ');
-  return el('tr', {}, th(client, 'name', 'row'), el('td', {}, status), el('td', {}, source ? '' : end));
+  const status = [list, until, source ? 'by the configuration file' : reason]
+    .filter(Boolean)
+    .join(' · ');
+  return el(
+    'tr',
+    {},
+    th(client, 'name', 'row'),
+    el('td', {}, status),
+    el('td', {}, source ? '' : end),
+  );
 }

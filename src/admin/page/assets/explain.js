@@ -73,7 +73,9 @@ function question() {
 function value(id) {
   const field = byId(id);
   const isField =
-    field instanceof HTMLInputElement || field instanceof HTMLSelectElement || field instanceof HTMLTextAreaElement;
+    field instanceof HTMLInputElement ||
+    field instanceof HTMLSelectElement ||
+    field instanceof HTMLTextAreaElement;
   return isField ? field.value : '';
 }
 
@@ -111,7 +113,8 @@ function shown({ method, host, path, clientIp, route, upstream, response, limits
     ...(upstream === undefined ? [] : [fact('Upstream', upstream)]),
     ...(response === undefined ? [] : [fact('Response', response)]),
   );
-  if (limits.length === 0) return [facts, el('p', {}, route === undefined ? '' : 'This route has no limits.')];
+  if (limits.length === 0)
+    return [facts, el('p', {}, route === undefined ? '' : 'This route has no limits.')];
   return [
     facts,
     el(
@@ -131,7 +134,10 @@ function fact(name, text) {
 function limitDetails(limit, counters) {
   const title = el('h3', {}, limit.limit);
   if (!limit.applies)
-    return [title, el('p', { class: 'quiet' }, `does not apply: ${limit.reason ?? 'unknown reason'}`)];
+    return [
+      title,
+      el('p', { class: 'quiet' }, `does not apply: ${limit.reason ?? 'unknown reason'}`),
+    ];
   const words = [
     ...(limit.cost === 1 ? [] : [`cost: ${limit.cost}`]),
     ...(limit.override === undefined ? [] : [`override: ${limit.override}`]),
@@ -140,11 +146,15 @@ function limitDetails(limit, counters) {
     `onFailure: ${limit.onFailure}`,
   ];
   const rules =
-    counters.length === 0 ? limit.policies.map((policy) => el('li', {}, policy)) : counters.map(counterItem);
+    counters.length === 0
+      ? limit.policies.map((policy) => el('li', {}, policy))
+      : counters.map(counterItem);
   return [
     title,
     el('p', {}, 'Key ', el('code', {}, limit.key ?? ''), ` · ${words.join(' · ')}`),
-    rules.length === 0 ? el('p', {}, 'Unlimited for this key.') : el('ul', { class: 'counters' }, ...rules),
+    rules.length === 0
+      ? el('p', {}, 'Unlimited for this key.')
+      : el('ul', { class: 'counters' }, ...rules),
     ...(limit.counters.length === 0
       ? []
       : [

@@ -14,7 +14,13 @@ class KeyRow {
   #bar = el('span', { class: 'bar', 'aria-hidden': 'true' });
   #checked = el('td');
   #denied = el('td');
-  element = el('tr', {}, el('th', { scope: 'row' }, this.#key.element, this.#bar), this.#checked, this.#denied);
+  element = el(
+    'tr',
+    {},
+    el('th', { scope: 'row' }, this.#key.element, this.#bar),
+    this.#checked,
+    this.#denied,
+  );
 
   /** @param {Key} key */
   show({ limit, key, label, checked, denied, most }) {
@@ -57,7 +63,10 @@ class Card {
   show(limit) {
     setText(this.#title, limit.name);
     setText(this.#rule, ruleOf(limit));
-    setText(this.#rate, `${trafficOf(limit).join(', ')} ${limit.mode === 'shadow' ? 'over the limit' : 'throttled'}`);
+    setText(
+      this.#rate,
+      `${trafficOf(limit).join(', ')} ${limit.mode === 'shadow' ? 'over the limit' : 'throttled'}`,
+    );
     setText(this.#unit, isInUnits(limit) ? 'Units' : 'Requests');
     const keys = busiest(limit);
     this.#table.hidden = keys.length === 0;
@@ -126,7 +135,13 @@ function busiest(limit) {
   const times = new Map(denied.map(({ key, count: n }) => [key, n]));
   const most = Math.max(1, ...busy.map(({ count: n }) => n), ...denied.map(({ count: n }) => n));
   return [
-    ...busy.map(({ count: checked, ...key }) => ({ ...key, limit, checked, denied: times.get(key.key) ?? 0, most })),
+    ...busy.map(({ count: checked, ...key }) => ({
+      ...key,
+      limit,
+      checked,
+      denied: times.get(key.key) ?? 0,
+      most,
+    })),
     ...denied
       .filter(({ key }) => !known.has(key))
       .map(({ count: n, ...key }) => ({ ...key, limit, checked: undefined, denied: n, most })),

@@ -24,7 +24,12 @@ export class Peers {
     setText(this.#note, more + (discovery === undefined ? '' : `discovery: ${discovery}`));
     const rows = [
       [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
-      ...shown.map((peer) => [peer.address, stateOf(peer), ago(peer.since, at), leadsOf(snapshot, peer.address)]),
+      ...shown.map((peer) => [
+        peer.address,
+        stateOf(peer),
+        ago(peer.since, at),
+        leadsOf(snapshot, peer.address),
+      ]),
     ];
     rebuild(this.#table, rows, () => {
       const lines = rows.map(([name = '', ...cells]) =>
@@ -54,5 +59,7 @@ function stateOf({ state, clockAheadMs = 0 }) {
 /** @param {Snapshot} snapshot @param {string} address */
 function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
-  return led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`).join(', ') || '–';
+  return (
+    led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`).join(', ') || '–'
+  );
 }

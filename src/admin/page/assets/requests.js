@@ -46,7 +46,9 @@ export class Requests {
         { class: 'figures' },
         ...this.#parts
           .toReversed()
-          .map(({ kind, number, share }) => el('li', {}, el('span', { class: `legend ${kind}` }, kind), number, share)),
+          .map(({ kind, number, share }) =>
+            el('li', {}, el('span', { class: `legend ${kind}` }, kind), number, share),
+          ),
       ),
       el('div', { class: 'plot' }, plot, this.#top),
       el('p', { class: 'times quiet', 'aria-hidden': 'true' }, this.#start, el('span', {}, 'now')),
@@ -73,28 +75,41 @@ export class Requests {
     const steps = Math.max(MIN_POINTS, length);
     const x = (/** @type {number} */ i) => ((WIDTH * (steps - length + i)) / steps).toFixed(1);
     const chosen =
-      this.#pointer === undefined ? length - 1 : Math.max(0, Math.floor(this.#pointer * steps) - steps + length);
-    const sums = history.successful.map((value, i) => value + (history.throttled[i] ?? 0) + (history.failed[i] ?? 0));
+      this.#pointer === undefined
+        ? length - 1
+        : Math.max(0, Math.floor(this.#pointer * steps) - steps + length);
+    const sums = history.successful.map(
+      (value, i) => value + (history.throttled[i] ?? 0) + (history.failed[i] ?? 0),
+    );
     const top = niceAbove(Math.max(1, ...sums));
     const y = (/** @type {number} */ value) => (HEIGHT * (1 - value / top)).toFixed(1);
     let below = sums.map(() => 0);
     for (const { kind, number, share, area } of this.#parts) {
       const above = below.map((value, i) => value + (history[kind][i] ?? 0));
-      const bars = above.map((value, i) => `M${x(i)} ${y(value)}H${x(i + 1)}V${y(below[i] ?? 0)}H${x(i)}Z`);
+      const bars = above.map(
+        (value, i) => `M${x(i)} ${y(value)}H${x(i + 1)}V${y(below[i] ?? 0)}H${x(i)}Z`,
+      );
       area.setAttribute('d', bars.join(''));
       below = above;
       const value = history[kind][chosen] ?? 0;
       setText(number, amount(value));
-      setText(share, kind === 'successful' || value === 0 ? '' : percent(value / (sums[chosen] ?? 1)));
+      setText(
+        share,
+        kind === 'successful' || value === 0 ? '' : percent(value / (sums[chosen] ?? 1)),
+      );
     }
     this.#cursor.setAttribute('d', this.#pointer === undefined ? '' : `M${x(chosen)} 0V${HEIGHT}`);
     setText(
       this.#time,
-      this.#pointer === undefined ? '' : `${span((length - 1 - chosen) * history.stepSeconds * 1_000)} ago`,
+      this.#pointer === undefined
+        ? ''
+        : `${span((length - 1 - chosen) * history.stepSeconds * 1_000)} ago`,
     );
     setText(this.#start, `${span(steps * history.stepSeconds * 1_000)} ago`);
     setText(this.#top, count(top));
-    const now = this.#parts.map(({ kind }) => `${amount(history[kind].at(-1) ?? 0)} ${kind}`).reverse();
+    const now = this.#parts
+      .map(({ kind }) => `${amount(history[kind].at(-1) ?? 0)} ${kind}`)
+      .reverse();
     setText(this.#description, `Now ${now.join(', ')}. Maximum: ${amount(Math.max(0, ...sums))}.`);
   }
 }
@@ -111,5 +126,7 @@ function factsOf({ latency }, isInFleet) {
 /** The next number whose half is as round as itself: 1, 2, 3, 4, 5, 6, 8, 10, 20, … @param {number} value */
 function niceAbove(value) {
   const power = 10 ** Math.floor(Math.log10(value));
-  return [1, 2, 3, 4, 5, 6, 8, 10].map((step) => step * power).find((step) => step >= value) ?? value;
+  return (
+    [1, 2, 3, 4, 5, 6, 8, 10].map((step) => step * power).find((step) => step >= value) ?? value
+  );
 }

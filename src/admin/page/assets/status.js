@@ -37,19 +37,31 @@ export class Status {
   /** @param {Snapshot | undefined} snapshot the last one @param {boolean} isLost it is old */
   show(snapshot, isLost) {
     const parts = snapshot === undefined ? [] : partsOf(snapshot);
-    const problems = parts.flatMap((part) => part.problems).toSorted((a, b) => a.level.localeCompare(b.level));
+    const problems = parts
+      .flatMap((part) => part.problems)
+      .toSorted((a, b) => a.level.localeCompare(b.level));
     if (isLost) problems.unshift(lost(snapshot));
-    const works = parts.flatMap(({ name, problems: { length } }) => (length === 0 && name ? [name] : []));
+    const works = parts.flatMap(({ name, problems: { length } }) =>
+      length === 0 && name ? [name] : [],
+    );
     const healthy = works.length === 0 ? '' : `Healthy: ${works.join(', ')}`;
-    const rest = problems.length > MAX_SHOWN ? `And ${plural(problems.length - MAX_SHOWN, 'more problem')}. ` : '';
+    const rest =
+      problems.length > MAX_SHOWN
+        ? `And ${plural(problems.length - MAX_SHOWN, 'more problem')}. `
+        : '';
     this.#rows.show(
-      problems.length > 0 ? problems.slice(0, MAX_SHOWN) : [{ level: 'good', title: 'No problems', more: [healthy] }],
+      problems.length > 0
+        ? problems.slice(0, MAX_SHOWN)
+        : [{ level: 'good', title: 'No problems', more: [healthy] }],
     );
     setText(this.#healthy, problems.length === 0 ? '' : rest + healthy);
-    document.title = problems.length === 0 ? 'Sluice' : `${SIGNS[problems[0]?.level ?? 'bad']} Sluice`;
+    document.title =
+      problems.length === 0 ? 'Sluice' : `${SIGNS[problems[0]?.level ?? 'bad']} Sluice`;
     // Without numbers, which change all the time.
-    const states = problems.map(({ title }) => title.replaceAll(/\d+%/g, 'some')).join('. ') || 'No problems';
-    if (this.#announced !== undefined && this.#announced !== states) setText(this.#announcer, states);
+    const states =
+      problems.map(({ title }) => title.replaceAll(/\d+%/g, 'some')).join('. ') || 'No problems';
+    if (this.#announced !== undefined && this.#announced !== states)
+      setText(this.#announcer, states);
     this.#announced = states;
   }
 }
@@ -92,18 +104,29 @@ function partsOf({
   return [
     {
       name: undefined,
-      problems: ready ? untrustedProxies.map(proxyProblem) : [bad('This instance is not ready', reasons.join('; '))],
+      problems: ready
+        ? untrustedProxies.map(proxyProblem)
+        : [bad('This instance is not ready', reasons.join('; '))],
     },
     {
       name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
       problems: upstreams.flatMap((each) => upstreamProblems(each, at)),
     },
     { name: store && 'Redis', problems: store ? storeProblems(store, limits) : [] },
-    { name: instances > 1 ? `${instances} instances` : undefined, problems: peerProblems(peers, known) },
+    {
+      name: instances > 1 ? `${instances} instances` : undefined,
+      problems: peerProblems(peers, known),
+    },
     {
       name: undefined,
       problems: isInvalid
-        ? [bad('The new configuration is invalid', reload.errors[0], 'The previous one stays active')]
+        ? [
+            bad(
+              'The new configuration is invalid',
+              reload.errors[0],
+              'The previous one stays active',
+            ),
+          ]
         : [],
     },
   ];
@@ -111,7 +134,8 @@ function partsOf({
 
 /** @param {string} address */
 function proxyProblem(address) {
-  const hint = 'If it is your load balancer, add it to trustedProxies. Otherwise, a client forges X-Forwarded-For';
+  const hint =
+    'If it is your load balancer, add it to trustedProxies. Otherwise, a client forges X-Forwarded-For';
   return warn(`All clients of ${address} share their limits`, hint);
 }
 
@@ -119,37 +143,64 @@ function proxyProblem(address) {
 function upstreamProblems({ name, servers, failedShare = 0, routes }, at) {
   const failing = servers.filter(({ state }) => state !== 'healthy');
   const errors = servers.flatMap(({ state, lastError }) =>
-    lastError && (state !== 'healthy' || Date.parse(at) - Date.parse(lastError.at) < RECENT_MS) ? [lastError] : [],
+    lastError && (state !== 'healthy' || Date.parse(at) - Date.parse(lastError.at) < RECENT_MS)
+      ? [lastError]
+      : [],
   );
   const [error] = errors.toSorted((a, b) => b.at.localeCompare(a.at));
   const cause = error ? causeOf(error) : 'It responds with errors (5xx): see its log';
   const affected = `Affected routes: ${listed(routes)}`;
   if (failedShare >= MAX_FAILED)
-    return [bad(`${name} fails ${Math.round(failedShare * 100)}% of its requests`, affected, cause)];
+    return [
+      bad(`${name} fails ${Math.round(failedShare * 100)}% of its requests`, affected, cause),
+    ];
   if (failing.length === 0) return [];
   if (failing.length === servers.length) return [bad(`${name} is failing`, affected, cause)];
   return [warn(`${failing.length} of ${servers.length} servers of ${name} are failing`, cause)];
 }
 
-const WITHOUT_REDIS = { local: 'each instance counts alone', allow: 'not enforced', deny: 'all requests get a 503' };
+const WITHOUT_REDIS = {
+  local: 'each instance counts alone',
+  allow: 'not enforced',
+  deny: 'all requests get a 503',
+};
 
 /** @param {NonNullable<Snapshot['store']>} store @param {Snapshot['limits']} limits @returns {Problem[]} */
 function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
   if (circuit === 'closed')
     return errorsPerSecond === 0
       ? []
-      : [warn('Calls to Redis failed in the last minute', 'Their requests were decided without it')];
+      : [
+          warn(
+            'Calls to Redis failed in the last minute',
+            'Their requests were decided without it',
+          ),
+        ];
   const effects = Object.entries(WITHOUT_REDIS).map(([onFailure, effect]) => {
-    const affected = limits.filter((limit) => limit.sharing === 'redis' && limit.onFailure === onFailure);
-    return affected.length === 0 ? undefined : `${listed(affected.map(({ name }) => name))}: ${effect}`;
+    const affected = limits.filter(
+      (limit) => limit.sharing === 'redis' && limit.onFailure === onFailure,
+    );
+    return affected.length === 0
+      ? undefined
+      : `${listed(affected.map(({ name }) => name))}: ${effect}`;
   });
-  return [bad('Redis is unreachable', ...effects, instances > 1 ? `Last known: ${instances} instances` : undefined)];
+  return [
+    bad(
+      'Redis is unreachable',
+      ...effects,
+      instances > 1 ? `Last known: ${instances} instances` : undefined,
+    ),
+  ];
 }
 
 /** @param {Snapshot['peers']} peers @param {number} all @returns {Problem[]} */
 function peerProblems({ peers, visibleShare }, all) {
-  const [dead, suspect] = ['dead', 'suspect'].map((wanted) => peers.filter(({ state }) => state === wanted).length);
+  const [dead, suspect] = ['dead', 'suspect'].map(
+    (wanted) => peers.filter(({ state }) => state === wanted).length,
+  );
   if (dead || visibleShare < 1)
-    return [bad(`${dead} of ${all} instances are unreachable`, 'Limits apply onFailure to their share')];
+    return [
+      bad(`${dead} of ${all} instances are unreachable`, 'Limits apply onFailure to their share'),
+    ];
   return suspect ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
 }

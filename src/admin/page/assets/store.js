@@ -27,14 +27,22 @@ export class Store {
       ['Circuit breaker', CIRCUITS[circuit]],
       [
         'Latency',
-        latency === undefined ? 'no calls now' : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
+        latency === undefined
+          ? 'no calls now'
+          : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
       ],
-      ['Calls', `${amount(callsPerSecond)}/s; ${amount(decisions.fallbackPerSecond)}/s decided without Redis`],
+      [
+        'Calls',
+        `${amount(callsPerSecond)}/s; ${amount(decisions.fallbackPerSecond)}/s decided without Redis`,
+      ],
       [
         'Errors',
         `${kinds.map(([kind, n]) => `${count(n)} ${kind.replaceAll('_', ' ')}`).join(', ') || 'none'} since the start`,
       ],
-      ['Shared by', `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, 'instance')}`],
+      [
+        'Shared by',
+        `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, 'instance')}`,
+      ],
     ];
     rebuild(this.#facts, facts, () =>
       facts.map(([name = '', text = '']) => el('div', {}, el('dt', {}, name), el('dd', {}, text))),

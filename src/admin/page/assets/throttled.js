@@ -22,7 +22,10 @@ class Row {
     setText(this.#times, plural(count, 'request'));
     const time = since && `since ${timeOf(since, at)}`;
     const where = limit.routes.length > 1 && routes.length > 0 && `on ${listed(routes)}`;
-    setText(this.#where, [listed(denied.map((by) => by.limit.name)), time, where].filter(Boolean).join(' '));
+    setText(
+      this.#where,
+      [listed(denied.map((by) => by.limit.name)), time, where].filter(Boolean).join(' '),
+    );
   }
 }
 
@@ -38,7 +41,9 @@ export class Throttled {
       .flatMap((limit) => (limit.top?.denied ?? []).map((entry) => ({ ...entry, limit })))
       .toSorted((a, b) => b.count - a.count);
     const clients = [...Map.groupBy(all, ({ key }) => key).values()];
-    this.#rows.show(clients.slice(0, ROWS).map((denied) => ({ denied: /** @type {[Denied]} */ (denied), at })));
+    this.#rows.show(
+      clients.slice(0, ROWS).map((denied) => ({ denied: /** @type {[Denied]} */ (denied), at })),
+    );
     setText(this.#none, noteOf(snapshot, all.length > 0));
   }
 }

@@ -29,12 +29,15 @@ class ServerRow {
       healthy: 'healthy',
       failing: `failing: ${plural(failures, 'consecutive error')}`,
       ejected:
-        left > 0 ? `ejected for ${Math.ceil(left / 1_000)} more seconds` : 'ejected; the next request is a trial',
+        left > 0
+          ? `ejected for ${Math.ceil(left / 1_000)} more seconds`
+          : 'ejected; the next request is a trial',
       unhealthy: 'unhealthy: gets requests again after a successful health check',
     };
     setText(this.#state, texts[state]);
     const isOld =
-      lastError === undefined || (state === 'healthy' && Date.parse(at) - Date.parse(lastError.at) > PAST_MS);
+      lastError === undefined ||
+      (state === 'healthy' && Date.parse(at) - Date.parse(lastError.at) > PAST_MS);
     setText(this.#error, isOld ? '' : `${ago(lastError.at, at)}: ${causeOf(lastError)}`);
   }
 }
@@ -48,10 +51,21 @@ class Group {
   #servers = new Rows(this.element, () => new ServerRow());
 
   /** @param {{ readonly upstream: Upstream, readonly at: string }} item */
-  show({ upstream: { name, requestsPerSecond, failedShare, latency, servers, serversLeftOut }, at }) {
-    setText(this.#name, serversLeftOut === 0 ? name : `${name} (${plural(serversLeftOut, 'more server')})`);
-    const times = latency === undefined ? ['–', '–'] : [secondsText(latency.p50), secondsText(latency.p99)];
-    const texts = [amount(requestsPerSecond), failedShare === undefined ? '–' : percent(failedShare), ...times];
+  show({
+    upstream: { name, requestsPerSecond, failedShare, latency, servers, serversLeftOut },
+    at,
+  }) {
+    setText(
+      this.#name,
+      serversLeftOut === 0 ? name : `${name} (${plural(serversLeftOut, 'more server')})`,
+    );
+    const times =
+      latency === undefined ? ['–', '–'] : [secondsText(latency.p50), secondsText(latency.p99)];
+    const texts = [
+      amount(requestsPerSecond),
+      failedShare === undefined ? '–' : percent(failedShare),
+      ...times,
+    ];
     for (const [i, cell] of this.#numbers.entries()) setText(cell, texts[i] ?? '');
     this.#numbers[1]?.classList.toggle('failed', (failedShare ?? 0) > 0);
     this.#servers.show(servers.map((server) => ({ server, at })));
