@@ -28,6 +28,11 @@ export function repeating(clock: Pick<Clock, 'after'>, ms: number, fn: () => voi
   return { cancel: () => timer.cancel() };
 }
 
+/** Resolves after `ms` milliseconds of the clock. The wait does not keep the process alive. */
+export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(ms, resolve));
+}
+
 /** The pause between two steps. A request needs several turns of the event loop, and would otherwise wait for all steps. */
 const PAUSE_MS = 10;
 
@@ -40,7 +45,7 @@ export async function mapInSteps<T, R>(
   const results: R[] = [];
   for (const item of items) {
     results.push(map(item));
-    await new Promise<void>((resolve) => void clock.after(PAUSE_MS, resolve));
+    await sleep(clock, PAUSE_MS);
   }
   return results;
 }
