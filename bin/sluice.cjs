@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * The command `sluice`: checks the version of Node.js, then loads the program. This file keeps to what Node.js 10 can parse, so
- * that an old version prints one line instead of a stack trace.
+ * The command `sluice`: checks the version of Node.js, then loads the program. This file keeps to
+ * what Node.js 10 can parse, so that an old version prints one line instead of a stack trace.
  */
 'use strict';
 
@@ -21,7 +21,8 @@ if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
     `Node.js ${process.versions.node} is too old, ${oldest.join('.')} or later is required (${fix})`,
   );
 } else {
-  // Halves the time that later starts take. Without permission to write there, each start compiles everything.
+  // Halves the time that later starts take. Without permission to write there, each start compiles
+  // everything.
   enableCompileCache(`${__dirname}/../node_modules/.cache/node`);
   import(isCheckout ? '../src/main.ts' : '../dist/main.js').catch((error) => {
     // A missing module has a code. An error without one is a bug.

@@ -1,6 +1,6 @@
 /**
- * Generates values.schema.json, the table of values in the chart's README, and the names of settings that a reload does
- * not apply.
+ * Generates values.schema.json, the table of values in the chart's README, and the names of
+ * settings that a reload does not apply.
  *
  * usage: npm run chart
  */
@@ -14,7 +14,10 @@ import { valueRows, valuesTable } from './values-table.ts';
 const CHART = new URL('./sluice/', import.meta.url);
 const TABLE = /(<!-- values: npm run chart -->\n)[\s\S]*(\n<!-- end of values -->)/;
 
-/** Texts of the generated files, by path in the chart. @throws Error if the chart's files have an unexpected format */
+/**
+ * Texts of the generated files, by path in the chart.
+ * @throws Error if the chart's files have an unexpected format
+ */
 export function generated(): Readonly<Record<string, string>> {
   const rows = valueRows(readFileSync(new URL('values.yaml', CHART), 'utf8'));
   const schema = valuesSchema(new Map(rows.map(({ path, description }) => [path, description])));

@@ -1,6 +1,6 @@
 /**
- * The JSON Schema of the chart's values: the schema of Sluice's configuration under `config`, and strict objects around
- * it.
+ * The JSON Schema of the chart's values: the schema of Sluice's configuration under `config`, and
+ * strict objects around it.
  */
 import { printedSchema } from '../src/config/schema.ts';
 
@@ -169,8 +169,9 @@ export function valuesSchema(descriptions: ReadonlyMap<string, string>): Schema 
 }
 
 /**
- * The schema of Sluice's configuration, without required settings that the chart adds, such as `peers.listen`. An empty
- * configuration is the demo. The templates and Sluice itself find the remaining errors.
+ * The schema of Sluice's configuration, without required settings that the chart adds, such as
+ * `peers.listen`. An empty configuration is the demo. The templates and Sluice itself find the
+ * remaining errors.
  */
 function configSchema(): Schema {
   const {

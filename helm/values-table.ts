@@ -1,4 +1,6 @@
-/** Reads the values of the chart, with defaults and descriptions, from the comments in values.yaml. */
+/**
+ * Reads the values of the chart, with defaults and descriptions, from the comments in values.yaml.
+ */
 import type { Pair, Scalar } from 'yaml';
 import { isMap, isPair, isScalar, parseDocument } from 'yaml';
 

@@ -11,7 +11,8 @@ Reply  the new time, which is always higher than the previous one
 local now = server_time()
 local time = redis.call('INCR', KEYS[1])
 if time < now then
-  -- Unlike a number of resets, a time is also higher than all before if the server has lost its data in the meantime.
+  -- Unlike a number of resets, a time is also higher than all before if the server has lost its
+  -- data in the meantime.
   time = now
   redis.call('SET', KEYS[1], string.format('%d', time))
 end

@@ -23,7 +23,8 @@ local left, left_keys
 
 for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
   local key, remaining = KEYS[i], -1
-  -- include/sliding_window.lua describes the value. `index` of a missing or invalid one: all its units have expired.
+  -- include/sliding_window.lua describes the value. `index` of a missing or invalid one: all its
+  -- units have expired.
   local index, older, current = here - buckets, 0, 0
   if charged[key] then
     index, older, current = here, earlier[key], charged[key]
@@ -76,7 +77,8 @@ for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
   end
 end
 
--- These counters have no units left, or the clock was set back. The loop has not charged them after this check.
+-- These counters have no units left, or the clock was set back. The loop has not charged them after
+-- this check.
 if left then
   local KEYS = left_keys
   --- @include "algorithms"

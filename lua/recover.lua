@@ -16,6 +16,7 @@ if started == 0 then
 elseif ARGV[2] == '1' and now - math.abs(started) >= duration then
   started = now
 end
--- Ignores the error of a read-only replica, after which the client would reconnect and run this script again.
+-- Ignores the error of a read-only replica, after which the client would reconnect and run this
+-- script again.
 redis.pcall('SET', KEYS[1], string.format('%d', started), 'PX', 2592000000)
 return { math.max(0, math.min(duration, math.abs(started) + duration - now)), started < 0 and 1 or 0 }

@@ -1,6 +1,7 @@
 /**
- * The npm package, installed from its tarball into an empty folder, on the oldest release of each Node.js version that
- * `engines` lists: the program, and the library for applications. This downloads Node.js.
+ * The npm package, installed from its tarball into an empty folder, on the oldest release of each
+ * Node.js version that `engines` lists: the program, and the library for applications. This
+ * downloads Node.js.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -23,7 +24,10 @@ const SUPPORTED = engines.node.match(/\d+\.\d+\.\d+/g) ?? [];
 const [OLDEST = ''] = SUPPORTED;
 const UNSUPPORTED = ['10.24.1', '20.20.2'];
 
-/** Allows three of five calls. Prints what is left of the limiter: ioredis needs some milliseconds to close its connection. */
+/**
+ * Allows three of five calls. Prints what is left of the limiter: ioredis needs some milliseconds
+ * to close its connection.
+ */
 const APPLICATION = `
 const { createLimiter } = require('sluice-gateway');
 

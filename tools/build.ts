@@ -1,6 +1,7 @@
 /**
- * Bundles Sluice into dist/ for the npm package and the container image: the program, and the library for applications.
- * ioredis is part of the program, but a dependency of the library, so that the tracing of an application sees its commands.
+ * Bundles Sluice into dist/ for the npm package and the container image: the program, and the
+ * library for applications. ioredis is part of the program, but a dependency of the library, so
+ * that the tracing of an application sees its commands.
  */
 import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -35,7 +36,8 @@ export const bundleOptions = {
 export async function buildBundles(dist: string): Promise<void> {
   rmSync(dist, { recursive: true, force: true });
 
-  // Commands load only the chunks that they need. Chunks that workers and threads start from are in the same folder.
+  // Commands load only the chunks that they need. Chunks that workers and threads start from are in
+  // the same folder.
   const program = await build({
     ...bundleOptions,
     entryPoints: ['src/main.ts'],
@@ -48,7 +50,8 @@ export async function buildBundles(dist: string): Promise<void> {
     },
   });
 
-  // One CommonJS file for `import` and `require`: two builds would count apart, and Jest cannot require ES modules.
+  // One CommonJS file for `import` and `require`: two builds would count apart, and Jest cannot
+  // require ES modules.
   const library = await build({
     ...bundleOptions,
     entryPoints: ['src/library/index.ts'],
@@ -126,7 +129,9 @@ export function licenses(packages: readonly BundledPackage[]): string {
   ).join(`\n${'-'.repeat(80)}\n\n`);
 }
 
-/** All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX. */
+/**
+ * All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX.
+ */
 export function sbom(packages: readonly BundledPackage[]): string {
   const component = (
     type: string,

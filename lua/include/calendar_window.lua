@@ -1,6 +1,6 @@
 --- @include "number_pair"
--- Counterpart of src/algorithms/calendar-window.ts. State: end of the period in Unix ms, units charged in it. `extra` is
--- the end of the period for which the policy was created.
+-- Counterpart of src/algorithms/calendar-window.ts. State: end of the period in Unix ms, units
+-- charged in it. `extra` is the end of the period for which the policy was created.
 if code == 'm' then
   return number_pair('m', {
     decide = function(p, state, cost, is_forced)

@@ -1,5 +1,6 @@
 --- @include "number_pair"
--- Counterpart of src/algorithms/fixed-window.ts. State: number of the window since the epoch, units charged in it.
+-- Counterpart of src/algorithms/fixed-window.ts. State: number of the window since the epoch, units
+-- charged in it.
 if code == 'f' then
   return number_pair('f', {
     decide = function(p, state, cost, is_forced)
@@ -7,8 +8,8 @@ if code == 'f' then
       local index, count = math.floor(now / window), 0
       if state then
         local ahead = state[1] - index
-        -- If the state is one window ahead, the clock was set back slightly: continue that window. Further ahead, it is
-        -- invalid.
+        -- If the state is one window ahead, the clock was set back slightly: continue that window.
+        -- Further ahead, it is invalid.
         if ahead == 0 or ahead == 1 then index, count = state[1], state[2] end
       end
       local left = (index + 1) * window - now

@@ -20,8 +20,8 @@ local function number_pair(code, rules)
       state = false
       local raw = redis.pcall('GET', key)
       if type(raw) == 'table' then
-        -- A key of another type is corrupt. Other errors, such as a missing permission, must not look like an empty
-        -- counter.
+        -- A key of another type is corrupt. Other errors, such as a missing permission, must not
+        -- look like an empty counter.
         if not string.find(raw.err, 'WRONGTYPE', 1, true) then error(raw.err) end
       elseif raw then
         local first, second = string.match(raw, pattern)
@@ -62,7 +62,8 @@ local function number_pair(code, rules)
         local state = states[key]
         -- %d is exact up to 2^63 on 64-bit servers; tostring would round from 15 digits on.
         local value = string.format('%s:%d:%d', code, state[1], state[2])
-        -- A counter without units must not disappear at once: instances would take it for a loss of data.
+        -- A counter without units must not disappear at once: instances would take it for a loss of
+        -- data.
         local ttl = p and rules.ttl(p, state, loaded[key] or nil)
         if ttl then
           redis.call('SET', key, value, 'PX', ttl > 1 and ttl or 1)

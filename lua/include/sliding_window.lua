@@ -21,14 +21,15 @@ if code == 's' then
     local here, buckets = p.here, p.extra
     -- stored: `index` in Redis; nil if all units have expired
     -- first: position in `value` of the first unexpired entry
-    -- last: units of the stored bucket if a newer one has begun; they have no entry yet, but `older` includes them
+    -- last: units of the stored bucket if a newer one has begun; they have no entry yet, but
+    -- `older` includes them
     local index, older, current, stored, first, last = here, 0, 0, nil, 16, 0
     if value and #value >= 15 and #value % 5 == 0 and byte_at(value) == 115 then
       local before, sum, units = unpack_from('>I6I4I4', value, 2)
       local behind = here - before
       if behind <= 0 and behind > -buckets then
-        -- The same bucket, or the clock was set back. Charges then count in the newest bucket until the clock has
-        -- caught up.
+        -- The same bucket, or the clock was set back. Charges then count in the newest bucket until
+        -- the clock has caught up.
         index, older, current, stored = before, sum, units, before
       elseif behind > 0 and behind < buckets then
         while first < #value and (here - byte_at(value, first)) % 256 >= buckets do
@@ -81,8 +82,9 @@ if code == 's' then
   -- Whether the counter exists, possibly since an earlier check of this call.
   local function found(c) return c.stored or c.charged end
 
-  -- Within a bucket, this writes four bytes. The key expires between one and two windows after its last charge:
-  -- setting the TTL costs three times as much as keeping it, so it is set only once per `buckets` buckets.
+  -- Within a bucket, this writes four bytes. The key expires between one and two windows after its
+  -- last charge: setting the TTL costs three times as much as keeping it, so it is set only once
+  -- per `buckets` buckets.
   local function write()
     for key, c in pairs(counters) do
       local p, index, stored = c.charged, c.index, c.stored
@@ -156,8 +158,9 @@ if code == 's' then
 
     write = write,
 
-    -- Refunds units to the bucket in which they were charged. Has no effect if that bucket has expired. A negative cost
-    -- charges more units there, if it counts and is not the current one. -> whether it has done so
+    -- Refunds units to the bucket in which they were charged. Has no effect if that bucket has
+    -- expired. A negative cost charges more units there, if it counts and is not the current one.
+    -- -> whether it has done so
     refund = function(i, p, cost, charged_at)
       -- Charges of this call are written first, because this changes the value in Redis.
       if values then

@@ -35,8 +35,8 @@ export interface AdminDeps {
   /** In the order of the configuration. */
   limits(): readonly LimitSummary[];
   /**
-   * Explains a request, without charging it. The method is in upper case, names of headers are in lower case. The
-   * default `clientIp` is 127.0.0.1.
+   * Explains a request, without charging it. The method is in upper case, names of headers are in
+   * lower case. The default `clientIp` is 127.0.0.1.
    * @throws SluiceError SLUICE_USAGE if the gateway would respond with 400
    */
   explain(request: {
@@ -47,7 +47,10 @@ export interface AdminDeps {
   }): Promise<Explanation>;
   /** The busiest keys of a limit on this instance; undefined: unknown limit. */
   top(limit: string): TopSummary | undefined;
-  /** The busiest keys over all instances; undefined: this instance shares no limits. @throws StoreError */
+  /**
+   * The busiest keys over all instances; undefined: this instance shares no limits.
+   * @throws StoreError
+   */
   readonly fleetTop: { collect(limit: string): Promise<FleetTop> } | undefined;
   /** The units of all keys in one period, see `totalName`. undefined: they are not counted. */
   readonly usage: { read(total: string): Promise<ReadonlyMap<string, number>> } | undefined;

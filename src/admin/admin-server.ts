@@ -50,7 +50,8 @@ const IPV6_PREFIX = 56;
 const HEADERS_TIMEOUT_MS = 5_000;
 
 /**
- * Creates a server without routes. It authenticates requests, limits their size, and describes its routes with OpenAPI.
+ * Creates a server without routes. It authenticates requests, limits their size, and describes its
+ * routes with OpenAPI.
  */
 export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   const app = fastify({
@@ -231,7 +232,9 @@ class MethodTable {
   }
 }
 
-/** How a route authenticates requests if a token is configured. Default: `Authorization: Bearer`. */
+/**
+ * How a route authenticates requests if a token is configured. Default: `Authorization: Bearer`.
+ */
 export type Access =
   /** No authentication. */
   | 'public'
@@ -260,7 +263,8 @@ const SECURITY_HEADERS = {
 /**
  * Checks before every route:
  * - The token, if one is configured.
- * - Without a token, the Host must be an address or `localhost`. This prevents DNS rebinding attacks.
+ * - Without a token, the Host must be an address or `localhost`. This prevents DNS rebinding
+ *   attacks.
  * - Without a token, a request that would need one must not come through a proxy.
  * - Changes must not come from pages of other sites, according to Sec-Fetch-Site and Origin.
  */
@@ -269,7 +273,8 @@ function guard(app: FastifyInstance, deps: AdminDeps): void {
   app.addHook('onRequest', async (request, reply) => {
     const { access } = request.routeOptions.config;
     reply.header('cache-control', 'no-store');
-    // Proxies may forward the response to their client, so it contains only the headers of the limits.
+    // Proxies may forward the response to their client, so it contains only the headers of the
+    // limits.
     if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
 
     const found = authenticate(request, deps.access());

@@ -11,7 +11,10 @@ import { recordRoutes } from './record-routes.ts';
 import { topRoutes } from './top-routes.ts';
 import { usageRoutes } from './usage-routes.ts';
 
-/** The admin listener, for operators, Prometheus, Kubernetes and other proxies. It has a separate port. */
+/**
+ * The admin listener, for operators, Prometheus, Kubernetes and other proxies. It has a separate
+ * port.
+ */
 export interface Admin {
   /**
    * Resolves with the address, in which port 0 is replaced by the chosen one.
@@ -22,7 +25,9 @@ export interface Admin {
   close(): Promise<void>;
 }
 
-/** @param services adds the routes of other services that share the listener, such as forward auth */
+/**
+ * @param services adds the routes of other services that share the listener, such as forward auth
+ */
 export async function createAdmin(
   deps: AdminDeps,
   ...services: readonly ((app: AdminApp) => Promise<void>)[]

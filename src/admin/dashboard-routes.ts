@@ -8,7 +8,8 @@ import { asIs, content, PAGE, problems } from './problems.ts';
 import { Snapshot, snapshot } from './snapshot.ts';
 
 /**
- * Allows only the files of the dashboard. Forbids inline scripts, other origins, and markup from text (Trusted Types).
+ * Allows only the files of the dashboard. Forbids inline scripts, other origins, and markup from
+ * text (Trusted Types).
  */
 const CSP = [
   "default-src 'none'",

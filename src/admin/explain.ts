@@ -18,7 +18,8 @@ export interface ExplainedRequest {
 }
 
 /**
- * Explains how the gateway would handle the request if it came from `clientIp`. Does not charge any counter.
+ * Explains how the gateway would handle the request if it came from `clientIp`. Does not charge any
+ * counter.
  *
  * @throws SluiceError SLUICE_USAGE if the gateway would respond with 400
  */

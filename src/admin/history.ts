@@ -19,8 +19,8 @@ interface Sample {
 }
 
 /**
- * Samples the totals of this instance, so that the dashboard shows the last 15 minutes as soon as it opens. Rates do not
- * depend on who else looks at it.
+ * Samples the totals of this instance, so that the dashboard shows the last 15 minutes as soon as
+ * it opens. Rates do not depend on who else looks at it.
  */
 export class History {
   /** Requests per second in each step, the oldest first. */

@@ -276,7 +276,10 @@ export function some<T extends object>(fields: T): { [K in keyof T]?: Exclude<T[
   return Object.fromEntries(kept) as { [K in keyof T]?: Exclude<T[K], undefined> };
 }
 
-/** Formats Unix milliseconds as ISO 8601. Times from peers may be out of range, and are replaced by the epoch. */
+/**
+ * Formats Unix milliseconds as ISO 8601. Times from peers may be out of range, and are replaced by
+ * the epoch.
+ */
 export function timeText(ms: number): string {
   return new Date(Math.abs(ms) <= 8.64e15 ? ms : 0).toISOString();
 }

@@ -13,7 +13,10 @@ export function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply
   return reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(problemBody(problem));
 }
 
-/** Derives the types of handlers from their TypeBox schemas, except for responses, which tests check. */
+/**
+ * Derives the types of handlers from their TypeBox schemas, except for responses, which tests
+ * check.
+ */
 export interface TypeBoxProvider extends FastifyTypeProvider {
   validator: this['schema'] extends TSchema ? Static<this['schema']> : unknown;
   serializer: unknown;
@@ -48,7 +51,10 @@ const PROBLEMS = {
   503: 'The store is unreachable, or the gateway is not ready.',
 } as const;
 
-/** The error responses in the OpenAPI description of a route: `codes`, and those that all routes have. */
+/**
+ * The error responses in the OpenAPI description of a route: `codes`, and those that all routes
+ * have.
+ */
 export function problems(...codes: readonly (keyof typeof PROBLEMS)[]) {
   return Object.fromEntries(
     [403 as const, 500 as const, ...codes].map((code) => [

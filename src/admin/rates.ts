@@ -50,7 +50,10 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
   };
 }
 
-/** In seconds. @param before undefined: since the process started */
+/**
+ * In seconds.
+ * @param before undefined: since the process started
+ */
 export function quantiles(before: HistogramTotals | undefined, now: HistogramTotals) {
   const counts = now.counts.map((value, i) => value - (before?.counts[i] ?? 0));
   const total = sum(counts);
@@ -61,7 +64,10 @@ export function quantiles(before: HistogramTotals | undefined, now: HistogramTot
   };
 }
 
-/** Like `histogram_quantile` of Prometheus: interpolates within a bucket, and returns the last bound for the last bucket. */
+/**
+ * Like `histogram_quantile` of Prometheus: interpolates within a bucket, and returns the last bound
+ * for the last bucket.
+ */
 function quantile(bounds: readonly number[], counts: readonly number[], rank: number): number {
   let below = 0;
   for (const [i, inBucket] of counts.entries()) {

@@ -1,4 +1,7 @@
-/** Routes for what operators change at run time: customers, overrides, and blocked and exempt clients. */
+/**
+ * Routes for what operators change at run time: customers, overrides, and blocked and exempt
+ * clients.
+ */
 import type { TObject } from 'typebox';
 import { Type } from 'typebox';
 import type { Config } from '../config/config.ts';

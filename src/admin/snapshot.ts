@@ -111,7 +111,10 @@ function reloadOf(deps: AdminDeps): Snapshot['reload'] {
   return { at: timeText(at), result, changes: lines(changes ?? []), errors: lines(errors ?? []) };
 }
 
-/** In the order of the configuration. Limits that deny requests have priority, so that every throttled client is included. */
+/**
+ * In the order of the configuration. Limits that deny requests have priority, so that every
+ * throttled client is included.
+ */
 function snapshotLimits(
   deps: AdminDeps,
   totals: Totals,
@@ -332,7 +335,9 @@ function failures(server: ServerState): number {
   return server.failures;
 }
 
-/** The items with the most failures. If there are at most `max` items, returns all in their order. */
+/**
+ * The items with the most failures. If there are at most `max` items, returns all in their order.
+ */
 function mostFailing<T>(
   all: readonly T[],
   max: number,

@@ -2,8 +2,9 @@ import type { Rate } from '../core/types.ts';
 import type { ALGORITHMS, ALL_ALGORITHMS } from './registry.ts';
 
 /**
- * Describes one rate limit algorithm: its policies, texts and arguments for Redis. Each algorithm is an object in a
- * file of its own, registered in `registry.ts`. The Lua counterpart is `lua/include/<name>.lua`.
+ * Describes one rate limit algorithm: its policies, texts and arguments for Redis. Each algorithm
+ * is an object in a file of its own, registered in `registry.ts`. The Lua counterpart is
+ * `lua/include/<name>.lua`.
  *
  * All functions are pure: no clock, no randomness, no I/O.
  */
@@ -15,12 +16,13 @@ export interface Algorithm<P> {
   /** Creates the policies of a limit or an override, one per rate. */
   policies(numbers: LimitNumbers): readonly P[];
   /**
-   * A readable form, such as `100/1m token-bucket, burst 200`. Omits the number of buckets if `isReplicated`, because
-   * replicas use their own.
+   * A readable form, such as `100/1m token-bucket, burst 200`. Omits the number of buckets if
+   * `isReplicated`, because replicas use their own.
    */
   describe(policy: P, isReplicated: boolean): string;
   /**
-   * Part of the counter's name. Policies with the same id can use each other's counters, for example after a reload.
+   * Part of the counter's name. Policies with the same id can use each other's counters, for
+   * example after a reload.
    */
   stateId(policy: P): string;
   /** Maximum number of units that a key can use at once. */
@@ -30,7 +32,8 @@ export interface Algorithm<P> {
   /** The reason why a policy cannot be counted exactly, with a hint; undefined if it can. */
   problem?(policy: P): { readonly message: string; readonly hint: string } | undefined;
   /**
-   * The arguments of the Lua counterpart: its code, the limit, the window (or lease) in milliseconds, one more number.
+   * The arguments of the Lua counterpart: its code, the limit, the window (or lease) in
+   * milliseconds, one more number.
    */
   luaArguments(policy: P): LuaArguments;
   /** The inverse of {@link luaArguments}; undefined if they are those of another algorithm. */
@@ -42,23 +45,26 @@ export type LuaArguments = readonly [code: string, limit: number, periodMs: numb
 /**
  * An algorithm with a counter: a small state per key. Only `concurrency` has permits instead.
  *
- * `now` is in whole milliseconds on any timeline of the caller. All arithmetic uses integers below 2^53, so that the
- * Lua counterpart, which uses the same IEEE 754 doubles, returns identical results. Therefore, limit × window and burst
- * × window (in milliseconds) must stay below 2^53: at most 104 million units per day or 2.5 billion per hour.
+ * `now` is in whole milliseconds on any timeline of the caller. All arithmetic uses integers below
+ * 2^53, so that the Lua counterpart, which uses the same IEEE 754 doubles, returns identical
+ * results. Therefore, limit × window and burst × window (in milliseconds) must stay below 2^53: at
+ * most 104 million units per day or 2.5 billion per hour.
  *
- * After a reload, a state may be used with a policy that has other numbers, as long as the `stateId` is the same.
+ * After a reload, a state may be used with a policy that has other numbers, as long as the
+ * `stateId` is the same.
  *
- * Clocks: if `now` is before the time of the state, the algorithm uses the time of the state until the clock has caught
- * up. It ignores a state that is more than one window ahead, which is corrupt or from a wrong clock. A wrong clock
- * therefore denies a key for at most one additional window. If the clock is set back by more than one window, the key
- * can use its full limit again.
+ * Clocks: if `now` is before the time of the state, the algorithm uses the time of the state until
+ * the clock has caught up. It ignores a state that is more than one window ahead, which is corrupt
+ * or from a wrong clock. A wrong clock therefore denies a key for at most one additional window. If
+ * the clock is set back by more than one window, the key can use its full limit again.
  */
 export interface CounterAlgorithm<P, State> extends Algorithm<P> {
   /**
-   * Decides on `cost` units, an integer; 0 only reads the counter, and is allowed if a unit is left. `state` is undefined
-   * if the counter is new.
-   * @param forcedAt allows the units in any case, because a request that was charged at this time has already used them.
-   * A sliding window counts them in the bucket of that charge while it counts, so that {@link refund} finds them.
+   * Decides on `cost` units, an integer; 0 only reads the counter, and is allowed if a unit is
+   * left. `state` is undefined if the counter is new.
+   * @param forcedAt allows the units in any case, because a request that was charged at this time
+   *   has already used them. A sliding window counts them in the bucket of that charge while it
+   *   counts, so that {@link refund} finds them.
    */
   decide(
     policy: P,
@@ -68,17 +74,24 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
     forcedAt?: number,
   ): CounterDecision<State>;
   /**
-   * Refunds `cost` units that were charged at `chargedAt`, see {@link CounterDecision.at}. If the state does not contain
-   * how many of them still count, refunds fewer rather than more, so that the algorithm's bound holds.
+   * Refunds `cost` units that were charged at `chargedAt`, see {@link CounterDecision.at}. If the
+   * state does not contain how many of them still count, refunds fewer rather than more, so that
+   * the algorithm's bound holds.
    */
   refund(policy: P, state: State, cost: number, chargedAt: number): State;
-  /** Units that are charged at `now`: more than the capacity after forced charges. A token bucket has fractions. */
+  /**
+   * Units that are charged at `now`: more than the capacity after forced charges. A token bucket
+   * has fractions.
+   */
   used(policy: P, state: State, now: number): number;
-  /** The time from which `state` has no effect on decisions. May be later than necessary, but never earlier. */
+  /**
+   * The time from which `state` has no effect on decisions. May be later than necessary, but never
+   * earlier.
+   */
   expiresAt(policy: P, state: State): number;
   /**
-   * The state of a counter that has `remaining` units, and all of them after `resetMs`. `state` is what was known before,
-   * including when earlier units were charged.
+   * The state of a counter that has `remaining` units, and all of them after `resetMs`. `state` is
+   * what was known before, including when earlier units were charged.
    * @param isCharged whether units were charged at `now`
    */
   observe(
@@ -93,19 +106,25 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
   luaState(state: State): readonly number[];
   /** The inverse of {@link luaState}. */
   stateOf(numbers: readonly number[]): State;
-  /** Whether `loose` never denies a request that `strict` allows, if both are always charged together. */
+  /**
+   * Whether `loose` never denies a request that `strict` allows, if both are always charged
+   * together.
+   */
   isRedundant(loose: P, strict: P): boolean;
-  /** Whether all units of a window become available at once when it ends. Otherwise they become available gradually. */
+  /**
+   * Whether all units of a window become available at once when it ends. Otherwise they become
+   * available gradually.
+   */
   readonly resetsAtOnce: boolean;
   /**
-   * Length of the buckets in which charges are counted. Units can be leased, because they may be used at any time
-   * within their bucket. Undefined if the algorithm has no buckets.
+   * Length of the buckets in which charges are counted. Units can be leased, because they may be
+   * used at any time within their bucket. Undefined if the algorithm has no buckets.
    */
   bucketMs?(policy: P): number;
   /**
-   * The length of the buckets in which replicas count, and the number of buckets for which a charge counts. All
-   * instances must use the same buckets, so these depend only on the policy and the broadcast interval. Buckets shorter
-   * than that interval have no benefit.
+   * The length of the buckets in which replicas count, and the number of buckets for which a charge
+   * counts. All instances must use the same buckets, so these depend only on the policy and the
+   * broadcast interval. Buckets shorter than that interval have no benefit.
    */
   replicaBuckets(policy: P, intervalMs: number): ReplicaBuckets;
   /** Heap size of the state's arrays; undefined if it only has a few numbers. */
@@ -123,11 +142,14 @@ export interface CounterDecision<State> {
   /** Remaining units, after charging `cost` if allowed. Never negative. */
   readonly remaining: number;
   /**
-   * If denied, milliseconds until the same check would be allowed if nothing else is charged; the window if the cost
-   * exceeds the policy's capacity. 0 if allowed.
+   * If denied, milliseconds until the same check would be allowed if nothing else is charged; the
+   * window if the cost exceeds the policy's capacity. 0 if allowed.
    */
   readonly retryAfterMs: number;
-  /** Milliseconds until the full quota is available if nothing else is charged, at most the policy's window. */
+  /**
+   * Milliseconds until the full quota is available if nothing else is charged, at most the policy's
+   * window.
+   */
   readonly resetMs: number;
   /** Time of the charge, for a refund. Later than `now` if the clock was set back. */
   readonly at: number;
@@ -155,7 +177,10 @@ type Registered = (typeof ALL_ALGORITHMS)[keyof typeof ALL_ALGORITHMS];
 type PolicyOf<A> = A extends Algorithm<infer P> ? P : never;
 type StateOf<A> = A extends CounterAlgorithm<infer _, infer S> ? S : never;
 
-/** The numbers by which one counter is decided. Created once per configuration and compared by identity. */
+/**
+ * The numbers by which one counter is decided. Created once per configuration and compared by
+ * identity.
+ */
 export type Policy = PolicyOf<Registered>;
 
 /** Policies with a counter, whose units become available again within a window. */

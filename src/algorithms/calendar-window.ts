@@ -19,17 +19,20 @@ export interface CalendarWindowState {
   readonly count: number;
 }
 
-/** An instance whose clock is slower by less finds the counter of the previous period, instead of starting it again. */
+/**
+ * An instance whose clock is slower by less finds the counter of the previous period, instead of
+ * starting it again.
+ */
 const GRACE_MS = 60_000;
 /** Each period ends with a bucket, because time zones differ by multiples of it. */
 const BUCKET_MS = 900_000;
 
 /**
- * Counts units in days, weeks or months of a calendar. Only instances know the calendar, so the end of the period is a
- * part of the policy and of the state.
+ * Counts units in days, weeks or months of a calendar. Only instances know the calendar, so the end
+ * of the period is a part of the policy and of the state.
  *
- * A period that has begun runs to its end, even if the calendar changes. Near the boundary, an instance with a slow clock
- * continues the new period, and one with a fast clock the old period.
+ * A period that has begun runs to its end, even if the calendar changes. Near the boundary, an
+ * instance with a slow clock continues the new period, and one with a fast clock the old period.
  *
  * Bound: at most `limit` in each period.
  */
@@ -63,7 +66,8 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     return { ...decision, at: now, next: { end, count: decision.next.count } };
   },
   refund({ windowMs, end }, state, cost, chargedAt) {
-    // Periods differ in length by less than a tenth. If the ends differ by less than a period, the calendar has changed.
+    // Periods differ in length by less than a tenth. If the ends differ by less than a period, the
+    // calendar has changed.
     const isOtherPeriod = chargedAt < end - windowMs || state.end - end > 0.9 * windowMs;
     return isOtherPeriod ? state : { end: state.end, count: Math.max(0, state.count - cost) };
   },

@@ -10,10 +10,11 @@ export interface ConcurrencyPolicy {
 }
 
 /**
- * Limits the requests in flight. Each request holds one permit until it ends, regardless of its cost.
+ * Limits the requests in flight. Each request holds one permit until it ends, regardless of its
+ * cost.
  *
- * Bound: a request is denied if and only if `limit` permits are held. More are held only after Redis has lost its data,
- * because requests in flight then register their permits again.
+ * Bound: a request is denied if and only if `limit` permits are held. More are held only after
+ * Redis has lost its data, because requests in flight then register their permits again.
  */
 export const concurrency: Algorithm<ConcurrencyPolicy> = {
   summary: 'a maximum number of requests in progress',

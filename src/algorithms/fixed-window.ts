@@ -18,8 +18,8 @@ export interface FixedWindowState {
 /**
  * Counts units in windows that are aligned to Unix time. Each window starts at zero.
  *
- * Bound: at most `limit` in each window, and at most 2 × `limit` in any interval of one window length, which bursts
- * just before and after the end of a window reach.
+ * Bound: at most `limit` in each window, and at most 2 × `limit` in any interval of one window
+ * length, which bursts just before and after the end of a window reach.
  */
 export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> = {
   summary: 'at most the limit in each window, aligned to Unix time',
@@ -46,7 +46,8 @@ export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> 
   }),
   luaState: ({ index, count }) => [index, count],
   stateOf: ([index = 0, count = 0]) => ({ index, count }),
-  // Multiplies the limit of `strict` by the number of its windows that can overlap one window of `loose`.
+  // Multiplies the limit of `strict` by the number of its windows that can overlap one window of
+  // `loose`.
   isRedundant: (loose, strict) =>
     strict.limit * overlappingWindows(loose.windowMs, strict.windowMs) <= loose.limit,
   resetsAtOnce: true,
@@ -66,8 +67,8 @@ function decide(
   let count = 0;
   if (state !== undefined) {
     const ahead = state.index - index;
-    // If the state is one window ahead, the clock was set back slightly: continue that window. Further ahead, it is
-    // invalid.
+    // If the state is one window ahead, the clock was set back slightly: continue that window.
+    // Further ahead, it is invalid.
     if (ahead === 0 || ahead === 1) {
       index = state.index;
       count = state.count;

@@ -27,7 +27,8 @@ export const ALL_ALGORITHMS = { ...ALGORITHMS, 'calendar-window': calendarWindow
 export const ALGORITHM_NAMES = Object.keys(ALGORITHMS) as AlgorithmName[];
 
 /**
- * The algorithm of `policy`. Call it only with policies of the same `stateId`, and with states that it has returned.
+ * The algorithm of `policy`. Call it only with policies of the same `stateId`, and with states that
+ * it has returned.
  */
 export function algorithmOf(
   policy: WindowedPolicy,

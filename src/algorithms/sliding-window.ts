@@ -18,9 +18,9 @@ export interface SlidingWindowState {
   /** Units charged in the earlier buckets, the sum of `entries`. */
   readonly older: number;
   /**
-   * The earlier buckets that have charges, oldest first, as pairs: number, units, number, units, … Only the elements
-   * from `first` to `end` (exclusive) belong to this state. Later states append to the same array, which avoids copying
-   * it for each decision.
+   * The earlier buckets that have charges, oldest first, as pairs: number, units, number, units, …
+   * Only the elements from `first` to `end` (exclusive) belong to this state. Later states append
+   * to the same array, which avoids copying it for each decision.
    */
   readonly entries: number[];
   readonly first: number;
@@ -28,19 +28,21 @@ export interface SlidingWindowState {
 }
 
 /**
- * Divides time into buckets of s = ceil(window / (buckets − 1)) milliseconds, aligned to Unix time, and counts the last
- * `buckets` of them completely:
+ * Divides time into buckets of s = ceil(window / (buckets − 1)) milliseconds, aligned to Unix time,
+ * and counts the last `buckets` of them completely:
  *
  *     allowed: units in the last `buckets` buckets + cost ≤ limit
  *
  * Bounds (half-open intervals of whole milliseconds):
- * - at most `limit` in any interval of one window length. Such an interval overlaps at most `buckets` buckets, because
+ * - at most `limit` in any interval of one window length. Such an interval overlaps at most
+ *   `buckets` buckets, because
  *   (buckets − 1) × s ≥ window, so the check of its last units counted all earlier ones;
- * - a request is allowed if its cost and all charges of the last `buckets` × s add up to at most `limit`. A client that
+ * - a request is allowed if its cost and all charges of the last `buckets` × s add up to at most
+ *   `limit`. A client that
  *   always uses up its quota therefore gets (buckets − 1) / buckets of it: 97.2% with 36 buckets.
  *
- * After the clock was set back, charges count in the newest bucket until the clock has caught up. Both bounds therefore
- * hold in real time.
+ * After the clock was set back, charges count in the newest bucket until the clock has caught up.
+ * Both bounds therefore hold in real time.
  */
 export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowState> = {
   summary: 'at most the limit in any interval of one window length',
@@ -84,7 +86,8 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
     const older = entries.reduce((sum, units, i) => (i % 2 === 0 ? sum : sum + units), 0);
     return { index, current, older, entries, first: 0, end: entries.length };
   },
-  // Multiplies the limit of `strict` by the number of its windows that cover all buckets of `loose`.
+  // Multiplies the limit of `strict` by the number of its windows that cover all buckets of
+  // `loose`.
   isRedundant: (loose, strict) =>
     strict.limit * Math.ceil((loose.buckets * bucketLength(loose)) / strict.windowMs) <=
     loose.limit,
@@ -102,14 +105,16 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
 /** Redis stores the units of a bucket in four bytes. */
 const MAX_UNITS = 2 ** 32 - 1;
 /**
- * Number of buckets into which replicas divide a window. It is lower than for `local` and Redis, because a replica
- * stores the units of every peer separately in each bucket. A client with constant demand gets 12/13 of its limit.
+ * Number of buckets into which replicas divide a window. It is lower than for `local` and Redis,
+ * because a replica stores the units of every peer separately in each bucket. A client with
+ * constant demand gets 12/13 of its limit.
  */
 const REPLICA_BUCKETS = 12;
 
 /**
- * The number of buckets that cover the window. Bucket lengths are rounded up to milliseconds, so short windows need
- * fewer buckets than configured: a window of 40 ms has 21 buckets of 2 ms. Counting 36 of them would cover 72 ms.
+ * The number of buckets that cover the window. Bucket lengths are rounded up to milliseconds, so
+ * short windows need fewer buckets than configured: a window of 40 ms has 21 buckets of 2 ms.
+ * Counting 36 of them would cover 72 ms.
  */
 function fewestBuckets(windowMs: number, buckets: number): number {
   return Math.ceil(windowMs / Math.ceil(windowMs / (buckets - 1))) + 1;
@@ -124,7 +129,10 @@ function bucketLength({
 }
 
 const NO_ENTRIES: number[] = [];
-/** Maximum number of expired elements at the start of `entries`, before the others are copied to a new array. */
+/**
+ * Maximum number of expired elements at the start of `entries`, before the others are copied to a
+ * new array.
+ */
 const MAX_EXPIRED = 36;
 
 function decide(
@@ -204,7 +212,8 @@ function observe(
   const { limit, windowMs, buckets } = policy;
   const length = bucketLength(policy);
   const here = Math.floor(now / length);
-  // `resetMs` is at most one window. At the start of a bucket, the newest charge can then also be in the previous one.
+  // `resetMs` is at most one window. At the start of a bucket, the newest charge can then also be
+  // in the previous one.
   const isHere = isCharged || (resetMs >= windowMs && state?.index === here && state.current > 0);
   const newest = isHere ? here : Math.ceil((now + resetMs) / length) - buckets;
   const used = Math.max(0, limit - remaining);
@@ -239,7 +248,11 @@ function unitsAt(entries: readonly number[], place: number): number {
   return entries[place] ?? 0;
 }
 
-/** The state after a charge. @param first index of the first entry that has not expired @param used unexpired units */
+/**
+ * The state after a charge.
+ * @param first index of the first entry that has not expired
+ * @param used unexpired units
+ */
 function charged(
   state: SlidingWindowState,
   first: number,
@@ -288,7 +301,9 @@ function resetAfter(
   return Math.min(windowMs, (newest + buckets) * length - now);
 }
 
-/** Refunds units to the bucket in which they were charged. Has no effect if that bucket has expired. */
+/**
+ * Refunds units to the bucket in which they were charged. Has no effect if that bucket has expired.
+ */
 function refund(
   policy: SlidingWindowPolicy,
   state: SlidingWindowState,
@@ -298,7 +313,10 @@ function refund(
   return add(state, Math.floor(chargedAt / bucketLength(policy)), -cost);
 }
 
-/** Adds units to the current or an earlier bucket. Removes them if `change` is negative, as far as the bucket has them. */
+/**
+ * Adds units to the current or an earlier bucket. Removes them if `change` is negative, as far as
+ * the bucket has them.
+ */
 function add(state: SlidingWindowState, bucket: number, change: number): SlidingWindowState {
   const { index, current, older, entries, first, end } = state;
   if (bucket === index)

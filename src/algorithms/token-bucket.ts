@@ -12,8 +12,8 @@ export interface TokenBucketPolicy {
 
 export interface TokenBucketState {
   /**
-   * Units × window in milliseconds, at most burst × window. In this scale, the refill per millisecond is an integer:
-   * `limit`. Negative after charges above the limit.
+   * Units × window in milliseconds, at most burst × window. In this scale, the refill per
+   * millisecond is an integer: `limit`. Negative after charges above the limit.
    */
   readonly level: number;
   /** Time of the level, Unix milliseconds. */
@@ -21,13 +21,15 @@ export interface TokenBucketState {
 }
 
 /**
- * A bucket that holds up to `burst` units and starts full. It refills evenly, by `limit` units per window.
+ * A bucket that holds up to `burst` units and starts full. It refills evenly, by `limit` units per
+ * window.
  *
- * Bound: at most burst + interval × limit / window in any interval. A unit can be used as soon as it is completely
- * refilled. A cost above `burst` is never allowed.
+ * Bound: at most burst + interval × limit / window in any interval. A unit can be used as soon as
+ * it is completely refilled. A cost above `burst` is never allowed.
  *
- * A refund returns the cost minus the units that were refilled between the charge and the last decision, because a full
- * bucket would not have been refilled. It is exact if there was no decision in between, and never exceeds the bound.
+ * A refund returns the cost minus the units that were refilled between the charge and the last
+ * decision, because a full bucket would not have been refilled. It is exact if there was no
+ * decision in between, and never exceeds the bound.
  */
 export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> = {
   summary: 'an average rate with bursts',
@@ -74,8 +76,8 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
   }),
   luaState: ({ level, at }) => [level, at],
   stateOf: ([level = 0, at = 0]) => ({ level, at }),
-  // Both start full and get the same charges, so `loose` never holds fewer units if its burst and rate are at least as
-  // high.
+  // Both start full and get the same charges, so `loose` never holds fewer units if its burst and
+  // rate are at least as high.
   isRedundant: (loose, strict) =>
     loose.burst >= strict.burst &&
     BigInt(loose.limit) * BigInt(strict.windowMs) >= BigInt(strict.limit) * BigInt(loose.windowMs),

@@ -31,8 +31,8 @@ export function adminUrl({ host, port }: Address): string {
 }
 
 /**
- * Requests a path with the token in `SLUICE_ADMIN_TOKEN`, and returns the JSON of the response. Rejects with an Error of one
- * line if it is an error.
+ * Requests a path with the token in `SLUICE_ADMIN_TOKEN`, and returns the JSON of the response.
+ * Rejects with an Error of one line if it is an error.
  * @param change undefined: GET
  */
 export async function callAdmin(url: string, path: string, change?: Change): Promise<unknown> {
@@ -55,7 +55,10 @@ interface Change {
   readonly body?: object | undefined;
 }
 
-/** Sends a request on a connection of its own. Rejects with an Error of one line if there is no response within 3 s. */
+/**
+ * Sends a request on a connection of its own. Rejects with an Error of one line if there is no
+ * response within 3 s.
+ */
 export async function getAdmin(
   url: string,
   token?: string,
@@ -90,7 +93,10 @@ async function readBody(response: IncomingMessage): Promise<string> {
   return body;
 }
 
-/** The end of an error message about a response: `: detail (hint)`, or nothing if the body is not a problem document. */
+/**
+ * The end of an error message about a response: `: detail (hint)`, or nothing if the body is not a
+ * problem document.
+ */
 export function problemDetail(body: string): string {
   try {
     const { detail, hint } = JSON.parse(body) as { detail?: unknown; hint?: unknown };

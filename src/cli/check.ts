@@ -33,7 +33,10 @@ export async function checkCommand(
   return exitCode;
 }
 
-/** Checks a configuration file. Never throws. @returns the output and the exit code */
+/**
+ * Checks a configuration file. Never throws.
+ * @returns the output and the exit code
+ */
 export function checkFile(
   file: string,
   env: Env,

@@ -8,8 +8,8 @@ export interface DemoUpstream {
 }
 
 /**
- * An upstream for a first try without a configuration. Responds to each request with its method, URL and headers, and
- * returns the messages of WebSockets.
+ * An upstream for a first try without a configuration. Responds to each request with its method,
+ * URL and headers, and returns the messages of WebSockets.
  */
 export async function startDemoUpstream(): Promise<DemoUpstream> {
   const server = createServer((req, res) => {

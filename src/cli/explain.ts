@@ -1,4 +1,7 @@
-/** `sluice explain`: prints which route, limits and keys apply to a request, without a running instance. */
+/**
+ * `sluice explain`: prints which route, limits and keys apply to a request, without a running
+ * instance.
+ */
 
 import type { ExplainedRequest } from '../admin/explain.ts';
 import { explainRequest } from '../admin/explain.ts';

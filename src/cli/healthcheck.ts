@@ -1,4 +1,7 @@
-/** `sluice healthcheck`: checks whether a running instance accepts requests, for images without a shell or curl. */
+/**
+ * `sluice healthcheck`: checks whether a running instance accepts requests, for images without a
+ * shell or curl.
+ */
 import type { AdminAddress } from '../config/quick-config.ts';
 import { reasonOf } from '../core/errors.ts';
 import { adminUrl, getAdmin, parseAdminFlag, problemDetail } from './admin-client.ts';
@@ -10,8 +13,9 @@ export interface HealthcheckFlags {
 }
 
 /**
- * Requests `GET /readyz` and prints one line: to standard output if the instance accepts requests, to standard error if it is
- * draining, does not respond within 3 s, or is not running. Returns the exit code, 0 or 1.
+ * Requests `GET /readyz` and prints one line: to standard output if the instance accepts requests,
+ * to standard error if it is draining, does not respond within 3 s, or is not running. Returns the
+ * exit code, 0 or 1.
  * @throws SluiceError SLUICE_USAGE if `--admin` is invalid
  */
 export async function healthcheckCommand(flags: HealthcheckFlags): Promise<number> {

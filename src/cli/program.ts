@@ -1,4 +1,7 @@
-/** What the command lines of Sluice and its lab share: one-line errors, exit codes, output and signals. */
+/**
+ * What the command lines of Sluice and its lab share: one-line errors, exit codes, output and
+ * signals.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { Command, CommanderError } from 'commander';
 import type { Clock } from '../core/clock.ts';
@@ -21,9 +24,13 @@ function formatError(text: string, name: string): string {
   return `${line.replace(/^error: /, 'sluice: ')} (try ${name} --help)\n`;
 }
 
-/** Runs the command that the arguments of this process name. @param exit ends the process */
+/**
+ * Runs the command that the arguments of this process name.
+ * @param exit ends the process
+ */
 export async function runProgram(program: Command, exit: (code: number) => never): Promise<void> {
-  // A closed pipe or a full disk must not stop an instance. Commands whose purpose is their output use print.
+  // A closed pipe or a full disk must not stop an instance. Commands whose purpose is their output
+  // use print.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
   const crash = (error: unknown): never => {
@@ -44,7 +51,8 @@ export async function runProgram(program: Command, exit: (code: number) => never
 }
 
 /**
- * commander would pass a mistyped command to the default one, and complain about the number of arguments.
+ * commander would pass a mistyped command to the default one, and complain about the number of
+ * arguments.
  * @throws SluiceError SLUICE_USAGE if the first word is neither a flag nor a command
  */
 function checkCommandName(program: Command, word: string | undefined): void {
@@ -62,7 +70,8 @@ export function usageError(message: string): SluiceError {
 }
 
 /**
- * Writes to standard output. Resolves when the text is written, or the reader has closed the pipe (`sluice schema | head`).
+ * Writes to standard output. Resolves when the text is written, or the reader has closed the pipe
+ * (`sluice schema | head`).
  * @throws SluiceError SLUICE_OUTPUT if it cannot be written, for example because the disk is full
  */
 export async function print(text: string): Promise<void> {
@@ -81,13 +90,19 @@ type StopSignal = 'SIGTERM' | 'SIGINT';
 /** By convention, 128 plus the number of the signal. */
 export const EXIT_CODES: Readonly<Record<StopSignal, number>> = { SIGTERM: 143, SIGINT: 130 };
 
-/** A terminal signals the whole process group, and npm forwards what it receives: one Ctrl-C arrives twice. */
+/**
+ * A terminal signals the whole process group, and npm forwards what it receives: one Ctrl-C arrives
+ * twice.
+ */
 const SAME_SIGNAL_MS = 1_000;
 
 /** How soon the end of npm's shell is noticed. */
 const SHELL_CHECK_MS = 250;
 
-/** Listens until the process ends. `stop` resolves with the first signal, `stopNow` with another one that is not a duplicate. */
+/**
+ * Listens until the process ends. `stop` resolves with the first signal, `stopNow` with another one
+ * that is not a duplicate.
+ */
 export function listenForSignals(clock: Clock, onHangup: () => void) {
   const stop = Promise.withResolvers<StopSignal>();
   const stopNow = Promise.withResolvers<StopSignal>();
@@ -102,13 +117,17 @@ export function listenForSignals(clock: Clock, onHangup: () => void) {
   process.on('SIGINT', onStop);
   process.on('SIGHUP', onHangup);
   const { ppid } = process;
-  // `npx sluice` passes signals only to the shell that it has started, and some shells, such as dash, end without passing them on.
+  // `npx sluice` passes signals only to the shell that it has started, and some shells, such as
+  // dash, end without passing them on.
   if (isNpmShell(ppid))
     clock.every(SHELL_CHECK_MS, () => process.ppid === ppid || stop.resolve('SIGTERM'));
   return { stop: stop.promise, stopNow: stopNow.promise };
 }
 
-/** Whether a process is the shell in which npm runs a command. Daemons that npm has started inherit only its variables. */
+/**
+ * Whether a process is the shell in which npm runs a command. Daemons that npm has started inherit
+ * only its variables.
+ */
 function isNpmShell(pid: number): boolean {
   const script = process.env['npm_lifecycle_script'];
   const file = `/proc/${pid}/cmdline`;

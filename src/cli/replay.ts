@@ -26,8 +26,10 @@ export interface ReplayFlags {
 const MAX_HOSTS = 1_000;
 
 /**
- * Prints the result. Returns the exit code: 1 if a configuration file has errors, 2 if `--limit` has.
- * @throws SluiceError SLUICE_USAGE if a flag is wrong, a log cannot be read, or no log has a request
+ * Prints the result. Returns the exit code: 1 if a configuration file has errors, 2 if `--limit`
+ * has.
+ * @throws SluiceError SLUICE_USAGE if a flag is wrong, a log cannot be read, or no log has a
+ *   request
  */
 export async function replayCommand(flags: ReplayFlags): Promise<number> {
   const hosts =

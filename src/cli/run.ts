@@ -1,4 +1,7 @@
-/** `sluice run`: runs an instance with a configuration from a file or from flags until a signal stops it. */
+/**
+ * `sluice run`: runs an instance with a configuration from a file or from flags until a signal
+ * stops it.
+ */
 
 import { formatAddress, readAddress, readListener, socketPath } from '../config/addresses.ts';
 import type { Address, Config, LogConfig } from '../config/config.ts';
@@ -51,7 +54,8 @@ interface Loaded {
 const FLAGS_WITH_FILE: readonly string[] = ['config', 'listen', 'admin', 'logLevel'];
 
 /**
- * Runs until SIGTERM or SIGINT. Returns the exit code. Prints errors in the configuration, one per line.
+ * Runs until SIGTERM or SIGINT. Returns the exit code. Prints errors in the configuration, one per
+ * line.
  * @throws SluiceError SLUICE_USAGE if arguments contradict each other
  */
 export async function runCommand(
@@ -131,7 +135,8 @@ async function serve(
   const reload = async (): Promise<void> => void (await (await created).reload());
   // First, because a signal without a listener ends the process, or is lost if it is process 1.
   const signals = listenForSignals(clock, () => void reload());
-  // Attempts to reach Redis do not keep the process running, and the listeners open after the first one.
+  // Attempts to reach Redis do not keep the process running, and the listeners open after the first
+  // one.
   // biome-ignore lint/style/noRestrictedGlobals: neither do timers of the clock
   setInterval(() => {}, 60_000);
   const created = App.create({ config, source, version, clock, random: systemRandom, logs });

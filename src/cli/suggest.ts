@@ -9,13 +9,17 @@ import { print, usageError } from './program.ts';
 
 /** Requests per minute. */
 const COUNTS = [10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000] as const;
-/** The proposal throttles at most this part of the clients, or one: the busiest may be an attacker. */
+/**
+ * The proposal throttles at most this part of the clients, or one: the busiest may be an attacker.
+ */
 const PART = 0.01;
 const MIN_CLIENTS = 20;
 
 /**
- * Prints what each limit would have throttled. Returns the exit code: 2 if `--trusted-proxies` has errors.
- * @throws SluiceError SLUICE_USAGE if a log cannot be read, or the logs are too short or have too few clients
+ * Prints what each limit would have throttled. Returns the exit code: 2 if `--trusted-proxies` has
+ * errors.
+ * @throws SluiceError SLUICE_USAGE if a log cannot be read, or the logs are too short or have too
+ *   few clients
  */
 export async function suggestCommand(
   logs: readonly string[],

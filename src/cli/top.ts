@@ -52,8 +52,8 @@ const PRINTED_KEYS = 10;
 const MIN_INTERVAL_MS = 200;
 
 /**
- * Refreshes every interval until a signal or `q`; prints plain lines if standard output is not a terminal. Returns the exit code:
- * 1 if the first request to the instance fails.
+ * Refreshes every interval until a signal or `q`; prints plain lines if standard output is not a
+ * terminal. Returns the exit code: 1 if the first request to the instance fails.
  * @throws SluiceError SLUICE_USAGE if a flag is wrong
  */
 export async function topCommand(flags: TopFlags): Promise<number> {
@@ -127,7 +127,8 @@ async function showOnScreen(
   let error = '';
   const draw = (): void => {
     const rows = stdout.rows || 24;
-    // In a line that fills the last column, the command that clears the rest would delete the last character.
+    // In a line that fills the last column, the command that clears the rest would delete the last
+    // character.
     const lines = frameLines(url, limits, error, (stdout.columns || 80) - 1, rows);
     // Overwriting each line up to its end does not flicker.
     const shown = lines.slice(0, rows).map((line) => `${line}\x1b[K`);
@@ -221,7 +222,8 @@ const BAR = 16;
 const EIGHTHS = ['', '▏', '▎', '▍', '▌', '▋', '▊', '▉'];
 
 /**
- * A line that describes the limit, a line of column names, and one for each key, at most `rows` of these.
+ * A line that describes the limit, a line of column names, and one for each key, at most `rows` of
+ * these.
  * @param columns width of the terminal; undefined: lines are not cut and have no bars
  */
 export function topLines(
@@ -275,7 +277,10 @@ function barOf(part: number): string {
   return `${'█'.repeat(eighths >> 3)}${EIGHTHS[eighths & 7] ?? ''}`.padEnd(BAR);
 }
 
-/** Replaces characters that could move the cursor, or change colors or the writing direction: names and keys come from others. */
+/**
+ * Replaces characters that could move the cursor, or change colors or the writing direction: names
+ * and keys come from others.
+ */
 export function printable(text: string): string {
   return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu, '\ufffd');
 }

@@ -1,8 +1,9 @@
 /** The interfaces between the cluster and the sharing strategies. */
 
 /**
- * An instance. Its identity is `address`, the `host:port` in `peers.advertise`. `incarnation` is the Unix time in
- * milliseconds at which the process started, so a restarted instance has a higher one.
+ * An instance. Its identity is `address`, the `host:port` in `peers.advertise`. `incarnation` is
+ * the Unix time in milliseconds at which the process started, so a restarted instance has a higher
+ * one.
  */
 export interface Peer {
   readonly address: string;
@@ -10,8 +11,8 @@ export interface Peer {
 }
 
 /**
- * Sends and receives the messages of one subject: a sharing strategy, or membership. Implemented with authenticated
- * sockets, and by a simulated network.
+ * Sends and receives the messages of one subject: a sharing strategy, or membership. Implemented
+ * with authenticated sockets, and by a simulated network.
  */
 export interface Channel {
   /** Maximum size of a message in bytes. */
@@ -19,15 +20,16 @@ export interface Channel {
   /** Maximum size of a request or response in bytes. */
   readonly maxRequest: number;
   /**
-   * Sends one message, best effort: it may be lost, duplicated, late or out of order, but not altered. Never throws for
-   * network errors. The payload is not copied and must not be changed afterwards.
+   * Sends one message, best effort: it may be lost, duplicated, late or out of order, but not
+   * altered. Never throws for network errors. The payload is not copied and must not be changed
+   * afterwards.
    */
   send(to: string, payload: Uint8Array): void;
   /**
    * Sends a request and resolves with the response. Except for membership, `to` must be the address
    * that the peer advertises.
-   * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's machine refused the
-   * connection
+   * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's
+   *   machine refused the connection
    * @throws UnsentRequestError if this instance cannot send another request now
    */
   request(to: string, payload: Uint8Array): Promise<Uint8Array>;
@@ -36,8 +38,8 @@ export interface Channel {
 }
 
 /**
- * Messages are authenticated, but may be malformed: the receiver throws a WireError. A payload is only valid during the
- * call.
+ * Messages are authenticated, but may be malformed: the receiver throws a WireError. A payload is
+ * only valid during the call.
  */
 export interface Receiver {
   message(from: Peer, payload: Uint8Array): void;
@@ -46,9 +48,9 @@ export interface Receiver {
 }
 
 /**
- * `alive`: seen recently. `suspect`: does not respond, but still counts and receives messages. `dead`: unreachable for
- * too long, perhaps by a network partition. `gone`: stopped. It has left the cluster, its machine refuses connections,
- * or a new incarnation has started.
+ * `alive`: seen recently. `suspect`: does not respond, but still counts and receives messages.
+ * `dead`: unreachable for too long, perhaps by a network partition. `gone`: stopped. It has left
+ * the cluster, its machine refuses connections, or a new incarnation has started.
  */
 export type MemberState = 'alive' | 'suspect' | 'dead' | 'gone';
 
@@ -66,8 +68,8 @@ export interface Membership {
   /** All known peers, including dead ones and those that have gone recently. */
   readonly all: readonly Member[];
   /**
-   * (alive + suspect) / (alive + suspect + dead), including this instance. Below 1 while unreachable peers may still be
-   * running.
+   * (alive + suspect) / (alive + suspect + dead), including this instance. Below 1 while
+   * unreachable peers may still be running.
    */
   readonly visibleShare: number;
   /** Whether a peer has connected to this instance. Until then, perhaps none can. */
@@ -78,6 +80,8 @@ export interface Membership {
    * @param hasConnected the peer has sent it on its own, not as a response
    */
   receivedFrom(peer: Peer, hasConnected?: boolean): void;
-  /** Checks whether a peer that does not respond has stopped. Resolves when its state is up to date. */
+  /**
+   * Checks whether a peer that does not respond has stopped. Resolves when its state is up to date.
+   */
   verify(address: string): Promise<void>;
 }

@@ -5,7 +5,8 @@ import type { Address } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
 
 /**
- * The result of parsing an address, address block or URL: its value, or an error. Messages never contain credentials.
+ * The result of parsing an address, address block or URL: its value, or an error. Messages never
+ * contain credentials.
  */
 export type Reading<T> = { readonly value: T } | { readonly error: ErrorDescription };
 
@@ -39,7 +40,10 @@ export function readAddress(text: string): Reading<Address> {
 /** `unix:` and an absolute path of at most 103 characters, which is what macOS allows. */
 const UNIX_SOCKET = /^unix:\/[^\0]{1,102}$/;
 
-/** Parses `unix:/run/app.sock`. undefined: the text is another kind of address. nginx writes `http://unix:/run/app.sock`. */
+/**
+ * Parses `unix:/run/app.sock`. undefined: the text is another kind of address. nginx writes
+ * `http://unix:/run/app.sock`.
+ */
 function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<string> | undefined {
   if (UNIX_SOCKET.test(text)) return { value: text };
   if (!/^(?:unix:|https?:\/\/unix:\/.)/i.test(text)) return undefined;
@@ -104,7 +108,9 @@ export function readNode(text: string): Reading<Address> {
   };
 }
 
-/** Parses `10.0.0.0/8`, `2001:db8::/32` or a single address. Returns a block, or `unix` unchanged. */
+/**
+ * Parses `10.0.0.0/8`, `2001:db8::/32` or a single address. Returns a block, or `unix` unchanged.
+ */
 export function readCidr(text: string): Reading<string> {
   if (text === UNIX_PEER) return { value: text };
   const hint = 'use a block such as 10.0.0.0/8 or 2001:db8::/32, or a single address';
@@ -176,7 +182,10 @@ export function readServer(text: string): Reading<string> {
   return { value: url.origin };
 }
 
-/** Parses the `http://host[:port]` or `https://host[:port]` of an etcd member. The result has a port. */
+/**
+ * Parses the `http://host[:port]` or `https://host[:port]` of an etcd member. The result has a
+ * port.
+ */
 export function readEtcdUrl(text: string): Reading<string> {
   const invalid = (
     message: string,
@@ -200,7 +209,10 @@ export function readEtcdUrl(text: string): Reading<string> {
   return { value: url.port === '' ? `${url.origin}${implied ?? ':2379'}` : url.origin };
 }
 
-/** Parses the `http://host:port` of a collector, with an optional path. The result has no trailing slash. */
+/**
+ * Parses the `http://host:port` of a collector, with an optional path. The result has no trailing
+ * slash.
+ */
 export function readCollectorUrl(text: string): Reading<string> {
   const invalid = (message: string, hint = 'use http://host:4318'): Reading<string> => ({
     error: { code: 'bad-collector', message, hint },

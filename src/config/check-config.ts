@@ -234,7 +234,9 @@ class LoosePattern {
   readonly first = new FirstByMethod<CheckedRoute>();
 }
 
-/** Finds duplicate route names, and routes that are unreachable because earlier ones match first. */
+/**
+ * Finds duplicate route names, and routes that are unreachable because earlier ones match first.
+ */
 function checkRoutes({ file, places, errors, warnings }: Subject): void {
   const names = new Map<string, number>();
   const exact = new PatternIndex(() => new FirstByMethod<CheckedRoute>());
@@ -287,7 +289,10 @@ function nameOf({ order }: CheckedRoute): string {
   return `route ${order + 1}`;
 }
 
-/** Whether two routes with equal patterns in loose mode differ in spelling, and at least one uses loose mode. */
+/**
+ * Whether two routes with equal patterns in loose mode differ in spelling, and at least one uses
+ * loose mode.
+ */
 function isRespelled(a: CheckedRoute, b: CheckedRoute): boolean {
   return a.path !== b.path && (a.paths === 'loose' || b.paths === 'loose');
 }
@@ -297,8 +302,8 @@ function shareMethod({ methods: a }: CheckedRoute, { methods: b }: CheckedRoute)
 }
 
 /**
- * The routes that together match all requests with these methods (undefined: any); undefined if some requests match
- * none.
+ * The routes that together match all requests with these methods (undefined: any); undefined if
+ * some requests match none.
  */
 function covering(
   methods: readonly string[] | undefined,
@@ -318,8 +323,8 @@ function covering(
 }
 
 /**
- * Warns if clients can evade all limits of a route with invented values of a header, cookie or query parameter. One
- * enforced limit with another key, such as `ip` or `global`, prevents that.
+ * Warns if clients can evade all limits of a route with invented values of a header, cookie or
+ * query parameter. One enforced limit with another key, such as `ip` or `global`, prevents that.
  */
 function checkInventedKeys({ file, places, warnings }: Subject): void {
   for (const { limits } of file.routes) {

@@ -93,8 +93,8 @@ function checkExemption({ source, value }: ClientPattern, path: string, subject:
 }
 
 /**
- * Warns of overrides and plans without effect, because another limit of a route allows the same client less. A limit
- * with overrides or plans of its own probably has one for these clients, too.
+ * Warns of overrides and plans without effect, because another limit of a route allows the same
+ * client less. A limit with overrides or plans of its own probably has one for these clients, too.
  */
 export function checkLowerLimits({ file, places, warnings }: Subject): void {
   for (const limit of file.limits.values()) {
@@ -128,7 +128,10 @@ export function checkLowerLimits({ file, places, warnings }: Subject): void {
   }
 }
 
-/** Whether the limit has one counter for all requests of a client, and no other rates for some clients. */
+/**
+ * Whether the limit has one counter for all requests of a client, and no other rates for some
+ * clients.
+ */
 function appliesToAll(other: LimitShape, { key }: LimitShape): boolean {
   if (other.mode === 'shadow' || other.overrides.length > 0 || other.plans.size > 0) return false;
   return (

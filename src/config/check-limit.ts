@@ -320,8 +320,8 @@ class LimitCheck {
   }
 
   /**
-   * Finds overrides that are hidden by earlier ones, and patterns that match every key. Messages do not contain the
-   * keys, which may be credentials.
+   * Finds overrides that are hidden by earlier ones, and patterns that match every key. Messages do
+   * not contain the keys, which may be credentials.
    */
   #checkReach(): void {
     const { places, errors } = this.#subject;
@@ -357,7 +357,9 @@ class LimitCheck {
     }
   }
 
-  /** Finds overrides that no key can match, because only one of the two has an address in a part. */
+  /**
+   * Finds overrides that no key can match, because only one of the two has an address in a part.
+   */
   #checkAddresses(): void {
     const { key, overrides } = this.#limit;
     for (const [index, override] of overrides.entries()) {
@@ -455,7 +457,10 @@ function checkResponse(response: ResponseShape, path: string, subject: Subject):
   );
 }
 
-/** Checks a configured body and its type. @param path of the block */
+/**
+ * Checks a configured body and its type.
+ * @param path of the block
+ */
 export function checkBody(
   { contentType, body }: Pick<ResponseShape, 'contentType' | 'body'>,
   path: string,
@@ -489,7 +494,10 @@ export function checkBody(
   }
 }
 
-/** The position of the first JSON error: ` from character 17`, or '' if it is unknown. undefined: valid JSON. */
+/**
+ * The position of the first JSON error: ` from character 17`, or '' if it is unknown. undefined:
+ * valid JSON.
+ */
 function jsonError(body: string): string | undefined {
   try {
     // As long as the placeholder, so that the position is correct.

@@ -1,5 +1,6 @@
 /**
- * Checks the `redis`, `etcd` and `peers` blocks, and whether the blocks for the sharing strategy of each limit exist.
+ * Checks the `redis`, `etcd` and `peers` blocks, and whether the blocks for the sharing strategy of
+ * each limit exist.
  */
 import { isReplicated, SHARINGS, usesPeers } from '../core/sharings.ts';
 import { formatRate } from '../core/units.ts';
@@ -153,7 +154,11 @@ const ADD = {
   peers: 'add a peers block as in docs/sharing.md',
 } as const;
 
-/** Reports a missing block. @param path of the setting that requires it @param what that setting, for the message */
+/**
+ * Reports a missing block.
+ * @param path of the setting that requires it
+ * @param what that setting, for the message
+ */
 export function requireBlock(
   block: keyof typeof ADD,
   path: string,

@@ -29,7 +29,10 @@ export function checkTlsFiles(block: string, tls: TlsShape, code: string, subjec
   checkKeyPair(`${block}/tls`, tls, code, subject);
 }
 
-/** Checks the certificates of a listener. @param block path of its `tls` block */
+/**
+ * Checks the certificates of a listener.
+ * @param block path of its `tls` block
+ */
 export function checkListenerTls(block: string, { tls, listen }: Listener, subject: Subject): void {
   const { places, warnings } = subject;
   if (tls === undefined) return;
@@ -97,7 +100,10 @@ function checkFile(
   return undefined;
 }
 
-/** @param path of the section with `cert` and `key`. @returns the certificate, if its file is valid */
+/**
+ * @param path of the section with `cert` and `key`.
+ * @returns the certificate, if its file is valid
+ */
 function checkKeyPair(
   path: string,
   files: { readonly cert: string | undefined; readonly key: string | undefined },
@@ -124,7 +130,10 @@ export function checkUpstreamTls(subject: Subject): void {
   }
 }
 
-/** Reports a user without a password. @param path of the block */
+/**
+ * Reports a user without a password.
+ * @param path of the block
+ */
 export function checkUser(
   path: string,
   block: Credentials | undefined,

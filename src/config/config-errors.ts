@@ -1,6 +1,9 @@
 /** An error or a warning. */
 export interface ConfigError {
-  /** The kind of error, which `test/config/invalid/<code>.yaml` shows; for warnings, `test/config/warnings/<code>.yaml`. */
+  /**
+   * The kind of error, which `test/config/invalid/<code>.yaml` shows; for warnings,
+   * `test/config/warnings/<code>.yaml`.
+   */
   readonly code: string;
   /** The file, or the flag that overrides the setting. */
   readonly file: string;
@@ -60,7 +63,10 @@ export class ConfigErrorList {
     return this.#errors.size === 0;
   }
 
-  /** Adds an error at `offset`, unless the same error at the same position was already found through another alias. */
+  /**
+   * Adds an error at `offset`, unless the same error at the same position was already found through
+   * another alias.
+   */
   add(offset: number, path: string, error: ErrorDescription): void {
     const at = Math.min(Math.max(0, offset), this.#length);
     const id = `${at} ${error.code} ${error.message}`;

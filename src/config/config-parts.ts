@@ -3,7 +3,10 @@ import type { Config } from './config.ts';
 /** Copying this number of routes and limits takes about 5 ms. */
 const PART_SIZE = 500;
 
-/** Divides a configuration, because copying 10,000 routes and limits in one step would delay requests by 60 ms. */
+/**
+ * Divides a configuration, because copying 10,000 routes and limits in one step would delay
+ * requests by 60 ms.
+ */
 export function* partsOf({ routes, limits, ...others }: Config): Generator<Partial<Config>> {
   yield others;
   const entries = [...limits];

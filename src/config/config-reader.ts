@@ -1,6 +1,6 @@
 /**
- * Reads YAML according to the schema: validates each value, applies defaults, and records the position of each setting
- * for later checks. Reports every error once.
+ * Reads YAML according to the schema: validates each value, applies defaults, and records the
+ * position of each setting for later checks. Reports every error once.
  */
 import type { Node, Scalar, YAMLMap, YAMLSeq } from 'yaml';
 import { isMap, isScalar, isSeq } from 'yaml';
@@ -17,8 +17,8 @@ import type { Entry, Env, YamlSource } from './yaml-source.ts';
 import { EnvMask, parseYaml, YamlMaps } from './yaml-source.ts';
 
 /**
- * Reads `text` according to `setting`, and adds all errors to `errors`. If there are any, parts of the value may be
- * undefined, despite their type.
+ * Reads `text` according to `setting`, and adds all errors to `errors`. If there are any, parts of
+ * the value may be undefined, despite their type.
  * @param ignoredPaths single values that are not read, because the caller replaces them
  */
 export function readYaml<T>(
@@ -304,8 +304,8 @@ const listOf = (words: readonly string[], type: 'conjunction' | 'disjunction'): 
 const offsetOf = (node: Node | null | undefined): number => node?.range?.[0] ?? 0;
 
 /**
- * Adds names to sections, and returns them in a Map, because a name may equal that of an object property, such as
- * `constructor`.
+ * Adds names to sections, and returns them in a Map, because a name may equal that of an object
+ * property, such as `constructor`.
  */
 function byName(entries: readonly [string, unknown][], { kind }: Setting): unknown {
   if (kind !== 'section') return Object.fromEntries(entries);
@@ -359,7 +359,10 @@ function hintFor(key: string, { description, examples }: Setting): string {
   return `add ${key}: ${text.charAt(0).toLowerCase()}${text.slice(1)}`;
 }
 
-/** The fix for a single value in the place of a list, or of a section with a setting that accepts it. */
+/**
+ * The fix for a single value in the place of a list, or of a section with a setting that accepts
+ * it.
+ */
 function hintForScalar(node: Node | null | undefined, setting: Setting): string | undefined {
   if (!isScalar(node)) return undefined;
   if (setting.kind === 'list') return setting.orOne ? undefined : 'use a list: [ … ]';
@@ -432,8 +435,8 @@ export class Places {
     return this.#keys.get(path) ?? this.#values.get(path) ?? this.#up(path, (p) => this.keyAt(p));
   }
   /**
-   * Formats `value` for a message. If it comes from the environment, shows the reference, because the value may be
-   * secret.
+   * Formats `value` for a message. If it comes from the environment, shows the reference, because
+   * the value may be secret.
    */
   show(path: string, value: string): string {
     return this.#references.get(path) ?? `"${value}"`;

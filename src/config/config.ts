@@ -1,6 +1,6 @@
 /**
- * The validated configuration: the settings that schema.ts declares, and values that depend on several of them. Plain,
- * frozen data.
+ * The validated configuration: the settings that schema.ts declares, and values that depend on
+ * several of them. Plain, frozen data.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/algorithm.ts';
@@ -284,7 +284,10 @@ export function datedRate(rate: Rate, { calendar }: Pick<LimitShape, 'calendar'>
 
 type Limits = Pick<FileShape, 'limits'>;
 
-/** What identifies a customer: by default, the key that all limits with plans have, apart from addresses and teams. */
+/**
+ * What identifies a customer: by default, the key that all limits with plans have, apart from
+ * addresses and teams.
+ */
 export function customersOf(
   file: Limits & Pick<FileShape, 'customers'>,
 ): readonly KeySource[] | undefined {

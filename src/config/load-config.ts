@@ -1,4 +1,7 @@
-/** Loads a configuration: parses and checks it, and returns a {@link Config} or all errors with their positions. */
+/**
+ * Loads a configuration: parses and checks it, and returns a {@link Config} or all errors with
+ * their positions.
+ */
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -14,8 +17,8 @@ import { fileSettings } from './schema.ts';
 import type { Env } from './yaml-source.ts';
 
 /**
- * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set if it could be read
- * despite the errors.
+ * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set
+ * if it could be read despite the errors.
  */
 export type LoadResult =
   | { readonly config: Config; readonly warnings: readonly ConfigError[] }
@@ -33,7 +36,10 @@ export interface ListenerFlags {
 /** Includes the text of the file, for `FileWatcher`. */
 type FileLoadResult = LoadResult & { readonly text: string | undefined };
 
-/** Loads a configuration file. Never throws: an unreadable file is an error in the result. Synchronous. */
+/**
+ * Loads a configuration file. Never throws: an unreadable file is an error in the result.
+ * Synchronous.
+ */
 export function loadConfigFile(file: string, env: Env, flags: ListenerFlags = {}): FileLoadResult {
   const whole = (line: number, error: ErrorDescription): FileLoadResult => ({
     errors: [{ file, line, column: Math.min(1, line), path: '', hint: undefined, ...error }],
@@ -72,7 +78,8 @@ function firstLineNotUtf8(bytes: Buffer): number {
 }
 
 /**
- * Loads a configuration from YAML. Never throws. Synchronous, and reads the files that the configuration refers to.
+ * Loads a configuration from YAML. Never throws. Synchronous, and reads the files that the
+ * configuration refers to.
  * @param fileName for error messages; paths in the configuration are relative to its directory
  */
 export function loadConfig(

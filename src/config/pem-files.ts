@@ -14,7 +14,8 @@ export type PemReading =
 const MAX_BYTES = 4 * 1024 * 1024;
 
 /**
- * The files that a configuration refers to. Reads each PEM file once, so that the checked content is the one in use.
+ * The files that a configuration refers to. Reads each PEM file once, so that the checked content
+ * is the one in use.
  */
 export class PemFiles {
   readonly #directory: string;
@@ -83,7 +84,10 @@ export function belongTogether(certificate: string, key: string): boolean {
   return new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key));
 }
 
-/** The hosts in the subjectAltName of a certificate, in lower case. The common name is no longer used (RFC 9525). */
+/**
+ * The hosts in the subjectAltName of a certificate, in lower case. The common name is no longer
+ * used (RFC 9525).
+ */
 export function hostsOf(certificate: string): readonly string[] {
   const names = new X509Certificate(certificate).subjectAltName ?? '';
   return Array.from(names.matchAll(/(?:^|, )DNS:([^,"]+)/g), ([, host = '']) => host.toLowerCase());

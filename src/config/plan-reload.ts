@@ -1,6 +1,6 @@
 /**
- * Plans a reload: which changes apply, which require a restart, and how to report them without secrets and keys of
- * clients.
+ * Plans a reload: which changes apply, which require a restart, and how to report them without
+ * secrets and keys of clients.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { SHARINGS } from '../core/sharings.ts';
@@ -23,9 +23,10 @@ export interface ConfigChange {
 }
 
 /**
- * Merges the running configuration with a newly loaded one. Settings with `reload: 'restart'` keep their running
- * values. `changes` are those since the last loaded configuration, so that changes that require a restart are reported
- * only once. Fails if the sharing strategy of a limit requires a block that did not exist at the start.
+ * Merges the running configuration with a newly loaded one. Settings with `reload: 'restart'` keep
+ * their running values. `changes` are those since the last loaded configuration, so that changes
+ * that require a restart are reported only once. Fails if the sharing strategy of a limit requires
+ * a block that did not exist at the start.
  */
 export function planReload(
   running: Config,

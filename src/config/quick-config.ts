@@ -1,4 +1,7 @@
-/** The configuration from command-line flags: one upstream and one limit. It passes the same checks as a file. */
+/**
+ * The configuration from command-line flags: one upstream and one limit. It passes the same checks
+ * as a file.
+ */
 
 import { readRateLimitEnv } from '../envoy/ratelimit-env.ts';
 import type { Address, Config } from './config.ts';
@@ -18,8 +21,8 @@ export interface QuickFlags {
   /** Default `SLUICE_REDIS_URL`. If set, the limit is shared through Redis. */
   readonly redis?: string | undefined;
   /**
-   * Addresses of instances that share the limit, this one first, or a DNS name that resolves to all of them. The secret
-   * is `SLUICE_PEER_SECRET`.
+   * Addresses of instances that share the limit, this one first, or a DNS name that resolves to all
+   * of them. The secret is `SLUICE_PEER_SECRET`.
    */
   readonly peers?: string | readonly string[] | undefined;
   /** Addresses and address blocks. */
@@ -40,7 +43,10 @@ export interface QuickFlags {
   readonly env: Env;
 }
 
-/** Errors and warnings have one line each, which starts with the flag: `--limit: "100" is not a rate (…)`. */
+/**
+ * Errors and warnings have one line each, which starts with the flag: `--limit: "100" is not a rate
+ * (…)`.
+ */
 export type QuickResult =
   | { readonly config: Config; readonly warnings: readonly string[] }
   | { readonly errors: readonly string[] };
@@ -110,8 +116,8 @@ export function quickConfig(flags: QuickFlags): QuickResult {
       limits: { [QUICK_NAMES.limit]: { key: entries(flags.key ?? 'ip'), rate: rates } },
     }),
   };
-  // JSON is valid YAML, and omits undefined values. References are escaped, because the shell has already inserted
-  // variables.
+  // JSON is valid YAML, and omits undefined values. References are escaped, because the shell has
+  // already inserted variables.
   const text = JSON.stringify(file, (_key, value: unknown) =>
     typeof value === 'string' ? value.replaceAll('${', () => '$${') : value,
   );
@@ -165,8 +171,9 @@ function sourceOf(path: string, flags: QuickFlags): string {
 export type AdminAddress = { readonly address: Address } | { readonly error: string };
 
 /**
- * Reads the address of the admin listener from a configuration file. Ignores errors in other settings: a running
- * instance keeps its old configuration then, and is still healthy. Never throws. Synchronous.
+ * Reads the address of the admin listener from a configuration file. Ignores errors in other
+ * settings: a running instance keeps its old configuration then, and is still healthy. Never
+ * throws. Synchronous.
  */
 export function adminAddressOf(file: string, env: Env): AdminAddress {
   const result = loadConfigFile(file, env);

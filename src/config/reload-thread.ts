@@ -1,6 +1,6 @@
 /**
- * Loads a changed configuration file and compares it with the running one, in a separate thread, because 10,000 routes
- * take a second of CPU time.
+ * Loads a changed configuration file and compares it with the running one, in a separate thread,
+ * because 10,000 routes take a second of CPU time.
  */
 
 import { getAsset, isSea } from 'node:sea';
@@ -40,8 +40,8 @@ type ReloadResult =
   | { readonly errors: readonly string[] };
 
 /**
- * Loads `source` and plans the reload, see {@link planReload}. Rejects if the thread fails, for example for lack of
- * memory. The configurations are copies, which are not frozen.
+ * Loads `source` and plans the reload, see {@link planReload}. Rejects if the thread fails, for
+ * example for lack of memory. The configurations are copies, which are not frozen.
  */
 export async function planInThread(
   source: ConfigSource,

@@ -1,6 +1,6 @@
 /**
- * Declares every setting of the configuration file. `sluice schema` prints it; tests compare docs/configuration.md with
- * it.
+ * Declares every setting of the configuration file. `sluice schema` prints it; tests compare
+ * docs/configuration.md with it.
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 import { ALGORITHM_NAMES, ALGORITHMS } from '../algorithms/registry.ts';
@@ -958,8 +958,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
 });
 
 /**
- * The file after reading: with defaults, durations in milliseconds, and parsed rates and addresses. Names are not
- * checked yet.
+ * The file after reading: with defaults, durations in milliseconds, and parsed rates and addresses.
+ * Names are not checked yet.
  */
 export type FileShape = ValueOf<typeof fileSettings>;
 export type RouteShape = FileShape['routes'][number];
@@ -973,7 +973,10 @@ export type RateLimitServiceShape = NonNullable<FileShape['rateLimitService']>;
 export type ListenerTlsShape = NonNullable<FileShape['tls']>;
 export type TlsShape = NonNullable<RedisShape['tls']>;
 
-/** JSON Schema of the configuration file, for editors and `sluice schema`. Draft 7 has the best support in editors. */
+/**
+ * JSON Schema of the configuration file, for editors and `sluice schema`. Draft 7 has the best
+ * support in editors.
+ */
 export function configJsonSchema(): Readonly<Record<string, unknown>> {
   return {
     $schema: 'http://json-schema.org/draft-07/schema#',

@@ -1,6 +1,7 @@
 /**
- * Functions that declare settings. schema.ts declares each setting once. Its static type, validation, reload behavior
- * and JSON Schema, and its row in docs/configuration.md, follow from the declaration.
+ * Functions that declare settings. schema.ts declares each setting once. Its static type,
+ * validation, reload behavior and JSON Schema, and its row in docs/configuration.md, follow from
+ * the declaration.
  */
 import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';
 import { writtenSchema } from './value-types.ts';
@@ -20,7 +21,10 @@ export interface Options<U extends string = string> {
   readonly secret?: true;
 }
 
-/** A declared setting. `T` is its type after reading, and `F` determines the name of its field, see {@link fieldOf}. */
+/**
+ * A declared setting. `T` is its type after reading, and `F` determines the name of its field, see
+ * {@link fieldOf}.
+ */
 export type Setting<T = unknown, F extends string = string> = Options &
   Shape & {
     readonly description: string;
@@ -39,7 +43,10 @@ type Shape =
       readonly settings: Settings;
       /** Exactly one of these settings is required. */
       readonly oneOf?: readonly string[] | undefined;
-      /** A single value may be written instead of the map: that of this setting, or the name of a section in the map. */
+      /**
+       * A single value may be written instead of the map: that of this setting, or the name of a
+       * section in the map.
+       */
       readonly short?: string | undefined;
     }
   | { readonly kind: 'map'; readonly entry: Setting }
@@ -48,7 +55,10 @@ type Shape =
 
 export type Settings = Readonly<Record<string, Setting>>;
 
-/** The type of a setting after reading: with defaults, durations in milliseconds, sizes in bytes, and parsed rates. */
+/**
+ * The type of a setting after reading: with defaults, durations in milliseconds, sizes in bytes,
+ * and parsed rates.
+ */
 export type ValueOf<S> = S extends { readonly inferred?: { readonly value: infer T } } ? T : never;
 
 type Absent<U extends string> = [U] extends [never] ? never : undefined;
@@ -133,7 +143,9 @@ export function word<const W extends string | number, U extends string = never>(
   );
 }
 
-/** A list. It may be empty only with `default: []`. Duplicate values are invalid, except numbers. */
+/**
+ * A list. It may be empty only with `default: []`. Duplicate values are invalid, except numbers.
+ */
 export function list<T, U extends string = never>(
   entry: Setting<T>,
   options: Options<U>,

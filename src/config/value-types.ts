@@ -1,6 +1,6 @@
 /**
- * The types of values in a configuration: their names, validation, errors and JSON Schema. Values are converted to
- * milliseconds, bytes, and parsed rates and addresses.
+ * The types of values in a configuration: their names, validation, errors and JSON Schema. Values
+ * are converted to milliseconds, bytes, and parsed rates and addresses.
  */
 import ipaddr from 'ipaddr.js';
 import { isForwardable, KNOWN_METHODS } from '../core/http.ts';
@@ -118,7 +118,9 @@ const KEY_PREFIX = '[A-Za-z0-9:._-]{1,64}';
 const VISIBLE = /^[\x21-\x7e]+$/;
 /** An attacker could guess a shorter one from a captured message. */
 const MIN_SECRET = 16;
-/** Maximum delay of timers in Node.js (2^31 − 1 ms), in whole days. Longer ones fire immediately. */
+/**
+ * Maximum delay of timers in Node.js (2^31 − 1 ms), in whole days. Longer ones fire immediately.
+ */
 const MAX_TIMER_MS = 24 * 86_400_000;
 /** The value of a header. Messages do not contain it, because it may be secret. */
 const FIELD_VALUE = matching(
@@ -129,7 +131,9 @@ const FIELD_VALUE = matching(
 const PLACEHOLDERS = ['clientIp', 'host', 'scheme'];
 /** RFC 9110, section 5.6.2, without the | that separates alternatives. */
 const TOKEN = /^[!#$%&'*+.^_`~0-9A-Za-z-]+$/;
-/** Origin, path, query and fragment. A path must not begin with `//`, which browsers read as a host. */
+/**
+ * Origin, path, query and fragment. A path must not begin with `//`, which browsers read as a host.
+ */
 const LOCATION = /^(?=[\w!#-/:;=?@[\]~]+$)(https?:\/\/[^/?#]+)?(\/(?!\/)[^?#]*)?(\?[^#]*)?(#.*)?$/;
 
 const TYPES = {
@@ -623,7 +627,10 @@ const NAMED = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
 const HINT =
   'use ip, path, method, host, route, certificate, global, header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, or a|b for the first one that is present';
 
-/** One part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are converted to lower case. */
+/**
+ * One part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are converted to
+ * lower case.
+ */
 export function readKeyPart(text: string): Reading<readonly KeySource[]> {
   const sources: KeySource[] = [];
   for (const alternative of text.split('|').map((a) => a.trim())) {
@@ -640,7 +647,10 @@ export function readKeyPart(text: string): Reading<readonly KeySource[]> {
   return { value: sources };
 }
 
-/** A client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not contain credentials. */
+/**
+ * A client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not
+ * contain credentials.
+ */
 export function readClient(text: string): Reading<ClientPattern> {
   const equals = text.indexOf('=');
   if (equals === -1 && /[.:]/.test(text)) {

@@ -10,7 +10,10 @@ export interface YamlSource {
   readonly aliases: ReadonlyMap<Alias, Node>;
 }
 
-/** Messages for the error codes of the parser. Its own messages quote the text, which may contain secrets. */
+/**
+ * Messages for the error codes of the parser. Its own messages quote the text, which may contain
+ * secrets.
+ */
 const SYNTAX: Readonly<Record<string, Omit<ErrorDescription, 'code'>>> = {
   BAD_COLLECTION_TYPE: { message: 'this YAML tag does not fit its value' },
   BAD_DIRECTIVE: {
@@ -143,7 +146,10 @@ function reportSyntax(
 /** Maximum nesting depth. The schema needs about a dozen levels. */
 const MAX_DEPTH = 100;
 
-/** The position of the first value that is nested too deeply. The limit of the parser depends on the stack size. */
+/**
+ * The position of the first value that is nested too deeply. The limit of the parser depends on the
+ * stack size.
+ */
 function firstTooDeep(root: Node | undefined): number | undefined {
   let found: number | undefined;
   if (root === undefined) return undefined;
@@ -222,7 +228,10 @@ export class YamlMaps {
     this.#report = report;
   }
 
-  /** Calls `read` with `node`, or with the target if it is an alias. Returns undefined after reporting an error. */
+  /**
+   * Calls `read` with `node`, or with the target if it is an alias. Returns undefined after
+   * reporting an error.
+   */
   resolve<T>(node: Node, path: string, read: (node: Node) => T): T | undefined {
     if (this.#active.size > 0 && !this.#withinBounds(node, path)) return undefined;
     if (!isAlias(node)) return read(node);

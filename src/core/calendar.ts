@@ -20,8 +20,8 @@ const MAX_OFFSET_MS = 15 * 3_600_000;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
 /**
- * The period that contains `now`. Weeks begin on Monday. If a clock change skips midnight, the period begins with the
- * first instant after the change.
+ * The period that contains `now`. Weeks begin on Monday. If a clock change skips midnight, the
+ * period begins with the first instant after the change.
  */
 export function periodAt(
   now: number,

@@ -3,11 +3,17 @@ export interface Timer {
   cancel(): void;
 }
 
-/** The only source of time and timers. It is injected, so that tests and the lab run the same code in virtual time. */
+/**
+ * The only source of time and timers. It is injected, so that tests and the lab run the same code
+ * in virtual time.
+ */
 export interface Clock {
   /** Whole milliseconds since the Unix epoch. Jumps when the clock of the machine is set. */
   now(): number;
-  /** Milliseconds with fractions since an arbitrary time. Never goes back. For durations and local deadlines. */
+  /**
+   * Milliseconds with fractions since an arbitrary time. Never goes back. For durations and local
+   * deadlines.
+   */
   monotonic(): number;
   /** Runs `fn` once after `ms` milliseconds. Does not keep the process alive. */
   after(ms: number, fn: () => void): Timer;
@@ -17,7 +23,10 @@ export interface Clock {
   endOfTurn(fn: () => void): void;
 }
 
-/** Implements {@link Clock.every} with {@link Clock.after}. Schedules the next call before `fn` runs. */
+/**
+ * Implements {@link Clock.every} with {@link Clock.after}. Schedules the next call before `fn`
+ * runs.
+ */
 export function repeating(clock: Pick<Clock, 'after'>, ms: number, fn: () => void): Timer {
   let timer: Timer;
   const tick = (): void => {
@@ -33,7 +42,10 @@ export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
   return new Promise((resolve) => void clock.after(ms, resolve));
 }
 
-/** The pause between two steps. A request needs several turns of the event loop, and would otherwise wait for all steps. */
+/**
+ * The pause between two steps. A request needs several turns of the event loop, and would otherwise
+ * wait for all steps.
+ */
 const PAUSE_MS = 10;
 
 /** Maps each item in a step of its own, so that requests are not delayed for longer than one. */
@@ -75,8 +87,8 @@ class SystemClock implements Clock {
 export const systemClock: Clock = new SystemClock();
 
 /**
- * Settles like `work`, or rejects with `late()` after `ms` milliseconds. Does not stop the work; its later result is
- * dropped.
+ * Settles like `work`, or rejects with `late()` after `ms` milliseconds. Does not stop the work;
+ * its later result is dropped.
  */
 export function withDeadline<T>(
   clock: Clock,
@@ -90,7 +102,10 @@ export function withDeadline<T>(
   });
 }
 
-/** Time limits for many short calls, with one timer for all. Setting one per call would take longer than the call. */
+/**
+ * Time limits for many short calls, with one timer for all. Setting one per call would take longer
+ * than the call.
+ */
 export class Deadlines {
   readonly #clock: Clock;
   /** By what to do then. */

@@ -16,11 +16,13 @@ export interface DnsNameOptions {
 let last: Promise<void> = Promise.resolve();
 
 /**
- * Looks up a name at regular intervals. Lookups of all names run one at a time: with the resolver of the system, each
- * occupies a thread of libuv's pool, which also writes the log, until the system's timeout.
+ * Looks up a name at regular intervals. Lookups of all names run one at a time: with the resolver
+ * of the system, each occupies a thread of libuv's pool, which also writes the log, until the
+ * system's timeout.
  *
  * @param found called after each lookup that has found addresses
- * @returns `first` resolves after the first lookup, successful or not. `stop` does not wait for a pending one
+ * @returns `first` resolves after the first lookup, successful or not. `stop` does not wait for a
+ *   pending one
  */
 export function followName<Address>(
   { name, user, clock, logger, intervalMs = 5_000 }: DnsNameOptions,

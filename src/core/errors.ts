@@ -1,6 +1,6 @@
 /**
- * All errors that users can see, by code. Codes are never reused. `exit` is the exit code of a command that fails with
- * the error.
+ * All errors that users can see, by code. Codes are never reused. `exit` is the exit code of a
+ * command that fails with the error.
  */
 const ERROR_CATALOG = {
   SLUICE_CONFIG_INVALID: { exit: 1, text: 'the configuration is invalid' },
@@ -76,7 +76,10 @@ export function reasonOf(error: unknown): string {
   return String(error);
 }
 
-/** The system's error code, such as `ECONNREFUSED`. If several addresses were tried, their common one. */
+/**
+ * The system's error code, such as `ECONNREFUSED`. If several addresses were tried, their common
+ * one.
+ */
 export function codeOf(error: unknown): string | undefined {
   if (error instanceof AggregateError) {
     const codes = new Set(error.errors.map(codeOf));

@@ -21,14 +21,16 @@ export interface FileWatcherOptions {
   readonly onChange: (text: string) => void | Promise<void>;
   /** Interval of checks without a notification, in milliseconds. Default 5000. */
   readonly pollMs?: number;
-  /** How long to wait after a notification for the writer to finish, in milliseconds. Default 100. */
+  /**
+   * How long to wait after a notification for the writer to finish, in milliseconds. Default 100.
+   */
   readonly debounceMs?: number;
 }
 
 /**
- * Reports changes of a file's content. Watches its directory, because editors replace files by renaming, and Kubernetes
- * updates ConfigMaps by replacing the symlink `..data`. Also polls the content, because network file systems and links
- * into other directories cause no notifications.
+ * Reports changes of a file's content. Watches its directory, because editors replace files by
+ * renaming, and Kubernetes updates ConfigMaps by replacing the symlink `..data`. Also polls the
+ * content, because network file systems and links into other directories cause no notifications.
  */
 export class FileWatcher {
   readonly #options: FileWatcherOptions;
@@ -37,7 +39,10 @@ export class FileWatcher {
   readonly #directory: string;
   #digest: string | undefined;
   #watcher: FSWatcher | undefined;
-  /** Inode of the watched directory. If it changes, the directory was replaced and must be watched again. */
+  /**
+   * Inode of the watched directory. If it changes, the directory was replaced and must be watched
+   * again.
+   */
   #watched: bigint | undefined;
   #poll: Timer | undefined;
   #pending: Timer | undefined;

@@ -5,7 +5,10 @@ export function hash(text: string, number: number): number {
   return mix(h, number);
 }
 
-/** Mixes a number into a hash, with the finalizer of MurmurHash3 (A. Appleby). An integer below 2^32. */
+/**
+ * Mixes a number into a hash, with the finalizer of MurmurHash3 (A. Appleby). An integer below
+ * 2^32.
+ */
 export function mix(hash: number, number: number): number {
   let h = hash ^ Math.imul(number | 0, 0x9e3779b1);
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b);

@@ -3,8 +3,8 @@ import ipaddr from 'ipaddr.js';
 import { SluiceError } from './errors.ts';
 
 /**
- * The canonical text of an address: dotted IPv4, or IPv6 as in RFC 5952 without zone. IPv4-mapped addresses become
- * IPv4. {@link UNIX_PEER} stays. undefined: not an address.
+ * The canonical text of an address: dotted IPv4, or IPv6 as in RFC 5952 without zone. IPv4-mapped
+ * addresses become IPv4. {@link UNIX_PEER} stays. undefined: not an address.
  */
 export function canonicalIp(text: string): string | undefined {
   if (ipv4Bits(text) >= 0 || text === UNIX_PEER) return text;
@@ -19,8 +19,8 @@ export function canonicalIp(text: string): string | undefined {
 }
 
 /**
- * The 32 bits of a dotted IPv4 address as an unsigned number, or -1. Leading zeros are invalid, because some programs
- * read them as octal.
+ * The 32 bits of a dotted IPv4 address as an unsigned number, or -1. Leading zeros are invalid,
+ * because some programs read them as octal.
  */
 export function ipv4Bits(text: string): number {
   const length = text.length;

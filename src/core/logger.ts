@@ -1,7 +1,9 @@
 import type { Clock } from './clock.ts';
 import { framesOf, isBug, reasonOf, StoreError } from './errors.ts';
 
-/** The part of pino's logger that Sluice uses. Fields never contain secrets or keys in plain text. */
+/**
+ * The part of pino's logger that Sluice uses. Fields never contain secrets or keys in plain text.
+ */
 export interface Logger {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
@@ -22,7 +24,10 @@ export interface OutageLogOptions {
   readonly working: string;
 }
 
-/** Minimum time between two warnings, for dependencies that fail intermittently or for changing reasons. */
+/**
+ * Minimum time between two warnings, for dependencies that fail intermittently or for changing
+ * reasons.
+ */
 const INTERVAL_MS = 10_000;
 
 /** Logs one line when a dependency starts to fail, and one when it works again. */

@@ -6,10 +6,11 @@ import { getHeapStatistics } from 'node:v8';
 const OWN_BYTES = 96 * 1024 ** 2;
 
 /**
- * The memory that clients can fill, in bytes, with separate shares, so that connections never evict counters. Of the
- * memory of the container or machine, less that of Node.js itself, a sixth is for counters and a third for connections
- * with their buffers. The rest is for upstream connections, socket buffers of the kernel, and garbage. Both shares may be
- * in the heap, so a small heap limits them to a quarter and a half of it.
+ * The memory that clients can fill, in bytes, with separate shares, so that connections never evict
+ * counters. Of the memory of the container or machine, less that of Node.js itself, a sixth is for
+ * counters and a third for connections with their buffers. The rest is for upstream connections,
+ * socket buffers of the kernel, and garbage. Both shares may be in the heap, so a small heap limits
+ * them to a quarter and a half of it.
  */
 export function memoryBudget(
   total = availableMemory(),
@@ -20,7 +21,10 @@ export function memoryBudget(
   return { counters: sixth, connections: 2 * sixth };
 }
 
-/** Memory of the container, or of the machine if the container has no limit: Node.js then reports 0 or too much. */
+/**
+ * Memory of the container, or of the machine if the container has no limit: Node.js then reports 0
+ * or too much.
+ */
 export function availableMemory(): number {
   return Math.min(constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }

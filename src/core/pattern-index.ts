@@ -1,8 +1,8 @@
 import { ANY_SEGMENT, splitPattern } from './patterns.ts';
 
 /**
- * Maps the host and path patterns of routes to values, with a radix tree of paths for each host. The time of a lookup
- * depends on the length of the host and path, not on the number of patterns.
+ * Maps the host and path patterns of routes to values, with a radix tree of paths for each host.
+ * The time of a lookup depends on the length of the host and path, not on the number of patterns.
  */
 export class PatternIndex<T> {
   readonly #create: () => T;
@@ -32,7 +32,8 @@ export class PatternIndex<T> {
   }
 
   /**
-   * Writes the values of all matching patterns to the start of `found`, which callers reuse to save an allocation.
+   * Writes the values of all matching patterns to the start of `found`, which callers reuse to save
+   * an allocation.
    * Returns their number.
    */
   match(host: string, path: string, found: T[]): number {
@@ -83,7 +84,10 @@ export class PatternIndex<T> {
 
 const SLASH = 47;
 
-/** Follows the path down the tree. A prefix matches at the end of a segment; the empty one matches `*` too. */
+/**
+ * Follows the path down the tree. A prefix matches at the end of a segment; the empty one matches
+ * `*` too.
+ */
 function collect<T>(
   root: PathNode<T>,
   path: string,
@@ -138,14 +142,20 @@ class PathNode<T> {
     return child !== undefined && path.startsWith(child.#label, this.end) ? child : undefined;
   }
 
-  /** The node with exactly this text, added if there is none. `path` starts with the text of this node. */
+  /**
+   * The node with exactly this text, added if there is none. `path` starts with the text of this
+   * node.
+   */
   insert(path: string): PathNode<T> {
     let node: PathNode<T> = this;
     while (node.end < path.length) node = node.next(path) ?? node.#add(path);
     return node;
   }
 
-  /** Adds a child on the way to `path` if none matches: a leaf, or the common prefix of `path` and a child. */
+  /**
+   * Adds a child on the way to `path` if none matches: a leaf, or the common prefix of `path` and a
+   * child.
+   */
   #add(path: string): PathNode<T> {
     this.#children ??= new Map();
     const first = path.charCodeAt(this.end);
@@ -174,7 +184,10 @@ export interface Ordered {
   readonly order: number;
 }
 
-/** The first route for each request method, of routes that are added in the order of the configuration. */
+/**
+ * The first route for each request method, of routes that are added in the order of the
+ * configuration.
+ */
 export class FirstByMethod<R extends Ordered> {
   #byMethod: Map<string, R> | undefined;
   /** The first route for all methods. */

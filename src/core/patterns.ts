@@ -1,6 +1,6 @@
 /**
- * The patterns of a configuration: hosts and paths of routes, and keys of overrides. Validates and compares them.
- * `PatternIndex` finds the routes that match a request.
+ * The patterns of a configuration: hosts and paths of routes, and keys of overrides. Validates and
+ * compares them. `PatternIndex` finds the routes that match a request.
  */
 
 import { posix } from 'node:path';
@@ -14,8 +14,8 @@ export interface PatternError {
 const LABEL = /^[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?$/;
 
 /**
- * A host pattern is `api.example.com` (that host), `*.example.com` (one or more labels before it, never the bare
- * domain), or an IPv6 literal in brackets. Compared without case and without port.
+ * A host pattern is `api.example.com` (that host), `*.example.com` (one or more labels before it,
+ * never the bare domain), or an IPv6 literal in brackets. Compared without case and without port.
  */
 export function hostPatternError(pattern: string): PatternError | undefined {
   const hint = 'use api.example.com, or *.example.com for all its subdomains';
@@ -37,19 +37,25 @@ export function hostPatternError(pattern: string): PatternError | undefined {
 /** A segment of a path pattern that matches any text except an empty one. */
 export const ANY_SEGMENT = /(?<=\/)\{[\w-]*\}(?=\/|$)/g;
 
-/** Parts of patterns in other products: `:id`, `<id>`, `[id]`, `{id:int}`, and regular expressions. */
+/**
+ * Parts of patterns in other products: `:id`, `<id>`, `[id]`, `{id:int}`, and regular expressions.
+ */
 const FOREIGN = /\/:|[*<>[\]\\^|{}]|\.\+|\$$/;
 
-/** Splits a path pattern into its text and its end: `/v1/*` into `/v1` and `/*`, `/v1*` into `/v1` and `*`. */
+/**
+ * Splits a path pattern into its text and its end: `/v1/*` into `/v1` and `/*`, `/v1*` into `/v1`
+ * and `*`.
+ */
 export function splitPattern(pattern: string): readonly [text: string, end: string] {
   const text = pattern.replace(/\/?\*$/, '');
   return [text, pattern.slice(text.length)];
 }
 
 /**
- * A path pattern is `/health` (that path), `/v1/*` (`/v1` and everything below it) or `/v1*` (everything that starts
- * with this text, such as `/v10`). `{id}` stands for any segment. It is compared with normalized paths, and must be
- * normalized too. Otherwise equal patterns could differ in their spelling.
+ * A path pattern is `/health` (that path), `/v1/*` (`/v1` and everything below it) or `/v1*`
+ * (everything that starts with this text, such as `/v10`). `{id}` stands for any segment. It is
+ * compared with normalized paths, and must be normalized too. Otherwise equal patterns could differ
+ * in their spelling.
  */
 export function pathPatternError(pattern: string): PatternError | undefined {
   if (!pattern.startsWith('/')) return { message: 'must start with /', hint: hintFor(pattern) };
@@ -87,7 +93,10 @@ function hintFor(pattern: string): string {
   return `use ${isValid ? meant : '/exact, /prefix/* or /users/{id}'}`;
 }
 
-/** How an upstream compares paths. `loose`: like frameworks that ignore case, trailing slashes and `;parameters`. */
+/**
+ * How an upstream compares paths. `loose`: like frameworks that ignore case, trailing slashes and
+ * `;parameters`.
+ */
 export type PathMode = 'loose' | 'exact';
 
 /** The canonical form of all normalized paths that are equal in loose mode. */
@@ -118,8 +127,8 @@ function lowerCaseEscapes(escapes: string): string {
 }
 
 /**
- * Compiles a pattern in which `*` matches any number of characters. Matching takes linear time: it searches each
- * literal piece once, from left to right, and never backtracks.
+ * Compiles a pattern in which `*` matches any number of characters. Matching takes linear time: it
+ * searches each literal piece once, from left to right, and never backtracks.
  */
 export function compileGlob(pattern: string): (text: string) => boolean {
   const pieces = pattern.split('*');
@@ -142,8 +151,8 @@ export function compileGlob(pattern: string): (text: string) => boolean {
 }
 
 /**
- * Whether `outer` matches every key that `inner` matches. Only a `*` of `outer` can match a `*` of `inner`, so `inner`
- * can be matched like text.
+ * Whether `outer` matches every key that `inner` matches. Only a `*` of `outer` can match a `*` of
+ * `inner`, so `inner` can be matched like text.
  */
 export function globCovers(outer: string, inner: string): boolean {
   return compileGlob(outer)(inner.replace(/\*+/g, '*'));

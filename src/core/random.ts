@@ -25,7 +25,8 @@ class SystemRandom implements Random {
 export const systemRandom: Random = new SystemRandom();
 
 /**
- * SplitMix32 (after Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, OOPSLA 2014). Not for secrets.
+ * SplitMix32 (after Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, OOPSLA
+ * 2014). Not for secrets.
  */
 class SeededRandom implements Random {
   #state: number;

@@ -2,13 +2,16 @@ import { distance } from 'fastest-levenshtein';
 
 const plain = (word: string): string => word.toLowerCase().replace(/[-_ .]/g, '');
 
-/** Bounds the time for thousands of unknown names in a configuration with thousands of known ones. */
+/**
+ * Bounds the time for thousands of unknown names in a configuration with thousands of known ones.
+ */
 const MAX_CANDIDATES = 500;
 const letters = (word: string): string => [...word].sort().join('');
 
 /**
- * The candidate that `word` is probably a misspelling of, if any. They may differ in case, `-` and `_`, and in one edit
- * per three characters (Levenshtein distance; swapped letters count as one edit).
+ * The candidate that `word` is probably a misspelling of, if any. They may differ in case, `-` and
+ * `_`, and in one edit per three characters (Levenshtein distance; swapped letters count as one
+ * edit).
  */
 export function suggest(word: string, candidates: Iterable<string>): string | undefined {
   const wanted = plain(word);

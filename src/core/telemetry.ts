@@ -5,7 +5,9 @@ export interface Telemetry {
   requestFinished(event: RequestEvent): void;
   /** One limit has decided on one request. */
   decision(limit: string, sharing: SharingName, decision: LimitDecision): void;
-  /** The part of the limit that a key had used at a decision, the request included; above 1: denied. */
+  /**
+   * The part of the limit that a key had used at a decision, the request included; above 1: denied.
+   */
   limitUsed(limit: string, part: number): void;
   /** A successful response did not report its cost, so the reserved units stay charged. */
   costUnknown(limit: string): void;
@@ -66,7 +68,8 @@ export interface RequestEvent {
   /** '' if no route matched. */
   readonly route: string;
   /**
-   * `error`: the request ended because it was invalid, or because of the upstream or the client, and not by a limit.
+   * `error`: the request ended because it was invalid, or because of the upstream or the client,
+   * and not by a limit.
    */
   readonly outcome: 'allowed' | 'denied' | 'shadow_denied' | 'error';
   readonly status: number;
@@ -118,7 +121,10 @@ export type LimitDecision = 'allowed' | 'denied' | 'shadow_denied' | 'cached_den
 
 export type StoreErrorKind = 'timeout' | 'connection' | 'reply' | 'circuit_open' | 'overloaded';
 
-/** The purpose of a message between peers: a sharing strategy, membership, a list of busiest keys (`top`), or records. */
+/**
+ * The purpose of a message between peers: a sharing strategy, membership, a list of busiest keys
+ * (`top`), or records.
+ */
 export type PeerTraffic = ReplicatedSharing | LeaderSharingName | 'membership' | 'top' | 'records';
 
 /** Why a message from the network was rejected. */
@@ -156,7 +162,10 @@ export interface Tracer {
 
 /** Records how the limits decide on one request. Gets no keys. */
 export interface DecisionTrace {
-  /** A sharing strategy needed a round trip. @param error code; undefined: it has decided */
+  /**
+   * A sharing strategy needed a round trip.
+   * @param error code; undefined: it has decided
+   */
   roundTrip(sharing: SharingName, from: number, to: number, error: string | undefined): void;
   decided(limit: string, sharing: SharingName, decision: LimitDecision): void;
   /** The failure policy of a limit applied. */

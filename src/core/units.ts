@@ -33,7 +33,10 @@ export function formatDuration(ms: number): string {
 export const RATE_HINT = 'use count/window, such as 100/1m, 10/1s or 1000/1mo';
 const RATE_PATTERN = /^(\d+)\/(\d*)(ms|s|m|h|d|w|mo)$/;
 
-/** `100/1m` (or `100/m`) as a rate; undefined if it is invalid or zero. Only months follow the calendar. */
+/**
+ * `100/1m` (or `100/m`) as a rate; undefined if it is invalid or zero. Only months follow the
+ * calendar.
+ */
 export function parseRate(text: string): Rate | undefined {
   const [, digits, length = '', unit = ''] = RATE_PATTERN.exec(text) ?? [];
   const count = Number(digits);
@@ -56,8 +59,8 @@ export function calendarUnitOf(windowMs: number): CalendarUnit {
 }
 
 /**
- * The rate in a limit with `calendar`, where days and weeks follow it, too. undefined if the window is longer than a day,
- * but not a period of the calendar.
+ * The rate in a limit with `calendar`, where days and weeks follow it, too. undefined if the window
+ * is longer than a day, but not a period of the calendar.
  */
 export function withCalendar(rate: Rate): Rate | undefined {
   if (rate.calendar !== undefined || rate.windowMs < DAY_MS) return rate;

@@ -2,8 +2,9 @@ import type { Clock, Timer } from './clock.ts';
 import { repeating } from './clock.ts';
 
 /**
- * A clock for tests and simulations that moves only when it is advanced. Callbacks run in order of their time, and then
- * of their registration, so that runs are reproducible. Canceled callbacks stay in memory until their time.
+ * A clock for tests and simulations that moves only when it is advanced. Callbacks run in order of
+ * their time, and then of their registration, so that runs are reproducible. Canceled callbacks
+ * stay in memory until their time.
  */
 export class VirtualClock implements Clock {
   #now: number;
@@ -63,8 +64,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Runs the next callback that is due by `until`, in {@link monotonic} time. If there is none, lets time pass until
-   * then and returns false.
+   * Runs the next callback that is due by `until`, in {@link monotonic} time. If there is none,
+   * lets time pass until then and returns false.
    */
   step(until: number): boolean {
     const limit = this.#origin + until;
@@ -80,7 +81,10 @@ export class VirtualClock implements Clock {
   }
 }
 
-/** A scheduled callback, in a pairing heap (M. Fredman et al., The Pairing Heap, Algorithmica 1, 1986). */
+/**
+ * A scheduled callback, in a pairing heap (M. Fredman et al., The Pairing Heap, Algorithmica 1,
+ * 1986).
+ */
 interface Due {
   readonly at: number;
   /** Decides between callbacks of the same time, lowest first. */

@@ -15,7 +15,10 @@ import type { Records } from './records/records.ts';
 export interface Caller {
   /** The claims of a valid token. */
   claims?: ReadonlyMap<string, string> | undefined;
-  /** The keys for tokens have never been loaded, so `onFailure` of the limits that need the token decides. */
+  /**
+   * The keys for tokens have never been loaded, so `onFailure` of the limits that need the token
+   * decides.
+   */
   isUnverified?: boolean;
   /** The denial is the 401 for an invalid token, which is charged to the client address. */
   hasInvalidToken?: boolean;
@@ -56,7 +59,10 @@ export interface CallersDeps {
 /** Identifies the senders of requests. */
 export class Callers {
   readonly #deps: CallersDeps;
-  /** The IDs of the first source that a request has. With all of them, a client could add a credential for its plan. */
+  /**
+   * The IDs of the first source that a request has. With all of them, a client could add a
+   * credential for its plan.
+   */
   readonly #customer: ClientReader;
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
@@ -91,7 +97,9 @@ export class Callers {
     this.#hasCustomersInToken = customers.some(({ kind }) => kind === 'jwt');
   }
 
-  /** How to find the clients that are blocked or exempt now, in the configuration or by a record. */
+  /**
+   * How to find the clients that are blocked or exempt now, in the configuration or by a record.
+   */
   get #readers(): ListReaders {
     const examples = this.#deps.listedKinds.examples();
     if (this.#cached?.examples !== examples) {
@@ -107,7 +115,10 @@ export class Callers {
     return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
   }
 
-  /** Whether some clients are known by their API key, so that other spellings of its header must not be forwarded. */
+  /**
+   * Whether some clients are known by their API key, so that other spellings of its header must not
+   * be forwarded.
+   */
   get hasCredentials(): boolean {
     return this.#readers.hasCredentials;
   }

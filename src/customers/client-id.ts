@@ -1,6 +1,7 @@
 /**
- * The IDs of clients that are blocked, exempt or customers: `ip=203.0.113.0/24`, `jwt:sub=42`, `credential=sha256=…`.
- * They contain neither spaces nor credentials. `credential` is an API key or token, wherever a request contains it.
+ * The IDs of clients that are blocked, exempt or customers: `ip=203.0.113.0/24`, `jwt:sub=42`,
+ * `credential=sha256=…`. They contain neither spaces nor credentials. `credential` is an API key or
+ * token, wherever a request contains it.
  */
 import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
@@ -127,7 +128,9 @@ function countedSpellings(key: string): readonly string[] {
   return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }
 
-/** What a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a kind. */
+/**
+ * What a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a kind.
+ */
 export function kindOfClient(id: string): string {
   if (!id.startsWith('ip=')) return id.slice(0, id.indexOf('='));
   const [, length = ''] = id.split('/');

@@ -29,7 +29,10 @@ export type Token =
 
 /** The first part is a JSON object (`{"` or `{ `). Other credentials with dots are opaque. */
 const JWT = /^ey[^.]*\.[^.]*\.[^.]*$/;
-/** Both keys and verified tokens are used for this time, so tokens of a removed key stay valid for at most twice as long. */
+/**
+ * Both keys and verified tokens are used for this time, so tokens of a removed key stay valid for
+ * at most twice as long.
+ */
 const RELOAD_MS = 600_000;
 const RETRY_MS = 5_000;
 /** Unknown key IDs cause no download for this time after the last one, even if that has failed. */
@@ -50,7 +53,10 @@ const MAX_WAITING_CHECKS = 10_000;
 /** The addresses of an IPv6 block of this length belong to one client (RFC 6177). */
 const IPV6_PREFIX = 56;
 
-/** Verifies JWTs with the public keys of their issuer. If its server fails, the last keys stay valid. */
+/**
+ * Verifies JWTs with the public keys of their issuer. If its server fails, the last keys stay
+ * valid.
+ */
 export class Tokens {
   readonly #clock: Clock;
   readonly #keys: RemoteJWKSet;
@@ -178,7 +184,8 @@ export class Tokens {
   }
 
   /**
-   * Finds a key among those that were downloaded. Warns if the issuer has published an unusable key.
+   * Finds a key among those that were downloaded. Warns if the issuer has published an unusable
+   * key.
    * @throws JOSEError
    */
   async #knownKey(header: JWSHeaderParameters): Promise<CryptoKey> {

@@ -64,7 +64,9 @@ function exemptionReader(kind: string, read: ClientReader): ClientReader {
   return (request) => (request.isPeerTrusted ? read(request) : []);
 }
 
-/** Tracks the kinds of clients that are blocked or exempt at run time. All configurations share it. */
+/**
+ * Tracks the kinds of clients that are blocked or exempt at run time. All configurations share it.
+ */
 export class ListedKinds {
   readonly #records: Records;
   /** The IDs of records by list and kind. Those of expired records stay until they are noticed. */
@@ -97,7 +99,9 @@ export class ListedKinds {
 
   readonly #isValid = (id: string): boolean => this.#records.read(id) !== undefined;
 
-  /** Removes the expired IDs that precede the first valid ID, so that each is examined only once. */
+  /**
+   * Removes the expired IDs that precede the first valid ID, so that each is examined only once.
+   */
   #firstValid(ids: Set<string>): string | undefined {
     for (const id of ids) {
       if (this.#isValid(id)) return id;

@@ -12,8 +12,9 @@ const BUCKETS = 36;
 const MAX_POLICIES = 10_000;
 
 /**
- * Counts in sliding windows, and charges only requests that no limit denies. Longer windows than a day keep the counters
- * of envoyproxy/ratelimit, because new ones would give each client another quota.
+ * Counts in sliding windows, and charges only requests that no limit denies. Longer windows than a
+ * day keep the counters of envoyproxy/ratelimit, because new ones would give each client another
+ * quota.
  */
 export class ExactCounters extends HitCounters {
   /** One policy per rate, as strategies compare policies by identity. The last used comes last. */

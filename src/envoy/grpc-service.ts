@@ -20,7 +20,11 @@ export class GrpcError extends Error {
   }
 }
 
-/** @param timeoutMs how long the client waits @returns a message as Latin-1 text @throws GrpcError */
+/**
+ * @param timeoutMs how long the client waits
+ * @returns a message as Latin-1 text
+ * @throws GrpcError
+ */
 export type UnaryMethod = (
   message: Buffer,
   timeoutMs: number | undefined,

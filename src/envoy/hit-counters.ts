@@ -70,8 +70,8 @@ const SWEEP_MS = 100;
 const SWEEP_STEPS = 2_000;
 
 /**
- * Counts in fixed windows, in the keys of envoyproxy/ratelimit, so that both can run side by side. While Redis is
- * unavailable, continues with the last known counts, and sends the units afterwards.
+ * Counts in fixed windows, in the keys of envoyproxy/ratelimit, so that both can run side by side.
+ * While Redis is unavailable, continues with the last known counts, and sends the units afterwards.
  */
 export class HitCounters {
   readonly close: () => void;
@@ -111,7 +111,10 @@ export class HitCounters {
     this.close = () => sweeper.cancel();
   }
 
-  /** Never rejects. Returns one result for each entry. @param timeoutMs how long the caller waits; undefined: unknown */
+  /**
+   * Never rejects. Returns one result for each entry.
+   * @param timeoutMs how long the caller waits; undefined: unknown
+   */
   add(hits: readonly Hits[], timeoutMs?: number): Promise<readonly Counted[]> {
     this.#timeoutMs = timeoutMs;
     return Promise.all(hits.map((each) => this.#count(each)));
@@ -153,7 +156,10 @@ export class HitCounters {
     return counter;
   }
 
-  /** Adds units and what Redis has not received before. Without a reply in time, estimates the count. */
+  /**
+   * Adds units and what Redis has not received before. Without a reply in time, estimates the
+   * count.
+   */
   async #add(
     counter: Counter,
     units: number,

@@ -1,6 +1,6 @@
 /**
- * The environment variables of envoyproxy/ratelimit, as a configuration file. `/bin/ratelimit` reads them, so that its
- * deployments only need another image.
+ * The environment variables of envoyproxy/ratelimit, as a configuration file. `/bin/ratelimit`
+ * reads them, so that its deployments only need another image.
  */
 import { resolve } from 'node:path';
 import type { Env } from '../config/yaml-source.ts';

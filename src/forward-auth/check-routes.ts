@@ -1,4 +1,7 @@
-/** Forward auth on the admin listener. `check-service.ts` answers the same requests in less CPU time. */
+/**
+ * Forward auth on the admin listener. `check-service.ts` answers the same requests in less CPU
+ * time.
+ */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
 import type { AdminApp } from '../admin/admin-server.ts';

@@ -12,8 +12,8 @@ import type { Check } from './forward-auth.ts';
 import { originalRequest, statusFor } from './forward-auth.ts';
 
 /**
- * Answers forward auth with the HTTP code of the proxy, which takes a fraction of the CPU time of the admin listener. All
- * paths are equal, because this is the only service at its address.
+ * Answers forward auth with the HTTP code of the proxy, which takes a fraction of the CPU time of
+ * the admin listener. All paths are equal, because this is the only service at its address.
  *
  * @param access returns the rules of the active configuration
  */

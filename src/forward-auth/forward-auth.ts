@@ -1,11 +1,11 @@
 /**
- * Decisions for other proxies (forward auth). A 2xx response allows the original request. Traefik and Caddy forward other
- * responses to the client. nginx turns a 429 into a 500, so it gets a 403 with `?deniedStatus=403`, and its configuration
- * replaces that by a 429. Invalid checks get the 403, too: clients can cause them, and nginx may be
- * configured to allow a request after a 500.
+ * Decisions for other proxies (forward auth). A 2xx response allows the original request. Traefik
+ * and Caddy forward other responses to the client. nginx turns a 429 into a 500, so it gets a 403
+ * with `?deniedStatus=403`, and its configuration replaces that by a 429. Invalid checks get the
+ * 403, too: clients can cause them, and nginx may be configured to allow a request after a 500.
  *
- * `concurrency` limits have no effect here, because proxies do not report the end of the original request. Neither have
- * limits that need its body or response.
+ * `concurrency` limits have no effect here, because proxies do not report the end of the original
+ * request. Neither have limits that need its body or response.
  *
  * Proxies describe the original request in these fields:
  *
@@ -16,9 +16,9 @@
  * | ingress-nginx | X-Original-Method | X-Original-URL | X-Original-URL (absolute) | X-Forwarded-For |
  * | nginx auth_request | set in its configuration, with either set of names; its manual uses X-Original-URI |||
  *
- * Proxies also forward the header fields of the client, so a client can forge each field that its proxy does not
- * overwrite, and select another route or key. Requests are therefore rejected if a part is missing, repeated, or
- * differs between two fields.
+ * Proxies also forward the header fields of the client, so a client can forge each field that its
+ * proxy does not overwrite, and select another route or key. Requests are therefore rejected if a
+ * part is missing, repeated, or differs between two fields.
  */
 import { TOKEN_HEADER } from '../admin/access.ts';
 import { ProblemError } from '../admin/problem-error.ts';
@@ -37,7 +37,9 @@ import { normalizeDescribed, normalizeHost, parseTarget } from '../request/norma
 /** Checks and charges a request that another proxy has received. Never throws or rejects. */
 export type Check = (original: DescribedRequest) => RequestDecision | Promise<RequestDecision>;
 
-/** The required fields, and the nginx variable for each. Other proxies send these fields by default. */
+/**
+ * The required fields, and the nginx variable for each. Other proxies send these fields by default.
+ */
 const NGINX_VARIABLES = [
   ['X-Forwarded-Method', '$request_method'],
   ['X-Forwarded-Host', '$host'],
@@ -63,7 +65,8 @@ const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
 /**
  * The request that the fields of a check describe.
  *
- * @param caller address of the proxy that sends the check. It is trusted, and has added the last X-Forwarded-For
+ * @param caller address of the proxy that sends the check. It is trusted, and has added the last
+ *   X-Forwarded-For
  * @throws ProblemError 400 if the fields do not identify the request
  */
 export function originalRequest(
@@ -225,8 +228,8 @@ function targetProblem(
 }
 
 /**
- * The reason for a 400. The proxy forwards the request unchanged, so anything that the gateway would rewrite is an
- * error.
+ * The reason for a 400. The proxy forwards the request unchanged, so anything that the gateway
+ * would rewrite is an error.
  */
 function problemOf(request: NormalizedRequest, limits: LimitSet | undefined): string | undefined {
   const { error, head, forwardedPath, spellings } = request;

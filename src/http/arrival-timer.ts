@@ -1,12 +1,18 @@
 import type { ServerConfig } from '../config/config.ts';
 
-/** Idle connections stay open this much longer than announced to the client, because a request may be in transit. */
+/**
+ * Idle connections stay open this much longer than announced to the client, because a request may
+ * be in transit.
+ */
 const IDLE_GRACE_MS = 1_000;
-/** A request body may be this far behind the minimum rate. Mobile networks rarely pause for longer. */
+/**
+ * A request body may be this far behind the minimum rate. Mobile networks rarely pause for longer.
+ */
 const MAX_LAG_MS = 30_000;
 /**
- * And this far behind ten times the minimum rate, also after the response has begun: a client cannot occupy a server for
- * long with a few bytes. A body may also be that far ahead, so that a backup can pause while it is being made.
+ * And this far behind ten times the minimum rate, also after the response has begun: a client
+ * cannot occupy a server for long with a few bytes. A body may also be that far ahead, so that a
+ * backup can pause while it is being made.
  */
 const MAX_LONG_LAG_MS = 300_000;
 
@@ -32,14 +38,16 @@ export function timeoutCheckIntervalMs({ headMs, requestMs, idleMs }: ReadingLim
 }
 
 /**
- * Measures how long a request takes to arrive on one connection, and how long the connection is idle. Times are
- * monotonic milliseconds.
+ * Measures how long a request takes to arrive on one connection, and how long the connection is
+ * idle. Times are monotonic milliseconds.
  */
 export class ArrivalTimer {
   readonly #limits: ReadingLimits;
   /** Start of the current request, or of the idle time. */
   #since: number;
-  /** A request is being received. Also true for a new connection, from which a request is expected. */
+  /**
+   * A request is being received. Also true for a new connection, from which a request is expected.
+   */
   arriving = true;
   /** By how much the body is behind the minimum rate; negative: ahead. */
   #lagMs = 0;

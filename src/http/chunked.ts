@@ -17,12 +17,15 @@ const MAX_EXTENSIONS = 4_096;
 const MAX_TRAILERS = 16_384;
 /** Chunks of up to this size are joined with those before them. */
 const JOINED_BYTES = 1_024;
-/** `;name`, `;name=value` or `;name="value"`, without the optional whitespace of RFC 9112, which senders must not generate. */
+/**
+ * `;name`, `;name=value` or `;name="value"`, without the optional whitespace of RFC 9112, which
+ * senders must not generate.
+ */
 const EXTENSIONS = /^(?:;[\w!#$%&'*+.^`|~-]+(?:=(?:[\w!#$%&'*+.^`|~-]+|"(?:[^\\"]|\\.)*"))?)+$/;
 
 /**
- * Decodes chunked framing (RFC 9112, 7.1). Strict: CRLF only, sizes of at most 13 digits, bounded extensions and
- * trailers.
+ * Decodes chunked framing (RFC 9112, 7.1). Strict: CRLF only, sizes of at most 13 digits, bounded
+ * extensions and trailers.
  */
 export class ChunkDecoder {
   readonly #allowsPadding: boolean;
@@ -45,8 +48,9 @@ export class ChunkDecoder {
   }
 
   /**
-   * Reads from `at`, passing data to `take`, until the end of the message or the input. Joins small chunks, for which it
-   * overwrites input that it has read: otherwise, chunks of one byte would cost a write each.
+   * Reads from `at`, passing data to `take`, until the end of the message or the input. Joins small
+   * chunks, for which it overwrites input that it has read: otherwise, chunks of one byte would
+   * cost a write each.
    *
    * @returns where it stopped; -1 if the framing is invalid
    */
@@ -75,7 +79,10 @@ export class ChunkDecoder {
     return i;
   }
 
-  /** Processes one byte between chunks. @returns false if it is invalid */
+  /**
+   * Processes one byte between chunks.
+   * @returns false if it is invalid
+   */
   #framing(c: number): boolean {
     switch (this.#state) {
       case SIZE_FIRST:
@@ -115,7 +122,10 @@ export class ChunkDecoder {
     return c === 13 || c === 59 || c === 32 || c === 9;
   }
 
-  /** Reads the trailer section up to its empty line. @returns the index after it; -1 if it is invalid */
+  /**
+   * Reads the trailer section up to its empty line.
+   * @returns the index after it; -1 if it is invalid
+   */
   #readTrailers(bytes: Buffer, at: number, end: number): number {
     const before = this.#trailerText.length;
     this.#trailerText += bytes.toString(
@@ -136,7 +146,10 @@ export class ChunkDecoder {
   }
 }
 
-/** The end of a chunked body. @param trailers flat */
+/**
+ * The end of a chunked body.
+ * @param trailers flat
+ */
 export function lastChunkText(trailers: readonly string[]): string {
   let text = '0\r\n';
   for (let i = 0; i < trailers.length; i += 2)

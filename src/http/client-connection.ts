@@ -64,7 +64,10 @@ export class ClientConnection {
     this.protocol?.evict(excess);
   }
 
-  /** The peer is a proxy that forwards everything on this connection for one client. @param address canonical */
+  /**
+   * The peer is a proxy that forwards everything on this connection for one client.
+   * @param address canonical
+   */
   assignTo(address: string, owner: Pick<ConnectionOwner, 'register'>): void {
     this.registration.remove();
     this.peer = address;
@@ -72,7 +75,10 @@ export class ClientConnection {
     this.registration = owner.register(this);
   }
 
-  /** Responds to input that is not a valid request, and closes the connection. Without input, only closes it. */
+  /**
+   * Responds to input that is not a valid request, and closes the connection. Without input, only
+   * closes it.
+   */
   reject(error: HttpError, owner: ConnectionOwner, start = ''): void {
     const { socket } = this;
     if (socket.bytesRead > 0) {
@@ -107,7 +113,10 @@ export interface ClientCertificate {
   readonly field: string;
 }
 
-/** What reads a connection now: the PROXY protocol and the TLS handshake, as configured, and then the requests. */
+/**
+ * What reads a connection now: the PROXY protocol and the TLS handshake, as configured, and then
+ * the requests.
+ */
 export interface ConnectionProtocol {
   readonly idle: boolean;
   readonly buffered: number;
@@ -120,7 +129,9 @@ export interface ConnectionProtocol {
   checkTimeouts(now: number, slackMs: number): void;
 }
 
-/** What carries one request at a time: an HTTP/1.x connection, or a stream of an HTTP/2 connection. */
+/**
+ * What carries one request at a time: an HTTP/1.x connection, or a stream of an HTTP/2 connection.
+ */
 export interface RequestCarrier {
   readonly client: ClientConnection;
   beginExchange(user: CarrierUser): void;
@@ -153,6 +164,9 @@ export interface ConnectionOwner extends ResponseContext {
   serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
   /** @param input what was received already */
   startHttp2(client: ClientConnection, input: Buffer | undefined): void;
-  /** Records a request that was rejected without an exchange. @param start its method, a space, its target, and more */
+  /**
+   * Records a request that was rejected without an exchange.
+   * @param start its method, a space, its target, and more
+   */
   invalidRequest(client: ClientConnection, error: HttpError, start: string): void;
 }

@@ -26,7 +26,10 @@ export class OpenConnection {
   /** undefined: only the total limit applies. */
   readonly client: string | undefined;
   readonly close: () => void;
-  /** The limit was reached, and no connection was idle. The first request gets a 503, and the connection is closed. */
+  /**
+   * The limit was reached, and no connection was idle. The first request gets a 503, and the
+   * connection is closed.
+   */
   isOverLimit = false;
   previous: OpenConnection | undefined = undefined;
   next: OpenConnection | undefined = undefined;
@@ -56,9 +59,9 @@ export class OpenConnection {
 }
 
 /**
- * Limits the open connections of a listener, in total and per client. At a limit, a new connection replaces the
- * longest-idle one: at the client's limit that of the same client, at the total limit that of any client. Idle
- * connections therefore never block new clients.
+ * Limits the open connections of a listener, in total and per client. At a limit, a new connection
+ * replaces the longest-idle one: at the client's limit that of the same client, at the total limit
+ * that of any client. Idle connections therefore never block new clients.
  */
 export class ConnectionLimits {
   readonly #options: ConnectionLimitsOptions;
@@ -126,7 +129,10 @@ export class ConnectionLimits {
     else this.#clients.set(client, left);
   }
 
-  /** Closes the longest-idle connection, of `client` if given. @returns whether there was one */
+  /**
+   * Closes the longest-idle connection, of `client` if given.
+   * @returns whether there was one
+   */
   #makeRoom(limit: Limit, client: string | undefined): boolean {
     let connection = this.#longestIdle;
     while (connection !== undefined && client !== undefined && connection.client !== client)
@@ -168,16 +174,17 @@ interface Connection {
 /** Heap bytes of an idle connection. */
 const CONNECTION_BYTES = 6_000;
 /**
- * Part of the limit. After receiving that much, connections are checked; if they exceed the limit, that much is freed.
+ * Part of the limit. After receiving that much, connections are checked; if they exceed the limit,
+ * that much is freed.
  */
 const STEP = 1 / 8;
 
 /**
- * Limits the total memory of all client connections. Over the limit, it closes connections of the client that uses the
- * most.
+ * Limits the total memory of all client connections. Over the limit, it closes connections of the
+ * client that uses the most.
  *
- * Instead of tracking each buffer, it sums up all connections at regular intervals, and whenever an eighth of the limit
- * has been received since the last check.
+ * Instead of tracking each buffer, it sums up all connections at regular intervals, and whenever an
+ * eighth of the limit has been received since the last check.
  */
 export class ConnectionMemory {
   readonly #limit: number;

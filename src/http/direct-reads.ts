@@ -8,9 +8,10 @@ const bufferKey = keys.find(({ description }) => description === 'kBuffer');
 const callbackKey = keys.find(({ description }) => description === 'kBufferCb');
 
 /**
- * Reads an accepted connection into the buffer that all share, instead of a new buffer and a stream event for each read.
- * Node.js has the option `onread` for this, but only for clients, so this sets it on the socket. With TLS, or if a version
- * of Node.js keeps the option elsewhere, the socket is read as usual.
+ * Reads an accepted connection into the buffer that all share, instead of a new buffer and a stream
+ * event for each read. Node.js has the option `onread` for this, but only for clients, so this sets
+ * it on the socket. With TLS, or if a version of Node.js keeps the option elsewhere, the socket is
+ * read as usual.
  *
  * @param received gets chunks that are valid until it returns
  * @returns turns the socket into an ordinary stream

@@ -16,8 +16,8 @@ const UNAVAILABLE = 14;
 const UNAUTHENTICATED = 16;
 
 /**
- * What gRPC clients make of an HTTP status (grpc/doc/http-grpc-status-mapping.md), with more specific codes where one
- * exists.
+ * What gRPC clients make of an HTTP status (grpc/doc/http-grpc-status-mapping.md), with more
+ * specific codes where one exists.
  */
 const STATUS_CODES: Readonly<Record<number, number>> = {
   400: INTERNAL,
@@ -37,7 +37,10 @@ const STATUS_CODES: Readonly<Record<number, number>> = {
 
 type GrpcError = Pick<ProblemResponse, 'status' | 'detail'>;
 
-/** The content type of a gRPC or gRPC-Web call; undefined for other requests. @param raw fields of the request, flat */
+/**
+ * The content type of a gRPC or gRPC-Web call; undefined for other requests.
+ * @param raw fields of the request, flat
+ */
 function grpcType(raw: readonly string[]): string | undefined {
   const type = fieldValue(raw, 'content-type');
   return type !== undefined && /^application\/grpc(?:$|[-+;])/i.test(type) ? type : undefined;
@@ -47,7 +50,10 @@ export function isGrpc(raw: readonly string[]): boolean {
   return grpcType(raw) !== undefined;
 }
 
-/** An error that Sluice generates, in the format of gRPC. @returns undefined for other requests */
+/**
+ * An error that Sluice generates, in the format of gRPC.
+ * @returns undefined for other requests
+ */
 export function grpcResponse(
   error: GrpcError,
   added: readonly string[],
@@ -90,7 +96,10 @@ function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefine
   return fields;
 }
 
-/** The end of a call. @param code of gRPC */
+/**
+ * The end of a call.
+ * @param code of gRPC
+ */
 export function statusFields(code: number, message: string): string[] {
   return [
     'grpc-status',

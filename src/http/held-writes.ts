@@ -2,10 +2,12 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../core/clock.ts';
 
 /**
- * Holds back the writes to some sockets until the end of this turn of the event loop, in their order.
+ * Holds back the writes to some sockets until the end of this turn of the event loop, in their
+ * order.
  *
- * A write to a process that waits for data wakes it up, which can cost more than everything else that a request needs.
- * If the writes of many requests follow each other, one wake-up serves all of them.
+ * A write to a process that waits for data wakes it up, which can cost more than everything else
+ * that a request needs. If the writes of many requests follow each other, one wake-up serves all of
+ * them.
  */
 export class HeldWrites {
   readonly #clock: Clock;

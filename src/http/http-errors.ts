@@ -126,7 +126,9 @@ export const HTTP_ERRORS = {
   upstreamTimeout: httpError('upstream_timeout', 504, 'The upstream did not respond in time.'),
   deadline: httpError('deadline_exceeded', 504, 'The deadline of the call has passed.'),
   version: httpError('bad_version', 505, 'The HTTP version is not supported.'),
-  /** After the response header, no other status can be sent: these errors only appear in telemetry. */
+  /**
+   * After the response header, no other status can be sent: these errors only appear in telemetry.
+   */
   truncated: httpError(
     'upstream_truncated',
     502,
@@ -143,7 +145,10 @@ export const CLIENT_ERROR = httpError(
   'The client address is not an IP address.',
 );
 
-/** A complete HTTP/1.1 response to input that could not be parsed. The connection must be closed afterwards. */
+/**
+ * A complete HTTP/1.1 response to input that could not be parsed. The connection must be closed
+ * afterwards.
+ */
 export function rawErrorResponse(error: HttpError, date: string): string {
   return (
     `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status] ?? 'Error'}\r\n` +
@@ -181,7 +186,10 @@ export function ownResponse(
   return { status, contentType: 'text/html; charset=utf-8', body: page(), fields };
 }
 
-/** Whether the client prefers HTML to JSON (RFC 9110, 12.5.1), as browsers do when they navigate to a page. */
+/**
+ * Whether the client prefers HTML to JSON (RFC 9110, 12.5.1), as browsers do when they navigate to
+ * a page.
+ */
 function prefersHtml(raw: readonly string[]): boolean {
   let accept = '';
   for (let i = 0; i < raw.length; i += 2) {
@@ -210,15 +218,17 @@ function prefersHtml(raw: readonly string[]): boolean {
 const MAX_ORIGIN_LENGTH = 300;
 
 /**
- * CORS fields (Fetch standard, 3.2) for responses that Sluice generates. Without them, a page on another origin cannot
- * read the response: its `fetch` fails with a TypeError. For responses of upstreams, the application sets these fields.
+ * CORS fields (Fetch standard, 3.2) for responses that Sluice generates. Without them, a page on
+ * another origin cannot read the response: its `fetch` fails with a TypeError. For responses of
+ * upstreams, the application sets these fields.
  *
- * Any origin may read such a response, which holds no secrets. With credentials, it reveals how much of a quota the
- * user of the browser has left, or whether they are signed in. So only pages of the same site may send credentials, as
- * reported by Sec-Fetch-Site, which no page can set.
+ * Any origin may read such a response, which holds no secrets. With credentials, it reveals how
+ * much of a quota the user of the browser has left, or whether they are signed in. So only pages of
+ * the same site may send credentials, as reported by Sec-Fetch-Site, which no page can set.
  *
  * @param raw fields of the request
- * @param added fields of the response that the page may read; a CORS field among them takes precedence
+ * @param added fields of the response that the page may read; a CORS field among them takes
+ *   precedence
  */
 export function corsFields(raw: readonly string[], added: readonly string[]): string[] {
   const origin = fieldValue(raw, 'origin');

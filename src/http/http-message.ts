@@ -74,7 +74,10 @@ export class ClientRequest {
     this.#consumer?.bodyData(copies ? Buffer.from(chunk) : chunk);
   }
 
-  /** Called by the source at the end of the body. @param trailers flat */
+  /**
+   * Called by the source at the end of the body.
+   * @param trailers flat
+   */
   ended(trailers: readonly string[]): void {
     this.complete = true;
     this.trailers = trailers;
@@ -204,32 +207,55 @@ export interface ClientResponse {
   readonly unflushed: number;
   /** Size of the read buffer that `takesBuffer` reported as in use; 0 once it is free again. */
   readonly bufferBytes: number;
-  /** Sends a complete response. @param fields flat, with Content-Length @param body Latin-1 @param trailers only for HTTP/2 */
+  /**
+   * Sends a complete response.
+   * @param fields flat, with Content-Length
+   * @param body Latin-1
+   * @param trailers only for HTTP/2
+   */
   send(status: number, fields: readonly string[], body: string, trailers?: readonly string[]): void;
-  /** Begins a response; the header is held back until `flush`, `end`, or the second piece of data. */
+  /**
+   * Begins a response; the header is held back until `flush`, `end`, or the second piece of data.
+   */
   begin(head: ResponseHead): void;
   /**
-   * The chunk is valid until `flush` or `end` returns, and longer if `takesBuffer` then returns true.
+   * The chunk is valid until `flush` or `end` returns, and longer if `takesBuffer` then returns
+   * true.
    *
    * @returns false during backpressure: wait for `drained`
    */
   data(chunk: Buffer): boolean;
-  /** Writes the header and data that were held back. @returns false during backpressure, like `data` */
+  /**
+   * Writes the header and data that were held back.
+   * @returns false during backpressure, like `data`
+   */
   flush(): boolean;
   /** @param trailers flat; dropped if the client cannot receive them */
   end(trailers: readonly string[]): void;
   /** Drops the header and data that were held back, so that another response can be sent. */
   discard(): void;
-  /** Closes the connection, so that the client does not mistake a part of the response for the whole. */
+  /**
+   * Closes the connection, so that the client does not mistake a part of the response for the
+   * whole.
+   */
   destroy(): void;
-  /** Whether a chunk from the last call is still being written, so that its buffer must not be reused. */
+  /**
+   * Whether a chunk from the last call is still being written, so that its buffer must not be
+   * reused.
+   */
   takesBuffer(): boolean;
   writeContinue(): void;
-  /** Sends an interim response (1xx) other than 100 Continue. @param fields flat */
+  /**
+   * Sends an interim response (1xx) other than 100 Continue.
+   * @param fields flat
+   */
   writeInformation(status: number, fields: readonly string[]): void;
   /** Calls `callback` once the client accepts data again. */
   drained(callback: () => void): void;
-  /** Calls `callback` once the operating system has accepted all data. Never called if the connection closes first. */
+  /**
+   * Calls `callback` once the operating system has accepted all data. Never called if the
+   * connection closes first.
+   */
   flushed(callback: () => void): void;
 }
 

@@ -1,4 +1,7 @@
-/** The header fields that a proxy must process (RFC 9110, 7.6.1), and the character classes of HTTP and URIs. */
+/**
+ * The header fields that a proxy must process (RFC 9110, 7.6.1), and the character classes of HTTP
+ * and URIs.
+ */
 import type { CredentialNames } from '../limiter/request-decision.ts';
 
 /** An end-to-end field that is forwarded unchanged. */
@@ -22,8 +25,8 @@ export const HOP_BY_HOP = 15;
 /** W3C trace context. Replaced if tracing is enabled. */
 export const TRACE_CONTEXT = 16;
 /**
- * Set by proxies to describe the client or the original request. Applications trust these fields, so they are removed
- * from requests of clients.
+ * Set by proxies to describe the client or the original request. Applications trust these fields,
+ * so they are removed from requests of clients.
  */
 export const CLIENT_INFO = 17;
 /** RFC 9440: the certificate of a TLS client. */
@@ -38,8 +41,8 @@ interface Known {
 }
 
 /**
- * The known fields, indexed by length, first and last letter. This excludes nearly all other fields and is faster than
- * a hash map.
+ * The known fields, indexed by length, first and last letter. This excludes nearly all other fields
+ * and is faster than a hash map.
  */
 const BY_SHAPE: (readonly Known[] | undefined)[] = new Array(32 * 32).fill(undefined);
 
@@ -74,7 +77,8 @@ register(
   'Proxy-Authenticate',
   'Proxy-Authorization',
 );
-// CGI passes a field called Proxy to the application as HTTP_PROXY, the proxy for its own requests (httpoxy.org).
+// CGI passes a field called Proxy to the application as HTTP_PROXY, the proxy for its own requests
+// (httpoxy.org).
 register(HOP_BY_HOP, 'Proxy-Authentication-Info', 'Proxy');
 // The address of the client, for frameworks, middleware and CDNs.
 register(
@@ -108,7 +112,8 @@ register(
   'X-Original-For',
   'X-Original-Forwarded-For',
 );
-// The original URL. IIS, Laminas and older versions of Symfony use it for routing instead of the request line.
+// The original URL. IIS, Laminas and older versions of Symfony use it for routing instead of the
+// request line.
 register(
   CLIENT_INFO,
   'X-Original-URL',
@@ -133,8 +138,8 @@ function shapeOf(name: string): number {
 }
 
 /**
- * The kind of a field, by its name in any case. With other punctuation, such as X_Forwarded_For, it is `HOP_BY_HOP`,
- * because CGI, WSGI and similar interfaces would read it as the known field.
+ * The kind of a field, by its name in any case. With other punctuation, such as X_Forwarded_For, it
+ * is `HOP_BY_HOP`, because CGI, WSGI and similar interfaces would read it as the known field.
  */
 export function fieldKind(name: string): number {
   const known = BY_SHAPE[shapeOf(name)];
@@ -156,8 +161,8 @@ export function fieldKind(name: string): number {
 }
 
 /**
- * The fields that a Connection field declares as hop-by-hop, in lower case; undefined if there are only common options.
- * Callers handle `close`, `keep-alive`, `upgrade` and `te` themselves.
+ * The fields that a Connection field declares as hop-by-hop, in lower case; undefined if there are
+ * only common options. Callers handle `close`, `keep-alive`, `upgrade` and `te` themselves.
  *
  * @param kept fields that limits count by, which must reach the upstream
  */
@@ -180,8 +185,9 @@ export function connectionOptions(
 }
 
 /**
- * Whether a common server framework reads `given` as `name`. CGI, WSGI and PHP replace punctuation by `_`, ASP.NET
- * ignores case, PHP drops leading spaces and everything after a `[` or a zero byte, and Rack ignores brackets.
+ * Whether a common server framework reads `given` as `name`. CGI, WSGI and PHP replace punctuation
+ * by `_`, ASP.NET ignores case, PHP drops leading spaces and everything after a `[` or a zero byte,
+ * and Rack ignores brackets.
  */
 export function isReadAs(given: string, name: string): boolean {
   let at = 0;
@@ -222,7 +228,10 @@ export function fieldNames(flat: readonly string[]): string {
   return names;
 }
 
-/** Whether a comma-separated list contains the token. @param token in lower case */
+/**
+ * Whether a comma-separated list contains the token.
+ * @param token in lower case
+ */
 export function listHas(list: string, token: string): boolean {
   return list
     .toLowerCase()
@@ -231,8 +240,8 @@ export function listHas(list: string, token: string): boolean {
 }
 
 /**
- * Whether a field is allowed in a trailer section: not for framing, routing, authentication or one hop (RFC 9110,
- * 6.5.1).
+ * Whether a field is allowed in a trailer section: not for framing, routing, authentication or one
+ * hop (RFC 9110, 6.5.1).
  */
 function allowedInTrailer(name: string): boolean {
   const kind = fieldKind(name);
@@ -242,7 +251,10 @@ function allowedInTrailer(name: string): boolean {
 
 const HEADER_ONLY = ['authorization', 'cookie', 'set-cookie', 'content-encoding'];
 
-/** The trailer fields that may be forwarded. @param removed other fields to remove, in every spelling of their names */
+/**
+ * The trailer fields that may be forwarded.
+ * @param removed other fields to remove, in every spelling of their names
+ */
 export function forwardableTrailers(
   raw: readonly string[],
   removed: readonly string[] = [],
@@ -272,8 +284,8 @@ export const PATH_PLAIN = table(`${ALPHANUMERIC}-._~!$&'()*+,;=:@`);
 /** RFC 9110 tchar: field names, methods, protocol names. */
 export const TOKEN = table(`${ALPHANUMERIC}!#$%&'*+-.^_\`|~`);
 /**
- * Characters of host names. Excludes the sub-delimiters of RFC 3986: real names have none, and a comma would make a
- * list.
+ * Characters of host names. Excludes the sub-delimiters of RFC 3986: real names have none, and a
+ * comma would make a list.
  */
 export const HOST_NAME = table(`${ALPHANUMERIC}-._~`);
 
@@ -308,8 +320,8 @@ export function decimal(text: string): number {
 }
 
 /**
- * Copies a string. A substring keeps the original string in memory, so use this to store a part of a request for longer
- * than the request.
+ * Copies a string. A substring keeps the original string in memory, so use this to store a part of
+ * a request for longer than the request.
  */
 export function detached(text: string): string {
   return text.length < 13 ? text : ` ${text}`.slice(1);

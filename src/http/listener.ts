@@ -5,7 +5,10 @@ import { connect } from 'node:net';
 import { cannotListen, socketPath } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 
-/** @param setting where another address can be set @throws SluiceError with code SLUICE_LISTEN */
+/**
+ * @param setting where another address can be set
+ * @throws SluiceError with code SLUICE_LISTEN
+ */
 export function listen(server: Server, address: Address, setting: string): Promise<Address> {
   const path = socketPath(address.host);
   return new Promise((resolve, reject) => {
@@ -13,7 +16,8 @@ export function listen(server: Server, address: Address, setting: string): Promi
     server.once('error', failed);
     server.listen({ ...(path === undefined ? address : { path }), backlog: 4_096 }, () => {
       server.off('error', failed);
-      // Like a port of loopback, the socket is open to all users of this machine who may enter its folder.
+      // Like a port of loopback, the socket is open to all users of this machine who may enter its
+      // folder.
       if (path !== undefined) chmodSync(path, 0o666);
       const bound = server.address() as AddressInfo;
       resolve(path === undefined ? { host: bound.address, port: bound.port } : address);

@@ -6,9 +6,9 @@ import type { HttpError } from './http-errors.ts';
 import { HTTP_ERRORS } from './http-errors.ts';
 
 /**
- * The first protocol of a connection from a load balancer that announces its clients with the PROXY protocol. It reads
- * the header, assigns the connection to the client in it, and leaves all further bytes in the socket for the next
- * protocol.
+ * The first protocol of a connection from a load balancer that announces its clients with the PROXY
+ * protocol. It reads the header, assigns the connection to the client in it, and leaves all further
+ * bytes in the socket for the next protocol.
  */
 export class ProxyProtocol implements ConnectionProtocol {
   readonly idle = true;
@@ -84,7 +84,10 @@ export class ProxyProtocol implements ConnectionProtocol {
 export interface ProxyHeader {
   /** In bytes. */
   readonly length: number;
-  /** Canonical address. undefined: the load balancer sends requests of its own, or does not know the address. */
+  /**
+   * Canonical address. undefined: the load balancer sends requests of its own, or does not know the
+   * address.
+   */
   readonly client: string | undefined;
 }
 
@@ -96,7 +99,8 @@ const BINARY_START_BYTES = 16;
 
 /**
  * Parses a header of version 1 or 2 at the start of a connection
- * (https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt). Ports, destination and extensions are ignored.
+ * (https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt). Ports, destination and extensions
+ * are ignored.
  */
 export function parseProxyHeader(input: Buffer): ProxyHeader | 'incomplete' | 'invalid' {
   const text = input.toString('latin1', 0, MAX_TEXT);

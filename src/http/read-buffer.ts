@@ -3,9 +3,9 @@ import { Buffer } from 'node:buffer';
 /** Size of the buffers for reading from upstreams: a response of 64 KiB fits with its header. */
 export const READ_BYTES = 73_728;
 /**
- * Read buffer of all client connections without TLS, and of all upstream connections that have not had a large response
- * yet, so that thousands of idle connections need no buffers of their own. The next read of any connection overwrites it,
- * so copy data before an asynchronous write.
+ * Read buffer of all client connections without TLS, and of all upstream connections that have not
+ * had a large response yet, so that thousands of idle connections need no buffers of their own. The
+ * next read of any connection overwrites it, so copy data before an asynchronous write.
  */
 export const SHARED_READ_BUFFER = Buffer.allocUnsafeSlow(READ_BYTES);
 
@@ -18,11 +18,12 @@ export function ownCopy(bytes: Buffer): Buffer {
 const FREED_BYTES = 16_384;
 
 /**
- * Frees the memory of a request body that is not needed any more, so that the next read uses it again. Garbage collection
- * would take a third of the CPU time of large requests.
+ * Frees the memory of a request body that is not needed any more, so that the next read uses it
+ * again. Garbage collection would take a third of the CPU time of large requests.
  *
- * Only a chunk that fills most of its buffer, up to the end, is freed: then the next request does not begin in this buffer,
- * and no other chunk is in it, because `ClientRequest.data` copies smaller ones.
+ * Only a chunk that fills most of its buffer, up to the end, is freed: then the next request does
+ * not begin in this buffer, and no other chunk is in it, because `ClientRequest.data` copies
+ * smaller ones.
  */
 export function freeChunk({ buffer, byteOffset, length }: Buffer): void {
   const isAlone = length > buffer.byteLength / 2 && byteOffset + length === buffer.byteLength;

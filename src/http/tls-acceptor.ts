@@ -14,7 +14,10 @@ import type {
 import { HTTP_ERRORS } from './http-errors.ts';
 import { HeldBytes } from './http2/held-bytes.ts';
 
-/** All suites of TLS 1.3, and those of TLS 1.2 that have forward secrecy and are allowed in HTTP/2 (RFC 9113, 9.2.2). */
+/**
+ * All suites of TLS 1.3, and those of TLS 1.2 that have forward secrecy and are allowed in HTTP/2
+ * (RFC 9113, 9.2.2).
+ */
 const CIPHERS = [
   'TLS_AES_128_GCM_SHA256',
   'TLS_AES_256_GCM_SHA384',
@@ -28,15 +31,20 @@ const CIPHERS = [
 ].join(':');
 
 /**
- * Accepts TLS connections with the certificates of one configuration. A changed configuration gets a new acceptor, so
- * that open connections keep theirs.
+ * Accepts TLS connections with the certificates of one configuration. A changed configuration gets
+ * a new acceptor, so that open connections keep theirs.
  */
 export class TlsAcceptor {
   readonly #server: Server;
-  /** By the addresses of their connections, because `Server` does not tell which one a `TLSSocket` belongs to. */
+  /**
+   * By the addresses of their connections, because `Server` does not tell which one a `TLSSocket`
+   * belongs to.
+   */
   readonly #handshakes = new Map<string, TlsHandshake>();
 
-  /** @param ticketKeys 48 random bytes. Clients can resume sessions as long as these stay the same */
+  /**
+   * @param ticketKeys 48 random bytes. Clients can resume sessions as long as these stay the same
+   */
   constructor(tls: ListenerTls, ticketKeys: Buffer) {
     const [first] = tls.certificates;
     const { clientCa, clientAuth } = tls;
@@ -59,7 +67,10 @@ export class TlsAcceptor {
     this.#server = server;
   }
 
-  /** Begins a handshake. @param startHttp1 called after the handshake, unless the client chose HTTP/2 */
+  /**
+   * Begins a handshake.
+   * @param startHttp1 called after the handshake, unless the client chose HTTP/2
+   */
   accept(
     client: ClientConnection,
     owner: ConnectionOwner,
@@ -90,13 +101,15 @@ function contextOptions({ cert, key }: Certificate, clientCa: string | undefined
     cert,
     key,
     ca: clientCa,
-    // Sessions end when the authorities change, because a resumed one would skip the check of its certificate.
+    // Sessions end when the authorities change, because a resumed one would skip the check of its
+    // certificate.
     sessionIdContext: hash('sha256', clientCa ?? '').slice(0, 32),
     ciphers: CIPHERS,
     // Clients know best which cipher is fast on their hardware.
     honorCipherOrder: false,
     minVersion: 'TLSv1.2',
-    // Clients could repeat handshakes without a connection limit. `disableRenegotiation` does not prevent them.
+    // Clients could repeat handshakes without a connection limit. `disableRenegotiation` does not
+    // prevent them.
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
   } as const;
 }
@@ -105,7 +118,8 @@ function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
   const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
   if (certificate === undefined) return undefined;
   const { subject, subjectAltName = '', raw } = certificate;
-  // Node.js has one line for each part, in the order of the certificate. Certificates of workloads may have no subject.
+  // Node.js has one line for each part, in the order of the certificate. Certificates of workloads
+  // may have no subject.
   const names =
     subject === undefined || subject === ''
       ? subjectAltName
@@ -113,7 +127,10 @@ function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
   return { subject: names, field: `:${raw.toString('base64')}:` };
 }
 
-/** Chooses the certificate for the host that a client names. Creates contexts on demand, because each takes about 1 ms. */
+/**
+ * Chooses the certificate for the host that a client names. Creates contexts on demand, because
+ * each takes about 1 ms.
+ */
 function chooseContext({ certificates, clientCa }: ListenerTls) {
   const byHost = new Map<string, Certificate>();
   for (const certificate of certificates) {
@@ -140,7 +157,10 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
   };
 }
 
-/** The first bytes are an HTTP/1.x request, or anything else that is not TLS, such as a PROXY header. */
+/**
+ * The first bytes are an HTTP/1.x request, or anything else that is not TLS, such as a PROXY
+ * header.
+ */
 const WITHOUT_TLS: ReadonlySet<string | undefined> = new Set([
   'ERR_SSL_HTTP_REQUEST',
   'ERR_SSL_WRONG_VERSION_NUMBER',
@@ -209,12 +229,15 @@ class TlsHandshake implements ConnectionProtocol {
 
 /** Larger records are not joined, because copying them would cost more than it saves. */
 const SMALL_RECORD_BYTES = 1_024;
-/** After that many records in one turn of the event loop, reading from the connection pauses until the next one. */
+/**
+ * After that many records in one turn of the event loop, reading from the connection pauses until
+ * the next one.
+ */
 const RECORDS_PER_TURN = 64;
 
 /**
- * Joins the small records that arrive in the same turn of the event loop. Otherwise a client could send records of one
- * byte, and each would cost as much as a large one.
+ * Joins the small records that arrive in the same turn of the event loop. Otherwise a client could
+ * send records of one byte, and each would cost as much as a large one.
  */
 function joinRecords(socket: TLSSocket, clock: Clock): void {
   const push = socket.push.bind(socket);

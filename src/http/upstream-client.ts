@@ -14,11 +14,16 @@ export interface UpstreamRequest {
   readonly fields: readonly string[];
   /** Protocols for the Upgrade field; undefined = none. */
   readonly upgrade: string | undefined;
-  /** The complete body; undefined if there is none, or if it is streamed through the call. Invalid once it cannot be sent again. */
+  /**
+   * The complete body; undefined if there is none, or if it is streamed through the call. Invalid
+   * once it cannot be sent again.
+   */
   readonly body: Buffer | undefined;
   /** Whether the body is written through the call after `onReady`. */
   readonly streaming: boolean;
-  /** Value of Content-Length; undefined = no such field: chunked when streaming, otherwise no body. */
+  /**
+   * Value of Content-Length; undefined = no such field: chunked when streaming, otherwise no body.
+   */
   readonly length: number | undefined;
   /** The client can receive trailers behind a body of known length. */
   readonly awaitsTrailers: boolean;
@@ -44,7 +49,9 @@ export type FailureKind =
 
 export interface UpstreamFailure {
   readonly kind: FailureKind;
-  /** The connection was reused, so the server may have closed it as idle while the request was sent. */
+  /**
+   * The connection was reused, so the server may have closed it as idle while the request was sent.
+   */
   readonly reused: boolean;
   /** One line, for the log. */
   readonly cause: string;
@@ -53,9 +60,9 @@ export interface UpstreamFailure {
 }
 
 /**
- * Receives the events of one request, in this order: ready, information*, head, data*, end. A failure or an upgrade can
- * occur instead of any of them. Nothing follows an end, failure or upgrade. Field lists are flat, with values as
- * received. Implementations must not throw.
+ * Receives the events of one request, in this order: ready, information*, head, data*, end. A
+ * failure or an upgrade can occur instead of any of them. Nothing follows an end, failure or
+ * upgrade. Field lists are flat, with values as received. Implementations must not throw.
  */
 export interface UpstreamHandler {
   /** The connection is ready; the body of a streaming request may be written. */
@@ -63,7 +70,10 @@ export interface UpstreamHandler {
   /** An interim response: status 1xx, except 101. */
   onInformation(status: number, fields: readonly string[]): void;
   onHead(status: number, fields: readonly string[]): void;
-  /** The bytes are valid until `onPause` or `onEnd` returns, and longer if `takesBuffer` then returns true. */
+  /**
+   * The bytes are valid until `onPause` or `onEnd` returns, and longer if `takesBuffer` then
+   * returns true.
+   */
   onData(chunk: Buffer): void;
   onEnd(trailers: readonly string[]): void;
   /** All received data has been delivered, and the response is incomplete: flush now. */
@@ -87,9 +97,15 @@ export interface UpstreamCall {
   readonly buffered: number;
   /** No connection has become free yet. */
   readonly isWaiting: boolean;
-  /** The chunk must not be modified afterwards. @returns false during backpressure: wait for `onDrain` */
+  /**
+   * The chunk must not be modified afterwards.
+   * @returns false during backpressure: wait for `onDrain`
+   */
   write(chunk: Buffer): boolean;
-  /** Ends the body of a streaming request. @param trailers flat */
+  /**
+   * Ends the body of a streaming request.
+   * @param trailers flat
+   */
   end(trailers: readonly string[]): void;
   /** Stops reading. `onData` may still be called for data that has already been read. */
   pause(): void;
@@ -102,7 +118,10 @@ export interface UpstreamCall {
 export interface UpstreamClient {
   /** @param client identifies the client, because clients share the connections */
   dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall;
-  /** Accepts no more requests, closes idle connections immediately, and the others after their request. */
+  /**
+   * Accepts no more requests, closes idle connections immediately, and the others after their
+   * request.
+   */
   close(): void;
 }
 
@@ -121,7 +140,10 @@ export interface UpstreamClientOptions {
   readonly address?: ServerAddress | undefined;
   /** Current number of addresses that the name in `origin` has. They share `maxConnections`. */
   readonly addresses: () => number;
-  /** The age at which the next connection is closed, after its requests. Random, so that they are not all replaced at once. */
+  /**
+   * The age at which the next connection is closed, after its requests. Random, so that they are
+   * not all replaced at once.
+   */
   readonly maxAgeMs: () => number;
   readonly maxConnections: number;
   /** Maximum connections in use by one client; undefined: as many as are free. */

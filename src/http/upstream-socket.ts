@@ -38,7 +38,8 @@ export function originOf({
     keepAliveInitialDelay: 30_000,
     ALPNProtocols: ['http/1.1'],
     rejectUnauthorized: verify,
-    // An IP address is checked against the certificate, but is not allowed as a server name (RFC 6066, 3).
+    // An IP address is checked against the certificate, but is not allowed as a server name (RFC
+    // 6066, 3).
     servername: isIP(servername) === 0 ? servername : undefined,
     secureContext: (ca ?? cert) === undefined ? undefined : createSecureContext({ ca, cert, key }),
   };

@@ -20,10 +20,16 @@ import type { Decision, Key, Limiter } from './types/index.d.ts';
 
 /** Memory for counters. The rest belongs to the application. */
 const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
-/** Maximum time that the first calls wait for Redis or peers. The start of a process takes seconds on a busy machine. */
+/**
+ * Maximum time that the first calls wait for Redis or peers. The start of a process takes seconds
+ * on a busy machine.
+ */
 const START_MS = 5_000;
 
-/** Limiters with the same Redis or peers share a connection, and the part of a limit that applies during an outage. */
+/**
+ * Limiters with the same Redis or peers share a connection, and the part of a limit that applies
+ * during an outage.
+ */
 const instances = new Map<string | LibraryConfig, Instance>();
 type Instance = ReturnType<typeof createInstance>;
 type Call = NonNullable<LimitedRequest['call']>;

@@ -1,4 +1,7 @@
-/** Reads the options of a limiter, or a configuration file, with the checks and defaults of the gateway. */
+/**
+ * Reads the options of a limiter, or a configuration file, with the checks and defaults of the
+ * gateway.
+ */
 
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
@@ -15,7 +18,10 @@ export interface LibraryConfig {
   readonly config: Config;
   /** The limits that apply if a call names none. Empty: calls must name theirs. */
   readonly names: readonly string[];
-  /** Limiters with the same text share connections and counters; undefined: this one counts in memory, on its own. */
+  /**
+   * Limiters with the same text share connections and counters; undefined: this one counts in
+   * memory, on its own.
+   */
   readonly shared: string | undefined;
   readonly logger: Logger;
 }
@@ -101,7 +107,10 @@ function readFile(path: string, env: Env): LibraryConfig {
   return read.names.length === 1 ? read : { ...read, names: [] };
 }
 
-/** Reads settings like a file, with one route that has all limits. @param textOf writes a text as in a file */
+/**
+ * Reads settings like a file, with one route that has all limits.
+ * @param textOf writes a text as in a file
+ */
 function load(
   settings: { limits?: object; redis?: object | undefined },
   textOf: (value: string) => string,
@@ -109,7 +118,8 @@ function load(
   env: Env,
 ): Config {
   const names = Object.keys(settings.limits ?? {});
-  // The default of gateways, 50 ms, is too short for processes whose event loop is also busy with other work.
+  // The default of gateways, 50 ms, is too short for processes whose event loop is also busy with
+  // other work.
   const redis = settings.redis && { timeout: '500ms', ...settings.redis };
   const text = JSON.stringify(
     { ...settings, redis, routes: [{ respond: {}, limits: names }] },

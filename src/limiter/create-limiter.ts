@@ -1,4 +1,7 @@
-/** Creates limiters: for an instance, with all sharing strategies, and for commands that work offline. */
+/**
+ * Creates limiters: for an instance, with all sharing strategies, and for commands that work
+ * offline.
+ */
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
@@ -35,13 +38,19 @@ export interface InstanceLimiterOptions {
   readonly instance: string;
   /** Memory limit for counters. */
   readonly counterBytes: number;
-  /** In a worker: the sharing strategies whose counters are in the supervisor. They replace `local` and those of peers. */
+  /**
+   * In a worker: the sharing strategies whose counters are in the supervisor. They replace `local`
+   * and those of peers.
+   */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: RedisSharingOptions['connect'];
 }
 
-/** Loads only the modules that the configuration uses. Those for Redis, peers and etcd double the start time. */
+/**
+ * Loads only the modules that the configuration uses. Those for Redis, peers and etcd double the
+ * start time.
+ */
 export async function loadSharing(config: Config, isWorker: boolean, clock: Clock) {
   const { redis, etcd, jwt } = config;
   const peers = isWorker ? undefined : config.peers;
@@ -203,7 +212,8 @@ export class InstanceLimiter {
   /**
    * Connects to Redis and peers. Resolves even if they are unreachable.
    * @param needsRecords whether to wait for what operators have changed, and keep it up to date
-   * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands; SluiceError SLUICE_LISTEN
+   * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands;
+   *   SluiceError SLUICE_LISTEN
    */
   async start(needsRecords = true): Promise<void> {
     await Promise.all([this.#local.start(), this.tokens?.start()]);

@@ -16,15 +16,19 @@ import type { Charges } from './request-decision.ts';
 /**
  * Checks one request against the limits that apply to it. Charges either all of them or none.
  *
- * Asks one sharing strategy after the other. If one denies the request, the charges of earlier ones are refunded. Until
- * then, their counters are too high, but never too low, so concurrent requests cannot exceed a limit.
+ * Asks one sharing strategy after the other. If one denies the request, the charges of earlier ones
+ * are refunded. Until then, their counters are too high, but never too low, so concurrent requests
+ * cannot exceed a limit.
  */
 export class Evaluation implements Charges {
   readonly limits: AppliedLimit[] = [];
   /** Of all limits. */
   readonly rates: AppliedRate[] = [];
   hasPermits = false;
-  /** Shadow limits that would have denied the request without a check, because its key is missing or blocked. */
+  /**
+   * Shadow limits that would have denied the request without a check, because its key is missing or
+   * blocked.
+   */
   readonly shadowDenied: string[] = [];
   /** Whether an enforced limit has denied the request. */
   isDenied = false;
@@ -47,7 +51,10 @@ export class Evaluation implements Charges {
     this.#trace = trace;
   }
 
-  /** Adds a limit that applies to the request. @param planned empty: the units only count as usage */
+  /**
+   * Adds a limit that applies to the request.
+   * @param planned empty: the units only count as usage
+   */
   add(
     limit: Limit,
     plan: Plan,
@@ -81,7 +88,9 @@ export class Evaluation implements Charges {
     return applied;
   }
 
-  /** Reserves the units until a limit denies the request. Returns a promise if a strategy needs I/O. */
+  /**
+   * Reserves the units until a limit denies the request. Returns a promise if a strategy needs I/O.
+   */
   run(): Promise<void> | undefined {
     if (this.#strategies.length > 1) this.#findKnownDenials();
     return this.#reserveNext();
@@ -95,7 +104,10 @@ export class Evaluation implements Charges {
     return false;
   }
 
-  /** Finds denials that Redis or a leader would repeat, before other strategies charge the request in vain. */
+  /**
+   * Finds denials that Redis or a leader would repeat, before other strategies charge the request
+   * in vain.
+   */
   #findKnownDenials(): void {
     for (const rate of this.rates) {
       if (rate.shadow) continue;
@@ -146,8 +158,8 @@ export class Evaluation implements Charges {
   }
 
   /**
-   * Decides after an unexpected error in a strategy. With `onFailure: local`, this process counts on its own: otherwise, a
-   * key that causes the error would have no limit.
+   * Decides after an unexpected error in a strategy. With `onFailure: local`, this process counts
+   * on its own: otherwise, a key that causes the error would have no limit.
    */
   #decideAfter(error: unknown, rates: readonly AppliedRate[]): Reservation {
     const { fallback } = this.#context;
@@ -302,7 +314,10 @@ export interface AppliedRate extends Check {
   isCharged: boolean;
 }
 
-/** The strategies of a route. Those in memory come first, because their denials save a network round trip. */
+/**
+ * The strategies of a route. Those in memory come first, because their denials save a network round
+ * trip.
+ */
 export function strategiesOf(limits: readonly Limit[]): readonly Strategy[] {
   const strategies = [...new Set(limits.map(({ strategy }) => strategy))];
   return strategies.sort((a, b) => Number(isRemote(a)) - Number(isRemote(b)));

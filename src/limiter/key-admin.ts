@@ -18,8 +18,9 @@ export interface KeyCounterView extends CounterView {
 }
 
 /**
- * Accepts keys as shown by `explain`, or their IDs (see key.ts). The ID of a credential does not match overrides with a
- * pattern such as `partner-*`, so `peek` shows the rates of the limit for it.
+ * Accepts keys as shown by `explain`, or their IDs (see key.ts). The ID of a credential does not
+ * match overrides with a pattern such as `partner-*`, so `peek` shows the rates of the limit for
+ * it.
  */
 export class LimitKeys implements KeyAdmin {
   readonly #limits: ReadonlyMap<string, () => Limit>;

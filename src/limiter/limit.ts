@@ -93,7 +93,8 @@ export const MAX_COST = 2 ** 31;
 const DIGITS = /^\d{1,16}$/;
 
 /**
- * The units that the request determines; undefined if they are not a whole number from 1 to {@link MAX_COST}.
+ * The units that the request determines; undefined if they are not a whole number from 1 to
+ * {@link MAX_COST}.
  * @throws AmbiguousField
  */
 export function readCost(cost: Amount, request: LimitedRequest): number | undefined {
@@ -117,8 +118,9 @@ export function sourceOf(cost: Amount): string {
 /**
  * The key of the request, and the plan that applies to it; undefined if it has no key.
  *
- * CORS preflights cannot contain credentials. If requests without the key are denied, preflights without it are counted
- * by client address. So are tokens that cannot be verified yet, unless `onFailure` is `allow` or `deny`.
+ * CORS preflights cannot contain credentials. If requests without the key are denied, preflights
+ * without it are counted by client address. So are tokens that cannot be verified yet, unless
+ * `onFailure` is `allow` or `deny`.
  */
 export function findPlan(
   limit: Limit,
@@ -140,9 +142,9 @@ export function findPlan(
 }
 
 /**
- * Whether the request is a CORS preflight (Fetch standard, 4.8). Browsers send preflights without credentials and
- * without a body. A request with either is not treated as a preflight: otherwise clients could bypass limits if an
- * application ignores the method.
+ * Whether the request is a CORS preflight (Fetch standard, 4.8). Browsers send preflights without
+ * credentials and without a body. A request with either is not treated as a preflight: otherwise
+ * clients could bypass limits if an application ignores the method.
  */
 export function isPreflight(request: LimitedRequest): boolean {
   if (request.method !== 'OPTIONS') return false;

@@ -55,8 +55,8 @@ import { UNLIMITED } from './request-decision.ts';
 /** Decides which requests are allowed. Independent of HTTP connections and the proxy. */
 export interface Limiter {
   /**
-   * Prepares the limits of a configuration. Call it again for each reload. Counters are kept. A limit is compiled when
-   * it is first used, so that a reload can pause.
+   * Prepares the limits of a configuration. Call it again for each reload. Counters are kept. A
+   * limit is compiled when it is first used, so that a reload can pause.
    * @param callers undefined: no client is blocked, exempt or a customer
    * @throws SluiceError SLUICE_CONFIG_INVALID if the sharing strategy of a limit is not running
    */
@@ -66,7 +66,8 @@ export interface Limiter {
 /** The limits of one configuration. */
 export interface CompiledLimits {
   /**
-   * The limits of one route, in the order in which they are reported. Call this once per route, not per request.
+   * The limits of one route, in the order in which they are reported. Call this once per route, not
+   * per request.
    * @param usage the limits whose remaining quota the route reports
    * @throws SluiceError SLUICE_CONFIG_INVALID for an unknown name
    */
@@ -74,7 +75,9 @@ export interface CompiledLimits {
   readonly keys: KeyAdmin;
   /** The ID of the record that overrides the numbers of a key; undefined: unknown limit. */
   recordId(limit: string, key: string): string | undefined;
-  /** The busiest keys of a limit on this instance. Kept across reloads. undefined: unknown limit. */
+  /**
+   * The busiest keys of a limit on this instance. Kept across reloads. undefined: unknown limit.
+   */
   top(limit: string): TopSummary | undefined;
 }
 
@@ -161,7 +164,9 @@ type LimiterContext = EvaluationContext &
     readonly missingKeys: MissingKeyLog;
   };
 
-/** Finds the limits of a route that apply to a request, evaluates them, and creates the response. */
+/**
+ * Finds the limits of a route that apply to a request, evaluates them, and creates the response.
+ */
 class RouteLimits implements LimitSet {
   readonly names: readonly string[];
   readonly body: NeededBody | undefined;
@@ -365,7 +370,10 @@ class RouteLimits implements LimitSet {
     }
   }
 
-  /** Adds the limit to the evaluation if it applies. Returns a decision if the request is denied without a check. */
+  /**
+   * Adds the limit to the evaluation if it applies. Returns a decision if the request is denied
+   * without a check.
+   */
   #apply(
     limit: Limit,
     request: LimitedRequest,
@@ -607,8 +615,8 @@ function isCounted(decision: Decision | undefined): decision is Decision {
 }
 
 /**
- * The fraction of the limit that the key has used, including this request. Above 1, the request is denied. Of several
- * rates, the highest fraction. undefined if nothing was counted.
+ * The fraction of the limit that the key has used, including this request. Above 1, the request is
+ * denied. Of several rates, the highest fraction. undefined if nothing was counted.
  */
 function usedRatio(rates: readonly AppliedRate[]): number | undefined {
   let highest: number | undefined;

@@ -22,7 +22,10 @@ import type { PolicyItem } from './rate-limit-headers.ts';
 import { policyItem } from './rate-limit-headers.ts';
 import type { RequestDecision } from './request-decision.ts';
 
-/** Finds the plan of a key. The most specific one applies: its record, an override, the plan of the customer, the limit. */
+/**
+ * Finds the plan of a key. The most specific one applies: its record, an override, the plan of the
+ * customer, the limit.
+ */
 export class Plans {
   /** Without a plan or an override. */
   readonly own: PlanAt;
@@ -127,13 +130,19 @@ export interface PlanDeps {
 /** Unknown plans are only logged up to this number of names. */
 const MAX_PLANS = 1_000;
 
-/** The name of the caller's plan. Clients must not choose it, so a header only counts if a trusted proxy sends it. */
+/**
+ * The name of the caller's plan. Clients must not choose it, so a header only counts if a trusted
+ * proxy sends it.
+ */
 function nameIn(request: LimitedRequest, sources: readonly KeySource[] = []): string | undefined {
   const trusted = sources.filter(({ kind }) => kind !== 'header' || request.isPeerTrusted);
   return trusted.map((source) => readerOf(source, 0)(request)).find(Boolean);
 }
 
-/** The period in which the usage of a limit is counted: the longest one; undefined if no rate follows a calendar. */
+/**
+ * The period in which the usage of a limit is counted: the longest one; undefined if no rate
+ * follows a calendar.
+ */
 export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {
   const units = [...plans.values()].flatMap((plan) => plan.rates ?? []).concat(rates);
   return units
@@ -179,7 +188,9 @@ function plansOf(
 /** The denial of a request without a check. */
 export type Denial = Pick<RequestDecision, 'response' | 'headers'>;
 
-/** The rates that apply to a key: those of the limit, of an override, or of the plan of a customer. */
+/**
+ * The rates that apply to a key: those of the limit, of an override, or of the plan of a customer.
+ */
 export interface Plan {
   /** The pattern of an override, `plan pro` or `record`; undefined: the rates of the limit. */
   readonly name: string | undefined;
@@ -191,7 +202,10 @@ export interface Plan {
   readonly preflightRates: readonly PlannedRate[] | undefined;
   /** All policies of the plan, in the format of RateLimit-Policy. */
   readonly policyField: string;
-  /** Where usage is counted for invoices, see {@link totalName}; undefined: the limit has no calendar. */
+  /**
+   * Where usage is counted for invoices, see {@link totalName}; undefined: the limit has no
+   * calendar.
+   */
   readonly total: string | undefined;
 }
 
@@ -264,12 +278,15 @@ function plannedRate(
 }
 
 /**
- * The limit for preflights is this many times higher. If a preflight is denied, the browser hides the response to the
- * actual request from the page. Preflights of throttled requests must therefore still be allowed, so that the page can
- * read the 429.
+ * The limit for preflights is this many times higher. If a preflight is denied, the browser hides
+ * the response to the actual request from the page. Preflights of throttled requests must therefore
+ * still be allowed, so that the page can read the 429.
  */
 const PREFLIGHT_FACTOR = 10;
-/** The largest limit that every strategy counts exactly. If the result is larger, the limit is not multiplied. */
+/**
+ * The largest limit that every strategy counts exactly. If the result is larger, the limit is not
+ * multiplied.
+ */
 const MAX_PREFLIGHTS = 2 ** 32 - 1;
 
 /** The policy for the preflights of requests to which `policy` applies. */
@@ -286,13 +303,19 @@ export function preflightPolicy(policy: Policy): Policy {
 /** Finds the value of the first override whose pattern matches a key, or the default. */
 export type OverrideLookup<T> = (
   key: string,
-  /** The complete client address. A key contains only a prefix of an IPv6 address. undefined: only the key is known. */
+  /**
+   * The complete client address. A key contains only a prefix of an IPv6 address. undefined: only
+   * the key is known.
+   */
   ip?: string,
 ) => T;
 
 type Matcher = (key: string, ip: string | undefined) => boolean;
 
-/** With at least this number of patterns, results are cached, because a lookup is cheaper than a search. */
+/**
+ * With at least this number of patterns, results are cached, because a lookup is cheaper than a
+ * search.
+ */
 const CACHE_FROM_PATTERNS = 8;
 const CACHE_SIZE = 4_096;
 /** Longer keys are not cached. This limits the cache to about 1 MB per limit. */
@@ -320,7 +343,8 @@ export function overrideLookup<T>(
       patterns.push({ order, matches, value });
       return;
     }
-    // Operators may know only the ID of a key, because logs and lists of busiest keys do not show more.
+    // Operators may know only the ID of a key, because logs and lists of busiest keys do not show
+    // more.
     for (const text of new Set([pattern, reader.idOf(pattern)]))
       if (!exact.has(text)) exact.set(text, { order, value });
   });
@@ -336,7 +360,10 @@ export function overrideLookup<T>(
   return patterns.length < CACHE_FROM_PATTERNS ? search : cached(search, hasBlocks);
 }
 
-/** Matches a pattern with `*`; undefined for others. Hashes credentials in keys if the pattern contains a hash. */
+/**
+ * Matches a pattern with `*`; undefined for others. Hashes credentials in keys if the pattern
+ * contains a hash.
+ */
 function globMatcher(pattern: string, reader: KeyReader): Matcher | undefined {
   if (!pattern.includes('*')) return undefined;
   const matches = compileGlob(pattern);
@@ -344,8 +371,9 @@ function globMatcher(pattern: string, reader: KeyReader): Matcher | undefined {
 }
 
 /**
- * Matches a pattern that contains an address or address block, such as `10.0.0.0/8` or `ip=2001:db8::1,orders`;
- * undefined for others. Compares the complete client address, because a key contains only a prefix of an IPv6 address.
+ * Matches a pattern that contains an address or address block, such as `10.0.0.0/8` or
+ * `ip=2001:db8::1,orders`; undefined for others. Compares the complete client address, because a
+ * key contains only a prefix of an IPv6 address.
  */
 function blockMatcher(
   pattern: string,

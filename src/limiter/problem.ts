@@ -5,7 +5,10 @@ import { UNLIMITED } from './request-decision.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
-/** Cached default bodies for each combination of policies: the parts before and after the retry time. */
+/**
+ * Cached default bodies for each combination of policies: the parts before and after the retry
+ * time.
+ */
 const quotaBodies = new Map<string, readonly [string, string]>();
 /** Combinations that deny together are few in practice. This limits the memory. */
 const MAX_QUOTA_BODIES = 1_024;
@@ -79,7 +82,10 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
   return { ...response, missingKeyPart: missing };
 }
 
-/** The 403 response to a blocked client. @param limit the one with an override that blocks the key */
+/**
+ * The 403 response to a blocked client.
+ * @param limit the one with an override that blocks the key
+ */
 export function keyBlocked(limit?: string): ProblemResponse {
   const type = { type: 'about:blank', title: 'Forbidden' };
   return problem(
@@ -90,7 +96,10 @@ export function keyBlocked(limit?: string): ProblemResponse {
   );
 }
 
-/** The 401 response to a request with an invalid token. @param reason a sentence without quotation marks */
+/**
+ * The 401 response to a request with an invalid token.
+ * @param reason a sentence without quotation marks
+ */
 export function invalidToken(reason: string): Pick<RequestDecision, 'response' | 'headers'> {
   const type = { type: 'about:blank', title: 'Unauthorized' };
   const challenge = `Bearer error="invalid_token", error_description="${reason}"`;
@@ -127,7 +136,10 @@ export const INTERNAL_ERROR: RequestDecision = {
   },
 };
 
-/** The 400 response to a request that could exceed a limit on its own. @param input the part of its input */
+/**
+ * The 400 response to a request that could exceed a limit on its own.
+ * @param input the part of its input
+ */
 export function costAboveLimit(
   limit: string,
   capacity: number,
@@ -161,7 +173,10 @@ function problem(
 export interface ThrottledResponse {
   /** Additional headers, flat. */
   readonly headers: readonly string[];
-  /** undefined: the default body. @param retryAfter seconds */
+  /**
+   * undefined: the default body.
+   * @param retryAfter seconds
+   */
   readonly problem: ((retryAfter: number) => ProblemResponse) | undefined;
 }
 
@@ -185,7 +200,9 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
   };
 }
 
-/** Adds the charset to the media type of a text, because browsers decode it as Latin-1 otherwise. */
+/**
+ * Adds the charset to the media type of a text, because browsers decode it as Latin-1 otherwise.
+ */
 export function withCharset(contentType: string): string {
   return /^text\/[^;]*$/i.test(contentType) ? `${contentType}; charset=utf-8` : contentType;
 }

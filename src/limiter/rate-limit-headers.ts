@@ -1,15 +1,18 @@
 /**
- * The response fields that report quotas to clients: draft-ietf-httpapi-ratelimit-headers-12, as RFC 9651 structured
- * fields. This is the only file that depends on the version of the draft.
+ * The response fields that report quotas to clients: draft-ietf-httpapi-ratelimit-headers-12, as
+ * RFC 9651 structured fields. This is the only file that depends on the version of the draft.
  *
  *     RateLimit-Policy: "per-client";q=100;w=60
  *     RateLimit: "per-client";a=80;w=45
  *
- * - Both are Lists of Strings. The policy of a limit with one rate has the name of the limit. With several rates,
+ * - Both are Lists of Strings. The policy of a limit with one rate has the name of the limit. With
+ *   several rates,
  *   policies are named `name/window` (`"per-client/1s"`), which is not a valid name of a limit.
- * - `w` of a policy is its window in seconds (2.1.3), rounded up so that clients that follow it stay below the actual
+ * - `w` of a policy is its window in seconds (2.1.3), rounded up so that clients that follow it
+ *   stay below the actual
  *   rate. A `concurrency` policy has the quota unit `concurrent-requests` instead of a window.
- * - `w` in `RateLimit` is the effective window (3.1.2): a client should use at most `a` units within `w` seconds. If
+ * - `w` in `RateLimit` is the effective window (3.1.2): a client should use at most `a` units
+ *   within `w` seconds. If
  *   the policy denies the request, `w` is the time until it would allow it, and never exceeds Retry-After. Otherwise,
  *   for a fixed window, `w` is the time until the window ends. The other algorithms restore quota continuously: `w` is
  *   the time in which they restore `a` units, at least one, so that `a` per `w` never exceeds the rate of the policy
@@ -23,7 +26,10 @@ import { calendarUnitOf, formatDuration } from '../core/units.ts';
 import { escapeValue } from '../request/key.ts';
 import type { Decision } from '../sharing/strategy.ts';
 
-/** Problem types that the draft defines. Their member `violated-policies` names policies as in RateLimit-Policy. */
+/**
+ * Problem types that the draft defines. Their member `violated-policies` names policies as in
+ * RateLimit-Policy.
+ */
 export const PROBLEMS = {
   quotaExceeded: {
     type: 'https://iana.org/assignments/http-problem-types#quota-exceeded',
@@ -60,7 +66,10 @@ export function policyItem(limit: string, policy: Policy, several: boolean) {
     quota: policy.limit,
     /** False for `concurrency`, because it is unknown when requests in flight end. */
     timed: windowed,
-    /** Milliseconds in which `quota` units are restored; 0 for policies that do not restore them continuously. */
+    /**
+     * Milliseconds in which `quota` units are restored; 0 for policies that do not restore them
+     * continuously.
+     */
     refillMs: windowed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
   };
 }
@@ -96,8 +105,8 @@ export class RateLimitFields {
   readonly #isDenied: boolean;
   #policies = '';
   #available = '';
-  // The most restrictive policy, for the legacy fields: one that denies, or the one with the smallest remaining
-  // fraction.
+  // The most restrictive policy, for the legacy fields: one that denies, or the one with the
+  // smallest remaining fraction.
   #share = Number.POSITIVE_INFINITY;
   #quota = 0;
   #remaining = 0;
@@ -114,14 +123,18 @@ export class RateLimitFields {
     this.#policies = this.#policies === '' ? policies : `${this.#policies}, ${policies}`;
   }
 
-  /** Adds the decision of a policy. @param cost cost of the request */
+  /**
+   * Adds the decision of a policy.
+   * @param cost cost of the request
+   */
   addDecision(
     item: PolicyItem,
     { allowed, remaining, retryAfterMs, resetMs }: Decision,
     cost: number,
   ): void {
     if (allowed) {
-      // `remaining` is without the cost of this request. If another policy has denied it, the cost is refunded.
+      // `remaining` is without the cost of this request. If another policy has denied it, the cost
+      // is refunded.
       this.#add(
         item,
         this.#isDenied ? remaining + cost : remaining,
@@ -130,7 +143,8 @@ export class RateLimitFields {
       );
       return;
     }
-    // For `concurrency`, `retryAfterMs` is the time until lost permits expire. Most requests end much earlier.
+    // For `concurrency`, `retryAfterMs` is the time until lost permits expire. Most requests end
+    // much earlier.
     const seconds = item.timed ? Math.max(1, wholeSeconds(retryAfterMs)) : 1;
     if (seconds > this.retryAfter) this.retryAfter = seconds;
     this.denied.push(item.name);

@@ -7,9 +7,15 @@ export interface LimitSet {
   readonly names: readonly string[];
   /** undefined: the limits use neither headers nor cookies. */
   readonly credentials: CredentialNames | undefined;
-  /** What limits read of the request body; undefined: they do not need it, so `decide` before it arrives. */
+  /**
+   * What limits read of the request body; undefined: they do not need it, so `decide` before it
+   * arrives.
+   */
   readonly body?: NeededBody | undefined;
-  /** Checks and charges one request. Returns a promise only if a limit needs I/O. Never throws or rejects. */
+  /**
+   * Checks and charges one request. Returns a promise only if a limit needs I/O. Never throws or
+   * rejects.
+   */
   decide(
     request: LimitedRequest,
     trace?: DecisionTrace,
@@ -29,15 +35,16 @@ export interface LimitSet {
   /** Explains how each limit applies. Does not read or charge any counter. */
   explain(request: LimitedRequest): readonly LimitExplanation[];
   /**
-   * Identifies the caller, and sets it on the request. Never throws or rejects. `decide` does this itself.
+   * Identifies the caller, and sets it on the request. Never throws or rejects. `decide` does this
+   * itself.
    * @returns the denial of a blocked client or an invalid token
    */
   denies(
     request: LimitedRequest,
   ): RequestDecision | undefined | Promise<RequestDecision | undefined>;
   /**
-   * The response of a route with `usage`: what is left to the caller that `decide` has identified. Charges nothing. Never
-   * rejects.
+   * The response of a route with `usage`: what is left to the caller that `decide` has identified.
+   * Charges nothing. Never rejects.
    */
   quota(request: LimitedRequest): Promise<ProblemResponse>;
 }
@@ -59,7 +66,10 @@ export interface RequestDecision {
 
 /** The part of a request body that the limits of a route read. */
 export interface NeededBody {
-  /** If the body is too large or unreadable, the request is an error. Otherwise, it is decided without its body. */
+  /**
+   * If the body is too large or unreadable, the request is an error. Otherwise, it is decided
+   * without its body.
+   */
   readonly isRequired: boolean;
   /** Fields of the body, such as `user.name`. */
   readonly paths: readonly string[];
@@ -70,21 +80,38 @@ export interface NeededBody {
 export interface Charges {
   /** undefined: the cost of the request is known before its response. */
   readonly meter?: Meter | undefined;
-  /** The exchange has ended. @param wasSent without a response: whether an upstream may still work on the request */
+  /**
+   * The exchange has ended.
+   * @param wasSent without a response: whether an upstream may still work on the request
+   */
   settle(wasSent?: boolean): void;
 }
 
-/** Follows the response of the upstream to a request whose cost depends on it. Without `end`, it was cut short. */
+/**
+ * Follows the response of the upstream to a request whose cost depends on it. Without `end`, it was
+ * cut short.
+ */
 export interface Meter {
   /** The request body to send; undefined: the original one. */
   readonly body: Buffer | undefined;
-  /** The server has rejected `body` with 400 or 422. @returns whether to send the request again, with the new `body` */
+  /**
+   * The server has rejected `body` with 400 or 422.
+   * @returns whether to send the request again, with the new `body`
+   */
   rejected(): boolean;
-  /** The header of the upstream's response, except informational and rejected ones. @param fields flat */
+  /**
+   * The header of the upstream's response, except informational and rejected ones.
+   * @param fields flat
+   */
   begin(status: number, fields: readonly string[]): void;
-  /** @returns what the client gets, usually the chunk itself, which is only valid during the call */
+  /**
+   * @returns what the client gets, usually the chunk itself, which is only valid during the call
+   */
   data(chunk: Buffer): Buffer;
-  /** The response is complete. @returns what was held back */
+  /**
+   * The response is complete.
+   * @returns what was held back
+   */
   end(): Buffer | undefined;
 }
 
@@ -108,7 +135,9 @@ export interface ProblemResponse {
   /** Default: `application/problem+json`. */
   readonly contentType?: string;
   readonly body: string;
-  /** Creates an HTML page with the same content, for browsers; undefined: all clients get `body`. */
+  /**
+   * Creates an HTML page with the same content, for browsers; undefined: all clients get `body`.
+   */
   readonly page?: () => string;
   /** The request is invalid: the error code, for the access log. */
   readonly code?: string;
@@ -116,7 +145,10 @@ export interface ProblemResponse {
   readonly missingKeyPart?: string;
 }
 
-/** The headers (in lower case) and cookies that limits use as keys. Other spellings of them are not forwarded. */
+/**
+ * The headers (in lower case) and cookies that limits use as keys. Other spellings of them are not
+ * forwarded.
+ */
 export interface CredentialNames {
   readonly headers: readonly string[];
   readonly cookies: readonly string[];
@@ -153,7 +185,10 @@ export interface Explanation {
   /** undefined: no route matches (404). */
   readonly route: string | undefined;
   readonly upstream: string | undefined;
-  /** What Sluice responds itself, unless a limit denies the request: `308 to https://example.com/`, or a 403 or 401. */
+  /**
+   * What Sluice responds itself, unless a limit denies the request: `308 to https://example.com/`,
+   * or a 403 or 401.
+   */
   readonly response: string | undefined;
   readonly limits: readonly LimitExplanation[];
 }

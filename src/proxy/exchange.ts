@@ -53,7 +53,10 @@ interface PendingBody {
   earlyCheck: Promise<void> | undefined;
 }
 
-/** One request and its response: from the parsed header until the last byte is flushed and the request is counted. */
+/**
+ * One request and its response: from the parsed header until the last byte is flushed and the
+ * request is counted.
+ */
 export class Exchange implements CarrierUser {
   /** Neighbors in the `ActiveList`. */
   previous: Exchange | undefined = undefined;
@@ -78,7 +81,10 @@ export class Exchange implements CarrierUser {
   #status = 0;
   #decisionMs = 0;
   #responseBytes = 0;
-  /** Set once the response is complete: the bytes not flushed yet, and when their number last changed. */
+  /**
+   * Set once the response is complete: the bytes not flushed yet, and when their number last
+   * changed.
+   */
   #unflushed: { readonly bytes: number; readonly since: number } | undefined = undefined;
   #over = false;
 
@@ -278,7 +284,10 @@ export class Exchange implements CarrierUser {
     this.#respond(error.status, error);
   }
 
-  /** Checks the timeouts. @param now monotonic milliseconds */
+  /**
+   * Checks the timeouts.
+   * @param now monotonic milliseconds
+   */
   tick(now: number): void {
     this.#forwarding?.tick(now);
     const idleMs = this.#context.server.streamIdleTimeoutMs;
@@ -333,7 +342,10 @@ export class Exchange implements CarrierUser {
     } else this.respondWithError(error);
   }
 
-  /** Ends a response that cannot be completed. gRPC clients get a status, others notice that a part is missing. */
+  /**
+   * Ends a response that cannot be completed. gRPC clients get a status, others notice that a part
+   * is missing.
+   */
   #cutShort(error: HttpError): void {
     const { received, response } = this;
     const isHttp2 = received.version === '2' && response.unflushed === 0;
@@ -392,7 +404,8 @@ export class Exchange implements CarrierUser {
     }
     const { head, method } = this.request;
     if (head.maxForwards === '0' && (method === 'OPTIONS' || method === 'TRACE')) {
-      // Must not be forwarded (RFC 9110, 7.6.2). TRACE is not supported, because it would reflect the request.
+      // Must not be forwarded (RFC 9110, 7.6.2). TRACE is not supported, because it would reflect
+      // the request.
       if (method === 'TRACE') this.respondWithError(HTTP_ERRORS.method);
       else this.#respond(204, undefined);
       return;
@@ -431,7 +444,11 @@ export class Exchange implements CarrierUser {
     }
   }
 
-  /** Sends a response that Sluice generates. @param status as reported @param fields flat */
+  /**
+   * Sends a response that Sluice generates.
+   * @param status as reported
+   * @param fields flat
+   */
   #respond(
     status: number,
     content: HttpError | ProblemResponse | undefined,
@@ -471,7 +488,8 @@ export class Exchange implements CarrierUser {
       return;
     }
     this.#unflushed = { bytes, since: this.#context.coarseNow };
-    // TLS completes its writes at the end of the turn. To be notified of it would take another write.
+    // TLS completes its writes at the end of the turn. To be notified of it would take another
+    // write.
     this.#context.clock.endOfTurn(() => {
       if (res.unflushed === 0) this.#finish();
       else res.flushed(() => this.#finish());
@@ -531,14 +549,18 @@ export class Exchange implements CarrierUser {
   #outcome(): RequestEvent['outcome'] {
     if (this.#error !== undefined) return 'error';
     const decision = this.#decision;
-    // Those with a code are not decisions of a limit: the key or the cost of the request could not be read.
+    // Those with a code are not decisions of a limit: the key or the cost of the request could not
+    // be read.
     if (decision?.response !== undefined)
       return decision.response.code !== undefined ? 'error' : 'denied';
     return decision !== undefined && decision.shadowDenied.length > 0 ? 'shadow_denied' : 'allowed';
   }
 }
 
-/** The requests in flight: a doubly linked list, because adding to and removing from a Set costs several times more. */
+/**
+ * The requests in flight: a doubly linked list, because adding to and removing from a Set costs
+ * several times more.
+ */
 export class ActiveList {
   #first: Exchange | undefined;
   #size = 0;

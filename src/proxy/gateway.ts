@@ -48,7 +48,10 @@ export interface GatewayDeps {
   readonly snapshot: ProxySnapshot;
   /** Maximum memory of all client connections together. */
   readonly connectionBytes: number;
-  /** 48 random bytes. Listeners with the same ones can resume each other's TLS sessions. Default: new ones. */
+  /**
+   * 48 random bytes. Listeners with the same ones can resume each other's TLS sessions. Default:
+   * new ones.
+   */
   readonly ticketKeys?: Buffer | undefined;
 }
 
@@ -71,12 +74,18 @@ export class Gateway {
   readonly #services: Server[] = [];
   /** Kept when certificates change, so that clients can resume their sessions. */
   readonly #ticketKeys: Buffer;
-  /** For all timeouts, which is cheaper than one for each request. Those of requests are accurate to one period. */
+  /**
+   * For all timeouts, which is cheaper than one for each request. Those of requests are accurate to
+   * one period.
+   */
   #timer: Timer | undefined;
   #periodMs: number;
   /** Time of the last tick. */
   #now: number;
-  /** Planned time since the last check of the connections. A pause of this process is not the fault of a client. */
+  /**
+   * Planned time since the last check of the connections. A pause of this process is not the fault
+   * of a client.
+   */
   #uncheckedMs = 0;
   #draining = false;
   #drained: Promise<boolean> | undefined;
@@ -135,7 +144,8 @@ export class Gateway {
   }
 
   /**
-   * Lets `service` answer the requests to another address, instead of the proxy. They are neither logged nor counted.
+   * Lets `service` answer the requests to another address, instead of the proxy. They are neither
+   * logged nor counted.
    *
    * @param setting where the address is set
    * @throws SluiceError with code SLUICE_LISTEN
@@ -169,8 +179,8 @@ export class Gateway {
   }
 
   /**
-   * Applies new routes and upstreams to all further requests. Unchanged servers keep their connections and health;
-   * connections to removed servers are closed after their last exchange.
+   * Applies new routes and upstreams to all further requests. Unchanged servers keep their
+   * connections and health; connections to removed servers are closed after their last exchange.
    */
   apply(snapshot: ProxySnapshot): void {
     const old = this.#snapshot;
@@ -211,12 +221,13 @@ export class Gateway {
   }
 
   /**
-   * Shuts down gracefully. From now on, every response has `Connection: close`. After `delayMs`, in which load
-   * balancers remove this instance, it stops accepting connections, finishes the requests in flight, and closes idle
-   * connections.
+   * Shuts down gracefully. From now on, every response has `Connection: close`. After `delayMs`, in
+   * which load balancers remove this instance, it stops accepting connections, finishes the
+   * requests in flight, and closes idle connections.
    *
    * @param timeoutMs maximum time after the delay; then the remaining requests are aborted
-   * @returns whether all requests finished in time. Further calls return the result of the first one
+   * @returns whether all requests finished in time. Further calls return the result of the first
+   *   one
    */
   drain(timeoutMs: number, delayMs = 0): Promise<boolean> {
     this.#drained ??= this.#drain(timeoutMs, delayMs);
@@ -334,7 +345,10 @@ export class Gateway {
     else next();
   };
 
-  /** Trusted proxies have no connection limit of their own, because they forward the requests of many clients. */
+  /**
+   * Trusted proxies have no connection limit of their own, because they forward the requests of
+   * many clients.
+   */
   #register(connection: ClientConnection): OpenConnection {
     const { router, ipv6Prefix } = this.#snapshot;
     const client = connection.trustedBy(router.trustedProxies)
@@ -402,8 +416,9 @@ const POLL_MS = 20;
 const MAX_GRACE_MS = 2_000;
 
 /**
- * Closes the listening socket immediately, and idle connections after a short grace period. A load balancer may be
- * sending a request on one of them, and closing it would cause a 502 (HAProxy issue 1506).
+ * Closes the listening socket immediately, and idle connections after a short grace period. A load
+ * balancer may be sending a request on one of them, and closing it would cause a 502 (HAProxy issue
+ * 1506).
  *
  * @returns whether all requests finished within `timeoutMs`; the others are aborted
  */

@@ -13,8 +13,8 @@ import { TrustedProxies } from '../request/trusted-proxies.ts';
 const HIDDEN_PARENT = /(?:\/|%2F|%5C)\.\.(?:$|;|\/|%2F|%5C)/;
 
 /**
- * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes can surround them. The
- * expressions take linear time.
+ * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes
+ * can surround them. The expressions take linear time.
  */
 const IGNORED_PARTS = [
   // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
@@ -32,9 +32,9 @@ const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 export type Route = Omit<RouteConfig, 'limits'> & { readonly limits: LimitSet };
 
 /**
- * Finds the route of a request: the first in the configuration that matches. The upstream determines whether paths are
- * compared in loose or exact mode. If patterns differ only in spelling, an exact match takes precedence. Lookup time
- * does not depend on the number of routes.
+ * Finds the route of a request: the first in the configuration that matches. The upstream
+ * determines whether paths are compared in loose or exact mode. If patterns differ only in
+ * spelling, an exact match takes precedence. Lookup time does not depend on the number of routes.
  */
 export class Router {
   readonly #loose = new PatternIndex(() => new LoosePattern());
@@ -58,7 +58,10 @@ export class Router {
     for (const [order, route] of routes.entries()) this.#add(route, order);
   }
 
-  /** Finds the route, and sets it on the request. @returns undefined if there is none; then `request.error` is set */
+  /**
+   * Finds the route, and sets it on the request.
+   * @returns undefined if there is none; then `request.error` is set
+   */
   find(request: NormalizedRequest): Route | undefined {
     if (request.error !== undefined) return undefined;
     let route = this.match(request.method, request.host, request.spellings);
@@ -85,8 +88,8 @@ export class Router {
   }
 
   /**
-   * Adds the limits of the routes for the paths that the upstream could read instead, without {@link IGNORED_PARTS}. A
-   * route that names the path has only its own limits.
+   * Adds the limits of the routes for the paths that the upstream could read instead, without
+   * {@link IGNORED_PARTS}. A route that names the path has only its own limits.
    */
   #withCovering(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
     const { method, host, spellings } = request;

@@ -25,7 +25,11 @@ export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
 /** Heap bytes of a pending request with its stream, without header and body. */
 const PENDING_BYTES = 3_000;
 
-/** @param fields flat, without Content-Length @param body Latin-1 @param trailers flat; only HTTP/2 has them */
+/**
+ * @param fields flat, without Content-Length
+ * @param body Latin-1
+ * @param trailers flat; only HTTP/2 has them
+ */
 export type Respond = (
   status: number,
   fields: readonly string[],

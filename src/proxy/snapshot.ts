@@ -19,8 +19,8 @@ export interface ProxySnapshot {
 }
 
 /**
- * Routes and upstreams of one configuration. A reload replaces the snapshot; exchanges in progress keep the previous
- * one.
+ * Routes and upstreams of one configuration. A reload replaces the snapshot; exchanges in progress
+ * keep the previous one.
  */
 export class Snapshot {
   readonly router: Router;

@@ -1,12 +1,16 @@
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 import type { Route } from './router.ts';
 
-/** The first segment of a path. Segments that the router ignores when it compares paths do not count. */
+/**
+ * The first segment of a path. Segments that the router ignores when it compares paths do not
+ * count.
+ */
 const FIRST_SEGMENT = { loose: /^\/+(?:;[^/]*\/+)*[^/]+/, exact: /^\/+[^/]+/ };
 
 /**
- * The path that the upstream receives, or to which a redirect leads. With `replacePrefix`, drops as many segments as
- * the pattern of the route has. Comparing them would not work, because patterns match several spellings.
+ * The path that the upstream receives, or to which a redirect leads. With `replacePrefix`, drops as
+ * many segments as the pattern of the route has. Comparing them would not work, because patterns
+ * match several spellings.
  */
 export function targetPath(
   { forwardedPath }: NormalizedRequest,
@@ -21,7 +25,10 @@ export function targetPath(
   return replacePrefix.replace(/\/$/, '') + rest.replace(/^\/+/, '/') || '/';
 }
 
-/** The value of Location for a route with `redirect`. What the target omits is taken from the request. */
+/**
+ * The value of Location for a route with `redirect`. What the target omits is taken from the
+ * request.
+ */
 export function redirectLocation(request: NormalizedRequest, route: Route): string {
   const { origin = '', path, query = request.search, fragment = '' } = route.redirect?.to ?? {};
   const kept = path ?? targetPath(request, route);

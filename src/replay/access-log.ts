@@ -34,8 +34,8 @@ const BAD_LINES_SHOWN = 5;
 const BAD_TEXT_SHOWN = 80;
 
 /**
- * Reads access logs, compressed or not, in bounded memory, and sorts their requests by start time: servers log requests in the
- * order in which they end.
+ * Reads access logs, compressed or not, in bounded memory, and sorts their requests by start time:
+ * servers log requests in the order in which they end.
  */
 export class AccessLog {
   readonly #files: readonly string[];
@@ -231,7 +231,10 @@ function unreadable(file: string, error: unknown): SluiceError {
 /** Longest line that is parsed, in characters. The rest of a longer one is dropped. */
 export const MAX_LINE = 64 * 1024;
 
-/** Splits UTF-8 text that arrives in pieces into lines, without their line ends and without a byte order mark. */
+/**
+ * Splits UTF-8 text that arrives in pieces into lines, without their line ends and without a byte
+ * order mark.
+ */
 export class LineSplitter {
   readonly #decoder = new StringDecoder('utf8');
   #rest = '';
@@ -272,8 +275,9 @@ const HELD = 20_000;
 const SECOND = 50_000;
 
 /**
- * Sorts requests by time if no more than {@link HELD} lie between their places. Spreads those with a time in whole seconds evenly
- * over the second, in the order of the log, because as a burst they would exceed limits.
+ * Sorts requests by time if no more than {@link HELD} lie between their places. Spreads those with
+ * a time in whole seconds evenly over the second, in the order of the log, because as a burst they
+ * would exceed limits.
  */
 export class RequestSorter {
   readonly #held: number;
@@ -286,7 +290,10 @@ export class RequestSorter {
   readonly disorder = {
     /** Requests that were logged after later ones. */
     outOfOrder: 0,
-    /** Those of them that were too late to be sorted. They are replayed at the time of the previous request. */
+    /**
+     * Those of them that were too late to be sorted. They are replayed at the time of the previous
+     * request.
+     */
     late: 0,
     /** Maximum delay of these, in milliseconds. */
     latestMs: 0,

@@ -13,7 +13,10 @@ export class LimitGaps {
   readonly #counts = {
     /** Requests that the limit was not applied to, because their key or duration is unknown. */
     unjudged: 0,
-    /** Requests counted by a fallback of the key (`a|b`), because the log does not contain the preferred source. */
+    /**
+     * Requests counted by a fallback of the key (`a|b`), because the log does not contain the
+     * preferred source.
+     */
     byAlternative: 0,
     /** Requests counted with cost 1, because their cost is unknown. */
     costUnknown: 0,
@@ -25,7 +28,10 @@ export class LimitGaps {
     this.#isHostKnown = isHostKnown;
   }
 
-  /** Records what is missing for a request. @returns whether the limit cannot decide on it */
+  /**
+   * Records what is missing for a request.
+   * @returns whether the limit cannot decide on it
+   */
   recordGaps(entry: LogEntry, request: LimitedRequest): boolean {
     const { key, algorithm, charge } = this.#limit;
     const { request: cost, response, llmTokens } = this.#limit.cost;

@@ -1,12 +1,14 @@
 /**
- * Parses a line of an access log: the common and combined formats of Apache and nginx, and JSON as written by Sluice, nginx,
- * Caddy, Traefik and Envoy.
+ * Parses a line of an access log: the common and combined formats of Apache and nginx, and JSON as
+ * written by Sluice, nginx, Caddy, Traefik and Envoy.
  */
 import { canonicalIp } from '../core/ip-address.ts';
 
 /** A request as an access log describes it. Values that the log does not contain are undefined. */
 export interface LogEntry {
-  /** Unix milliseconds: when the request began, or when it was logged if its duration is unknown. */
+  /**
+   * Unix milliseconds: when the request began, or when it was logged if its duration is unknown.
+   */
   readonly atMs: number;
   /** The log has no fractions of a second. */
   readonly wholeSecond: boolean;
@@ -54,15 +56,16 @@ const ADDRESSES = /^(?:-|[0-9a-fA-F.:,[\] ]+)$/;
 const DURATION = / (\d{1,9})ms\s*$/;
 
 /**
- * `ADDRESS - USER [TIME] "METHOD TARGET HTTP/1.1" STATUS BYTES "REFERER" "USER AGENT"`, also without the last two, with more
- * after them, and with `VHOST:PORT` before them.
+ * `ADDRESS - USER [TIME] "METHOD TARGET HTTP/1.1" STATUS BYTES "REFERER" "USER AGENT"`, also
+ * without the last two, with more after them, and with `VHOST:PORT` before them.
  */
 function parseCombinedLine(line: string): ParsedLine {
   const open = line.indexOf(' [');
   const close = line.indexOf('] "', open);
   if (open === -1 || close === -1)
     return { error: 'neither JSON nor the combined format: [time] "request" is missing' };
-  // After a virtual host, the address is the second word. The user's name, at the end, may contain spaces.
+  // After a virtual host, the address is the second word. The user's name, at the end, may contain
+  // spaces.
   const [first = '', second = ''] = line.slice(0, open).split(' ', 2);
   const address = canonicalIp(first);
   const client = address ?? canonicalIp(second);
@@ -134,7 +137,9 @@ function unescaped(text: string): string {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Fields with the time at which the request began. The others have the time at which it was logged. */
+/**
+ * Fields with the time at which the request began. The others have the time at which it was logged.
+ */
 const STARTED = ['StartUTC', 'StartLocal', 'start_time'];
 /** The most precise first. */
 const LOGGED = [
@@ -284,7 +289,9 @@ function clientOf(fields: Fields): string | undefined {
   return undefined;
 }
 
-/** Log shippers write an object about the machine to `host`, which is not the host of the request. */
+/**
+ * Log shippers write an object about the machine to `host`, which is not the host of the request.
+ */
 function hostOf(fields: Fields): string | undefined {
   const host = textOf(fields, HOST);
   return host === '_' ? undefined : host;
@@ -304,7 +311,8 @@ function durationOf(fields: Fields, isCaddy: boolean): number | undefined {
     read('duration_ms', 1) ??
     read('request_time', 1_000) ??
     read('Duration', 1e-6) ??
-    // Caddy writes seconds, Envoy (which has a start_time) milliseconds. Of other servers, the unit is unknown.
+    // Caddy writes seconds, Envoy (which has a start_time) milliseconds. Of other servers, the unit
+    // is unknown.
     (isCaddy
       ? read('duration', 1_000)
       : Object.hasOwn(fields, 'start_time')
@@ -345,13 +353,19 @@ export interface LogTime {
 }
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
-/** `10/Oct/2000:13:55:36 -0700`, as `%t` of Apache and `$time_local` of nginx; some add a fraction of the second. */
+/**
+ * `10/Oct/2000:13:55:36 -0700`, as `%t` of Apache and `$time_local` of nginx; some add a fraction
+ * of the second.
+ */
 const CLF =
   /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2})(\.\d{1,9})? ([+-])(\d{2})(\d{2})$/;
 const ISO =
   /^(\d{4}-\d{2}-\d{2})[T ](\d{2}:\d{2}(?::\d{2})?)([.,]\d{1,9})?\s*(Z|[+-]\d{2}:?\d{2})?$/i;
 const NUMBER = /^\d{9,20}(?:\.\d{1,9})?$/;
-/** Smaller numbers are seconds, then milliseconds, microseconds and nanoseconds: right for 1973 to 5138. */
+/**
+ * Smaller numbers are seconds, then milliseconds, microseconds and nanoseconds: right for 1973 to
+ * 5138.
+ */
 const SECONDS_BELOW = 1e11;
 
 /** The last result, because many lines have the same time. */

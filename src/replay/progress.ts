@@ -5,7 +5,9 @@ export type Progress = (part: number | undefined, text: string) => void;
 
 const EVERY_MS = 3_000;
 
-/** Shows the progress of a long command: a line every few seconds. A short command shows nothing. */
+/**
+ * Shows the progress of a long command: a line every few seconds. A short command shows nothing.
+ */
 export function progressLines(
   title: string,
   clock: Clock,

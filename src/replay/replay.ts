@@ -1,4 +1,7 @@
-/** Replays access logs through one or two configurations, and reports which requests they would have denied. */
+/**
+ * Replays access logs through one or two configurations, and reports which requests they would have
+ * denied.
+ */
 import type { Config } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
 import { VirtualClock } from '../core/virtual-clock.ts';
@@ -61,15 +64,18 @@ export async function replay(options: ReplayOptions) {
     behindOneProxy: report.behindOneProxy && config.trustedProxies.length === 0,
     result: first.report(),
     against: second?.report(),
-    /** `onlyFirst` are the requests that only `config` denies, `onlySecond` those that only `against` denies. */
+    /**
+     * `onlyFirst` are the requests that only `config` denies, `onlySecond` those that only
+     * `against` denies.
+     */
     difference: difference?.report(),
     fleet: fleet?.report(),
   };
 }
 
 /**
- * Timers run for at most this time between two requests, because those of several years would take too long. After that,
- * the wall clock jumps to the next request.
+ * Timers run for at most this time between two requests, because those of several years would take
+ * too long. After that, the wall clock jumps to the next request.
  */
 const MAX_STEP_MS = 3_600_000;
 

@@ -93,7 +93,10 @@ class LimitTally {
     if (this.#keys.size < KEYS_COUNTED) this.#keys.add(key);
   }
 
-  /** @param key undefined: the request was denied without a check, because it has no key or an override denies it */
+  /**
+   * @param key undefined: the request was denied without a check, because it has no key or an
+   *   override denies it
+   */
   addDenied(at: number, key: string | undefined): void {
     this.#denied += 1;
     this.#firstAt ??= at;
@@ -138,7 +141,10 @@ export interface PeakReport {
   readonly fromMs: number;
 }
 
-/** Finds the span with the most events, aligned to Unix time. Of several, the first. Times must not go back. */
+/**
+ * Finds the span with the most events, aligned to Unix time. Of several, the first. Times must not
+ * go back.
+ */
 export class Peak {
   readonly #spanMs: number;
   #index = Number.NEGATIVE_INFINITY;
@@ -171,8 +177,8 @@ const BUCKET_SIZES_MS = [
 ] as const;
 
 /**
- * Counts requests over a time of unknown length. If there are more than {@link MAX_BUCKETS} buckets, they become
- * longer.
+ * Counts requests over a time of unknown length. If there are more than {@link MAX_BUCKETS}
+ * buckets, they become longer.
  */
 export class Timeline {
   #bucketMs: number = BUCKET_SIZES_MS[0];

@@ -28,7 +28,10 @@ export interface ReplayDecision {
   readonly route: string | undefined;
   /** The gateway would respond with 400. */
   readonly isMalformed: boolean;
-  /** Address of the client. If no route matches, this is the logged address, which may be a trusted proxy. */
+  /**
+   * Address of the client. If no route matches, this is the logged address, which may be a trusted
+   * proxy.
+   */
   readonly client: string;
   /** Limits that denied the request. */
   readonly denied: readonly string[];
@@ -43,8 +46,8 @@ interface CheckedKey {
 }
 
 /**
- * Runs logged requests through the router and the limiter of the gateway, with `sharing: local` for all limits. A limit
- * does not apply to requests whose key is not in the log.
+ * Runs logged requests through the router and the limiter of the gateway, with `sharing: local` for
+ * all limits. A limit does not apply to requests whose key is not in the log.
  */
 export class VirtualInstance {
   readonly #clock: Clock;

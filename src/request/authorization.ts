@@ -6,7 +6,9 @@
 
 /** Python also splits at U+0085, which `\s` does not include. */
 const WHITE_SPACE = /[\s\x85]+/;
-/** Starts with `name=value` or `name*=value` (RFC 8187). The padding of Base64 is not a parameter. */
+/**
+ * Starts with `name=value` or `name*=value` (RFC 8187). The padding of Base64 is not a parameter.
+ */
 const PARAMETERS = /^[\w.-]+\*?=[^=\s\x85]/;
 /** The format of Rails: `Token token="key", nonce="1"`. */
 const TOKEN_PARAMETER = /^token="*([^\s",;]+)/;

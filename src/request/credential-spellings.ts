@@ -1,6 +1,7 @@
 /**
- * Normalizes the credentials that limits use as keys. Server frameworks accept different spellings of the same header,
- * cookie or parameter, and without normalization each spelling would have its own quota.
+ * Normalizes the credentials that limits use as keys. Server frameworks accept different spellings
+ * of the same header, cookie or parameter, and without normalization each spelling would have its
+ * own quota.
  */
 import { isUtf8 } from 'node:buffer';
 import { isReadAs } from '../http/http-syntax.ts';
@@ -31,7 +32,8 @@ export function findCookie(field: string, name: string): string | undefined {
     if (equals === -1 || cookie.slice(0, equals).trim() !== name) continue;
     const value = cookie.slice(equals + 1);
     const separator = pieces[i + 1] ?? ';';
-    // The value is in the next piece if it contains `=` after a space or quotation mark: `sid= YWJj=`.
+    // The value is in the next piece if it contains `=` after a space or quotation mark: `sid=
+    // YWJj=`.
     const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
     return cookieValue(isSplit ? value + separator + (pieces[i + 2] ?? '') : value);
   }
@@ -41,7 +43,10 @@ export function findCookie(field: string, name: string): string | undefined {
 /** A value in quotes, or up to a space: Python's http.cookies ignores what follows. */
 const COOKIE_VALUE = /^(?:"(?:[^"\\]|\\.)*"(?![^ \t])|[^ \t]*)/;
 
-/** The value of a cookie without quotes, backslash escapes (Python) and percent-encoding (Node.js, PHP, Ruby). */
+/**
+ * The value of a cookie without quotes, backslash escapes (Python) and percent-encoding (Node.js,
+ * PHP, Ruby).
+ */
 export function cookieValue(value: string): string {
   let [text = ''] = COOKIE_VALUE.exec(trimmed(fieldText(value))) ?? [];
   if (text.length > 1 && text.startsWith('"') && text.endsWith('"')) {
@@ -56,7 +61,10 @@ export function cookieValue(value: string): string {
   return trimmed(percentDecoded(text));
 }
 
-/** Decodes a field value, which is Latin-1 text, if its bytes are UTF-8: some frameworks remove spaces from the result. */
+/**
+ * Decodes a field value, which is Latin-1 text, if its bytes are UTF-8: some frameworks remove
+ * spaces from the result.
+ */
 function fieldText(value: string): string {
   if (!/[^\0-\x7f]/.test(value) || /[^\0-\xff]/.test(value)) return value;
   const bytes = Buffer.from(value, 'latin1');
@@ -68,7 +76,10 @@ export function parameterText(text: string): string {
   return percentDecoded(text.includes('+') ? text.replaceAll('+', ' ') : text);
 }
 
-/** Removes surrounding whitespace and invisible characters, as some frameworks do (Laravel, Python's `strip`). */
+/**
+ * Removes surrounding whitespace and invisible characters, as some frameworks do (Laravel, Python's
+ * `strip`).
+ */
 export function trimmed(text: string): string {
   let start = 0;
   let end = text.length;
@@ -81,7 +92,10 @@ function isInvisible(code: number): boolean {
   return code <= 32 || (code >= 127 && INVISIBLE.test(String.fromCharCode(code)));
 }
 
-/** Decodes percent-encoding, byte by byte if the result is not UTF-8, and `%u0061` (ASP.NET). Keeps invalid escapes. */
+/**
+ * Decodes percent-encoding, byte by byte if the result is not UTF-8, and `%u0061` (ASP.NET). Keeps
+ * invalid escapes.
+ */
 function percentDecoded(encoded: string): string {
   if (!encoded.includes('%')) return encoded;
   const text = encoded.replace(/%u([0-9a-f]{4})/gi, (_all, hex: string) =>
@@ -96,7 +110,10 @@ function percentDecoded(encoded: string): string {
   }
 }
 
-/** The first header field that a server could read as one of `names` (lower case), although it has another name. */
+/**
+ * The first header field that a server could read as one of `names` (lower case), although it has
+ * another name.
+ */
 export function otherSpelling(
   fields: readonly string[],
   names: readonly string[],
@@ -111,8 +128,8 @@ export function otherSpelling(
 }
 
 /**
- * The fields to forward, flat, without those that a server could mistake for a credential. Of several cookies with the
- * same name, only the first is kept, because limits use that one.
+ * The fields to forward, flat, without those that a server could mistake for a credential. Of
+ * several cookies with the same name, only the first is kept, because limits use that one.
  */
 export function withoutOtherSpellings(
   fields: readonly string[],
@@ -133,13 +150,16 @@ export function withoutOtherSpellings(
 }
 
 /**
- * Separates cookies. ASP.NET Core also splits at a comma and finds `name=` after any character that is invalid in a
- * value; Python's http.cookies (aiohttp, Bottle) after a space.
+ * Separates cookies. ASP.NET Core also splits at a comma and finds `name=` after any character that
+ * is invalid in a value; Python's http.cookies (aiohttp, Bottle) after a space.
  */
 const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\s=;,"\\\x7f-\uffff]+[\s\x7f-\uffff]*=))/;
 const NOT_IN_NAMES = /[^\w!#$%&'*+.^`|~-]+/;
 
-/** Splits a Cookie field. @returns cookies and separators in turn */
+/**
+ * Splits a Cookie field.
+ * @returns cookies and separators in turn
+ */
 function splitCookies(value: string): string[] {
   return value.split(COOKIE_END);
 }

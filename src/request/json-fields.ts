@@ -31,8 +31,8 @@ interface Place extends JsonField {
 }
 
 /**
- * Finds fields of a JSON object that arrives in pieces, in constant memory. Names match in any spelling that servers
- * could accept. Of the syntax, it checks only what could change the result.
+ * Finds fields of a JSON object that arrives in pieces, in constant memory. Names match in any
+ * spelling that servers could accept. Of the syntax, it checks only what could change the result.
  */
 export class JsonFields {
   readonly #root: Place = { ...NONE, members: new Map() };
@@ -50,8 +50,8 @@ export class JsonFields {
 
   /**
    * @param paths such as `usage.total_tokens`
-   * @param onObject reads the fields of each object, if there can be several with other text between them, as in
-   * server-sent events
+   * @param onObject reads the fields of each object, if there can be several with other text
+   *   between them, as in server-sent events
    */
   constructor(paths: readonly string[], onObject?: () => void) {
     this.#onObject = onObject;
@@ -149,7 +149,10 @@ export class JsonFields {
   }
 }
 
-/** A text as the most lenient servers and databases compare it: without case, accents and invisible characters. */
+/**
+ * A text as the most lenient servers and databases compare it: without case, accents and invisible
+ * characters.
+ */
 export function folded(text: string): string {
   if (/^[!-~]*$/.test(text)) return text.toLowerCase();
   const plain = text.normalize('NFKD').replace(/[\u0300-\u036f\p{C}]/gu, '');

@@ -15,14 +15,15 @@ import { folded } from './json-fields.ts';
 /**
  * Reads the key of a limit from requests, and converts keys between their two formats.
  *
- * The *text* of a key consists of its parts, joined with `,`. In values, `,`, `=`, `%`, spaces and everything outside
- * printable ASCII are percent-encoded (UTF-8). If a part has several sources, values of the first one have no prefix.
- * Others have a tag, such as `ip=10.0.0.1`, so that a header value cannot be mistaken for an address. Different keys
- * never have the same text.
+ * The *text* of a key consists of its parts, joined with `,`. In values, `,`, `=`, `%`, spaces and
+ * everything outside printable ASCII are percent-encoded (UTF-8). If a part has several sources,
+ * values of the first one have no prefix. Others have a tag, such as `ip=10.0.0.1`, so that a
+ * header value cannot be mistaken for an address. Different keys never have the same text.
  *
- * Stores, peers and lists of busiest keys contain only the *ID* of a key. Parts from headers, cookies and query
- * parameters may be credentials, so the ID has `sha256=` and 128 bits of their hash instead. If it is still too long,
- * it is hashed as a whole. A hash cannot be mistaken for a value, because `=` is encoded in values.
+ * Stores, peers and lists of busiest keys contain only the *ID* of a key. Parts from headers,
+ * cookies and query parameters may be credentials, so the ID has `sha256=` and 128 bits of their
+ * hash instead. If it is still too long, it is hashed as a whole. A hash cannot be mistaken for a
+ * value, because `=` is encoded in values.
  */
 export class KeyReader {
   readonly #parts: readonly (readonly Alternative[])[];
@@ -60,8 +61,8 @@ export class KeyReader {
   }
 
   /**
-   * The text of a key that an application gives: a text or number for each part, as its first source would read it. A
-   * limit with one part counts by the combination of several values.
+   * The text of a key that an application gives: a text or number for each part, as its first
+   * source would read it. A limit with one part counts by the combination of several values.
    * @throws TypeError
    */
   textOf(given: readonly unknown[]): string {
@@ -92,7 +93,10 @@ export class KeyReader {
     return texts.join(',');
   }
 
-  /** Describes the first missing part of the key, such as `header x-api-key`; undefined if the key is complete. */
+  /**
+   * Describes the first missing part of the key, such as `header x-api-key`; undefined if the key
+   * is complete.
+   */
   missing(request: LimitedRequest): string | undefined {
     const missing = this.#parts.find((part) => readPart(part, request) === undefined);
     return missing
@@ -107,7 +111,10 @@ export class KeyReader {
     return this.#parts.some((part) => part.find(({ read }) => read(request))?.source.kind === 'ip');
   }
 
-  /** The ID of a key. @param key its text or its ID */
+  /**
+   * The ID of a key.
+   * @param key its text or its ID
+   */
   idOf(key: string): string {
     return hashLong(this.hashCredentials(key));
   }
@@ -121,9 +128,9 @@ export class KeyReader {
   }
 
   /**
-   * Converts a key or pattern as written by an operator to the format of texts. Encodes characters that texts cannot
-   * contain: spaces, non-ASCII, a `%` without an escape, an `=` without a tag, and a `,` if the key has one part. Keeps
-   * `*`.
+   * Converts a key or pattern as written by an operator to the format of texts. Encodes characters
+   * that texts cannot contain: spaces, non-ASCII, a `%` without an escape, an `=` without a tag,
+   * and a `,` if the key has one part. Keeps `*`.
    */
   normalize(text: string): string {
     if (HASHED.test(text)) return text;
@@ -149,7 +156,10 @@ export class KeyReader {
     });
   }
 
-  /** For each part, the tag of client addresses: '' or `ip=`; undefined if the part is never an address. */
+  /**
+   * For each part, the tag of client addresses: '' or `ip=`; undefined if the part is never an
+   * address.
+   */
   get addressTags(): readonly (string | undefined)[] {
     return this.#parts.map((part) => part.find(({ source }) => source.kind === 'ip')?.tag);
   }
@@ -183,7 +193,10 @@ interface Alternative {
   readonly read: (request: LimitedRequest) => string | undefined;
   /** A tag such as `ip=`; '' for the first source of a part. */
   readonly writtenTag: string;
-  /** The tag in keys. Credentials have that of the first one, because clients choose where they send theirs. */
+  /**
+   * The tag in keys. Credentials have that of the first one, because clients choose where they send
+   * theirs.
+   */
   readonly tag: string;
   /** Whether the part has several credentials. They are compared without `Bearer`. */
   readonly isShared: boolean;
@@ -328,13 +341,16 @@ function readPart(part: readonly Alternative[], request: LimitedRequest): string
   return undefined;
 }
 
-/** Prefixes of up to this length are cut from the text, which is ten times as fast as parsing the address. */
+/**
+ * Prefixes of up to this length are cut from the text, which is ten times as fast as parsing the
+ * address.
+ */
 const MAX_CUT_PREFIX = 64;
 
 /**
- * The part of a client address that limits use as a key: an IPv4 address, or the first `ipv6Prefix` bits of an IPv6
- * address. Internet providers assign whole IPv6 blocks to customers (RFC 6177). Otherwise, each address of a block
- * would have its own quota.
+ * The part of a client address that limits use as a key: an IPv4 address, or the first `ipv6Prefix`
+ * bits of an IPv6 address. Internet providers assign whole IPv6 blocks to customers (RFC 6177).
+ * Otherwise, each address of a block would have its own quota.
  *
  * @param address as `canonicalIp` returns it
  */
@@ -376,7 +392,8 @@ export function escapeValue(value: string): string {
 function escapeCharacter(character: string): string {
   const code = character.codePointAt(0) ?? 0;
   if (code < 0x80) return `%${code.toString(16).toUpperCase().padStart(2, '0')}`;
-  // An unpaired surrogate has no UTF-8 encoding. encodeURIComponent never returns `%u`, so this is unambiguous.
+  // An unpaired surrogate has no UTF-8 encoding. encodeURIComponent never returns `%u`, so this is
+  // unambiguous.
   if (code >= 0xd800 && code <= 0xdfff) return `%u${code.toString(16).toUpperCase()}`;
   return encodeURIComponent(character);
 }
@@ -401,7 +418,10 @@ const MAX_RECENT = 4_096;
 /** Results for longer texts would occupy too much memory. */
 const MAX_RECENT_LENGTH = 256;
 
-/** Keeps recent results of `compute`, because finding one takes a tenth of the time of hashing a credential. */
+/**
+ * Keeps recent results of `compute`, because finding one takes a tenth of the time of hashing a
+ * credential.
+ */
 export function remembered<T extends object | string>(
   compute: (text: string) => T,
 ): (text: string) => T {
@@ -422,7 +442,8 @@ export function remembered<T extends object | string>(
 
 /** `sha256=` and the first 16 bytes of the hash in base64url. */
 export const hashText = remembered((text) => {
-  // Four times as fast as slicing a buffer. 16 bytes are 21 characters and two bits of the next one.
+  // Four times as fast as slicing a buffer. 16 bytes are 21 characters and two bits of the next
+  // one.
   const digest = hash('sha256', text, 'base64url');
   return (
     HASH_TAG +
@@ -449,7 +470,10 @@ export interface LimitedRequest {
   readonly host: string;
   /** Name of the matched route. */
   readonly route: string;
-  /** Client address, behind trusted proxies. In canonical form, and never an IPv4-mapped IPv6 address. */
+  /**
+   * Client address, behind trusted proxies. In canonical form, and never an IPv4-mapped IPv6
+   * address.
+   */
   readonly clientIp: string;
   /** Subject of the client's verified certificate; undefined: it has none. */
   readonly certificate?: string | undefined;
@@ -459,7 +483,10 @@ export interface LimitedRequest {
   readonly isForwarded?: boolean;
   /** Who sends the request, as far as the configuration and records identify it. */
   caller?: Caller;
-  /** Another proxy has received the request (forward auth), so limits that need its body or response do not apply. */
+  /**
+   * Another proxy has received the request (forward auth), so limits that need its body or response
+   * do not apply.
+   */
   readonly isCheck?: boolean;
   /** undefined: the request has no body, or no limit of the route can read it. */
   readonly body?: RequestFields | undefined;
@@ -467,7 +494,10 @@ export interface LimitedRequest {
   readonly bodyBytes?: number;
   /** The text of the key of each limit, if an application gives them. */
   keys?: ReadonlyMap<string, string>;
-  /** What an application charges, and how the limits have decided. Apart from `keys`, nothing else is set. */
+  /**
+   * What an application charges, and how the limits have decided. Apart from `keys`, nothing else
+   * is set.
+   */
   readonly call?: { readonly cost: number; readonly isEstimate: boolean; evaluation?: Evaluation };
   /**
    * The normalized value of a header; undefined if missing.
@@ -513,7 +543,10 @@ export interface RequestFields {
   field(path: string): string | number | boolean | undefined;
 }
 
-/** Servers could interpret a header or query parameter of the request differently. Clients see the message. */
+/**
+ * Servers could interpret a header or query parameter of the request differently. Clients see the
+ * message.
+ */
 export class AmbiguousField extends SluiceError {
   constructor(message: string) {
     super('SLUICE_USAGE', message);

@@ -21,7 +21,9 @@ const LENGTH = /^content-length: (\d+)$/i;
 /** The other lines in the header of a part. Some servers decode further encodings and charsets. */
 const HARMLESS_LINE = /^content-(?:transfer-encoding: (?:8bit|binary)|type: .*)$/i;
 const OTHER_CHARSET = /charset\s*[*=](?!"?utf-8"?$)/i;
-/** The default of Apache HttpClient. Only values in ASCII are the same in these charsets and UTF-8. */
+/**
+ * The default of Apache HttpClient. Only values in ASCII are the same in these charsets and UTF-8.
+ */
 const ASCII_TYPE = /^content-type: text\/plain; ?charset=(?:iso-8859-1|us-ascii)$/i;
 /** Where some servers end a boundary without quotation marks, which must be a token. */
 const NOT_IN_TOKENS = /[()/:=?]/;

@@ -1,18 +1,21 @@
 /**
  * Normalizes paths, so that no alternative spelling bypasses a limit.
  *
- * Routes and limits use a path that is derived from the forwarded one, never from the received one. Otherwise the
- * upstream could interpret the path differently. A path has three spellings:
+ * Routes and limits use a path that is derived from the forwarded one, never from the received one.
+ * Otherwise the upstream could interpret the path differently. A path has three spellings:
  *
- * - `forward`: sent to the upstream. Unreserved characters are decoded, dot segments removed (RFC 3986, 5.2.4 and
+ * - `forward`: sent to the upstream. Unreserved characters are decoded, dot segments removed (RFC
+ *   3986, 5.2.4 and
  *   6.2.2), and invalid bytes escaped. Repeated slashes stay.
- * - `match`: selects the route. Like `forward`, but all characters that are valid in a segment are decoded, all others
+ * - `match`: selects the route. Like `forward`, but all characters that are valid in a segment are
+ *   decoded, all others
  *   escaped in upper case, and repeated slashes merged.
- * - `decoded`: the key of limits that count by path. Like `match`, but `%2F`, `%5C` and `\` are slashes, because some
+ * - `decoded`: the key of limits that count by path. Like `match`, but `%2F`, `%5C` and `\` are
+ *   slashes, because some
  *   upstreams read them that way.
  *
- * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for upstreams that compare
- * paths in this way.
+ * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for
+ * upstreams that compare paths in this way.
  */
 import type { PathMode } from '../core/patterns.ts';
 import { loosePath } from '../core/patterns.ts';
@@ -29,7 +32,8 @@ export interface NormalPath {
 /** A path as upstreams in loose mode receive and interpret it. */
 export interface LoosePath {
   /**
-   * Has one leading slash, because `new URL(target, base)` and PHP's `parse_url` read the `x` of `//x/login` as a host.
+   * Has one leading slash, because `new URL(target, base)` and PHP's `parse_url` read the `x` of
+   * `//x/login` as a host.
    */
   readonly forward: string;
   readonly match: string;
@@ -47,8 +51,9 @@ const SPELLING = PATH_PLAIN.map((plain, c) => (c === 59 || (c >= 65 && c <= 90) 
 
 /**
  * @param path begins with `/` and has no query; or `*`
- * @returns undefined if the path is invalid or ambiguous: it has a control character (escaped or not), an invalid
- * escape, a `#`, or escaped slashes next to dot segments that upstreams resolve differently
+ * @returns undefined if the path is invalid or ambiguous: it has a control character (escaped or
+ *   not), an invalid escape, a `#`, or escaped slashes next to dot segments that upstreams resolve
+ *   differently
  */
 export function normalizePath(path: string): NormalPath | undefined {
   const spelling = spellingOf(path);
@@ -86,16 +91,17 @@ function withLoose(forward: string, match: string, decoded: string): NormalPath 
 }
 
 /**
- * Servlet containers remove `;parameters` before they resolve dot segments and decode escapes; others do so afterwards
- * or never. Some upstreams therefore read `/x/..;/login` or `/login;%2Fx` as `/login`.
+ * Servlet containers remove `;parameters` before they resolve dot segments and decode escapes;
+ * others do so afterwards or never. Some upstreams therefore read `/x/..;/login` or `/login;%2Fx`
+ * as `/login`.
  */
 function hasAmbiguousParameters(path: string): boolean {
   return path.includes(';') && (hasHiddenSlash(path) || /\/\.{1,2};/.test(path));
 }
 
 /**
- * A fast check for common paths. `normal`: all spellings are equal. `loose`: only the spellings for loose mode differ.
- * `other`: the path needs to be normalized.
+ * A fast check for common paths. `normal`: all spellings are equal. `loose`: only the spellings for
+ * loose mode differ. `other`: the path needs to be normalized.
  */
 function spellingOf(path: string): 'normal' | 'loose' | 'other' {
   const length = path.length;
@@ -146,7 +152,10 @@ function escapedByte(path: string, i: number): number {
   return high < 0 || low < 0 ? -1 : high * 16 + low;
 }
 
-/** Resolves `.` and `..` (RFC 3986, 5.2.4) in a path that begins with a slash. Empty segments count as segments. */
+/**
+ * Resolves `.` and `..` (RFC 3986, 5.2.4) in a path that begins with a slash. Empty segments count
+ * as segments.
+ */
 function removeDotSegments(path: string): string {
   if (!path.includes('/.')) return path;
   const out: string[] = [];
@@ -187,9 +196,9 @@ function hasHiddenSlash(canonicalPath: string): boolean {
 const HIDDEN_SLASH = /%2F|%5C/g;
 
 /**
- * Replaces escaped slashes and backslashes by slashes. If this creates dot segments, the result depends on the order in
- * which an upstream decodes, merges slashes and resolves segments. Returns undefined unless every order has the same
- * result.
+ * Replaces escaped slashes and backslashes by slashes. If this creates dot segments, the result
+ * depends on the order in which an upstream decodes, merges slashes and resolves segments. Returns
+ * undefined unless every order has the same result.
  */
 function decodeHiddenSlashes(path: string): string | undefined {
   const plain = path.replace(HIDDEN_SLASH, '/');

@@ -19,7 +19,8 @@ import type { TrustedProxies } from './trusted-proxies.ts';
 const MAX_QUERY_VALUES = 100;
 
 /**
- * A request before normalization: received by the gateway or the forward-auth endpoint, or described by an operator.
+ * A request before normalization: received by the gateway or the forward-auth endpoint, or
+ * described by an operator.
  */
 export interface ReceivedRequest {
   readonly method: string;
@@ -32,8 +33,8 @@ export interface ReceivedRequest {
 }
 
 /**
- * A request with host, path and query in canonical form, for routes, limits and upstreams. Headers, cookies and
- * parameters are normalized when a limit reads them.
+ * A request with host, path and query in canonical form, for routes, limits and upstreams. Headers,
+ * cookies and parameters are normalized when a limit reads them.
  */
 export class NormalizedRequest implements LimitedRequest {
   readonly #received: ReceivedRequest;
@@ -46,14 +47,18 @@ export class NormalizedRequest implements LimitedRequest {
   isForwarded = false;
   isCheck = false;
   body: RequestFields | undefined = undefined;
-  /** Set if the request is invalid or has no route. Properties that could not be parsed are empty. */
+  /**
+   * Set if the request is invalid or has no route. Properties that could not be parsed are empty.
+   */
   error: HttpError | undefined;
   /** Host and port as received, for the upstream's Host field; '' if missing. */
   authority = '';
   host = '';
   /** All spellings of the path. */
   spellings = NO_PATH;
-  /** The spellings for the upstream of the route; until the route is known, those for loose mode. */
+  /**
+   * The spellings for the upstream of the route; until the route is known, those for loose mode.
+   */
   #path: Pick<NormalPath, 'forward' | 'match' | 'decoded'> = NO_PATH;
   /** With its question mark; '' if missing. Only bytes outside ASCII are escaped. */
   search = '';
@@ -88,7 +93,10 @@ export class NormalizedRequest implements LimitedRequest {
     return undefined;
   }
 
-  /** Called by the router. @param paths how the upstream of the route compares paths */
+  /**
+   * Called by the router.
+   * @param paths how the upstream of the route compares paths
+   */
   routeTo(name: string, paths: PathMode): void {
     this.route = name;
     this.#path = pathFor(paths, this.spellings);
@@ -244,8 +252,8 @@ function isSeparator(code: number): boolean {
 }
 
 /**
- * The host of a request (RFC 9112, 3.2). HTTP/1.1 requires exactly one valid Host field, HTTP/1.0 allows at most one.
- * The authority of an absolute-form target takes precedence.
+ * The host of a request (RFC 9112, 3.2). HTTP/1.1 requires exactly one valid Host field, HTTP/1.0
+ * allows at most one. The authority of an absolute-form target takes precedence.
  */
 function readHost(
   head: RequestHead,
@@ -268,7 +276,10 @@ export interface Target {
   readonly query: string;
 }
 
-/** Accepts the origin-form, the absolute-form with http or https, and `*` for OPTIONS. @returns undefined for others */
+/**
+ * Accepts the origin-form, the absolute-form with http or https, and `*` for OPTIONS.
+ * @returns undefined for others
+ */
 export function parseTarget(method: string, text: string): Target | undefined {
   if (text.charCodeAt(0) === 47) return split(undefined, text);
   if (text === '*')
@@ -289,7 +300,10 @@ export function parseTarget(method: string, text: string): Target | undefined {
   return split(authority, rest.charCodeAt(0) === 47 ? rest : `/${rest}`);
 }
 
-/** The path of a target that is not valid, for the log: without user information, host and query, as far as possible. */
+/**
+ * The path of a target that is not valid, for the log: without user information, host and query, as
+ * far as possible.
+ */
 export function loggedPath(target: string): string {
   return target.replace(/[?#].*/, '').replace(/^(?:[a-z]+:\/\/[^/]*|[^/]*@)/i, '');
 }
@@ -301,7 +315,8 @@ function split(authority: string | undefined, rest: string): Target | undefined 
   const query = /[\x80-\xff]/.test(received)
     ? received.replace(/[\x80-\xff]/g, (byte) => escapeByte(byte.charCodeAt(0)))
     : received;
-  // Requests must not contain fragments (RFC 9110, 4.2.5). An upstream that removes one would see another query.
+  // Requests must not contain fragments (RFC 9110, 4.2.5). An upstream that removes one would see
+  // another query.
   if (query.includes('#')) return undefined;
   return { authority, path: mark === -1 ? rest : rest.slice(0, mark), query };
 }
@@ -314,17 +329,17 @@ function schemeEnd(text: string): number {
 
 const HOST_CACHE_LIMIT = 1_000;
 /**
- * Caches parsed Host fields, because most requests have one of a few. Its size is limited, so that random values cannot
- * fill the memory.
+ * Caches parsed Host fields, because most requests have one of a few. Its size is limited, so that
+ * random values cannot fill the memory.
  */
 const cache = new Map<string, string>();
 
 /**
- * The host of a Host field or authority: in lower case, without port and trailing dot, so that `Example.com.:80` and
- * `example.com` are equal. IPv6 literals keep their brackets.
+ * The host of a Host field or authority: in lower case, without port and trailing dot, so that
+ * `Example.com.:80` and `example.com` are equal. IPv6 literals keep their brackets.
  *
- * @returns undefined unless the field is `uri-host [":" port]` (RFC 9112, 3.2). User information, paths, lists and
- * percent-encoding are invalid
+ * @returns undefined unless the field is `uri-host [":" port]` (RFC 9112, 3.2). User information,
+ *   paths, lists and percent-encoding are invalid
  */
 export function normalizeHost(field: string): string | undefined {
   const known = cache.get(field);

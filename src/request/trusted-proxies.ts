@@ -13,9 +13,9 @@ export class TrustedProxies extends CidrSet {
   }
 
   /**
-   * Resolves the client address: the right-most address that is not a trusted proxy. The header is read from the right,
-   * because each proxy appends the address of its peer, and only while all hops to the right are trusted: clients can
-   * forge entries further left.
+   * Resolves the client address: the right-most address that is not a trusted proxy. The header is
+   * read from the right, because each proxy appends the address of its peer, and only while all
+   * hops to the right are trusted: clients can forge entries further left.
    *
    * @param peer address of the connection, in canonical form. It is a trusted proxy
    */
@@ -42,7 +42,8 @@ export class TrustedProxies extends CidrSet {
       .filter((_, i) => i % 2 === 1 && raw[i - 1]?.toLowerCase() === this.header)
       .join(',');
     if (this.header !== 'forwarded') return text;
-    // RFC 7239. Clients can forge the left side, so what is in quotation marks is determined from the right.
+    // RFC 7239. Clients can forge the left side, so what is in quotation marks is determined from
+    // the right.
     const parts = text.replace(/\\[\\"]/g, '').split('"');
     const plain = parts
       .map((part, i) => ((parts.length - i) % 2 === 0 ? part.replace(/[,;]/g, ' ') : part))

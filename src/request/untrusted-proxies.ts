@@ -5,10 +5,16 @@ import type { Logger } from '../core/logger.ts';
 import { detached } from '../http/http-syntax.ts';
 import { forwardedAddress } from './trusted-proxies.ts';
 
-/** An address is reported if its X-Forwarded-For fields name this number of clients within `WINDOW_MS`. */
+/**
+ * An address is reported if its X-Forwarded-For fields name this number of clients within
+ * `WINDOW_MS`.
+ */
 const CLIENTS = 5;
 const WINDOW_MS = 60_000;
-/** A trusted proxy is reported if this number of its requests names no client. Its health checks are fewer. */
+/**
+ * A trusted proxy is reported if this number of its requests names no client. Its health checks are
+ * fewer.
+ */
 const UNNAMED = 100;
 /** Maximum number of addresses that are watched at the same time. */
 const MAX_WATCHED = 64;
@@ -22,9 +28,9 @@ interface Watched {
 }
 
 /**
- * Finds load balancers that are missing in `trustedProxies`, and trusted ones that do not name the client. All clients
- * behind such a load balancer share one counter. Because other clients can look the same, the only consequence is a
- * warning.
+ * Finds load balancers that are missing in `trustedProxies`, and trusted ones that do not name the
+ * client. All clients behind such a load balancer share one counter. Because other clients can look
+ * the same, the only consequence is a warning.
  */
 export class UntrustedProxies {
   readonly #clock: Clock;
@@ -57,7 +63,10 @@ export class UntrustedProxies {
     if (watched.clients.size >= CLIENTS) this.#report(source);
   }
 
-  /** Records a request of a trusted proxy that does not name the client. @param header where it should */
+  /**
+   * Records a request of a trusted proxy that does not name the client.
+   * @param header where it should
+   */
   observeUnnamed(source: string, header: string): void {
     if (this.#unnamed.size >= MAX_FOUND || this.#unnamed.has(source)) return;
     const watched = this.#watch(source);

@@ -1,4 +1,6 @@
-/** The composition root: creates an instance from a configuration, and starts, reloads and stops it. */
+/**
+ * The composition root: creates an instance from a configuration, and starts, reloads and stops it.
+ */
 import { availableParallelism } from 'node:os';
 import { adminRules } from '../admin/access.ts';
 import { createAdmin } from '../admin/admin.ts';
@@ -30,8 +32,9 @@ export interface AppOptions
 const ADMIN_GRACE_MS = 500;
 
 /**
- * One instance of the gateway. With one worker, it serves clients in this process. With several, this process is their
- * supervisor: it has the admin listener, and the counters that are not in Redis.
+ * One instance of the gateway. With one worker, it serves clients in this process. With several,
+ * this process is their supervisor: it has the admin listener, and the counters that are not in
+ * Redis.
  */
 export class App {
   readonly #options: AppOptions;
@@ -76,9 +79,10 @@ export class App {
   }
 
   /**
-   * Starts the instance. Resolves with its addresses once it accepts requests, even if Redis, etcd or peers are
-   * unreachable.
-   * @throws SluiceError SLUICE_LISTEN; SLUICE_STORE_REFUSED if Redis does not permit the required commands
+   * Starts the instance. Resolves with its addresses once it accepts requests, even if Redis, etcd
+   * or peers are unreachable.
+   * @throws SluiceError SLUICE_LISTEN; SLUICE_STORE_REFUSED if Redis does not permit the required
+   *   commands
    */
   async start(): Promise<{ readonly gateway: Address; readonly admin: Address }> {
     // Before peers wait for decisions of this instance.
@@ -104,8 +108,8 @@ export class App {
   }
 
   /**
-   * Shuts down gracefully: reports that it is not ready, stops accepting connections after `shutdownDelay`, and
-   * finishes the requests in flight.
+   * Shuts down gracefully: reports that it is not ready, stops accepting connections after
+   * `shutdownDelay`, and finishes the requests in flight.
    * @returns whether all requests finished within `shutdownTimeout`
    */
   async stop(): Promise<boolean> {
@@ -172,7 +176,10 @@ export class App {
     };
   }
 
-  /** Closes the admin listener. Does not wait longer than {@link ADMIN_GRACE_MS} for busy connections. */
+  /**
+   * Closes the admin listener. Does not wait longer than {@link ADMIN_GRACE_MS} for busy
+   * connections.
+   */
   async #closeAdmin(): Promise<void> {
     if (this.#admin === undefined) return;
     const { clock, logs } = this.#options;

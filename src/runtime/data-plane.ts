@@ -1,4 +1,6 @@
-/** The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics. */
+/**
+ * The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics.
+ */
 
 import type { AccessRules } from '../admin/access.ts';
 import { forwardAuthRules } from '../admin/access.ts';
@@ -49,7 +51,9 @@ export interface DataPlaneOptions {
   readonly processes?: number;
   /** 48 random bytes, which all processes of a listener share. Default: new ones. */
   readonly ticketKeys?: Buffer | undefined;
-  /** Whether this process only decides for workers. It then does not check the health of upstreams. */
+  /**
+   * Whether this process only decides for workers. It then does not check the health of upstreams.
+   */
   readonly isSupervisor?: boolean;
   /** In a worker: the sharing strategies whose counters are in the supervisor. */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
@@ -135,7 +139,10 @@ export class DataPlane {
     return this.#config;
   }
 
-  /** Connects to Redis and peers. Resolves even if they are unreachable. @throws SluiceError */
+  /**
+   * Connects to Redis and peers. Resolves even if they are unreachable.
+   * @throws SluiceError
+   */
   start(): Promise<void> {
     return this.limiter.start();
   }

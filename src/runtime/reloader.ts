@@ -27,8 +27,8 @@ export interface ReloaderOptions {
 const PEM_DEBOUNCE_MS = 500;
 
 /**
- * Reloads the configuration, one reload at a time, also when a PEM file changes to which it refers. Reports, logs and
- * counts the result.
+ * Reloads the configuration, one reload at a time, also when a PEM file changes to which it refers.
+ * Reports, logs and counts the result.
  */
 export class Reloader {
   readonly #options: ReloaderOptions;
@@ -81,8 +81,8 @@ export class Reloader {
   }
 
   /**
-   * Applies the current configuration. If it has errors, the previous configuration stays active. All calls during a
-   * reload share one further reload, which starts afterwards. Never rejects.
+   * Applies the current configuration. If it has errors, the previous configuration stays active.
+   * All calls during a reload share one further reload, which starts afterwards. Never rejects.
    */
   reload(): Promise<ReloadReport> {
     this.#next ??= this.#inTurn(() => {
@@ -141,7 +141,10 @@ export class Reloader {
     return { result: 'unchanged', changes: [], inForceSince: this.#inForceSince, pendingRestart };
   }
 
-  /** Watches these files, and no others. @param texts their content as loaded, by path */
+  /**
+   * Watches these files, and no others.
+   * @param texts their content as loaded, by path
+   */
   async #watch(texts: ReadonlyMap<string, string>): Promise<void> {
     const { clock, logger } = this.#options;
     const changing: Promise<void>[] = [];

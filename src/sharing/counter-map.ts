@@ -2,13 +2,15 @@
 export interface CounterEntry {
   /** Expiry time, Unix milliseconds. */
   expiresAt: number;
-  /** Whether the entry was used since the clock hand last passed it. Set by {@link CounterMap.get}. */
+  /**
+   * Whether the entry was used since the clock hand last passed it. Set by {@link CounterMap.get}.
+   */
   used: boolean;
   /** Pinned entries are not evicted and do not expire. */
   pinned: boolean;
   /**
-   * Estimated heap size of the entry without its key. After it is added to a map, only {@link CounterMap.resize} may
-   * change it.
+   * Estimated heap size of the entry without its key. After it is added to a map, only
+   * {@link CounterMap.resize} may change it.
    */
   bytes: number;
 }
@@ -17,9 +19,10 @@ export interface CounterEntry {
 const HAND_STEPS = 64;
 
 /**
- * A map of counters with limited memory. A periodic sweep removes expired entries. When the map is full, it evicts an
- * entry that was not used since the clock hand last passed it (CLOCK algorithm: F. J. Corbató, A Paging Experiment with
- * the Multics System, 1968). This approximates LRU, but only sets a flag per use.
+ * A map of counters with limited memory. A periodic sweep removes expired entries. When the map is
+ * full, it evicts an entry that was not used since the clock hand last passed it (CLOCK algorithm:
+ * F. J. Corbató, A Paging Experiment with the Multics System, 1968). This approximates LRU, but
+ * only sets a flag per use.
  */
 export class CounterMap<Entry extends CounterEntry> {
   readonly #entries = new Map<string, Entry>();
@@ -29,9 +32,10 @@ export class CounterMap<Entry extends CounterEntry> {
   readonly #memory: CounterMemory | undefined;
   #bytes = 0;
   /**
-   * The clock hand. There is a single iterator, which is only replaced at its end, because a new one would have to skip
-   * all deleted entries that the Map has not compacted yet. {@link dropExpired} must advance it regularly, because an
-   * idle iterator keeps old tables of the Map in memory.
+   * The clock hand. There is a single iterator, which is only replaced at its end, because a new
+   * one would have to skip all deleted entries that the Map has not compacted yet.
+   * {@link dropExpired} must advance it regularly, because an idle iterator keeps old tables of the
+   * Map in memory.
    */
   #hand: MapIterator<[string, Entry]>;
 
@@ -79,7 +83,10 @@ export class CounterMap<Entry extends CounterEntry> {
     this.#entries.set(key, entry);
   }
 
-  /** Updates the size of an entry. If this exceeds the memory limit, the next {@link dropExpired} evicts entries. */
+  /**
+   * Updates the size of an entry. If this exceeds the memory limit, the next {@link dropExpired}
+   * evicts entries.
+   */
   resize(key: string, bytes: number): void {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;
@@ -156,8 +163,9 @@ interface Evicting {
 }
 
 /**
- * The memory limit for the counters of all strategies of an instance. When it is reached, the largest map evicts
- * entries, so that no strategy can displace the counters of the others. Sizes are estimated heap bytes.
+ * The memory limit for the counters of all strategies of an instance. When it is reached, the
+ * largest map evicts entries, so that no strategy can displace the counters of the others. Sizes
+ * are estimated heap bytes.
  */
 export class CounterMemory {
   readonly limit: number;
@@ -178,7 +186,10 @@ export class CounterMemory {
     this.#used += bytes;
   }
 
-  /** Adds the growth of a counter. Does not evict, because the caller may be using other counters; see {@link trim}. */
+  /**
+   * Adds the growth of a counter. Does not evict, because the caller may be using other counters;
+   * see {@link trim}.
+   */
   grow(bytes: number): void {
     this.#used += bytes;
   }

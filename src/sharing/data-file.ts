@@ -19,7 +19,10 @@ export interface DataFileOptions<T> {
 }
 
 const INTERVAL_MS = 5_000;
-/** The pause between two saves is at least this many times as long as a save, because requests wait for its steps. */
+/**
+ * The pause between two saves is at least this many times as long as a save, because requests wait
+ * for its steps.
+ */
 const PAUSE_FACTOR = 20;
 /** Entries per line. Requests are served between two lines. */
 const PAGE = 1_000;
@@ -35,8 +38,9 @@ const END = 'end';
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
- * Saves the counters of a sharing strategy, or the records, every 5 seconds, so that they survive a restart. The file is
- * replaced as a whole. Each line is JSON: the format with the time of the save, pages of entries, and the end.
+ * Saves the counters of a sharing strategy, or the records, every 5 seconds, so that they survive a
+ * restart. The file is replaced as a whole. Each line is JSON: the format with the time of the
+ * save, pages of entries, and the end.
  */
 export class DataFile<T extends readonly unknown[]> {
   readonly #options: DataFileOptions<T>;
@@ -61,7 +65,8 @@ export class DataFile<T extends readonly unknown[]> {
   }
 
   /**
-   * Passes the saved entries to `restore`, page by page, and then starts to save. Errors only cause a warning.
+   * Passes the saved entries to `restore`, page by page, and then starts to save. Errors only cause
+   * a warning.
    *
    * @param restore gets the time of the save, in Unix milliseconds
    */
@@ -134,7 +139,8 @@ export class DataFile<T extends readonly unknown[]> {
     const digest = this.#options.digest?.();
     if (digest !== undefined && digest === this.#savedDigest) return;
     try {
-      // Not its parents: with `recursive`, Node.js never returns if the parent rejects new entries with ENOENT, as /proc does.
+      // Not its parents: with `recursive`, Node.js never returns if the parent rejects new entries
+      // with ENOENT, as /proc does.
       await mkdir(this.#options.directory).catch((error: unknown) => {
         if (codeOf(error) !== 'EEXIST') throw error;
       });

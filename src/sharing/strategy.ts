@@ -6,15 +6,21 @@ export interface Check {
   /** Name of the limit, for telemetry. Does not identify the counter. */
   readonly limit: string;
   /**
-   * Name of the counter, unique over all limits, rates and keys: printable ASCII without spaces, at most 200
-   * characters.
+   * Name of the counter, unique over all limits, rates and keys: printable ASCII without spaces, at
+   * most 200 characters.
    */
   readonly counter: string;
   /** Compared by identity: strategies keep what they derive from it. */
   readonly policy: Policy;
-  /** Units to reserve. 0 is denied, too, unless a unit is left. `concurrency` always reserves one permit. */
+  /**
+   * Units to reserve. 0 is denied, too, unless a unit is left. `concurrency` always reserves one
+   * permit.
+   */
   readonly cost: number;
-  /** A shadow check never denies its request. It is charged only if it and all enforced checks are allowed. */
+  /**
+   * A shadow check never denies its request. It is charged only if it and all enforced checks are
+   * allowed.
+   */
   readonly shadow: boolean;
   /** Decides while the store or peers are unavailable. */
   readonly onFailure: FailurePolicy;
@@ -26,13 +32,22 @@ export interface Check {
 export interface Decision {
   /** Whether this check is allowed, regardless of the others of its request. */
   readonly allowed: boolean;
-  /** Units that are left, without those of this check if it is allowed. Infinity: nothing was counted. */
+  /**
+   * Units that are left, without those of this check if it is allowed. Infinity: nothing was
+   * counted.
+   */
   readonly remaining: number;
   readonly retryAfterMs: number;
   readonly resetMs: number;
-  /** Time of the charge, on the clock of the strategy. {@link Strategy.settle} finds the charge by it. */
+  /**
+   * Time of the charge, on the clock of the strategy. {@link Strategy.settle} finds the charge by
+   * it.
+   */
   readonly at: number;
-  /** `memory`: a known denial, without I/O. A failure policy: it has decided. undefined: the counter. */
+  /**
+   * `memory`: a known denial, without I/O. A failure policy: it has decided. undefined: the
+   * counter.
+   */
   readonly by?: 'memory' | FailurePolicy | undefined;
   /** For an allowed `concurrency` check: name of its permit, unique over all instances. */
   readonly permit?: string | undefined;
@@ -40,9 +55,14 @@ export interface Decision {
 
 /** The decisions on all checks of one request. */
 export interface Reservation {
-  /** Whether all enforced checks are allowed. Then, each allowed check is charged; otherwise, none is. */
+  /**
+   * Whether all enforced checks are allowed. Then, each allowed check is charged; otherwise, none
+   * is.
+   */
   readonly allowed: boolean;
-  /** One decision for each check, in order. undefined: another check has denied the request first. */
+  /**
+   * One decision for each check, in order. undefined: another check has denied the request first.
+   */
   readonly decisions: readonly (Decision | undefined)[];
   /** Why a failure policy has decided, for logs and traces. */
   readonly failure?: unknown;
@@ -57,35 +77,46 @@ export interface CounterView {
 }
 
 /**
- * Determines how instances share counters. Clock, randomness, transport, store and membership are injected, and
- * strategies do not depend on HTTP. Every implementation must pass the tests in test/conformance/strategy.ts.
+ * Determines how instances share counters. Clock, randomness, transport, store and membership are
+ * injected, and strategies do not depend on HTTP. Every implementation must pass the tests in
+ * test/conformance/strategy.ts.
  */
 export interface Strategy {
   readonly sharing: SharingName;
   /** Resolves even if the store is unavailable. */
   start(): Promise<void>;
-  /** Sends what is still to be sent, and releases all resources. Afterwards, failure policies decide. */
+  /**
+   * Sends what is still to be sent, and releases all resources. Afterwards, failure policies
+   * decide.
+   */
   close(): Promise<void>;
   /**
-   * Charges all allowed checks of one request, or none if an enforced check is denied. Always decides: while the store or
-   * peers are unavailable, by the failure policy of each check. Throws or rejects only because of a bug; the limiter then
-   * decides. Returns synchronously if there is no I/O.
+   * Charges all allowed checks of one request, or none if an enforced check is denied. Always
+   * decides: while the store or peers are unavailable, by the failure policy of each check. Throws
+   * or rejects only because of a bug; the limiter then decides. Returns synchronously if there is
+   * no I/O.
    */
   reserve(checks: readonly Check[]): Reservation | Promise<Reservation>;
   /**
-   * Corrects the charge of an allowed `decision` from `check.cost` to the units that the request has really used: refunds
-   * the rest, or charges more, even above the limit. Can be called again, with these units as `check.cost`. All units
-   * count from the decision; those charged after its window count from then on, and are not refunded.
+   * Corrects the charge of an allowed `decision` from `check.cost` to the units that the request
+   * has really used: refunds the rest, or charges more, even above the limit. Can be called again,
+   * with these units as `check.cost`. All units count from the decision; those charged after its
+   * window count from then on, and are not refunded.
    *
-   * Releases a permit, whatever `units` is. Call it only if the reservation is allowed. Best effort: never throws. A lost
-   * refund can only deny more.
+   * Releases a permit, whatever `units` is. Call it only if the reservation is allowed. Best
+   * effort: never throws. A lost refund can only deny more.
    */
   settle(check: Check, decision: Decision, units: number): void;
-  /** The denial that a check would get without I/O, if the strategy usually needs some; undefined: none is known. */
+  /**
+   * The denial that a check would get without I/O, if the strategy usually needs some; undefined:
+   * none is known.
+   */
   knownDenial?(check: Check): Decision | undefined;
   /** Reads a counter without charging it. Rejects with a StoreError if the store is unavailable. */
   peek(check: Check): Promise<CounterView>;
-  /** Deletes a counter, with all that instances remember about it. Resolves with whether it existed. */
+  /**
+   * Deletes a counter, with all that instances remember about it. Resolves with whether it existed.
+   */
   reset(check: Check): Promise<boolean>;
 }
 

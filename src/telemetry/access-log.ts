@@ -4,7 +4,10 @@ import type { Random } from '../core/random.ts';
 import type { RequestEvent, UpstreamError } from '../core/telemetry.ts';
 
 export interface AccessLogOptions {
-  /** `off`, or the fraction of allowed requests to log. Denied and failed requests are always logged. */
+  /**
+   * `off`, or the fraction of allowed requests to log. Denied and failed requests are always
+   * logged.
+   */
   readonly access: number | 'off';
   readonly keys: 'hashed' | 'plain' | 'none';
   /** Takes one line with its newline; undefined: the log is silent. */
@@ -13,7 +16,10 @@ export interface AccessLogOptions {
   readonly random: Random;
 }
 
-/** Writes one line of JSON for a finished request: neither headers nor query, and keys as configured. */
+/**
+ * Writes one line of JSON for a finished request: neither headers nor query, and keys as
+ * configured.
+ */
 export type AccessLog = (event: RequestEvent) => void;
 
 /** Returns undefined if the access log is off. */
@@ -40,7 +46,8 @@ export function createAccessLog({
 }
 
 /**
- * The same line as pino's for an object with these fields, in a quarter of the time. Undefined fields are left out.
+ * The same line as pino's for an object with these fields, in a quarter of the time. Undefined
+ * fields are left out.
  *
  * @param time in ISO 8601
  */

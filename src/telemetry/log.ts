@@ -24,10 +24,16 @@ export interface LogSink {
   dropped(): number;
 }
 
-/** Fields that are redacted at the top of a line and one level below, in case they are logged by mistake. */
+/**
+ * Fields that are redacted at the top of a line and one level below, in case they are logged by
+ * mistake.
+ */
 const SECRETS = ['authorization', 'cookie', 'password', 'secret', 'token', 'headers', 'key'];
 
-/** Creates the loggers of the process, which write lines of JSON. The buffer is also written when the process exits. */
+/**
+ * Creates the loggers of the process, which write lines of JSON. The buffer is also written when
+ * the process exits.
+ */
 export function createLogger(options: LoggerOptions): LogSink {
   const writer = new LogWriter(options.destination ?? 1, options.clock ?? systemClock);
   const logger = pino(
@@ -58,8 +64,9 @@ function describeError(error: unknown): object {
 }
 
 /**
- * Maximum size of a write: about 13 or 100 lines of the access log. Workers share the destination, and Linux never mixes
- * writes of up to 4,096 bytes to a pipe, and of up to 32 KiB to a socket or file.
+ * Maximum size of a write: about 13 or 100 lines of the access log. Workers share the destination,
+ * and Linux never mixes writes of up to 4,096 bytes to a pipe, and of up to 32 KiB to a socket or
+ * file.
  */
 const PIPE_BATCH = 4_000;
 const BATCH = 32_000;
@@ -72,11 +79,12 @@ const TIMEOUT_MS = 1_000;
 const RETRY_MS = 10;
 
 /**
- * Writes lines in batches: on a thread of libuv, or at once to a pipe that has space. A slow reader or a full disk costs
- * lines, but never blocks the gateway.
+ * Writes lines in batches: on a thread of libuv, or at once to a pipe that has space. A slow reader
+ * or a full disk costs lines, but never blocks the gateway.
  *
- * Pino's own writer (sonic-boom 4) retries its last flush forever if the disk is full or the reader of a pipe has left,
- * so that `sluice | head` would not end. A line of the access log costs the event loop 2.2 µs here, and 4.3 µs there.
+ * Pino's own writer (sonic-boom 4) retries its last flush forever if the disk is full or the reader
+ * of a pipe has left, so that `sluice | head` would not end. A line of the access log costs the
+ * event loop 2.2 µs here, and 4.3 µs there.
  */
 class LogWriter {
   readonly #clock: Clock;
@@ -162,7 +170,10 @@ class LogWriter {
     this.#write(bytes.subarray(written));
   }
 
-  /** A pipe takes a batch in less time than a thread needs to start. @returns the number of bytes written */
+  /**
+   * A pipe takes a batch in less time than a thread needs to start.
+   * @returns the number of bytes written
+   */
   #writeAtOnce(bytes: Buffer): number {
     try {
       return writeSync(this.#fd, bytes);
@@ -192,7 +203,8 @@ class LogWriter {
 
   #lost(error: unknown, text: string): void {
     this.#dropped += text.split('\n').length - 1;
-    // The reader has left, so no line can be written again. A full disk, in contrast, may have space later.
+    // The reader has left, so no line can be written again. A full disk, in contrast, may have
+    // space later.
     const code = codeOf(error);
     if (code === 'EPIPE' || code === 'EBADF' || code === 'ECONNRESET') this.#ended = true;
   }
@@ -207,8 +219,9 @@ function isPipe(fd: number): boolean {
 }
 
 /**
- * Opens a pipe again in non-blocking mode, because a blocked write would keep the process from exiting. Other processes
- * that share the pipe are not affected. Linux only; elsewhere, and without permission, the descriptor stays as it is.
+ * Opens a pipe again in non-blocking mode, because a blocked write would keep the process from
+ * exiting. Other processes that share the pipe are not affected. Linux only; elsewhere, and without
+ * permission, the descriptor stays as it is.
  */
 function reopenNonBlocking(fd: number): number {
   try {

@@ -1,6 +1,9 @@
 import { CounterFamily, eachOf, HistogramFamily } from './series.ts';
 
-/** From a denial in memory to a slow response. Each route and upstream has these buckets, so there are few. */
+/**
+ * From a denial in memory to a slow response. Each route and upstream has these buckets, so there
+ * are few.
+ */
 const EXCHANGE_SECONDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 /** From a decision in memory (a few µs) to a store that times out. */
 const DECISION_SECONDS = [
@@ -18,7 +21,10 @@ export const LAG_SAMPLE_MS = 20;
 const LAG_SECONDS = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 5];
 const BATCH_CHECKS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
-/** Units that the limits of `rateLimitService` count. These names and the following prefix are from envoyproxy/ratelimit. */
+/**
+ * Units that the limits of `rateLimitService` count. These names and the following prefix are from
+ * envoyproxy/ratelimit.
+ */
 export const HITS = [
   'total_hits',
   'over_limit',
@@ -32,7 +38,8 @@ const SERVICE = 'ratelimit_service';
 export type Families = ReturnType<typeof createFamilies>;
 
 /**
- * Creates all counters and histograms. Units are base units such as seconds. Labels do not depend on traffic.
+ * Creates all counters and histograms. Units are base units such as seconds. Labels do not depend
+ * on traffic.
  */
 export function createFamilies() {
   return {

@@ -32,7 +32,10 @@ export interface MetricsOptions {
   readonly hasRateLimitService?: boolean;
 }
 
-/** The names in a configuration that become label values. Any other name is counted as {@link UNDECLARED}. */
+/**
+ * The names in a configuration that become label values. Any other name is counted as
+ * {@link UNDECLARED}.
+ */
 export interface Declaration {
   readonly routes: Iterable<{ readonly name: string }>;
   readonly limits: Iterable<{
@@ -43,13 +46,17 @@ export interface Declaration {
   readonly upstreams: Iterable<{ readonly name: string; readonly servers: readonly string[] }>;
 }
 
-/** How requests end for their clients. `failed`: a status 5xx. Those that clients gave up are in none of them. */
+/**
+ * How requests end for their clients. `failed`: a status 5xx. Those that clients gave up are in
+ * none of them.
+ */
 export const RESULTS = ['successful', 'throttled', 'failed'] as const;
 type Result = (typeof RESULTS)[number];
 
 /**
- * Counts the events that all parts report, for `GET /metrics` and the dashboard. The series of a route, limit or upstream
- * are created together when it is first used, so that an event costs a map lookup and an addition per series.
+ * Counts the events that all parts report, for `GET /metrics` and the dashboard. The series of a
+ * route, limit or upstream are created together when it is first used, so that an event costs a map
+ * lookup and an addition per series.
  */
 export class Metrics implements Telemetry {
   readonly #clock: Clock;
@@ -131,8 +138,9 @@ export class Metrics implements Telemetry {
   }
 
   /**
-   * Declares the names of a configuration. Call at start and at every reload; names stay forever. What may happen only
-   * once, such as an ejection, is counted from zero, because rates do not include the first value of a series.
+   * Declares the names of a configuration. Call at start and at every reload; names stay forever.
+   * What may happen only once, such as an ejection, is counted from zero, because rates do not
+   * include the first value of a series.
    */
   declare({ routes, limits, upstreams }: Declaration): void {
     const families = this.#families;
@@ -342,7 +350,10 @@ function sampleLag(lag: Histogram, clock: Clock): Timer {
   });
 }
 
-/** The series of each declared name, created when it is first used. Any other name is counted as {@link UNDECLARED}. */
+/**
+ * The series of each declared name, created when it is first used. Any other name is counted as
+ * {@link UNDECLARED}.
+ */
 class SeriesByName<Series> {
   readonly #used = new Map<string, Series>();
   readonly #unused = new Map<string, () => Series>();
@@ -373,7 +384,8 @@ class SeriesByName<Series> {
 }
 
 /**
- * Creates the series that do not depend on the configuration, so that they are 0 and not absent before the first event.
+ * Creates the series that do not depend on the configuration, so that they are 0 and not absent
+ * before the first event.
  */
 function declareFixedLabels(families: Families): void {
   for (const family of [families.workerExits, families.limitsLoaded, families.limitsRejected])
@@ -414,7 +426,10 @@ class RouteSeries {
   readonly #families: Families;
   readonly #name: string;
   readonly #outcomes: Readonly<Record<RequestEvent['outcome'], Counter>>;
-  /** By the first digit of the status, 0 for invalid ones. Created when first seen, except the usual ones. */
+  /**
+   * By the first digit of the status, 0 for invalid ones. Created when first seen, except the usual
+   * ones.
+   */
   readonly #durations: (Histogram | undefined)[] = [
     undefined,
     undefined,
@@ -537,7 +552,10 @@ class UpstreamSeries {
   }
 }
 
-/** undefined: the request ended for a reason unrelated to the upstream, such as a client that disconnected. */
+/**
+ * undefined: the request ended for a reason unrelated to the upstream, such as a client that
+ * disconnected.
+ */
 function responseClassOf(status: number, error: string | undefined): ResponseClass | undefined {
   if (error === undefined) return RESPONSE_CLASSES[Math.floor(status / 100) - 2];
   return error.startsWith('upstream_') ? 'failed' : undefined;

@@ -15,8 +15,9 @@ const MAX_ROUTES = 3;
 export const ALL_LIMITS = '*';
 
 /**
- * The busiest and most throttled keys of each limit over the last one to two minutes, in bounded memory, and those that
- * have used the most units, if a request can cost more than one. Denials in shadow mode count. Keys are given by their id.
+ * The busiest and most throttled keys of each limit over the last one to two minutes, in bounded
+ * memory, and those that have used the most units, if a request can cost more than one. Denials in
+ * shadow mode count. Keys are given by their id.
  */
 export class TopKeys {
   /** Limits whose requests do not cost one unit each. */
@@ -154,14 +155,16 @@ interface Denials {
 }
 
 /**
- * Finds the most frequent keys of a stream in the memory of `capacity` keys: Space-Saving (A. Metwally, D. Agrawal, A.
- * El Abbadi, Efficient Computation of Frequent and Top-k Elements in Data Streams, ICDT 2005). A new key replaces the
- * one with the lowest count. After n keys, no count is too low, or too high by more than `n / capacity`, and every key
- * with a higher true count than that is included.
+ * Finds the most frequent keys of a stream in the memory of `capacity` keys: Space-Saving (A.
+ * Metwally, D. Agrawal, A. El Abbadi, Efficient Computation of Frequent and Top-k Elements in Data
+ * Streams, ICDT 2005). A new key replaces the one with the lowest count. After n keys, no count is
+ * too low, or too high by more than `n / capacity`, and every key with a higher true count than
+ * that is included.
  *
- * Keys that are not included are counted together by their hash, and replace another one only if their count exceeds the
- * lowest (N. Homem, J. P. Carvalho, Finding top-k elements in data streams, Information Sciences 180, 2010). Otherwise,
- * each request of a rare key would replace one, which costs more than a decision in memory.
+ * Keys that are not included are counted together by their hash, and replace another one only if
+ * their count exceeds the lowest (N. Homem, J. P. Carvalho, Finding top-k elements in data streams,
+ * Information Sciences 180, 2010). Otherwise, each request of a rare key would replace one, which
+ * costs more than a decision in memory.
  *
  * A binary heap has the lowest count at its root: adding a key takes O(log capacity).
  */
@@ -169,7 +172,10 @@ export class SpaceSaving {
   readonly #capacity: number;
   readonly #entries = new Map<string, Entry>();
   readonly #heap: Entry[] = [];
-  /** By hash: at least the true count of each key that is not included, and at most the lowest count in the heap. */
+  /**
+   * By hash: at least the true count of each key that is not included, and at most the lowest count
+   * in the heap.
+   */
   #others: Float64Array | undefined;
 
   /** @param capacity 1 or more */
@@ -268,8 +274,9 @@ interface Entry {
 }
 
 /**
- * Summarizes several streams together (P. K. Agarwal et al., Mergeable Summaries, PODS 2012). A key that is missing in
- * a summary may have had a count up to its floor there, so that all bounds still hold.
+ * Summarizes several streams together (P. K. Agarwal et al., Mergeable Summaries, PODS 2012). A key
+ * that is missing in a summary may have had a count up to its floor there, so that all bounds still
+ * hold.
  */
 export function mergeSummaries(summaries: readonly Summary[]): Summary {
   const floor = summaries.reduce((sum, each) => sum + each.floor, 0);

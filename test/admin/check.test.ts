@@ -6,7 +6,10 @@ import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { problemOf, startAdmin, startCheckService } from './harness.ts';
 
-/** A check from Traefik or Caddy: GET, the original request in X-Forwarded-*, and the client's own fields. */
+/**
+ * A check from Traefik or Caddy: GET, the original request in X-Forwarded-*, and the client's own
+ * fields.
+ */
 const TRAEFIK = {
   'X-Forwarded-Method': 'POST',
   'X-Forwarded-Proto': 'https',

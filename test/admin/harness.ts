@@ -1,6 +1,6 @@
 /**
- * An admin listener on a real socket, with small stand-ins for the rest of the process. Its responses must match its
- * OpenAPI document.
+ * An admin listener on a real socket, with small stand-ins for the rest of the process. Its
+ * responses must match its OpenAPI document.
  */
 
 import assert from 'node:assert/strict';

@@ -16,7 +16,10 @@ const anyMove = fc.oneof(
   { weight: 1, arbitrary: fc.constantFrom(-5_000, -100, -2, -1, 1, 2, 100, 5_000) },
 );
 
-/** Lease times are at least a second, because Redis deletes a key immediately if it expires during the write. */
+/**
+ * Lease times are at least a second, because Redis deletes a key immediately if it expires during
+ * the write.
+ */
 function histories(
   move: fc.Arbitrary<number>,
   ops: readonly (PermitStep['op'] | 'reload')[],

@@ -9,8 +9,9 @@ import type { Charge } from './support/charges.ts';
 import { unitsIn } from './support/charges.ts';
 
 /**
- * Whether the definition allows `cost`, computed from the exact log of all charges with arbitrary precision.
- * A cost of 0 needs a unit, too. Returns undefined for algorithms without a definition here.
+ * Whether the definition allows `cost`, computed from the exact log of all charges with arbitrary
+ * precision. A cost of 0 needs a unit, too. Returns undefined for algorithms without a definition
+ * here.
  */
 function definitionAllows(
   policy: WindowedPolicy,

@@ -46,7 +46,8 @@ it('a sliding window that another instance has charged expires as in the store',
   const now = 1_700_000_000_000;
   const length = Math.ceil(policy.windowMs / 11);
   const bucket = Math.ceil(now / length) * length;
-  // At the start of the next bucket, the reset is reported as one window, although it is up to 1 ms earlier.
+  // At the start of the next bucket, the reset is reported as one window, although it is up to 1 ms
+  // earlier.
   for (const [chargedAt, deniedAt] of [
     [now, now + 700],
     [bucket - 1, bucket],

@@ -34,7 +34,10 @@ const rate = fc.record({
   count: fc.integer({ min: 1, max: 6 }),
   windowMs: fc.integer({ min: 3, max: 60 }),
 });
-/** `strict`, and a rate that is looser by a random factor, so that about half of the pairs are redundant. */
+/**
+ * `strict`, and a rate that is looser by a random factor, so that about half of the pairs are
+ * redundant.
+ */
 const pair = fc
   .record({
     strict: rate,

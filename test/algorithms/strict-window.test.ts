@@ -32,7 +32,10 @@ const LONGER: SlidingWindowPolicy = {
 /** The bucket length of MINUTE. */
 const BUCKET_MS = 1_715;
 
-/** Requests in one turn of the event loop, a refund, or a peek at a counter, with the results of `local`. */
+/**
+ * Requests in one turn of the event loop, a refund, or a peek at a counter, with the results of
+ * `local`.
+ */
 type Event =
   | {
       readonly now: number;

@@ -1,4 +1,7 @@
-/** `sluice replay`, as run from a shell, on logs of real servers and on generated ones with a known result. */
+/**
+ * `sluice replay`, as run from a shell, on logs of real servers and on generated ones with a known
+ * result.
+ */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -151,8 +154,8 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       difference?.onlyFirst.examples.map(({ line }) => line),
       [101, 102, 103],
     );
-    // Each client always reaches the same instance. Local counting is exact then, and a quarter of the limit allows
-    // only a quarter.
+    // Each client always reaches the same instance. Local counting is exact then, and a quarter of
+    // the limit allows only a quarter.
     assert.deepEqual(fleet?.none, { denied: 300, wronglyAllowed: 0, wronglyDenied: 0 });
     assert.deepEqual(fleet?.split, { denied: 376, wronglyAllowed: 0, wronglyDenied: 76 });
     const spread = await fleetOf('requests');

@@ -1,4 +1,7 @@
-/** What each command loads. Starting takes about as long as loading, so what a command does not use must stay unloaded. */
+/**
+ * What each command loads. Starting takes about as long as loading, so what a command does not use
+ * must stay unloaded.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,7 +12,10 @@ import { runSluice, startGateway } from '../support/gateway-process.ts';
 const dir = mkdtempSync(join(tmpdir(), 'sluice-startup-'));
 after(() => rmSync(dir, { recursive: true }));
 
-/** Writes the packages that a process has loaded to the file `LOADED` when it exits; `fetch` is the one built into Node. */
+/**
+ * Writes the packages that a process has loaded to the file `LOADED` when it exits; `fetch` is the
+ * one built into Node.
+ */
 const preload = join(dir, 'preload.mjs');
 writeFileSync(
   preload,

@@ -1,4 +1,7 @@
-/** `sluice suggest` on a log in which 210 clients share a load balancer with two that send much more. */
+/**
+ * `sluice suggest` on a log in which 210 clients share a load balancer with two that send much
+ * more.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

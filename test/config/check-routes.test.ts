@@ -1,4 +1,6 @@
-/** Unreachable routes. `expected` implements the rules a second time, by comparing every two routes. */
+/**
+ * Unreachable routes. `expected` implements the rules a second time, by comparing every two routes.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -7,7 +7,10 @@ import { FIXTURE_ENV, invalidFixtures, warningFixtures } from './fixtures.ts';
 
 const fixtures = invalidFixtures();
 const warnings = warningFixtures();
-/** These need files that do not belong into the repository. load-config.test.ts and tls.test.ts test them. */
+/**
+ * These need files that do not belong into the repository. load-config.test.ts and tls.test.ts test
+ * them.
+ */
 const WITHOUT_FIXTURE = [
   'unreadable',
   'too-large',

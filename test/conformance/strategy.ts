@@ -1,6 +1,6 @@
 /**
- * The tests that every sharing strategy must pass. Call {@link strategyConformance} with a function that creates it.
- * All tests share one instance, with separate counters.
+ * The tests that every sharing strategy must pass. Call {@link strategyConformance} with a function
+ * that creates it. All tests share one instance, with separate counters.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -8,7 +8,8 @@ import type { Policy } from '../../src/algorithms/algorithm.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts';
 
-// Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a test.
+// Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a
+// test.
 const AGE = 10_000 * 86_400_000;
 const NUMBERS = {
   rates: [{ count: 5, windowMs: AGE }],
@@ -73,7 +74,8 @@ export function strategyConformance(
     });
     const send = async (...checks: Check[]): Promise<Reservation> => strategy.reserve(checks);
     const assertRemaining = async (c: Check, expected: number): Promise<void> => {
-      // A token bucket does not refund what it has refilled since, which takes as long to be refilled again.
+      // A token bucket does not refund what it has refilled since, which takes as long to be
+      // refilled again.
       const isLater = harness.settlesLater === true || c.policy.algorithm === 'token-bucket';
       for (let i = 0; isLater && i < 200; i++) {
         if ((await strategy.peek(c)).remaining === expected) break;

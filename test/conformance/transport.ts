@@ -1,6 +1,6 @@
 /**
- * The tests that every transport must pass. Call {@link transportConformance} with a function that creates a network.
- * The network may lose some messages, so each is sent until it arrives.
+ * The tests that every transport must pass. Call {@link transportConformance} with a function that
+ * creates a network. The network may lose some messages, so each is sent until it arrives.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -9,7 +9,10 @@ import { PeerError } from '../../src/core/errors.ts';
 import { eventually } from '../support/eventually.ts';
 
 export interface Network {
-  /** Creates an instance without starting it. @param address of a stopped instance to replace */
+  /**
+   * Creates an instance without starting it.
+   * @param address of a stopped instance to replace
+   */
   create(address?: string): Promise<{ readonly transport: Transport; address(): string }>;
   close?(): Promise<void>;
 }

@@ -91,7 +91,8 @@ test('a file that an editor replaces by renaming is detected, repeatedly', async
 });
 
 /**
- * As Kubernetes mounts a ConfigMap: sluice.yaml → ..data/sluice.yaml, ..data → ..version. An update replaces ..data.
+ * As Kubernetes mounts a ConfigMap: sluice.yaml → ..data/sluice.yaml, ..data → ..version. An update
+ * replaces ..data.
  */
 function configMap(directory: string, version: string, text: string): void {
   mkdirSync(join(directory, `..${version}`));

@@ -7,7 +7,9 @@ export function matchesHost(pattern: string | undefined, host: string): boolean 
   return host.length > pattern.length - 1 && host.endsWith(pattern.slice(1));
 }
 
-/** Whether every host that `inner` matches is matched by `outer` too. Lower case; undefined = any. */
+/**
+ * Whether every host that `inner` matches is matched by `outer` too. Lower case; undefined = any.
+ */
 export function hostCovers(outer: string | undefined, inner: string | undefined): boolean {
   if (outer === undefined) return true;
   if (inner === undefined) return false;

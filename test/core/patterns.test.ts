@@ -191,7 +191,10 @@ test('a pattern matches everything that patterns below it match', () => {
   );
 });
 
-/** Replaces each star with each of these. `c` occurs in no pattern, so it represents all other characters. */
+/**
+ * Replaces each star with each of these. `c` occurs in no pattern, so it represents all other
+ * characters.
+ */
 const FILLS = ['', 'c', 'a', 'b', 'ca', 'bc'];
 
 test('a pattern that does not cover another one misses something that the other matches', () => {

@@ -1,4 +1,7 @@
-/** Builds the Docker image, and runs it as its user, without capabilities and with a read-only root filesystem. */
+/**
+ * Builds the Docker image, and runs it as its user, without capabilities and with a read-only root
+ * filesystem.
+ */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { execFileSync } from 'node:child_process';
@@ -58,7 +61,10 @@ class ImageStore {
     }).trim();
   }
 
-  /** Builds the Dockerfile without an image registry: both base images consist of files of this machine. */
+  /**
+   * Builds the Dockerfile without an image registry: both base images consist of files of this
+   * machine.
+   */
   buildDockerfile(tag: string): void {
     // Provides npm and its dependencies during the build.
     const mounts = ['/usr', '/etc/ssl', '/etc/alternatives']
@@ -124,7 +130,10 @@ function layOutRuntime(root: string): void {
   copyLibraries(process.execPath, root);
 }
 
-/** Runs `command` in the image's root filesystem, mounted read-only. The process receives signals directly. */
+/**
+ * Runs `command` in the image's root filesystem, mounted read-only. The process receives signals
+ * directly.
+ */
 function start(root: string, { User, Env }: ImageConfig, command: readonly string[]): ChildProcess {
   const script =
     'mount --bind "$0" "$0"; mount --rbind /proc "$0/proc"; mount --rbind /dev "$0/dev"; mount -o remount,bind,ro "$0"; ' +

@@ -34,7 +34,10 @@ interface Shown {
   readonly words: readonly string[];
 }
 
-/** The commands of a shell block, or those after a `$` prompt in a console block. Joins continuation lines. */
+/**
+ * The commands of a shell block, or those after a `$` prompt in a console block. Joins continuation
+ * lines.
+ */
 function commandsIn(info: string, text: string): string[] {
   const joined = text.replaceAll(/\\\n\s*/g, ' ').split('\n');
   const lines =

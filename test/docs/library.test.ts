@@ -13,7 +13,10 @@ const app = { use: () => app, get: () => app, post: () => app, listen: () => app
 
 const PAGES = ['docs/library.md', 'docs/migrating-libraries.md'].map((path) => readPage(path));
 
-/** Runs code as an async function. @param names what it can use */
+/**
+ * Runs code as an async function.
+ * @param names what it can use
+ */
 async function run(code: string, names: object): Promise<unknown> {
   const AsyncFunction = run.constructor as new (
     ...text: string[]

@@ -1,4 +1,7 @@
-/** Checks the permissions of the cluster user in docs/redis-sizing.md, including resharding and a failover. */
+/**
+ * Checks the permissions of the cluster user in docs/redis-sizing.md, including resharding and a
+ * failover.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashSlot } from '../../src/sharing/redis/redis-cluster-connection.ts';

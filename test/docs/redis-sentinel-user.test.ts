@@ -1,4 +1,7 @@
-/** Checks the permissions of the sentinel user in docs/redis.md: it can find the primary and follow failovers, but nothing else. */
+/**
+ * Checks the permissions of the sentinel user in docs/redis.md: it can find the primary and follow
+ * failovers, but nothing else.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { startApp } from '../support/app.ts';

@@ -1,4 +1,6 @@
-/** Checks the permissions of the Redis user in docs/redis.md: exactly those that an instance needs. */
+/**
+ * Checks the permissions of the Redis user in docs/redis.md: exactly those that an instance needs.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

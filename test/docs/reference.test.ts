@@ -1,4 +1,7 @@
-/** Compares the reference tables of the documentation with the code: settings, error codes, metrics and API routes. */
+/**
+ * Compares the reference tables of the documentation with the code: settings, error codes, metrics
+ * and API routes.
+ */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { configJsonSchema } from '../../src/config/schema.ts';

@@ -13,7 +13,10 @@ import { compareServices, FILES } from './comparison.ts';
 /** No comparison takes longer. */
 const LONGEST_MS = 60_000;
 
-/** Waits until no window ends during a comparison, because the two services would not count that at the same moment. */
+/**
+ * Waits until no window ends during a comparison, because the two services would not count that at
+ * the same moment.
+ */
 async function untilHourIsLong(): Promise<void> {
   const left = 3_600_000 - (Date.now() % 3_600_000);
   if (left < LONGEST_MS) await sleep(left);

@@ -1,6 +1,6 @@
 /**
- * Sends the same random requests to two services of Envoy's rate limit protocol, through Envoy and directly, and returns
- * the ones with different answers. All windows last an hour or longer.
+ * Sends the same random requests to two services of Envoy's rate limit protocol, through Envoy and
+ * directly, and returns the ones with different answers. All windows last an hour or longer.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../src/core/random.ts';
@@ -80,7 +80,9 @@ descriptors:
 `,
 };
 
-/** Keys of a descriptor, and the values that requests have. The last entry has no limit of its own. */
+/**
+ * Keys of a descriptor, and the values that requests have. The last entry has no limit of its own.
+ */
 const SHAPES: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   client: {
     client: ['a', 'b', 'c', 'vip', 'banned', 'internal', 'partner-1', 'partner-2', 'partner-'],
@@ -120,7 +122,9 @@ function draw(random: Random): Drawn {
   );
 }
 
-/** Each shape has two: with and without its own cost. They apply if the request has their headers. */
+/**
+ * Each shape has two: with and without its own cost. They apply if the request has their headers.
+ */
 const RATE_LIMITS = Object.entries(SHAPES).flatMap(([name, entries]) =>
   [false, true].map((hasCost) => ({
     actions: Object.keys(entries).map((key) => ({

@@ -1,6 +1,7 @@
 /**
- * How Istio, Contour and Envoy Gateway start `envoyproxy/ratelimit`: the program `/bin/ratelimit` without arguments, with
- * these environment variables and files. Probes request `/healthcheck` on port 8080.
+ * How Istio, Contour and Envoy Gateway start `envoyproxy/ratelimit`: the program `/bin/ratelimit`
+ * without arguments, with these environment variables and files. Probes request `/healthcheck` on
+ * port 8080.
  */
 import type { Files } from '../support/rate-limit-service.ts';
 
@@ -72,7 +73,10 @@ descriptors:
   },
 };
 
-/** The deployment that Envoy Gateway creates. It mounts certificates at `/certs`, and limits arrive through xDS. */
+/**
+ * The deployment that Envoy Gateway creates. It mounts certificates at `/certs`, and limits arrive
+ * through xDS.
+ */
 export const ENVOY_GATEWAY: Manifest = {
   env: {
     ...RUNTIME,

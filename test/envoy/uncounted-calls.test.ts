@@ -1,4 +1,6 @@
-/** Envoy allows a request after any error, so calls that cannot be counted must be over the limit. */
+/**
+ * Envoy allows a request after any error, so calls that cannot be counted must be over the limit.
+ */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';

@@ -26,7 +26,10 @@ const ORDERS = 'GET /api/orders HTTP/1.1';
 /** Lines of nginx's maximum length, together above the default of `server.maxHeaderBytes`. */
 const LARGE_FIELDS = ['A', 'B', 'C'].map((name) => `X-${name}: ${'x'.repeat(8_000)}`);
 
-/** The header lines of requests with which a throttled client tries to reach `/api/*` of example.com. */
+/**
+ * The header lines of requests with which a throttled client tries to reach `/api/*` of
+ * example.com.
+ */
 const EVASIONS: readonly (readonly string[])[] = [
   ['GET http://example.com/api/orders HTTP/1.1', 'Host: other.example'],
   ['GET http://example.com/api/orders HTTP/1.0'],
@@ -132,7 +135,9 @@ describe('forward auth with the documented configuration', () => {
   const send = (port: number, key: string, path = '/api/orders?b=c'): Promise<Reply> =>
     request({ port, path, headers: { Host: 'example.com', 'X-Api-Key': key } });
 
-  /** Runs a proxy until the end of the test. `DIR` in its files and arguments stands for its folder. */
+  /**
+   * Runs a proxy until the end of the test. `DIR` in its files and arguments stands for its folder.
+   */
   const startProxy = async (
     t: TestContext,
     program: string,
@@ -171,7 +176,10 @@ describe('forward auth with the documented configuration', () => {
     return [allowed, denied];
   };
 
-  /** Asserts that the key that `exhaust` has used stays throttled, and that unusual valid requests still pass. */
+  /**
+   * Asserts that the key that `exhaust` has used stays throttled, and that unusual valid requests
+   * still pass.
+   */
   const assertNoEvasion = async (t: TestContext, port: number): Promise<void> => {
     const sendLines = (lines: readonly string[], key: string) =>
       exchange(t, port, `${lines.join('\r\n')}\r\nX-Api-Key: ${key}\r\n\r\n`);

@@ -73,8 +73,8 @@ export async function helm(args: readonly string[]): Promise<Run> {
 }
 
 /**
- * The objects that `helm install` would create, by default for release `rel` in namespace `shop`. Rejects with helm's
- * error message.
+ * The objects that `helm install` would create, by default for release `rel` in namespace `shop`.
+ * Rejects with helm's error message.
  */
 export async function render(options: RenderOptions = {}): Promise<Rendered> {
   const { code, stdout, stderr } = await tryRender(options);

@@ -1,6 +1,6 @@
 /**
- * Tests every `ci/*-values.yaml`: helm lints it, Kubernetes knows every field of the rendered objects, and Sluice
- * accepts the configuration.
+ * Tests every `ci/*-values.yaml`: helm lints it, Kubernetes knows every field of the rendered
+ * objects, and Sluice accepts the configuration.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -25,7 +25,10 @@ const SHARINGS = [
   'random-leaders',
 ];
 
-/** The environment of a container: values of the chart's Secret, of the pod, and placeholders for external ones. */
+/**
+ * The environment of a container: values of the chart's Secret, of the pod, and placeholders for
+ * external ones.
+ */
 function environment(
   rendered: Rendered,
   podIp: string,

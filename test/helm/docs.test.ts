@@ -1,4 +1,7 @@
-/** The chart in the documentation: its values render and are valid configurations, and its commands exist in helm. */
+/**
+ * The chart in the documentation: its values render and are valid configurations, and its commands
+ * exist in helm.
+ */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';

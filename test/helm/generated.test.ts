@@ -47,7 +47,8 @@ describe('values', () => {
 
   it('include everything in the schema', () => {
     const values: unknown = parse(readChartFile('values.yaml'));
-    // Values that Helm passes to subcharts, and settings of probes that have defaults in Kubernetes.
+    // Values that Helm passes to subcharts, and settings of probes that have defaults in
+    // Kubernetes.
     const unset =
       /^global$|^probes\.\w+\.(initialDelaySeconds|successThreshold)$|^resources\.claims$/;
     const own = (node: unknown, above = ''): readonly string[] =>

@@ -1,7 +1,7 @@
 /**
- * Checks manifests strictly against the types of Kubernetes and the Prometheus operator. The validators of these
- * packages ignore unknown fields, so manifests are also written as literals of the packages' types, where the compiler
- * reports such fields.
+ * Checks manifests strictly against the types of Kubernetes and the Prometheus operator. The
+ * validators of these packages ignore unknown fields, so manifests are also written as literals of
+ * the packages' types, where the compiler reports such fields.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -20,8 +20,8 @@ function moduleOf({ apiVersion, kind }: Manifest): string {
 }
 
 /**
- * The errors of each manifest, in order, as lines that name the field. All are compiled together, which takes some
- * seconds for any number of them.
+ * The errors of each manifest, in order, as lines that name the field. All are compiled together,
+ * which takes some seconds for any number of them.
  */
 export function typeErrors(manifests: readonly Manifest[]): readonly (readonly string[])[] {
   // Inside the repository, so that the packages can be resolved.
@@ -75,7 +75,10 @@ export function typeErrors(manifests: readonly Manifest[]): readonly (readonly s
   }
 }
 
-/** Throws the errors of the packages' own validators: values and formats, which types do not express. */
+/**
+ * Throws the errors of the packages' own validators: values and formats, which types do not
+ * express.
+ */
 export async function validate(manifest: Manifest): Promise<void> {
   const module = (await import(moduleOf(manifest))) as Record<
     string,

@@ -1,4 +1,7 @@
-/** Rules and dashboards in the chart's folders become objects unchanged, even if they contain braces. */
+/**
+ * Rules and dashboards in the chart's folders become objects unchanged, even if they contain
+ * braces.
+ */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import {

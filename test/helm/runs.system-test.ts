@@ -1,4 +1,7 @@
-/** Runs what the chart renders on this machine: the demo Redis, an instance, its probes, and `helm test`. */
+/**
+ * Runs what the chart renders on this machine: the demo Redis, an instance, its probes, and `helm
+ * test`.
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';

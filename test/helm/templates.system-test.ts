@@ -478,7 +478,9 @@ describe('the network policy', { concurrency: 2 }, () => {
 });
 
 describe('names that YAML parses as other types', { concurrency: 2 }, () => {
-  /** Paths of names, labels and selectors that are not strings. The API server rejects such objects. */
+  /**
+   * Paths of names, labels and selectors that are not strings. The API server rejects such objects.
+   */
   function notStrings(value: unknown, path = ''): readonly string[] {
     if (value === null || typeof value !== 'object') return [];
     return Object.entries(value).flatMap(([key, inner]) => {

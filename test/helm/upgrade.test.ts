@@ -1,6 +1,7 @@
 /**
- * Upgrades keep generated secrets, and instances that no others can replace yet. Helm reads both from the cluster; here,
- * a small server replaces the Kubernetes API for the few objects that helm requests.
+ * Upgrades keep generated secrets, and instances that no others can replace yet. Helm reads both
+ * from the cluster; here, a small server replaces the Kubernetes API for the few objects that helm
+ * requests.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -113,7 +114,10 @@ describe('an upgrade', () => {
   });
   after(() => void server.close());
 
-  /** What an upgrade of the release changes the template's objects to. Rejects with helm's error message. */
+  /**
+   * What an upgrade of the release changes the template's objects to. Rejects with helm's error
+   * message.
+   */
   const upgrade = async (template: string, ...args: readonly string[]): Promise<string> => {
     const { port } = server.address() as AddressInfo;
     const cluster = [

@@ -26,7 +26,11 @@ const OTHER = '127.0.0.2';
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const PORTS = 'c3500050';
 
-/** A header of version 2. @param code command, family and transport in hexadecimal @param rest hexadecimal, too */
+/**
+ * A header of version 2.
+ * @param code command, family and transport in hexadecimal
+ * @param rest hexadecimal, too
+ */
 function binary(code: string, rest = ''): string {
   const length = (rest.length / 2).toString(16).padStart(4, '0');
   return Buffer.from(`0d0a0d0a000d0a515549540a${code}${length}${rest}`, 'hex').toString('latin1');

@@ -21,7 +21,9 @@ const MIB = 1_048_576;
 /** More than the socket buffers of the operating system. */
 const BODY = 6 * MIB;
 const CLIENTS = 6;
-/** All bodies are different parts of it, so that bytes of another response or position are detected. */
+/**
+ * All bodies are different parts of it, so that bytes of another response or position are detected.
+ */
 const NOISE = Buffer.from(
   Uint32Array.from({ length: 2 * MIB }, (_, i) => Math.imul(i, 2_654_435_761)).buffer,
 );
@@ -51,7 +53,10 @@ function respond(req: IncomingMessage, res: ServerResponse): void {
   more();
 }
 
-/** Reads a response with pauses. The first pause ends with `started`. @returns length of the body */
+/**
+ * Reads a response with pauses. The first pause ends with `started`.
+ * @returns length of the body
+ */
 function readSlowly(
   port: number,
   agent: Agent,
@@ -81,14 +86,17 @@ function readSlowly(
   });
 }
 
-/** Clients start to read when the socket buffers are full, so that the gateway has to buffer data. */
+/**
+ * Clients start to read when the socket buffers are full, so that the gateway has to buffer data.
+ */
 async function readByMany(t: TestContext, origin: string): Promise<void> {
   const { port } = await startGateway(t, { servers: [origin] });
   const { promise: started, resolve: start } = Promise.withResolvers<void>();
   const read = async (client: number): Promise<void> => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     t.after(() => agent.destroy());
-    // The second response may use an upstream connection whose last response is still being written to another client.
+    // The second response may use an upstream connection whose last response is still being written
+    // to another client.
     for (const framing of client % 2 === 0 ? ['length', 'chunks'] : ['chunks', 'length']) {
       const from = client * 200_003;
       assert.equal(

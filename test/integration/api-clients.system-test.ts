@@ -1,4 +1,7 @@
-/** Python clients of Vault and Docker work through Sluice. The server is a stand-in that speaks both protocols. */
+/**
+ * Python clients of Vault and Docker work through Sluice. The server is a stand-in that speaks both
+ * protocols.
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';

@@ -19,8 +19,8 @@ import { respondsOk, startReadyServer } from '../support/ready-server.ts';
 import { requireServer } from '../support/servers.ts';
 
 /**
- * Commands, and what they print. `$URL` is the address of the server through Sluice, and `$F` a folder with the files
- * `big` (3 MB) and `small` (`a=1`).
+ * Commands, and what they print. `$URL` is the address of the server through Sluice, and `$F` a
+ * folder with the files `big` (3 MB) and `small` (`a=1`).
  */
 const CASES: readonly (readonly [
   server: string,
@@ -97,7 +97,10 @@ const CASES: readonly (readonly [
   ['etcd', 'gRPC stream to the client', 'etcdctl snapshot save a 2> log', 'Snapshot saved at a'],
 ];
 
-/** Runs Git's server for each request. It is a CGI program, whose response header has no status line. */
+/**
+ * Runs Git's server for each request. It is a CGI program, whose response header has no status
+ * line.
+ */
 function serveGit(folder: string): Handler {
   return (request) => {
     const { socket, method, headers, url = '' } = request;
@@ -137,7 +140,10 @@ describe('through Sluice', { timeout: 120_000 }, () => {
   const servers = new AsyncDisposableStack();
   let app: RunningApp;
 
-  /** Starts a server on a free port. @returns its URL */
+  /**
+   * Starts a server on a free port.
+   * @returns its URL
+   */
   async function start(
     name: 'gunicorn' | 'uvicorn' | 'nginx',
     args: (port: number) => string[],

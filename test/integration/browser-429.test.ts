@@ -9,7 +9,10 @@ import { openPage, startBrowser, textOf } from '../support/browser.ts';
 import type { Upstream } from '../support/http.ts';
 import { startUpstream } from '../support/http.ts';
 
-/** Calls the API with a header that needs a preflight; each call has a URL of its own, so that no preflight is cached. */
+/**
+ * Calls the API with a header that needs a preflight; each call has a URL of its own, so that no
+ * preflight is cached.
+ */
 function callApi(
   page: Page,
   api: string,

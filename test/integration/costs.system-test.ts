@@ -1,4 +1,7 @@
-/** What users rely on if the cost of a request is known only after its response: three instances on one Redis. */
+/**
+ * What users rely on if the cost of a request is known only after its response: three instances on
+ * one Redis.
+ */
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -74,7 +77,10 @@ describe('costs that are known after the response', () => {
     return counters[0]?.remaining ?? Number.NaN;
   };
 
-  /** Sends requests from all clients until the server has spent `least` tokens, and then until all are denied. */
+  /**
+   * Sends requests from all clients until the server has spent `least` tokens, and then until all
+   * are denied.
+   */
   async function spend(
     instances: readonly Instance[],
     server: TokenServer,

@@ -1,4 +1,7 @@
-/** With `sharing: redis`, several instances together allow exactly the limit, whichever of them receives a request. */
+/**
+ * With `sharing: redis`, several instances together allow exactly the limit, whichever of them
+ * receives a request.
+ */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
@@ -31,7 +34,8 @@ describe('three instances on one Redis', () => {
     Number((await redis.cli('TIME')).split('\n')[0]) * 1_000;
 
   /**
-   * Sends 240 requests with one key, all within one hour of Redis's clock. Resolves with the number of allowed ones.
+   * Sends 240 requests with one key, all within one hour of Redis's clock. Resolves with the number
+   * of allowed ones.
    */
   async function allowedOf240(fleet: Fleet, disturb?: () => Promise<unknown>): Promise<number> {
     for (;;) {

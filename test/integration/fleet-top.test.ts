@@ -1,4 +1,7 @@
-/** `GET /v1/top?fleet=true` on real instances: the sums of all, missing instances, and a Redis failure. */
+/**
+ * `GET /v1/top?fleet=true` on real instances: the sums of all, missing instances, and a Redis
+ * failure.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/key.ts';

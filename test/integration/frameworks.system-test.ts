@@ -1,4 +1,7 @@
-/** No alternative spelling of a path or credential bypasses an exhausted limit of a real application. */
+/**
+ * No alternative spelling of a path or credential bypasses an exhausted limit of a real
+ * application.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { CredentialKind, CredentialSpelling } from '../support/credential-spellings.ts';
@@ -10,7 +13,9 @@ import { startGateway } from '../support/gateway-process.ts';
 import { request } from '../support/http.ts';
 import { LOGIN_SPELLINGS } from '../support/path-spellings.ts';
 
-/** Spellings that reach the login of each application without Sluice: what the limits must cover. */
+/**
+ * Spellings that reach the login of each application without Sluice: what the limits must cover.
+ */
 const BYPASSES: Readonly<Record<FrameworkName, readonly string[]>> = {
   Express: ['/login/', '/LOGIN'],
   Node: ['//x/login', '/\\x/login', '/x/../login'],
@@ -29,7 +34,10 @@ function part(disposition: string, value: string, more = ''): string {
   return `--XX\r\nContent-Disposition: form-data; ${disposition}\r\n${more}\r\n${value}\r\n`;
 }
 
-/** Bodies that at least one application reads as `username`, and that a naive rate limiter would count for another. */
+/**
+ * Bodies that at least one application reads as `username`, and that a naive rate limiter would
+ * count for another.
+ */
 function bodiesFor(
   user: string,
   other: string,

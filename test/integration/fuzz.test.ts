@@ -1,4 +1,7 @@
-/** Random bodies, headers and tokens neither pass a limit that is used up nor cause an unexpected error. */
+/**
+ * Random bodies, headers and tokens neither pass a limit that is used up nor cause an unexpected
+ * error.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -64,7 +67,9 @@ function configFor(upstream: string, issuer: Issuer): object {
   };
 }
 
-/** Texts with a meaning for some parser. All texts of this file are Latin-1: one character per byte. */
+/**
+ * Texts with a meaning for some parser. All texts of this file are Latin-1: one character per byte.
+ */
 const FRAGMENTS = [
   ...[
     '"',
@@ -147,7 +152,10 @@ const JSON_TYPE = 'application/json';
 const FORM_TYPE = 'application/x-www-form-urlencoded';
 const MULTIPART_TYPE = 'multipart/form-data; boundary=b';
 
-/** `LARGE` in the text stands for `filler`, repeated for megabytes. This keeps reports of failures short. */
+/**
+ * `LARGE` in the text stands for `filler`, repeated for megabytes. This keeps reports of failures
+ * short.
+ */
 interface Body {
   readonly type: string;
   readonly text: string;

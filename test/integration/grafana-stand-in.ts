@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Replaces Grafana, for which Debian has no package: reports itself healthy, and prints the settings that it was
- * started with.
+ * Replaces Grafana, for which Debian has no package: reports itself healthy, and prints the
+ * settings that it was started with.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -71,7 +71,10 @@ async function startNginx(): Promise<
   return { http1, http2, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }
 
-/** Runs all cases. @returns how many passed, and the failures */
+/**
+ * Runs all cases.
+ * @returns how many passed, and the failures
+ */
 async function check(
   program: string,
   port: number,

@@ -18,7 +18,10 @@ const PAGE = [
   ...Array.from({ length: IMAGES }, (_, i) => `<img src="/${i}.svg">`),
 ].join('\n');
 
-/** Requests the URL, and uploads 1 MB to it. @returns what the page can read of the responses */
+/**
+ * Requests the URL, and uploads 1 MB to it.
+ * @returns what the page can read of the responses
+ */
 function requestTwice(page: Page, url: string): Promise<unknown[]> {
   return page.evaluate(async (url) => {
     const results: unknown[] = [];

@@ -15,7 +15,10 @@ const statusOf = async (
 ): Promise<number> =>
   (await request({ port: gateway.port, path, headers: { 'x-api-key': key } })).status;
 
-/** Sends more requests than the limit allows, in turn to all instances. Returns how many were allowed. */
+/**
+ * Sends more requests than the limit allows, in turn to all instances. Returns how many were
+ * allowed.
+ */
 async function allowedOf(
   instances: readonly PeerInstance[],
   key: string,

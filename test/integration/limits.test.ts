@@ -156,7 +156,8 @@ describe('limits', { concurrency: 4 }, () => {
     assert.equal(await left('shared', 'k'), 0);
     assert.equal(await left('flight', 'k'), 5);
     assert.deepEqual(await statuses(3, '/own'), [200, 200, 429]);
-    // Both are used up now. A denial that this instance remembers goes first, and then the limit in memory.
+    // Both are used up now. A denial that this instance remembers goes first, and then the limit in
+    // memory.
     const denial = (await get(path)).json() as { 'violated-policies': string[] };
     assert.match(denial['violated-policies'].join(), /^(own|shared)$/);
   });

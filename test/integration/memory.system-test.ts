@@ -1,6 +1,6 @@
 /**
- * Clients that fill the memory of an instance in every way at once, in a container with a real limit: the chart's 512
- * MiB and a small one. The kernel kills a process that exceeds it.
+ * Clients that fill the memory of an instance in every way at once, in a container with a real
+ * limit: the chart's 512 MiB and a small one. The kernel kills a process that exceeds it.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -71,7 +71,10 @@ const configOf = (upstream: Upstream): object => ({
   ),
 });
 
-/** Opens connections from 200 addresses, each with 60 KB of requests queued behind an unanswered one. */
+/**
+ * Opens connections from 200 addresses, each with 60 KB of requests queued behind an unanswered
+ * one.
+ */
 async function fillBuffers({ port }: Gateway): Promise<Socket[]> {
   const slow = 'GET /slow HTTP/1.1\r\nHost: a\r\n\r\n';
   const pipelined = Buffer.from(slow.repeat(60_000 / slow.length));
@@ -88,8 +91,8 @@ async function fillBuffers({ port }: Gateway): Promise<Socket[]> {
 }
 
 /**
- * Opens HTTP/2 connections from 200 addresses, each with a hundred requests that have large headers, and whose responses it does
- * not accept.
+ * Opens HTTP/2 connections from 200 addresses, each with a hundred requests that have large
+ * headers, and whose responses it does not accept.
  */
 async function fillStreams({ port }: Gateway): Promise<Socket[]> {
   const noWindow = frame(FRAMES.settings, 0, 0, '\0\x04\0\0\0\0');

@@ -1,4 +1,7 @@
-/** Real instances that share a limit without Redis, load on all of them, and the requests that they allowed. */
+/**
+ * Real instances that share a limit without Redis, load on all of them, and the requests that they
+ * allowed.
+ */
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -64,7 +67,10 @@ export async function peersOf({ gateway }: PeerInstance): Promise<PeersReport> {
   return (await (await fetch(`${gateway.adminUrl}/v1/peers`, { headers })).json()) as PeersReport;
 }
 
-/** Instances on a network of their own are also reached from outside, so their admin listeners require a token. */
+/**
+ * Instances on a network of their own are also reached from outside, so their admin listeners
+ * require a token.
+ */
 export const TOKEN = 'admin-token-of-the-test';
 
 /** `/shared` has the shared limit, `/alone` one that each instance counts by itself. */
@@ -231,14 +237,17 @@ export function startLoad(
 export interface AllowedInWindow {
   readonly start: number;
   /**
-   * Requests that were sent and answered within the window, and those that may have been decided in it: a response can
-   * take a second.
+   * Requests that were sent and answered within the window, and those that may have been decided in
+   * it: a response can take a second.
    */
   readonly least: number;
   readonly most: number;
 }
 
-/** Allowed requests in each whole window within the load, oldest first. Windows are aligned to Unix time. */
+/**
+ * Allowed requests in each whole window within the load, oldest first. Windows are aligned to Unix
+ * time.
+ */
 export function allowedPerWindow(
   seen: readonly Seen[],
   windowMs: number,

@@ -1,4 +1,7 @@
-/** Replicated sharing from the operator's view: discovery, configuration errors, reloads, resets, shutdown. */
+/**
+ * Replicated sharing from the operator's view: discovery, configuration errors, reloads, resets,
+ * shutdown.
+ */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';

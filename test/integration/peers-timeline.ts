@@ -1,6 +1,7 @@
 /**
- * The accuracy of replicated sharing at full size: 1,000 in 10 s over four instances with 500 requests per second each,
- * during crashes, pauses and network partitions. Each strategy takes three minutes, so each has its own file.
+ * The accuracy of replicated sharing at full size: 1,000 in 10 s over four instances with 500
+ * requests per second each, during crashes, pauses and network partitions. Each strategy takes
+ * three minutes, so each has its own file.
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -77,8 +78,8 @@ class Timeline {
   }
 
   /**
-   * Checks the average, because a busy machine that stalls for tens of milliseconds delays messages, which affects
-   * single windows.
+   * Checks the average, because a busy machine that stalls for tens of milliseconds delays
+   * messages, which affects single windows.
    */
   assertMean(): void {
     const mean = this.#settled.reduce((sum, count) => sum + count, 0) / this.#settled.length;

@@ -1,7 +1,7 @@
 /**
- * Real instances share a limit without Redis, with each strategy: they find each other, never exceed the
- * limit, and recover from crashes. How far concurrent traffic may exceed it is proven in virtual time:
- * test/sharing/replicated/published-bounds.test.ts
+ * Real instances share a limit without Redis, with each strategy: they find each other, never
+ * exceed the limit, and recover from crashes. How far concurrent traffic may exceed it is proven in
+ * virtual time: test/sharing/replicated/published-bounds.test.ts
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -46,7 +46,8 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       limit: {},
       upstream: upstream.url,
       instances: INSTANCES,
-      // On a busy machine, leaders sometimes need more than the default of 50 ms, after which `onFailure` decides.
+      // On a busy machine, leaders sometimes need more than the default of 50 ms, after which
+      // `onFailure` decides.
       peers: { timeout: '5s' },
       more: {
         etcd: { endpoints: [etcd.endpoint] },
@@ -87,7 +88,8 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       for (let remaining = LIMIT - INSTANCES; remaining > 0; remaining--) {
         await allKnow(sharing, remaining);
         const instance = cluster.instances[remaining % INSTANCES] as PeerInstance;
-        // An instance may have to wait for its share of the last units, but charges nothing while it waits.
+        // An instance may have to wait for its share of the last units, but charges nothing while
+        // it waits.
         await eventually('it is allowed', async () => (await statusOf(instance, sharing)) === 200, {
           within: 30_000,
         });

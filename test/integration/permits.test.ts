@@ -35,7 +35,9 @@ it('three instances on a Redis that restarts without data: never more than max r
     [0, 1, 2].map(async () => started.use(await startApp(config))),
   );
 
-  /** Sends a request to each instance, one after the other. Resolves with the number of denied ones. */
+  /**
+   * Sends a request to each instance, one after the other. Resolves with the number of denied ones.
+   */
   const offer = async (path: keyof typeof inFlight): Promise<number> => {
     let denied = 0;
     for (const { port } of gateways) {

@@ -52,8 +52,8 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
       };
       await eventually('exact over all shards', exact, { within: 20_000, every: 50 });
       await (await cluster.primaryOf('any')).kill9();
-      // Without its shard, each instance allows its share, half of the limit. A key may be counted both in Redis and in
-      // memory.
+      // Without its shard, each instance allows its share, half of the limit. A key may be counted
+      // both in Redis and in memory.
       assert.ok((await countAllowed('during')) <= 2 * LIMIT);
       await eventually('exact again', exact, { within: 30_000, every: 50 });
     } finally {

@@ -1,5 +1,6 @@
 /**
- * Redis servers that respond but cannot count: a wrong password, a missing permission, a primary demoted to replica.
+ * Redis servers that respond but cannot count: a wrong password, a missing permission, a primary
+ * demoted to replica.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -74,7 +75,8 @@ describe('a cluster or sentinel setup that cannot count', {
     await eventually(
       'another is primary',
       async () => {
-        // Sentinels reject a failover while one is in progress, and abort it if the machine is too busy.
+        // Sentinels reject a failover while one is in progress, and abort it if the machine is too
+        // busy.
         await sentinel.sentinels[0]?.cli('SENTINEL', 'FAILOVER', sentinel.name).catch(() => {});
         await sleep(1_000);
         return (await sentinel.primary()) !== old;
@@ -88,7 +90,8 @@ describe('a cluster or sentinel setup that cannot count', {
     const held = await stored(gateway, COUNTERS, POLICY);
     const { lost } = compareCounts(load.seen, held);
     t.diagnostic(`${summary(load.seen, orderedAt, POLICY.limit)}; ${lost} lost`);
-    // For a moment there are two primaries. Charges on the old one since the promotion are lost, earlier ones are not.
+    // For a moment there are two primaries. Charges on the old one since the promotion are lost,
+    // earlier ones are not.
     const since = load.seen.filter(
       ({ at, outcome }) => at > orderedAt - 100 && outcome === 'allowed',
     ).length;

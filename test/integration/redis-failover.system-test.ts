@@ -1,4 +1,7 @@
-/** Limits hold while a primary is killed or frozen under load, and Redis decides every check again afterwards. */
+/**
+ * Limits hold while a primary is killed or frozen under load, and Redis decides every check again
+ * afterwards.
+ */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';

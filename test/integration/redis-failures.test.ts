@@ -130,7 +130,8 @@ describe('Redis fails and recovers', () => {
     ];
     const recoveries = ['redis: connected', 'redis: circuit breaker closed'];
     await redis.kill9();
-    // If Redis were back before the first reconnection attempt, the log would report a failed check instead.
+    // If Redis were back before the first reconnection attempt, the log would report a failed check
+    // instead.
     await untilLogged(...failures);
     await redis.restart();
     await untilLogged(...recoveries);

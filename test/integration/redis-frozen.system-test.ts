@@ -1,4 +1,7 @@
-/** Redis freezes under load: `onFailure` applies without delay, and exact counting resumes automatically. */
+/**
+ * Redis freezes under load: `onFailure` applies without delay, and exact counting resumes
+ * automatically.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { eventually } from '../support/eventually.ts';
@@ -42,8 +45,8 @@ describe('Redis frozen under load', { concurrency: false }, () => {
         (await metric(gateway.adminUrl, /^sluice_fallback_decisions_total\{/)) - fallbacksBefore;
       const timeouts = (await metric(gateway.adminUrl, TIMEOUTS)) - timeoutsBefore;
       assert.equal(fallbacks, 1_000);
-      // The third timeout opens the circuit breaker. At most two come before a round of 50 checks that waits in as many
-      // batches.
+      // The third timeout opens the circuit breaker. At most two come before a round of 50 checks
+      // that waits in as many batches.
       assert.ok(timeouts <= 52, `${timeouts} batches waited for their timeout`);
 
       redis.thaw();

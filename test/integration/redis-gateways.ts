@@ -1,4 +1,7 @@
-/** The redis strategy of several instances in one process, each with its own connections, and load on all of them. */
+/**
+ * The redis strategy of several instances in one process, each with its own connections, and load
+ * on all of them.
+ */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
@@ -171,7 +174,9 @@ export interface LoadOptions {
 
 const TICK_MS = 5;
 
-/** Sends checks to the instances in turn, at a steady rate, even if earlier checks have not ended. */
+/**
+ * Sends checks to the instances in turn, at a steady rate, even if earlier checks have not ended.
+ */
 export function startLoad({ gateways, policy, counter, perSecond }: LoadOptions): Load {
   const seen: CheckResult[] = [];
   const open = new Set<Promise<void>>();
@@ -212,7 +217,10 @@ function codeOf(failure: unknown): string {
   return failure instanceof StoreError ? failure.code : String(failure);
 }
 
-/** Reserves the units of the checks. @throws the error, if Redis has not decided */
+/**
+ * Reserves the units of the checks.
+ * @throws the error, if Redis has not decided
+ */
 export async function reserveIn(
   { strategy }: TestGateway,
   ...checks: readonly Check[]
@@ -287,7 +295,10 @@ export function assertDocumentedOutcomes(seen: readonly CheckResult[]): void {
   assert.deepEqual(strange, []);
 }
 
-/** A one-line summary of an outage from `from` to `healedAt`: the outcomes of the checks, and how long it lasted. */
+/**
+ * A one-line summary of an outage from `from` to `healedAt`: the outcomes of the checks, and how
+ * long it lasted.
+ */
 export function summary(
   seen: readonly CheckResult[],
   from: number,
@@ -334,7 +345,9 @@ export async function untilDecided(
   );
 }
 
-/** Redis executes calls in their order, also if it does not know the script of the first one yet. */
+/**
+ * Redis executes calls in their order, also if it does not know the script of the first one yet.
+ */
 export async function assertOrdered({ connection }: TestGateway): Promise<void> {
   const [read, write] = ['GET', 'INCR'].map((command) => {
     const source = `return redis.call('${command}', KEYS[1])`;

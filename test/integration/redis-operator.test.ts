@@ -1,4 +1,7 @@
-/** Several instances on one Redis from the operator's view: keys, resets, failures and the number of commands. */
+/**
+ * Several instances on one Redis from the operator's view: keys, resets, failures and the number of
+ * commands.
+ */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../src/request/key.ts';
@@ -169,8 +172,8 @@ describe('a failure', () => {
       'all are live',
       async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
     );
-    // An instance learns the number of instances with its next heartbeat. A score is the expiry that the last heartbeat
-    // set.
+    // An instance learns the number of instances with its next heartbeat. A score is the expiry
+    // that the last heartbeat set.
     const all = await firstLeaseEnd(redis);
     await eventually(
       'each has sent two more heartbeats',

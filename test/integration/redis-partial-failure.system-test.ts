@@ -1,4 +1,7 @@
-/** Requests with counters on several shards of a cluster, one of which is frozen: the other shards still decide. */
+/**
+ * Requests with counters on several shards of a cluster, one of which is frozen: the other shards
+ * still decide.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { StoreError } from '../../src/core/errors.ts';
@@ -109,7 +112,8 @@ describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () =
     });
     await Promise.all(Array.from({ length: 200 }, ask));
     assert.equal(unanswered, 0);
-    // The lease holds up to a quarter of the limit, which is unavailable while both are checked together.
+    // The lease holds up to a quarter of the limit, which is unavailable while both are checked
+    // together.
     assert.ok(allowedCount >= 150 && allowedCount <= 200, `${allowedCount}`);
     doomed.thaw();
   });

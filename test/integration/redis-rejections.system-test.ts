@@ -1,4 +1,7 @@
-/** A Redis that rejects the instance: reported at start in one line, and later like any other failure. */
+/**
+ * A Redis that rejects the instance: reported at start in one line, and later like any other
+ * failure.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,7 @@
-/** A cluster whose nodes are replaced one after another, as planned, until none of the configured ones is left. */
+/**
+ * A cluster whose nodes are replaced one after another, as planned, until none of the configured
+ * ones is left.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { eventually } from '../support/eventually.ts';
@@ -77,7 +80,8 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     const [primary, , , replica] = cluster.nodes;
     assert.ok(gateway && primary && replica);
     await untilDecided(fleet.gateways);
-    // In a planned failover, too, the primary pauses writes, and the others know the new one first, but only for 40 ms.
+    // In a planned failover, too, the primary pauses writes, and the others know the new one first,
+    // but only for 40 ms.
     await primary.cli('CLIENT', 'PAUSE', '60000', 'WRITE');
     const calls = COUNTERS.map((counter) => reserveIn(gateway, checkOf(counter, POLICY)));
     await eventually('the other nodes have replied', () => gateway.batches.length > 0);

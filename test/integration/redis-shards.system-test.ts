@@ -1,6 +1,6 @@
 /**
- * Shards of a cluster that fail, move or reject commands. The other shards keep counting, and exact counting resumes
- * automatically.
+ * Shards of a cluster that fail, move or reject commands. The other shards keep counting, and exact
+ * counting resumes automatically.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -42,7 +42,10 @@ async function homes(cluster: RedisCluster): Promise<Map<string, Redis>> {
   return out;
 }
 
-/** Decisions match the counters in Redis, except for checks without a reply, and no limit is exceeded. */
+/**
+ * Decisions match the counters in Redis, except for checks without a reply, and no limit is
+ * exceeded.
+ */
 async function assertCounts(
   gateway: TestGateway,
   seen: Parameters<typeof compareCounts>[0],

@@ -1,6 +1,6 @@
 /**
- * Two teams on one Redis Cluster, each with the user of docs/redis-sizing.md: their counters are separate, and neither
- * can access the other's.
+ * Two teams on one Redis Cluster, each with the user of docs/redis-sizing.md: their counters are
+ * separate, and neither can access the other's.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -89,7 +89,8 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
           }
           const { 200: allowed = 0, 503: uncounted = 0 } = Object.fromEntries(answers);
           assert.ok(allowed <= LIMIT, `${allowed} allowed`);
-          // A new cluster may briefly report itself as down. A check without a reply may have been charged.
+          // A new cluster may briefly report itself as down. A check without a reply may have been
+          // charged.
           assert.ok(allowed + uncounted >= LIMIT, `${allowed} allowed, ${uncounted} not counted`);
         }),
       ),
@@ -107,7 +108,8 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
 
   it('cannot read, change, list or delete each other’s keys, nor disturb the cluster', async () => {
     const [mine, theirs] = TEAMS;
-    // Keys of one slot, so that the access rule rejects the command, and not a redirection or a check inside a script.
+    // Keys of one slot, so that the access rule rejects the command, and not a redirection or a
+    // check inside a script.
     const [own, key] = [`${mine}:c:{same}`, `${theirs}:c:{same}`];
     const node = await cluster.primaryOf(key);
     await node.cli('SET', key, 's:1:1', 'PX', '60000');

@@ -1,4 +1,6 @@
-/** Configuration changes while an instance runs: by an editor, by Kubernetes, by signal, by request. */
+/**
+ * Configuration changes while an instance runs: by an editor, by Kubernetes, by signal, by request.
+ */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,7 +35,10 @@ async function reload(gateway: Gateway): Promise<Report> {
   return { ...(reply.json() as Report), status: reply.status };
 }
 
-/** Writes the configuration, and waits until a request or the file watcher has reloaded it, whichever comes first. */
+/**
+ * Writes the configuration, and waits until a request or the file watcher has reloaded it,
+ * whichever comes first.
+ */
 async function change(
   gateway: Gateway & { readonly configFile: string | undefined },
   config: object,

@@ -1,5 +1,6 @@
 /**
- * Instances behind a real HAProxy are reloaded, replaced, added and removed under load, without any effect on clients.
+ * Instances behind a real HAProxy are reloaded, replaced, added and removed under load, without any
+ * effect on clients.
  */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
@@ -40,7 +41,8 @@ function configOf(slot: Slot, redisUrl: string, upstreams: readonly string[]): o
     listen: `127.0.0.1:${slot.port}`,
     admin: { listen: `127.0.0.1:${slot.adminPort}` },
     log: { level: 'warn', access: 'off' },
-    // Several times what HAProxy needs to detect a change, and a short grace period for its idle connections.
+    // Several times what HAProxy needs to detect a change, and a short grace period for its idle
+    // connections.
     shutdownDelay: '1500ms',
     shutdownTimeout: '4s',
     redis: { url: redisUrl, timeout: '2s' },
@@ -62,7 +64,10 @@ function configOf(slot: Slot, redisUrl: string, upstreams: readonly string[]): o
   };
 }
 
-/** The instances behind the load balancer, each in a fixed position, and the counts of those that have stopped. */
+/**
+ * The instances behind the load balancer, each in a fixed position, and the counts of those that
+ * have stopped.
+ */
 class Fleet {
   readonly #haproxy: Haproxy;
   readonly #load: RollingLoad;
@@ -99,7 +104,10 @@ class Fleet {
     );
   }
 
-  /** Sends SIGTERM while a request is in progress that ends only when the load balancer has removed the instance. */
+  /**
+   * Sends SIGTERM while a request is in progress that ends only when the load balancer has removed
+   * the instance.
+   */
   async remove(slot: Slot): Promise<void> {
     const gateway = this.#running.get(slot);
     assert.ok(gateway !== undefined);
@@ -201,7 +209,8 @@ describe('behind HAProxy, under load', () => {
       await fleet.remove(slot);
       await fleet.add(slot);
     }
-    // The third instance is replaced too. Meanwhile, the fleet grows from two to four and shrinks to two again.
+    // The third instance is replaced too. Meanwhile, the fleet grows from two to four and shrinks
+    // to two again.
     await fleet.remove(three);
     await Promise.all([fleet.add(three), fleet.add(four)]);
     await Promise.all([fleet.remove(one), fleet.remove(two)]);

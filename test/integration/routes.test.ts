@@ -1,4 +1,7 @@
-/** What routes change in requests and responses, and what they respond themselves, through a whole instance. */
+/**
+ * What routes change in requests and responses, and what they respond themselves, through a whole
+ * instance.
+ */
 import assert from 'node:assert/strict';
 import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';

@@ -1,4 +1,7 @@
-/** How an instance stops: it finishes requests, then exits, whatever its dependencies and clients do. */
+/**
+ * How an instance stops: it finishes requests, then exits, whatever its dependencies and clients
+ * do.
+ */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';

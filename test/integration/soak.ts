@@ -1,10 +1,11 @@
 /**
- * Random traffic with aborts, slow readers, large bodies, garbage and new connections. Reports memory, open files and
- * responses.
+ * Random traffic with aborts, slow readers, large bodies, garbage and new connections. Reports
+ * memory, open files and responses.
  *
  * usage: npx node test/integration/soak.ts [SECONDS] [CLIENTS]
  *
- * Not part of the test suite: run it manually after changes to the data plane. Exits with 1 if it detects a leak.
+ * Not part of the test suite: run it manually after changes to the data plane. Exits with 1 if it
+ * detects a leak.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -193,7 +194,10 @@ async function mib(name: string): Promise<string> {
   return (bytes / 1024 ** 2).toFixed(0);
 }
 
-/** Afterwards, there must be no requests in progress, no permits, and only idle connections to the upstream. */
+/**
+ * Afterwards, there must be no requests in progress, no permits, and only idle connections to the
+ * upstream.
+ */
 async function settle(): Promise<void> {
   const inFlight = (g: Gateway): Promise<number> =>
     metric(g.adminUrl, /^sluice_requests_in_flight /);

@@ -1,4 +1,7 @@
-/** Failures of the trace collector do not affect requests. Without tracing, no tracing library is loaded. */
+/**
+ * Failures of the trace collector do not affect requests. Without tracing, no tracing library is
+ * loaded.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';

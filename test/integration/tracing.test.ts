@@ -1,4 +1,7 @@
-/** Requests traced through a real instance to a real collector: parents, sampling, propagation and export. */
+/**
+ * Requests traced through a real instance to a real collector: parents, sampling, propagation and
+ * export.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { IncomingHttpHeaders } from 'node:http';
@@ -292,7 +295,8 @@ describe('tracing', { concurrency: 4 }, () => {
   });
 
   it('each attempt has a separate span, and the upstream receives the span ID of its attempt', async () => {
-    // The servers take turns, so at least one of two requests in a row tries the one that is down first.
+    // The servers take turns, so at least one of two requests in a row tries the one that is down
+    // first.
     const both = [caller('01'), caller('01')];
     for (const { parent, traceId } of both)
       assert.equal((await ask(`/half/${traceId}`, parent)).status, 200);

@@ -1,4 +1,7 @@
-/** Every kind of upstream failure is explained in the log and on the dashboard, with the default settings. */
+/**
+ * Every kind of upstream failure is explained in the log and on the dashboard, with the default
+ * settings.
+ */
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { createServer as createTlsServer } from 'node:https';
@@ -52,7 +55,10 @@ describe('a failed upstream', { timeout: 120_000 }, () => {
     });
     return `127.0.0.1:${(server.address() as AddressInfo).port}`;
   };
-  /** Starts a server that sends these bytes on each connection and closes it; undefined: never responds. */
+  /**
+   * Starts a server that sends these bytes on each connection and closes it; undefined: never
+   * responds.
+   */
   const respondWith = async (bytes: string | undefined): Promise<string> => {
     const server = createServer((socket) => {
       socket.on('error', () => {});

@@ -1,6 +1,6 @@
 /**
- * Random histories with the replicated strategies. Instances may exceed the limit by what docs/sharing.md permits, and
- * agree in the end.
+ * Random histories with the replicated strategies. Instances may exceed the limit by what
+ * docs/sharing.md permits, and agree in the end.
  *
  *     SLUICE_SEED=17 npx node --test test/lab/peers.test.ts     starts with this history
  */
@@ -106,7 +106,8 @@ function violationsOf(
     if (all.length > limit + excess)
       violations.push(`${all.length} allowed in window ${index}, at most ${limit + excess}`);
   }
-  // What a crashed instance had not sent is lost, and it may have sent some of it to a part of the others.
+  // What a crashed instance had not sent is lost, and it may have sent some of it to a part of the
+  // others.
   const counts = played.reads.map(({ counters }) => counters?.[0]?.remaining);
   if (failure?.do !== 'crash' && new Set(counts).size > 1)
     violations.push(`instances see ${counts.join(', ')} units left`);

@@ -423,7 +423,9 @@ describe('a key function', () => {
     }
   }
 
-  /** Returns the statuses of requests for which the function returns these keys, and the warnings. */
+  /**
+   * Returns the statuses of requests for which the function returns these keys, and the warnings.
+   */
   async function resultOf(...keys: readonly unknown[]) {
     const { lines, logger } = warnings();
     const left = [...keys];

@@ -24,7 +24,10 @@ function allowedOf(decisions: readonly Decision[]): number {
   return decisions.filter(({ allowed }) => allowed).length;
 }
 
-/** @param options with `timeout` for limiters that use a connection of their own, like another process */
+/**
+ * @param options with `timeout` for limiters that use a connection of their own, like another
+ *   process
+ */
 function limiterOn(
   { url }: Redis,
   { timeout = PATIENT, ...options }: LimiterOptions & { readonly timeout?: string },

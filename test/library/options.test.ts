@@ -214,7 +214,10 @@ describe('the published types', () => {
   const file = settingsOf(fileSettings);
 
   it('have all settings of the file that apply to applications', () => {
-    /** `sharing` follows from the options. The others need the response, or the record of a customer. */
+    /**
+     * `sharing` follows from the options. The others need the response, or the record of a
+     * customer.
+     */
     const gateway = ['sharing', 'cost', 'reserve', 'plan', 'plans'];
     const expected = (settings: Settings, omitted: readonly string[] = []): string[] =>
       Object.keys(settings)

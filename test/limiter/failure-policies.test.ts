@@ -1,4 +1,7 @@
-/** The responses to requests on which failure policies have decided, because counters are unavailable. */
+/**
+ * The responses to requests on which failure policies have decided, because counters are
+ * unavailable.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Evaluation } from '../../src/limiter/evaluation.ts';

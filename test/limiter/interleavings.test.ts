@@ -105,7 +105,10 @@ describe('in any order of decisions and responses', () => {
             const inFlight = new Set<Running>();
             const passed: Running[] = [];
 
-            /** Units that requests of `ip` were charged under the limit, according to their decisions. */
+            /**
+             * Units that requests of `ip` were charged under the limit, according to their
+             * decisions.
+             */
             const unitsOf = (running: Iterable<Running>, index: number, ip: string): number => {
               const s = shapes[index];
               let units = 0;

@@ -11,8 +11,8 @@ import type {
 import { NOT_COUNTED, UNAVAILABLE } from '../../src/sharing/strategy.ts';
 
 /**
- * A minimal strategy for tests: each counter is a number in a Map, which changes only through charges and refunds.
- * Windows never end.
+ * A minimal strategy for tests: each counter is a number in a Map, which changes only through
+ * charges and refunds. Windows never end.
  */
 export class MemoryStrategy implements Strategy {
   readonly sharing: SharingName;

@@ -68,7 +68,10 @@ function plans(extra: Partial<LimitConfig> = {}) {
     used,
     set,
     request,
-    /** Sends a request. @returns the capacity of the plan that applies to it */
+    /**
+     * Sends a request.
+     * @returns the capacity of the plan that applies to it
+     */
     async quota(key: string, plan?: string, by: Partial<Caller> = {}): Promise<number | undefined> {
       caller = { customer: undefined, isExempt: false, denial: undefined, ...by };
       const sent = request(key, plan);

@@ -9,7 +9,10 @@ import { field } from './setup.ts';
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 const PER_SECOND: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 };
 
-/** Parses a list of strings with integer or string parameters by RFC 9651, section 4.2. Throws on anything else. */
+/**
+ * Parses a list of strings with integer or string parameters by RFC 9651, section 4.2. Throws on
+ * anything else.
+ */
 function parseList(text: string): [string, Record<string, number | string>][] {
   let rest = text;
   const take = (pattern: RegExp): string => {

@@ -372,7 +372,10 @@ function dechunk(head: string, body: string): string {
   }
 }
 
-/** A monotonic clock that only the test advances, so that slow machines cause no timeouts. Timers run normally. */
+/**
+ * A monotonic clock that only the test advances, so that slow machines cause no timeouts. Timers
+ * run normally.
+ */
 export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
   let now = 0;
   const clock: Clock = {
@@ -388,7 +391,9 @@ export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
   return { clock, skip };
 }
 
-/** Waits for a condition, which it checks every few milliseconds. `nudge` runs before each check. */
+/**
+ * Waits for a condition, which it checks every few milliseconds. `nudge` runs before each check.
+ */
 export async function until(
   condition: () => boolean,
   what: string | (() => string),

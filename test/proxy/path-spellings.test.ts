@@ -24,7 +24,10 @@ import {
   startUpstream,
 } from './helpers.ts';
 
-/** A login with an exhausted limit, and a route for everything else. `counted` gets the paths that the limit counts. */
+/**
+ * A login with an exhausted limit, and a route for everything else. `counted` gets the paths that
+ * the limit counts.
+ */
 function routes(counted: string[], paths: 'loose' | 'exact' = 'loose'): Route[] {
   const limits = limitSet((facts: LimitedRequest) => {
     counted.push(facts.path);

@@ -1,4 +1,7 @@
-/** Route selection. `expected` implements the rules a second time, by trying one route after the other. */
+/**
+ * Route selection. `expected` implements the rules a second time, by trying one route after the
+ * other.
+ */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -21,7 +21,10 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const UPLOAD = 'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n';
 const MINUTE = 60_000;
 
-/** A gateway with the default settings. Time passes in steps, and data that has arrived is read in between. */
+/**
+ * A gateway with the default settings. Time passes in steps, and data that has arrived is read in
+ * between.
+ */
 async function start(
   t: TestContext,
   servers: string[],
@@ -147,7 +150,10 @@ describe('with the default time limits', () => {
     );
     const working = await startRawUpstream(t, respondWith(OK));
     const { port, pass, events } = await start(t, [hanging.origin, working.origin]);
-    /** One request per second, whose client waits 5 s. @returns how many the hanging server got */
+    /**
+     * One request per second, whose client waits 5 s.
+     * @returns how many the hanging server got
+     */
     const load = async (seconds: number): Promise<number> => {
       const before = hung;
       for (let i = 0; i < seconds; i++) {

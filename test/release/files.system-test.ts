@@ -1,4 +1,7 @@
-/** The files of a release. `test/package.system-test.ts` runs the npm package, and `test/docker` the image. */
+/**
+ * The files of a release. `test/package.system-test.ts` runs the npm package, and `test/docker` the
+ * image.
+ */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -34,7 +34,8 @@ describe('lines', () => {
         fc.constantFrom('\n', '\r\n'),
         (lines, cuts, end) => {
           const bytes = Buffer.from(lines.map((line) => line + end).join(''));
-          // Lone surrogates have no UTF-8 encoding, and a leading byte order mark is not part of the text.
+          // Lone surrogates have no UTF-8 encoding, and a leading byte order mark is not part of
+          // the text.
           const expected = lines.map((line) => Buffer.from(line).toString());
           if (expected[0] !== undefined) expected[0] = expected[0].replace(/^\uFEFF/, '');
           assert.deepEqual(split(bytes, cuts), expected);

@@ -4,7 +4,9 @@ import fc from 'fast-check';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 
-/** The client of a request that the trusted proxy 10.0.0.1 has sent, with these values of a header. */
+/**
+ * The client of a request that the trusted proxy 10.0.0.1 has sent, with these values of a header.
+ */
 function clientOf(header: string, ...values: readonly string[]): string {
   const proxies = new TrustedProxies(['10.0.0.0/8', '2001:db8::/32'], header);
   return proxies.clientOf(

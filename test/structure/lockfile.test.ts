@@ -9,8 +9,8 @@ interface Lockfile {
 }
 
 describe('package-lock.json', () => {
-  // npm omits a platform's package from the lock file if the registry does not have it. `npm ci` then fails on that
-  // platform.
+  // npm omits a platform's package from the lock file if the registry does not have it. `npm ci`
+  // then fails on that platform.
   it('contains the optional dependencies of all platforms', () => {
     const text = readFileSync(new URL('../../package-lock.json', import.meta.url), 'utf8');
     const { packages } = JSON.parse(text) as Lockfile;
@@ -21,7 +21,10 @@ describe('package-lock.json', () => {
   });
 });
 
-/** Whether the package in folder `at` can import `name`: from its own node_modules or those of a parent folder. */
+/**
+ * Whether the package in folder `at` can import `name`: from its own node_modules or those of a
+ * parent folder.
+ */
 function isInstalledFor(packages: Lockfile['packages'], at: string, name: string): boolean {
   for (
     let folder = at;

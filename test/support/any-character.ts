@@ -4,7 +4,8 @@ const SURROGATES = 0xd800;
 const SURROGATE_COUNT = 0x800;
 
 /**
- * Any Unicode character. It replaces `unit: 'binary'` of fast-check, which takes about a second to list all characters.
+ * Any Unicode character. It replaces `unit: 'binary'` of fast-check, which takes about a second to
+ * list all characters.
  */
 export const anyCharacter = fc.nat({ max: 0x10ffff - SURROGATE_COUNT }).map(
   (n) => String.fromCodePoint(n < SURROGATES ? n : n + SURROGATE_COUNT),

@@ -1,4 +1,7 @@
-/** Runs an instance inside the test process, which saves the second of CPU time that a separate process needs. */
+/**
+ * Runs an instance inside the test process, which saves the second of CPU time that a separate
+ * process needs.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -5,7 +5,10 @@ import { requireServer } from './servers.ts';
 
 export interface BrowserPage extends AsyncDisposable {
   readonly page: Page;
-  /** Console errors and warnings, exceptions, CSP violations, dialogs, and requests to other origins. */
+  /**
+   * Console errors and warnings, exceptions, CSP violations, dialogs, and requests to other
+   * origins.
+   */
   readonly errors: readonly string[];
 }
 

@@ -29,7 +29,10 @@ export interface KeyPair {
   readonly key: string;
 }
 
-/** Replaces the PEM files in a configuration by existing ones, because it would be invalid without them. */
+/**
+ * Replaces the PEM files in a configuration by existing ones, because it would be invalid without
+ * them.
+ */
 export function withFiles(config: string, { cert, key }: KeyPair): string {
   return config
     .replaceAll(/\b(cert|ca|clientCa): [^\s,}]+\.(?:pem|crt)\b/g, `$1: ${cert}`)

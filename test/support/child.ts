@@ -12,8 +12,8 @@ process.on('exit', () => {
 });
 
 /**
- * On Linux, the kernel kills the child when its parent ends, even by SIGKILL. `setpriv` calls exec, so the child keeps
- * its process ID.
+ * On Linux, the kernel kills the child when its parent ends, even by SIGKILL. `setpriv` calls exec,
+ * so the child keeps its process ID.
  */
 const KILL_WITH_PARENT = ['/usr/bin/setpriv', '--pdeathsig', 'KILL', '--'] as const;
 const canKillWithParent = process.platform === 'linux' && exists(KILL_WITH_PARENT[0]);
@@ -41,7 +41,9 @@ export function hasEnded(child: ChildProcess): boolean {
 /** How long {@link freeze} waits for all threads. */
 const FREEZE_TIMEOUT_MS = 2_000;
 
-/** Sends SIGSTOP, and blocks until all threads have stopped, which takes a moment on a busy machine. */
+/**
+ * Sends SIGSTOP, and blocks until all threads have stopped, which takes a moment on a busy machine.
+ */
 export function freeze(child: ChildProcess): void {
   child.kill('SIGSTOP');
   if (process.platform !== 'linux' || child.pid === undefined) return;
@@ -54,8 +56,8 @@ export function freeze(child: ChildProcess): void {
 }
 
 /**
- * Sends `signal`, and SIGKILL if the process still runs after `graceMs`. Resolves with the exit code, or null if a
- * signal ended the process.
+ * Sends `signal`, and SIGKILL if the process still runs after `graceMs`. Resolves with the exit
+ * code, or null if a signal ended the process.
  */
 export async function end(
   child: ChildProcess,

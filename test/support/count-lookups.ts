@@ -1,4 +1,7 @@
-/** Counts the map lookups of `run`. Unlike its duration, this does not depend on the load of the machine. */
+/**
+ * Counts the map lookups of `run`. Unlike its duration, this does not depend on the load of the
+ * machine.
+ */
 export function countLookups(run: () => void): number {
   const { lookups, stop } = count();
   try {

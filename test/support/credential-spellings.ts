@@ -1,4 +1,6 @@
-/** Ways to send one credential that servers accept, but that a naive rate limiter counts separately. */
+/**
+ * Ways to send one credential that servers accept, but that a naive rate limiter counts separately.
+ */
 
 /** The parts of a request that contain the credential. */
 export interface CredentialRequest {
@@ -11,11 +13,14 @@ export interface CredentialRequest {
 export interface CredentialSpelling {
   readonly title: string;
   /**
-   * `counted`: uses the counter of the plain spelling. `bad-request`: gets a 400. `removed`: the upstream does not
-   * receive the credential, and the limit treats it as absent.
+   * `counted`: uses the counter of the plain spelling. `bad-request`: gets a 400. `removed`: the
+   * upstream does not receive the credential, and the limit treats it as absent.
    */
   readonly expected: 'counted' | 'bad-request' | 'removed';
-  /** @param value the credential: letters and digits. @param other an invented one */
+  /**
+   * @param value the credential: letters and digits.
+   * @param other an invented one
+   */
   readonly request: (value: string, other: string) => CredentialRequest;
 }
 

@@ -112,8 +112,8 @@ function v6Bytes(address: string): Buffer {
 }
 
 /**
- * The start of a command that runs a program with this name server, in a mount namespace with its own
- * `/etc/resolv.conf`. Needs root.
+ * The start of a command that runs a program with this name server, in a mount namespace with its
+ * own `/etc/resolv.conf`. Needs root.
  */
 export function usingNameServer(t: TestContext, address: string): readonly string[] {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-dns-'));

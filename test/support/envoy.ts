@@ -19,7 +19,9 @@ export interface EnvoyOptions {
   readonly metadata?: Readonly<Record<string, object>>;
   /** HTTP filters in front of the others. The cluster of the second service is `limiter-1`. */
   readonly filters?: readonly object[];
-  /** Default 10 s, so that a busy machine does not change the results. Envoy's own default is 20 ms. */
+  /**
+   * Default 10 s, so that a busy machine does not change the results. Envoy's own default is 20 ms.
+   */
   readonly timeout?: string;
 }
 

@@ -34,7 +34,10 @@ export interface Etcd extends AsyncDisposable {
   thaw(): void;
   /** Stops it if it runs, and starts it again on the same ports, with or without its data. */
   restart(options?: { readonly empty?: boolean }): Promise<void>;
-  /** The output of `etcdctl ARGS`, without the last line break. Rejects after 10 s or if etcd reports an error. */
+  /**
+   * The output of `etcdctl ARGS`, without the last line break. Rejects after 10 s or if etcd
+   * reports an error.
+   */
   ctl(...args: readonly string[]): Promise<string>;
 }
 
@@ -106,7 +109,10 @@ function etcdAt(settings: Settings, first: ChildProcess): Etcd {
   };
 }
 
-/** The ready process, or the error if it exits first, such as for a port in use or an invalid option. */
+/**
+ * The ready process, or the error if it exits first, such as for a port in use or an invalid
+ * option.
+ */
 async function launch(settings: Settings): Promise<ChildProcess | Error> {
   const { tls, args = [] } = settings.options;
   const [client, peer] = [endpointOf(settings), `http://127.0.0.1:${settings.peerPort}`];

@@ -8,8 +8,9 @@ export interface EventuallyOptions {
 }
 
 /**
- * Waits until `check` neither throws nor returns false or undefined, and returns its result. Rejects at the deadline
- * with `condition` and the last result. Use this in tests instead of sleeping.
+ * Waits until `check` neither throws nor returns false or undefined, and returns its result.
+ * Rejects at the deadline with `condition` and the last result. Use this in tests instead of
+ * sleeping.
  */
 export async function eventually<T>(
   condition: string,

@@ -67,7 +67,10 @@ export interface CommandResult {
   readonly stderr: string;
 }
 
-/** Starts `sluice run` and waits until it reports its addresses. Rejects with its output if it exits first. */
+/**
+ * Starts `sluice run` and waits until it reports its addresses. Rejects with its output if it exits
+ * first.
+ */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-gateway-'));
   const configFile = options.config === undefined ? undefined : join(dir, 'sluice.yaml');

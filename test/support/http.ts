@@ -1,4 +1,6 @@
-/** An HTTP/1.1 client that sends and returns messages unmodified, and upstream servers for tests. */
+/**
+ * An HTTP/1.1 client that sends and returns messages unmodified, and upstream servers for tests.
+ */
 import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { createServer } from 'node:http';
@@ -267,7 +269,10 @@ export type Handler = (request: IncomingMessage, response: ServerResponse) => vo
 
 const ok: Handler = (_request, response) => void response.end('ok\n');
 
-/** A node:http server on `fixedPort` of `host`, or on a free port. Responds with 200 `ok` by default. */
+/**
+ * A node:http server on `fixedPort` of `host`, or on a free port. Responds with 200 `ok` by
+ * default.
+ */
 export async function startUpstream(
   handler: Handler = ok,
   host = '127.0.0.1',

@@ -1,6 +1,6 @@
 /**
- * Installs missing servers for tests, benchmarks and the demo: Debian packages as root, helm, packages of conda-forge, and
- * Envoy with its rate limit service.
+ * Installs missing servers for tests, benchmarks and the demo: Debian packages as root, helm,
+ * packages of conda-forge, and Envoy with its rate limit service.
  *
  * Usage: node test/support/install-servers.ts [--bench | NAME...]. Prints how to install what is still missing, and exits
  * with 1.
@@ -26,8 +26,9 @@ import {
 } from './servers.ts';
 
 /**
- * Runs under flock, because apt-get does not support parallel runs. The policy file prevents packages from starting
- * their services. An existing policy file is kept, unless its marker shows that it is from a killed run.
+ * Runs under flock, because apt-get does not support parallel runs. The policy file prevents
+ * packages from starting their services. An existing policy file is kept, unless its marker shows
+ * that it is from a killed run.
  */
 const INSTALL = String.raw`
 set -u

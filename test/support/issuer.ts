@@ -15,7 +15,10 @@ export interface Issuer extends AsyncDisposable {
   requests: number;
   /** Replaces the published key. */
   publish(key: GenerateKeyPairResult, kid: string): Promise<void>;
-  /** @param claims added to valid ones for the user 42 @param key not necessarily published */
+  /**
+   * @param claims added to valid ones for the user 42
+   * @param key not necessarily published
+   */
   sign(claims?: JWTPayload, key?: GenerateKeyPairResult, kid?: string): Promise<string>;
 }
 

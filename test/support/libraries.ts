@@ -2,7 +2,10 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-/** Copies the shared libraries of a program into the folder `root`, in which it then runs after `chroot`. */
+/**
+ * Copies the shared libraries of a program into the folder `root`, in which it then runs after
+ * `chroot`.
+ */
 export function copyLibraries(program: string, root: string): void {
   const libraries = execFileSync('ldd', [program], { encoding: 'utf8' }).matchAll(/(\/\S+) \(0x/g);
   for (const [, library = ''] of libraries) {

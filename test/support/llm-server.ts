@@ -1,4 +1,6 @@
-/** Starts llama.cpp, which has the APIs of OpenAI and Anthropic, with a model whose output is known. */
+/**
+ * Starts llama.cpp, which has the APIs of OpenAI and Anthropic, with a model whose output is known.
+ */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +29,10 @@ export const LLM_WORDS = [
   'ten',
 ] as const;
 
-/** @param args - more arguments; `['--embeddings', '--pooling', 'mean']` serves embeddings, and nothing else */
+/**
+ * @param args - more arguments; `['--embeddings', '--pooling', 'mean']` serves embeddings, and
+ *   nothing else
+ */
 export async function startLlmServer(args: readonly string[] = []): Promise<LlmServer> {
   const program = requireServer('llama-server');
   const dir = mkdtempSync(join(tmpdir(), 'sluice-llm-'));
@@ -63,8 +68,9 @@ const WIDTH = 16;
 const [NORMAL, UNKNOWN, CONTROL, BYTE] = [1, 2, 3, 6];
 
 /**
- * A model in the GGUF format. Its layer does nothing, and its embeddings are unit vectors: the first one for all tokens of
- * a prompt (one per byte), and the others for the words. Each vector selects the next word.
+ * A model in the GGUF format. Its layer does nothing, and its embeddings are unit vectors: the
+ * first one for all tokens of a prompt (one per byte), and the others for the words. Each vector
+ * selects the next word.
  */
 function countingModel(): Buffer {
   const bytes = Array.from(
@@ -131,7 +137,10 @@ interface Tensor {
   readonly data: Float32Array;
 }
 
-/** See https://github.com/ggml-org/ggml/blob/master/docs/gguf.md. Tensors are aligned, because {@link WIDTH} is even. */
+/**
+ * See https://github.com/ggml-org/ggml/blob/master/docs/gguf.md. Tensors are aligned, because
+ * {@link WIDTH} is even.
+ */
 function gguf(
   metadata: Readonly<Record<string, Value>>,
   tensors: Readonly<Record<string, Tensor>>,

@@ -1,4 +1,7 @@
-/** Limits the memory of processes with control groups (version 1 or 2), like a container runtime. Needs root. */
+/**
+ * Limits the memory of processes with control groups (version 1 or 2), like a container runtime.
+ * Needs root.
+ */
 import {
   accessSync,
   constants,
@@ -54,7 +57,8 @@ export function limitMemory(bytes: number): MemoryLimit {
 function hasMemory({ parent, limit }: Version): boolean {
   try {
     accessSync(parent, constants.W_OK);
-    // In version 2, the root group has no limit itself; it lists the controllers that are enabled for its children.
+    // In version 2, the root group has no limit itself; it lists the controllers that are enabled
+    // for its children.
     const isVersion2 = limit === 'memory.max';
     return isVersion2
       ? readFileSync(join(parent, 'cgroup.subtree_control'), 'utf8').includes('memory')

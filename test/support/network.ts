@@ -1,6 +1,7 @@
 /**
- * Connects network namespaces with a bridge, and injects network partitions and packet loss between them. This machine
- * is also connected to the bridge, and always reaches all namespaces. Needs root.
+ * Connects network namespaces with a bridge, and injects network partitions and packet loss between
+ * them. This machine is also connected to the bridge, and always reaches all namespaces. Needs
+ * root.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,7 +17,9 @@ export interface Network extends Disposable {
   readonly hosts: readonly NetworkHost[];
   /** This machine's address on the bridge. */
   readonly gatewayIp: string;
-  /** Drops packets between namespaces of different sides. A side is a list of indexes into `hosts`. */
+  /**
+   * Drops packets between namespaces of different sides. A side is a list of indexes into `hosts`.
+   */
   partition(...sides: readonly (readonly number[])[]): void;
   /** Drops packets between namespaces at random, with a probability from 0 to 1. */
   lose(probability: number): void;

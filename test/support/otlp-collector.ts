@@ -1,4 +1,7 @@
-/** An OpenTelemetry collector for tests. It receives OTLP over HTTP in protobuf, and keeps the spans. */
+/**
+ * An OpenTelemetry collector for tests. It receives OTLP over HTTP in protobuf, and keeps the
+ * spans.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Upstream } from './http.ts';
 import { startUpstream } from './http.ts';

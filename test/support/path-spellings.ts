@@ -64,8 +64,8 @@ export const LOGIN_SPELLINGS = {
     '/x%2F..%2Flogin.json',
   ],
   /**
-   * These are forwarded as `/x/login`. With repeated slashes, `new URL(target, base)` and PHP's `parse_url` would treat
-   * `x` as the host and `/login` as the path.
+   * These are forwarded as `/x/login`. With repeated slashes, `new URL(target, base)` and PHP's
+   * `parse_url` would treat `x` as the host and `/login` as the path.
    */
   forwarded: ['//x/login', '///x/login', '/.//x/login', '/a/..//x/login'],
 } as const;

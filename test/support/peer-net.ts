@@ -1,4 +1,7 @@
-/** A simulated network of peers on a virtual clock, with delay, loss, duplicates and network partitions. */
+/**
+ * A simulated network of peers on a virtual clock, with delay, loss, duplicates and network
+ * partitions.
+ */
 import type { Channel, Member, Membership, Peer, Receiver } from '../../src/cluster/cluster.ts';
 import { PeerError } from '../../src/core/errors.ts';
 import type { Random } from '../../src/core/random.ts';
@@ -35,7 +38,9 @@ export class PeerNet {
     this.random = seededRandom(seed);
   }
 
-  /** Adds a peer, or restarts the one with this address. Other peers discover it with {@link meet}. */
+  /**
+   * Adds a peer, or restarts the one with this address. Other peers discover it with {@link meet}.
+   */
   host(address: string, incarnation = 1): NetHost {
     const host = new NetHost(this, { address, incarnation });
     this.#hosts.set(address, host);

@@ -1,4 +1,7 @@
-/** Reads and writes Protocol Buffers without a schema (https://protobuf.dev/programming-guides/encoding/). */
+/**
+ * Reads and writes Protocol Buffers without a schema
+ * (https://protobuf.dev/programming-guides/encoding/).
+ */
 
 /** The fields of one message, by field number. */
 export interface Message {
@@ -67,7 +70,9 @@ export function readMessage(bytes: Buffer): Message {
   };
 }
 
-/** Numbers become varints; text, bytes and messages get their length. Undefined fields are left out. */
+/**
+ * Numbers become varints; text, bytes and messages get their length. Undefined fields are left out.
+ */
 export type FieldToWrite = readonly [field: number, value: number | string | Buffer | undefined];
 
 export function writeMessage(fields: readonly FieldToWrite[]): Buffer {

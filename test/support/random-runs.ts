@@ -22,8 +22,8 @@ function readSeed(): number | undefined {
 }
 
 /**
- * The number of random histories that a test plays: `npm test` plays a tenth of them, and `npm run test:long` all.
- * SLUICE_RUNS sets another factor.
+ * The number of random histories that a test plays: `npm test` plays a tenth of them, and `npm run
+ * test:long` all. SLUICE_RUNS sets another factor.
  */
 export function randomRuns(count: number): number {
   return Math.ceil(count * Number(env['SLUICE_RUNS'] ?? 0.1));

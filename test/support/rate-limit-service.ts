@@ -1,6 +1,7 @@
 /**
- * Starts programs that serve Envoy's rate limit protocol (`envoy/service/ratelimit/v3/rls.proto`), and asks them for
- * decisions. All of them read the environment variables of the reference, `envoyproxy/ratelimit`.
+ * Starts programs that serve Envoy's rate limit protocol (`envoy/service/ratelimit/v3/rls.proto`),
+ * and asks them for decisions. All of them read the environment variables of the reference,
+ * `envoyproxy/ratelimit`.
  */
 import {
   existsSync,
@@ -102,8 +103,8 @@ export interface RateLimitService extends AsyncDisposable {
 }
 
 /**
- * Resolves when the service reports that it is healthy. A program of Node.js is started by a link named `ratelimit`, as in
- * Sluice's image.
+ * Resolves when the service reports that it is healthy. A program of Node.js is started by a link
+ * named `ratelimit`, as in Sluice's image.
  */
 export async function startRateLimitService(
   program: string,
@@ -194,7 +195,10 @@ export async function startRateLimitService(
   };
 }
 
-/** Like Kubernetes: files are links through `..data`, a link to a folder that is replaced as a whole. */
+/**
+ * Like Kubernetes: files are links through `..data`, a link to a folder that is replaced as a
+ * whole.
+ */
 function mount(folder: string, files: Files): void {
   mkdirSync(folder, { recursive: true });
   const version = mkdtempSync(join(folder, '..version-'));

@@ -18,7 +18,10 @@ export interface ReadyServerOptions {
 
 const POLL_INTERVAL_MS = 20;
 
-/** Starts a server process and waits until it is ready. Rejects with the end of its log if it exits or times out. */
+/**
+ * Starts a server process and waits until it is ready. Rejects with the end of its log if it exits
+ * or times out.
+ */
 export async function startReadyServer(options: ReadyServerOptions): Promise<AsyncDisposable> {
   const { name, program, args, dir, env, ready, withinMs, stopSignal } = options;
   const child = spawnOwned(program, args, {

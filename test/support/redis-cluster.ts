@@ -13,8 +13,8 @@ export interface RedisClusterOptions {
   /** Additional nodes that belong to the cluster but have no slots. Default 0. */
   readonly empty?: number;
   /**
-   * `cluster-node-timeout` in milliseconds. Default 1,500, for a quick failover. Without replicas 15,000, because nodes
-   * on a busy machine may respond late.
+   * `cluster-node-timeout` in milliseconds. Default 1,500, for a quick failover. Without replicas
+   * 15,000, because nodes on a busy machine may respond late.
    */
   readonly nodeTimeoutMs?: number;
   /** More arguments for every node. */
@@ -22,7 +22,10 @@ export interface RedisClusterOptions {
 }
 
 export interface RedisCluster extends AsyncDisposable {
-  /** The initial primaries in the order of their slots, then their replicas, then the nodes without slots. */
+  /**
+   * The initial primaries in the order of their slots, then their replicas, then the nodes without
+   * slots.
+   */
   readonly nodes: readonly Redis[];
   /** Initial addresses for a client. */
   readonly addresses: readonly { readonly host: string; readonly port: number }[];
@@ -46,8 +49,9 @@ interface StartedNode {
 }
 
 /**
- * Starts a cluster, by default of three primaries with a replica each. If a shard fails, the others continue, unless
- * `args` require full coverage. `redis-cli --cluster create` would take seconds longer.
+ * Starts a cluster, by default of three primaries with a replica each. If a shard fails, the others
+ * continue, unless `args` require full coverage. `redis-cli --cluster create` would take seconds
+ * longer.
  */
 export async function startRedisCluster(options: RedisClusterOptions = {}): Promise<RedisCluster> {
   const primaries = options.primaries ?? 3;
@@ -185,7 +189,8 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
           eventually(
             'the cluster is healthy',
             async () => {
-              // A new node reports a healthy cluster before it has received the slots of the others.
+              // A new node reports a healthy cluster before it has received the slots of the
+              // others.
               const info = await node.cli('CLUSTER', 'INFO');
               return (
                 info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`)

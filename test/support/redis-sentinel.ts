@@ -183,7 +183,10 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
   }
 }
 
-/** Waits until the sentinel has discovered the replicas and the other sentinels, which a failover requires. */
+/**
+ * Waits until the sentinel has discovered the replicas and the other sentinels, which a failover
+ * requires.
+ */
 async function waitForDiscovery(sentinel: Sentinel, replicas: number): Promise<void> {
   await eventually(
     'the sentinel has discovered the others',

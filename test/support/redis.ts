@@ -15,7 +15,10 @@ import { requireServer } from './servers.ts';
 export interface RedisOptions {
   /** Default: a free port. */
   readonly port?: number;
-  /** More arguments, such as `['--maxmemory', '1mb']`. They override the defaults, which disable persistence. */
+  /**
+   * More arguments, such as `['--maxmemory', '1mb']`. They override the defaults, which disable
+   * persistence.
+   */
   readonly args?: readonly string[];
 }
 
@@ -34,10 +37,14 @@ export interface Redis extends AsyncDisposable {
   /** SIGSTOP: connections stay open, but nothing responds. */
   freeze(): void;
   thaw(): void;
-  /** Stops it if it runs, and starts it again on the same port and folder. Without persistence, its data is lost. */
+  /**
+   * Stops it if it runs, and starts it again on the same port and folder. Without persistence, its
+   * data is lost.
+   */
   restart(): Promise<void>;
   /**
-   * The output of `redis-cli ARGS`, without the last line break. Rejects after 10 s or if the server reports an error.
+   * The output of `redis-cli ARGS`, without the last line break. Rejects after 10 s or if the
+   * server reports an error.
    */
   cli(...args: readonly string[]): Promise<string>;
 }
@@ -117,7 +124,10 @@ function redisOn(port: number, dir: string, args: readonly string[], first: Chil
   };
 }
 
-/** The ready process, or the error if it exits first, such as for a port in use or an invalid option. */
+/**
+ * The ready process, or the error if it exits first, such as for a port in use or an invalid
+ * option.
+ */
 async function launch(
   port: number,
   dir: string,
@@ -140,7 +150,8 @@ async function launch(
   }
   const deadline = performance.now() + READY_WITHIN_MS;
   while (performance.now() < deadline && !hasEnded(child)) {
-    // If another server uses the port, that server replies, so the log must confirm that this process is ready.
+    // If another server uses the port, that server replies, so the log must confirm that this
+    // process is ready.
     if ((await respondsToPing(port)) && log.includes('Ready to accept connections')) return child;
   }
   await end(child, 'SIGKILL');

@@ -7,7 +7,10 @@ export interface Relay extends AsyncDisposable {
   readonly port: number;
   /** Drops all data but keeps connections open, also new ones. */
   cut(): void;
-  /** Relays data again, on new connections. Closes the interrupted ones, because they have lost data. */
+  /**
+   * Relays data again, on new connections. Closes the interrupted ones, because they have lost
+   * data.
+   */
   restore(): void;
   /** Closes all connections, and accepts new ones. */
   reset(): void;

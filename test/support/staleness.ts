@@ -10,12 +10,15 @@ export interface Spread {
 
 /** Peers that get a message per round of gossip. */
 const FANOUT = 3;
-/** Rounds above the average after which all instances have a count with a probability of 99.99 %. */
+/**
+ * Rounds above the average after which all instances have a count with a probability of 99.99 %.
+ */
 const GOSSIP_TAIL = 4;
 
 /**
- * The time in milliseconds until all instances know a count if no message is lost, as in docs/sharing.md. The rounds of
- * gossip are log(N) / log(fanout + 1) + ln(N) / fanout + 1 (B. Pittel, On Spreading a Rumor, 1987, for several peers).
+ * The time in milliseconds until all instances know a count if no message is lost, as in
+ * docs/sharing.md. The rounds of gossip are log(N) / log(fanout + 1) + ln(N) / fanout + 1 (B.
+ * Pittel, On Spreading a Rumor, 1987, for several peers).
  */
 export function staleness({ sharing, instances, intervalMs, delayMs }: Spread): number {
   const roundMs = intervalMs + delayMs;

@@ -82,8 +82,8 @@ function event(fields: object): string {
 }
 
 /**
- * Lengths of responses as in real use: log-normal, the longest 27 times as long as the median. That of real ones is 150
- * tokens.
+ * Lengths of responses as in real use: log-normal, the longest 27 times as long as the median. That
+ * of real ones is 150 tokens.
  */
 export function realLengths(random: Random, median = 150): () => number {
   return () => {

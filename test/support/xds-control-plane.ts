@@ -1,4 +1,6 @@
-/** An xDS control plane that sends limits to a rate limit service, like the one of Envoy Gateway. */
+/**
+ * An xDS control plane that sends limits to a rate limit service, like the one of Envoy Gateway.
+ */
 
 import { readFileSync } from 'node:fs';
 import type { ServerDuplexStream } from '@grpc/grpc-js';

@@ -8,15 +8,21 @@ export interface ClientResponse {
 export interface ClientAccuracy {
   /** Requests that were allowed above the limit. */
   readonly excess: number;
-  /** The most requests by which the client was behind what a single limiter would have allowed at that time. */
+  /**
+   * The most requests by which the client was behind what a single limiter would have allowed at
+   * that time.
+   */
   readonly falseDenials: number;
-  /** When the last response arrived that differs from a single limiter by more than the tolerance; −∞: none does. */
+  /**
+   * When the last response arrived that differs from a single limiter by more than the tolerance;
+   * −∞: none does.
+   */
   readonly lastErrorAt: number;
 }
 
 /**
- * Compares the responses to one client, whose quota is never refilled, with those of a single limiter that knows all of
- * its requests.
+ * Compares the responses to one client, whose quota is never refilled, with those of a single
+ * limiter that knows all of its requests.
  *
  * @param tolerance number of requests by which the client may be ahead or behind without an error
  */

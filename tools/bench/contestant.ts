@@ -42,5 +42,7 @@ export interface Upstream extends Running {
 /** Resolves when the proxy responds to requests. */
 export type StartProxy = (setting: Setting) => Promise<Running>;
 
-/** The window of all limits. It is longer than a run, so that no run includes the end of a window. */
+/**
+ * The window of all limits. It is longer than a run, so that no run includes the end of a window.
+ */
 export const WINDOW_SECONDS = 3_600;

@@ -1,6 +1,7 @@
 /**
- * The cost of a decision for each sharing strategy that decides in memory, compared with `local` in the same run, the cost
- * of merging counters from peers, and that of finding the records of a client.
+ * The cost of a decision for each sharing strategy that decides in memory, compared with `local` in
+ * the same run, the cost of merging counters from peers, and that of finding the records of a
+ * client.
  *
  *     node tools/bench/decisions.ts [part of a policy's label, as printed]
  *     node --expose-gc tools/bench/decisions.ts    also measures the memory of a counter
@@ -263,7 +264,10 @@ function identifying(): void {
   }
 }
 
-/** Counters that every instance charges in every bucket of a sliding window: the maximum memory of a counter. */
+/**
+ * Counters that every instance charges in every bucket of a sliding window: the maximum memory of a
+ * counter.
+ */
 function memory(): void {
   const gc = (globalThis as { gc?: () => void }).gc;
   if (gc === undefined) return;

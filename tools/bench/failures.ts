@@ -1,12 +1,12 @@
 /**
- * Measures how exact limits are during failures, for docs/guarantees.md: three instances with a real Redis and etcd, and
- * clients that always want more than their limit.
+ * Measures how exact limits are during failures, for docs/guarantees.md: three instances with a
+ * real Redis and etcd, and clients that always want more than their limit.
  *
  * usage: npx node tools/bench/failures.ts [--only WORD] [--json FILE]
  *
- * `--only` takes a part of the name of a failure or sharing strategy. Prints a Markdown table to stdout and progress to
- * stderr, and exits with 1 if a measurement exceeds its bound: on a busy machine, Redis can time out without a failure.
- * Needs root, to create network namespaces.
+ * `--only` takes a part of the name of a failure or sharing strategy. Prints a Markdown table to
+ * stdout and progress to stderr, and exits with 1 if a measurement exceeds its bound: on a busy
+ * machine, Redis can time out without a failure. Needs root, to create network namespaces.
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,11 +37,16 @@ const WINDOW_MS = 3_600_000;
 /** Of one client, for 10 seconds. */
 const PER_SECOND = 20;
 const REQUESTS = 200;
-/** Not a multiple of the time between two requests, so that clients do not send at the same time. */
+/**
+ * Not a multiple of the time between two requests, so that clients do not send at the same time.
+ */
 const CLIENT_EVERY_MS = 890;
 const BEFORE_MS = 4_000;
 const FAILURE_MS = 10_000;
-/** Shorter than clients are active, so that some of them use up their quota before, and continue afterwards. */
+/**
+ * Shorter than clients are active, so that some of them use up their quota before, and continue
+ * afterwards.
+ */
 const RESTART_MS = 2_000;
 const AFTER_MS = 9_000;
 
@@ -110,12 +115,16 @@ interface Failure {
 const IN_PROGRESS = 1;
 /** What an instance allows one client without Redis, or without some of its peers. */
 const SHARE = LIMIT / INSTANCES;
-/** A client on one instance gets only that share. One that has used up its quota gets it again from other instances. */
+/**
+ * A client on one instance gets only that share. One that has used up its quota gets it again from
+ * other instances.
+ */
 const OTHER_SHARES = LIMIT - SHARE;
 
 /**
- * The difference from a single limiter without a failure: the requests in the time until all instances know a count, and
- * 2 that leaders do not distribute at once. A delay of 100 ms is an allowance for a busy machine.
+ * The difference from a single limiter without a failure: the requests in the time until all
+ * instances know a count, and 2 that leaders do not distribute at once. A delay of 100 ms is an
+ * allowance for a busy machine.
  */
 function usual(sharing: Sharing): number {
   const tauMs = staleness({ sharing, instances: INSTANCES, intervalMs: 100, delayMs: 100 });
@@ -168,8 +177,8 @@ const FAILURES: readonly Failure[] = [
     name: 'an instance is cut off',
     sharings: SHARINGS,
     bound: (sharing) => {
-      // With Redis, it allows its share. Otherwise, each side allows the whole limit until it notices, and without a
-      // leader, each instance does.
+      // With Redis, it allows its share. Otherwise, each side allows the whole limit until it
+      // notices, and without a leader, each instance does.
       const excess = { redis: SHARE, leader: (INSTANCES - 1) * LIMIT }[sharing as string] ?? LIMIT;
       return { excess: excess + usual(sharing), falseDenials: OTHER_SHARES, recoveryMs: 3_000 };
     },
@@ -205,8 +214,9 @@ interface Client {
 }
 
 /**
- * Starts new clients of each strategy until `signal` aborts. A third uses all instances in turn, a third only one, like
- * clients that keep a connection, and a third changes to another instance after as many requests as the limit allows.
+ * Starts new clients of each strategy until `signal` aborts. A third uses all instances in turn, a
+ * third only one, like clients that keep a connection, and a third changes to another instance
+ * after as many requests as the limit allows.
  */
 async function sendRequests(
   sharings: readonly Sharing[],

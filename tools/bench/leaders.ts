@@ -1,6 +1,6 @@
 /**
- * Measures limits on which leaders decide, with five real instances: how exact they are while instances join, leave, restart
- * and crash, and how long a decision takes, compared with Redis.
+ * Measures limits on which leaders decide, with five real instances: how exact they are while
+ * instances join, leave, restart and crash, and how long a decision takes, compared with Redis.
  *
  * usage: npx node tools/bench/leaders.ts [--sharing leader] [--only WORD]
  *
@@ -208,7 +208,10 @@ async function measure(name: string): Promise<string> {
   return `| ${cells.join(' | ')} |\n`;
 }
 
-/** Decision times of one instance in milliseconds, as it logs them. Requests to both limits alternate. */
+/**
+ * Decision times of one instance in milliseconds, as it logs them. Requests to both limits
+ * alternate.
+ */
 async function latency(): Promise<void> {
   await fleet.together();
   const paths = ['/leaders', '/redis'] as const;

@@ -64,7 +64,10 @@ export interface Pressed {
   readonly byWindow: ReadonlyMap<number, number>;
 }
 
-/** Sends checks for one key to all members in turn, evenly, `perSecond` per second in total, for `ms`. */
+/**
+ * Sends checks for one key to all members in turn, evenly, `perSecond` per second in total, for
+ * `ms`.
+ */
 export async function pressure(
   members: readonly Member[],
   check: Check & { readonly policy: WindowedPolicy },

@@ -1,4 +1,7 @@
-/** Measures how many Redis checks leases save, for docs/background/lease-measurements.md. Run: `npx node tools/bench/leases.ts`. */
+/**
+ * Measures how many Redis checks leases save, for docs/background/lease-measurements.md. Run: `npx
+ * node tools/bench/leases.ts`.
+ */
 import type { WindowedPolicy as Windowed } from '../../src/algorithms/algorithm.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';

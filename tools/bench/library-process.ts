@@ -1,6 +1,6 @@
 /**
- * One rate limiting library in a process of its own, for `library.ts`. It reports how long it took until the first
- * decision, and then executes the commands that its parent sends.
+ * One rate limiting library in a process of its own, for `library.ts`. It reports how long it took
+ * until the first decision, and then executes the commands that its parent sends.
  */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';

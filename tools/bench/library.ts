@@ -1,6 +1,6 @@
 /**
- * Compares Sluice as a library with others for Node.js, on one Redis: CPU time and latency of a check, what each admits,
- * and its start. Run `npm run build` first.
+ * Compares Sluice as a library with others for Node.js, on one Redis: CPU time and latency of a
+ * check, what each admits, and its start. Run `npm run build` first.
  *
  * usage: npx node tools/bench/library.ts [--rounds N] [--duration SECONDS] [--only WORD,WORD]
  */
@@ -166,7 +166,8 @@ async function admitted(
   library: Library,
 ): Promise<readonly [atOnce: number, aroundTheEnd: number]> {
   const windowMs = 1_000 * REACHED.windowSeconds;
-  // All algorithms share this time, because some windows begin at multiples of their length, and others at the first check.
+  // All algorithms share this time, because some windows begin at multiples of their length, and
+  // others at the first check.
   const begin = Math.ceil((Date.now() + 100) / windowMs) * windowMs;
   const allowedAt = async (part: number, atOnce: number, key: string): Promise<number> => {
     const ms = begin + part * windowMs - Date.now();

@@ -1,13 +1,15 @@
--- The load of wrk. Arguments: a file of URLs that are requested in turn, with the API key after the question mark; the
--- mean delay before a request in milliseconds, or 0: many connections with delays result in an even load; the number of
--- connections; the size of each request's body. With a delay, all connections are open before the first request.
--- Prints one line at the end: BENCH and the results, with latencies in microseconds.
+-- The load of wrk. Arguments: a file of URLs that are requested in turn, with the API key after the
+-- question mark; the mean delay before a request in milliseconds, or 0: many connections with
+-- delays result in an even load; the number of connections; the size of each request's body. With a
+-- delay, all connections are open before the first request. Prints one line at the end: BENCH and
+-- the results, with latencies in microseconds.
 local requests, at = {}, 0
 local CONNECT_MS = 1000
 
 function init(args)
   local pause, opening = tonumber(args[2]), tonumber(args[3])
-  -- If this function exists, wrk calls it before each request, including the first one of a connection.
+  -- If this function exists, wrk calls it before each request, including the first one of a
+  -- connection.
   if pause > 0 then
     delay = function()
       opening = opening - 1

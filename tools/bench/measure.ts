@@ -28,7 +28,9 @@ export interface Sample {
 /** Compilers optimize after a number of requests, so a warm-up takes longer on a busy machine. */
 const WARM_UP_REQUESTS = 50_000;
 const WARM_UP_SECONDS = 2;
-/** A fixed rate shows latencies, which need more time, and the connections have to be opened first. */
+/**
+ * A fixed rate shows latencies, which need more time, and the connections have to be opened first.
+ */
 const STEADY_SECONDS = 5;
 /** For slow proxies, which have no such compiler. */
 const MAX_WARM_UPS = 8;

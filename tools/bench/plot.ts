@@ -1,4 +1,7 @@
-/** Draws the results as an SVG image for the documentation: one bar per proxy, as long as its CPU time per request. */
+/**
+ * Draws the results as an SVG image for the documentation: one bar per proxy, as long as its CPU
+ * time per request.
+ */
 import type { Results } from './results.ts';
 import { summarize } from './results.ts';
 

@@ -15,7 +15,9 @@ process.on('exit', () => {
   for (const pid of started) for (const each of processTree(pid).reverse()) kill(each);
 });
 
-/** Starts a server and waits until it responds to an HTTP request on `port` with anything but a 5xx. */
+/**
+ * Starts a server and waits until it responds to an HTTP request on `port` with anything but a 5xx.
+ */
 export async function startServer(
   program: string,
   args: readonly string[],
@@ -57,7 +59,10 @@ export async function statusOf(port: number, key: string): Promise<number> {
   return (await connection.readReply()).status;
 }
 
-/** User and system CPU time of a process, its threads and its running descendants so far, in microseconds. */
+/**
+ * User and system CPU time of a process, its threads and its running descendants so far, in
+ * microseconds.
+ */
 export function cpuMicroseconds(pid: number): number {
   let ticks = 0;
   for (const each of processTree(pid)) {

@@ -1,6 +1,7 @@
 /**
- * CPU time per decision and latency of services of Envoy's rate limit protocol at a fixed rate, in turn, each with its own
- * Redis: `envoyproxy/ratelimit`, Sluice, and perhaps other versions of Sluice.
+ * CPU time per decision and latency of services of Envoy's rate limit protocol at a fixed rate, in
+ * turn, each with its own Redis: `envoyproxy/ratelimit`, Sluice, and perhaps other versions of
+ * Sluice.
  *
  * usage: npx node tools/bench/rate-limit-service.ts [--rounds N] [--duration SECONDS] [--rate N] [--connections N]
  *   [../before/src/main.ts...]
@@ -62,7 +63,10 @@ const HEADER = [
   ...['content-type', 'application/grpc', 'te', 'trailers'],
 ];
 const FIELDS = HEADER.length / 2;
-/** Adds the fields to the table of the connection (RFC 7541, 6.2.1). The second one refers to them there. */
+/**
+ * Adds the fields to the table of the connection (RFC 7541, 6.2.1). The second one refers to them
+ * there.
+ */
 const FIRST_HEADER = HEADER.map(
   (text, i) => `${i % 2 === 0 ? '@' : ''}${String.fromCharCode(text.length)}${text}`,
 ).join('');

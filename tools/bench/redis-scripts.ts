@@ -1,5 +1,6 @@
 /**
- * Compares the cost of a check in Redis between the scripts of another version and the current ones, in one run:
+ * Compares the cost of a check in Redis between the scripts of another version and the current
+ * ones, in one run:
  *
  *     git worktree add /tmp/before v0.1.0
  *     npx node tools/bench/redis-scripts.ts /tmp/before [buckets of sliding windows in that version, default 36]
@@ -68,7 +69,10 @@ async function loadVersion(folder: string) {
   return { encodeBatch, scripts };
 }
 
-/** CPU time of Redis per check. Each pass checks the keys in turn, `size` per call, with `stepMs` between passes. */
+/**
+ * CPU time of Redis per check. Each pass checks the keys in turn, `size` per call, with `stepMs`
+ * between passes.
+ */
 async function cost(
   { name, policy, scripts, encodeBatch }: Side,
   size: number,

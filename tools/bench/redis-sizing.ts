@@ -1,6 +1,6 @@
 /**
- * Measures the cost of a check and the memory of a key in Redis, and prints the table of docs/redis-sizing.md. Run:
- * `npx node tools/bench/redis-sizing.ts`.
+ * Measures the cost of a check and the memory of a key in Redis, and prints the table of
+ * docs/redis-sizing.md. Run: `npx node tools/bench/redis-sizing.ts`.
  */
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
@@ -54,7 +54,10 @@ async function info(redis: Redis, section: string, ...fields: readonly string[])
 const cpuSeconds = (redis: Redis): Promise<number> =>
   info(redis, 'cpu', 'used_cpu_user', 'used_cpu_sys');
 
-/** Sends `count` checks, `size` per call, with keys in turn. Returns CPU microseconds of Redis per check. */
+/**
+ * Sends `count` checks, `size` per call, with keys in turn. Returns CPU microseconds of Redis per
+ * check.
+ */
 async function cost(
   redis: Redis,
   client: Client,

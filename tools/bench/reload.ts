@@ -1,11 +1,11 @@
 /**
- * The cost of a configuration with many routes and limits: the delay of requests by a reload or a scrape, and the last
- * route compared with the first.
+ * The cost of a configuration with many routes and limits: the delay of requests by a reload or a
+ * scrape, and the last route compared with the first.
  *
  *     npx node tools/bench/reload.ts [--routes N] [--reloads N]
  *
- * Each reload changes every route. Each scrape is two at the same time, with the series of all routes and limits. The
- * longest delay without either is that of the machine.
+ * Each reload changes every route. Each scrape is two at the same time, with the series of all
+ * routes and limits. The longest delay without either is that of the machine.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -12,7 +12,10 @@ export interface Results {
 export interface ScenarioResult {
   readonly id: string;
   readonly title: string;
-  /** One sample per round by name of the proxy; null if it failed. The others are compared with the first proxy. */
+  /**
+   * One sample per round by name of the proxy; null if it failed. The others are compared with the
+   * first proxy.
+   */
   readonly proxies: Readonly<Record<string, (Sample | null)[]>>;
 }
 

@@ -8,7 +8,10 @@ import { requireServer } from '../../test/support/servers.ts';
 export interface Load {
   /** An empty folder for temporary files. */
   readonly dir: string;
-  /** Requested in turn. Over HTTP/1.1, the query is also the header x-api-key; over HTTP/2, all have the same one. */
+  /**
+   * Requested in turn. Over HTTP/1.1, the query is also the header x-api-key; over HTTP/2, all have
+   * the same one.
+   */
   readonly urls: readonly string[];
   readonly http2: boolean;
   readonly connections: number;

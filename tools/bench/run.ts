@@ -4,9 +4,9 @@
  * usage: npm run bench -- [--rounds N] [--duration SECONDS] [--only WORD,WORD] [--before FOLDER] [--json FILE]
  *          [--plot FILE]
  *
- * `--only` takes IDs of scenarios and parts of names of proxies. `--before` compares only Sluice, with another checkout.
- * Prints a Markdown table to stdout and progress to stderr, and writes every sample to the JSON file after each scenario.
- * `--plot` draws the table as an SVG image.
+ * `--only` takes IDs of scenarios and parts of names of proxies. `--before` compares only Sluice,
+ * with another checkout. Prints a Markdown table to stdout and progress to stderr, and writes every
+ * sample to the JSON file after each scenario. `--plot` draws the table as an SVG image.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -84,7 +84,10 @@ function say(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
-/** Measures the proxies of a scenario in turn, so that a change of the machine's load affects them alike. */
+/**
+ * Measures the proxies of a scenario in turn, so that a change of the machine's load affects them
+ * alike.
+ */
 async function runScenario(
   bench: Bench,
   scenario: Scenario,

@@ -1,10 +1,11 @@
 /**
- * The cost of tracing per request, enabled and disabled: CPU time of instances side by side under the same load.
+ * The cost of tracing per request, enabled and disabled: CPU time of instances side by side under
+ * the same load.
  *
  *     npx node tools/bench/tracing.ts [--rounds N] [--duration SECONDS]
  *
- * All instances run at the same time and get the load in turn, in rounds. Ratios are relative to the instance without tracing in the
- * same round. Rows have the median, minimum and maximum.
+ * All instances run at the same time and get the load in turn, in rounds. Ratios are relative to
+ * the instance without tracing in the same round. Rows have the median, minimum and maximum.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,9 +1,11 @@
 /**
- * UDP and TCP between peers: delivery, delay, bytes and CPU time, on loopback and with a packet loss of 0.5, 5 and 20 %. Needs root, `ip`
- * and `nft`, and uses a separate network namespace. Run: `npx node tools/bench/transports.ts`.
+ * UDP and TCP between peers: delivery, delay, bytes and CPU time, on loopback and with a packet
+ * loss of 0.5, 5 and 20 %. Needs root, `ip` and `nft`, and uses a separate network namespace. Run:
+ * `npx node tools/bench/transports.ts`.
  *
- * Two peers in one process send 400 bytes every 10 ms, with real sockets and signatures. If UDP loses a packet, its counters arrive
- * with the next message, one interval later. TCP retransmits it, which delays all later messages.
+ * Two peers in one process send 400 bytes every 10 ms, with real sockets and signatures. If UDP
+ * loses a packet, its counters arrive with the next message, one interval later. TCP retransmits
+ * it, which delays all later messages.
  */
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,6 +1,6 @@
 /**
- * The cost of a message between peers in CPU microseconds, measured side by side in one run. Run: `npx node
- * tools/bench/wire.ts`.
+ * The cost of a message between peers in CPU microseconds, measured side by side in one run. Run:
+ * `npx node tools/bench/wire.ts`.
  */
 import { createHmac, createSecretKey } from 'node:crypto';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -27,7 +27,10 @@ interface Row {
   run(): void | Promise<void>;
 }
 
-/** Rounds are interleaved. Returns the median of each row, and of its ratio to the first row within one round. */
+/**
+ * Rounds are interleaved. Returns the median of each row, and of its ratio to the first row within
+ * one round.
+ */
 async function compare(title: string, rows: readonly Row[]): Promise<void> {
   const samples = rows.map((): number[] => []);
   for (let round = -1; round < ROUNDS; round++) {

@@ -1,4 +1,6 @@
-/** The common parts of all dashboards: filters for data source and instances, and a grid of panels. */
+/**
+ * The common parts of all dashboards: filters for data source and instances, and a grid of panels.
+ */
 import type { LegendDisplayMode as LegendMode } from '@grafana/grafana-foundation-sdk/common';
 import { LegendDisplayMode, VizLegendOptionsBuilder } from '@grafana/grafana-foundation-sdk/common';
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';

@@ -1,6 +1,6 @@
 /**
- * Starts the Grafana of this machine, if installed, with our data source and dashboards. Its own configuration is not
- * changed.
+ * Starts the Grafana of this machine, if installed, with our data source and dashboards. Its own
+ * configuration is not changed.
  */
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +20,10 @@ export interface Grafana extends AsyncDisposable {
   readonly url: string;
 }
 
-/** Undefined if Grafana is not installed. Rejects with the end of its log if it does not become ready. */
+/**
+ * Undefined if Grafana is not installed. Rejects with the end of its log if it does not become
+ * ready.
+ */
 export async function startGrafana(
   prometheusUrl: string,
   ports: Ports,
@@ -46,7 +49,8 @@ export async function startGrafana(
 }
 
 /**
- * Grafana reads any setting from GF_SECTION_KEY. Everything is visible without a login, so it listens on loopback only.
+ * Grafana reads any setting from GF_SECTION_KEY. Everything is visible without a login, so it
+ * listens on loopback only.
  */
 function settings(dir: string, port: number): Record<string, string> {
   return {

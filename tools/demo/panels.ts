@@ -41,7 +41,8 @@ function queriesOf(board: Board): readonly PanelQuery[] {
 }
 
 /**
- * Waits until every query of the dashboard has returned a number. Returns those that have not by the deadline.
+ * Waits until every query of the dashboard has returned a number. Returns those that have not by
+ * the deadline.
  */
 async function queriesWithoutData(
   prometheus: Prometheus,

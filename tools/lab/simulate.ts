@@ -28,7 +28,10 @@ export interface Measures {
   readonly allowedPerSecond: number;
   /** The largest excess in any interval of one window length, as a fraction of the limit. */
   readonly excess: number;
-  /** The fraction of the requests that were denied, although a single limiter would have allowed as many. */
+  /**
+   * The fraction of the requests that were denied, although a single limiter would have allowed as
+   * many.
+   */
   readonly falseDenials: number;
   /** Between instances; for `redis`, calls and replies. */
   readonly messagesPerSecond: number;
@@ -38,7 +41,10 @@ export interface Measures {
   /** Time of a decision, median and 99th percentile. */
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Time from the last request until all instances have the same count; null: they need not agree, or did not in time. */
+  /**
+   * Time from the last request until all instances have the same count; null: they need not agree,
+   * or did not in time.
+   */
   readonly agreementMs: number | null;
 }
 
@@ -140,7 +146,10 @@ function isAllowed({ decision }: PlayedRequest): boolean {
   return decision !== undefined && decision.response === undefined;
 }
 
-/** The largest excess over the rate, and the units that a single limiter would have allowed in addition. */
+/**
+ * The largest excess over the rate, and the units that a single limiter would have allowed in
+ * addition.
+ */
 function accuracyOf(
   requests: readonly PlayedRequest[],
   rate: string,
@@ -154,7 +163,8 @@ function accuracyOf(
     .map(({ decidedAt }) => decidedAt)
     .sort((a, b) => a - b)
     .entries()) {
-    // Redis charges a request after it was sent. Only what was certainly charged within the window counts.
+    // Redis charges a request after it was sent. Only what was certainly charged within the window
+    // counts.
     while ((sent[expired] ?? at) <= at - windowMs) expired += 1;
     most = Math.max(most, i + 1 - expired);
   }

@@ -1,6 +1,6 @@
 /**
- * Builds the files of a release that are the same for all platforms: the npm package, the Helm chart, and the notes. They
- * refer to the repository that `GITHUB_REPOSITORY` names.
+ * Builds the files of a release that are the same for all platforms: the npm package, the Helm
+ * chart, and the notes. They refer to the repository that `GITHUB_REPOSITORY` names.
  *
  * Usage: node tools/release/package.ts FOLDER
  */

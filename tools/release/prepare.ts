@@ -1,5 +1,6 @@
 /**
- * Makes the files of the repository name the new version. `npm version` runs this before it commits and tags.
+ * Makes the files of the repository name the new version. `npm version` runs this before it commits
+ * and tags.
  *
  * Usage: npm version 0.2.0
  */

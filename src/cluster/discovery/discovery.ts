@@ -3,8 +3,9 @@ export interface Discovery {
   /** `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly source: string;
   /**
-   * Calls `found` with all addresses (`host:port`, with or without this instance), at once and after each change. Does
-   * not reject for errors that may be temporary: it logs one line and retries.
+   * Calls `found` with all addresses (`host:port`, with or without this instance), at once and
+   * after each change. Does not reject for errors that may be temporary: it logs one line and
+   * retries.
    */
   start(found: (addresses: readonly string[]) => void): Promise<void>;
   /** Removes this instance from a registry. */

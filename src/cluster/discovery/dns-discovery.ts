@@ -23,9 +23,9 @@ export interface DnsDiscoveryOptions {
 const START_WAIT_MS = 2_000;
 
 /**
- * Finds the instances behind one name, such as a headless service of Kubernetes, by all of its A and AAAA records. Uses
- * the system's resolver (getaddrinfo), so that /etc/hosts and search domains apply. If a lookup fails or finds no
- * address, the known addresses stay.
+ * Finds the instances behind one name, such as a headless service of Kubernetes, by all of its A
+ * and AAAA records. Uses the system's resolver (getaddrinfo), so that /etc/hosts and search domains
+ * apply. If a lookup fails or finds no address, the known addresses stay.
  */
 export class DnsDiscovery implements Discovery {
   readonly source = 'dns';

@@ -16,9 +16,9 @@ export interface FileDiscoveryOptions {
 const MAX_ERRORS = 10;
 
 /**
- * Reads addresses from a file (see {@link parseHostList}) and watches it for changes, including files replaced by
- * renaming and Kubernetes ConfigMaps. Invalid lines are logged and ignored. While the file cannot be read, the known
- * addresses stay.
+ * Reads addresses from a file (see {@link parseHostList}) and watches it for changes, including
+ * files replaced by renaming and Kubernetes ConfigMaps. Invalid lines are logged and ignored. While
+ * the file cannot be read, the known addresses stay.
  */
 export class FileDiscovery implements Discovery {
   readonly source = 'file';

@@ -21,7 +21,8 @@ const MAX_CHARACTERS = 300;
 const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8::1]:7946';
 
 /**
- * Parses a list with one `host:port` per line, IPv6 in brackets, and `#` for comments. Returns invalid lines as errors.
+ * Parses a list with one `host:port` per line, IPv6 in brackets, and `#` for comments. Returns
+ * invalid lines as errors.
  */
 export function parseHostList(text: string): HostList {
   const addresses = new Set<string>();

@@ -19,9 +19,10 @@ const ROUTES = 3;
 const ELSEWHERE = ['192.0.2.1', '2001:db8::1'];
 
 /**
- * The address at which peers reach this instance: `peers.advertise`. If that is not set, the address of this machine
- * that discovery lists, otherwise the local address of the route to a listed peer, otherwise a private address of this
- * machine, preferably that of the default route. Never rejects.
+ * The address at which peers reach this instance: `peers.advertise`. If that is not set, the
+ * address of this machine that discovery lists, otherwise the local address of the route to a
+ * listed peer, otherwise a private address of this machine, preferably that of the default route.
+ * Never rejects.
  */
 export async function ownAddress(
   { listen, advertise, discovery }: PeersConfig,
@@ -53,7 +54,10 @@ export async function ownAddress(
   return { host: toPeer ?? others.find(isPrivate) ?? others[0] ?? '127.0.0.1', port };
 }
 
-/** The addresses that discovery lists now. Those in a registry are unknown before this instance is registered. */
+/**
+ * The addresses that discovery lists now. Those in a registry are unknown before this instance is
+ * registered.
+ */
 async function addressesIn({
   hosts = [],
   file,

@@ -9,7 +9,8 @@ import type { Discovery } from './discovery.ts';
 /** A store in which instances register for a limited time. */
 export interface RegistryStore {
   /**
-   * Registers `address` (`host:port`) for the next `leaseMs` milliseconds, and returns all registered instances.
+   * Registers `address` (`host:port`) for the next `leaseMs` milliseconds, and returns all
+   * registered instances.
    * @throws StoreError
    */
   beat(address: string, leaseMs: number): Promise<Registrations>;
@@ -40,9 +41,10 @@ const LEASE_MS = 5_000;
 const TIMEOUT_MS = 3_000;
 
 /**
- * Finds instances that register in a common store, every second. While the store is unavailable, the last known
- * addresses stay. If the store has lost its data, or all registrations have expired, instances register again one by
- * one. Therefore, no known address is removed until one lease duration has passed.
+ * Finds instances that register in a common store, every second. While the store is unavailable,
+ * the last known addresses stay. If the store has lost its data, or all registrations have expired,
+ * instances register again one by one. Therefore, no known address is removed until one lease
+ * duration has passed.
  */
 export class RegistryDiscovery implements Discovery {
   readonly source: string;
@@ -136,11 +138,13 @@ export class EtcdRegistryStore implements RegistryStore {
     if (this.#lease === undefined || !(await client.keepAlive(this.#lease)))
       this.#lease = await client.grant(leaseMs);
     let leases = await client.read(this.#prefix);
-    // The registration is missing, or belongs to the lease of an earlier process, which will expire.
+    // The registration is missing, or belongs to the lease of an earlier process, which will
+    // expire.
     const joined = leases.get(key) !== this.#lease;
     if (joined) {
       await client.put(key, this.#lease);
-      // Of two instances that register at the same time, at least one must see the other, or both would lead all keys.
+      // Of two instances that register at the same time, at least one must see the other, or both
+      // would lead all keys.
       leases = await client.read(this.#prefix);
     }
     return {

@@ -27,11 +27,17 @@ export interface EtcdAccess {
 export interface EtcdClientOptions {
   readonly access: EtcdAccess;
   readonly clock: Clock;
-  /** Timeout of each request, milliseconds. By default, two endpoints may hang before a lease of 5 s expires. */
+  /**
+   * Timeout of each request, milliseconds. By default, two endpoints may hang before a lease of 5 s
+   * expires.
+   */
   readonly timeoutMs?: number;
 }
 
-/** What Sluice reads of replies. etcd omits fields that are empty, and sends 64-bit integers as text. */
+/**
+ * What Sluice reads of replies. etcd omits fields that are empty, and sends 64-bit integers as
+ * text.
+ */
 interface Reply {
   readonly ID?: string;
   readonly TTL?: string;
@@ -46,16 +52,18 @@ interface Session {
 }
 
 /**
- * Timeout of a password check, milliseconds. etcd needs some 60 ms of CPU for each, so a short timeout would keep a busy
- * etcd busy with repeated checks.
+ * Timeout of a password check, milliseconds. etcd needs some 60 ms of CPU for each, so a short
+ * timeout would keep a busy etcd busy with repeated checks.
  */
 const PASSWORD_MS = 3_000;
 
 /**
- * The calls that Sluice needs, through etcd's JSON API. Each may be executed twice without harm. Therefore, a call whose
- * connection or token has become invalid is sent again, to the next endpoint. After a timeout, the next call uses it.
+ * The calls that Sluice needs, through etcd's JSON API. Each may be executed twice without harm.
+ * Therefore, a call whose connection or token has become invalid is sent again, to the next
+ * endpoint. After a timeout, the next call uses it.
  *
- * All methods throw StoreError: SLUICE_STORE_TIMEOUT, _CONNECTION or _REPLY, with a message that begins with `etcd: `.
+ * All methods throw StoreError: SLUICE_STORE_TIMEOUT, _CONNECTION or _REPLY, with a message that
+ * begins with `etcd: `.
  */
 export class EtcdClient {
   readonly #access: EtcdAccess;
@@ -72,7 +80,10 @@ export class EtcdClient {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** All keys that begin with `prefix`, as a majority of etcd's members has them now, each with the id of its lease. */
+  /**
+   * All keys that begin with `prefix`, as a majority of etcd's members has them now, each with the
+   * id of its lease.
+   */
   async read(prefix: string): Promise<ReadonlyMap<string, string | undefined>> {
     const end = Buffer.from(prefix);
     end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1);
@@ -88,7 +99,10 @@ export class EtcdClient {
     await this.#call('kv/put', { key: base64(key), lease });
   }
 
-  /** Grants a lease, and returns its id. etcd counts whole seconds, and may grant more than requested. */
+  /**
+   * Grants a lease, and returns its id. etcd counts whole seconds, and may grant more than
+   * requested.
+   */
   async grant(ttlMs: number): Promise<string> {
     const { ID = '' } = await this.#call('lease/grant', { TTL: Math.ceil(ttlMs / 1_000) });
     return ID;

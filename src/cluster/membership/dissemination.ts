@@ -22,8 +22,9 @@ export interface DisseminationOptions {
 }
 
 /**
- * Sends all membership messages. Each contains the reported state of its receiver, so that the receiver can refute it,
- * and as many updates as fit ("infection-style dissemination": Das, Gupta, Motivala, DSN 2002, section 4.1).
+ * Sends all membership messages. Each contains the reported state of its receiver, so that the
+ * receiver can refute it, and as many updates as fit ("infection-style dissemination": Das, Gupta,
+ * Motivala, DSN 2002, section 4.1).
  */
 export class Dissemination {
   readonly #options: DisseminationOptions;
@@ -84,7 +85,10 @@ export class Dissemination {
     return writer.view();
   }
 
-  /** Notifies some peers that this instance leaves. Sends each message twice, because a packet may be lost. */
+  /**
+   * Notifies some peers that this instance leaves. Sends each message twice, because a packet may
+   * be lost.
+   */
   leave(): void {
     const { channel, list } = this.#options;
     this.#hasLeft = true;
@@ -95,7 +99,8 @@ export class Dissemination {
   }
 
   /**
-   * Writes this instance and all known peers. If they do not fit, the next call continues after the last one written.
+   * Writes this instance and all known peers. If they do not fit, the next call continues after the
+   * last one written.
    */
   #writeState(writer: Writer): void {
     const { list, now } = this.#options;
@@ -139,8 +144,8 @@ export class Dissemination {
 const RETRANSMISSIONS = 4;
 
 /**
- * Updates waiting to be sent with other messages, λ⌈log₁₀(N + 1)⌉ times each: enough to reach nearly all members. Those
- * that were sent least often come first.
+ * Updates waiting to be sent with other messages, λ⌈log₁₀(N + 1)⌉ times each: enough to reach
+ * nearly all members. Those that were sent least often come first.
  */
 export class UpdateQueue {
   /** How often the update for each address has been sent. */

@@ -50,9 +50,10 @@ export interface FailureDetectorOptions {
 }
 
 /**
- * Probes one peer per protocol period, in random round-robin order (Das, Gupta, Motivala, DSN 2002, sections 3 and
- * 4.3). Without an ack, it sends ping requests to other members, and a request to the peer over TCP: if the process has
- * ended, its machine refuses the connection. Any message of the peer within the period counts as an ack.
+ * Probes one peer per protocol period, in random round-robin order (Das, Gupta, Motivala, DSN 2002,
+ * sections 3 and 4.3). Without an ack, it sends ping requests to other members, and a request to
+ * the peer over TCP: if the process has ended, its machine refuses the connection. Any message of
+ * the peer within the period counts as an ack.
  */
 export class FailureDetector {
   readonly #options: FailureDetectorOptions;
@@ -64,12 +65,16 @@ export class FailureDetector {
 
   constructor(options: FailureDetectorOptions) {
     this.#options = options;
-    // Random, so that sequence numbers of an earlier process do not match, and instances do not probe in step.
+    // Random, so that sequence numbers of an earlier process do not match, and instances do not
+    // probe in step.
     this.#sequence = options.random.below(2 ** 30);
     this.#phase = options.random.below(PERIOD_TICKS);
   }
 
-  /** @param hasPaused this instance did not run for a while: unanswered probes do not indicate failures */
+  /**
+   * @param hasPaused this instance did not run for a while: unanswered probes do not indicate
+   *   failures
+   */
   tick(hasPaused: boolean): void {
     this.#verifySuspect();
     if (this.#phase === 0) {
@@ -125,8 +130,8 @@ export class FailureDetector {
   }
 
   /**
-   * Sends a request to the peer. If its machine refuses the connection, and no message of it has arrived since
-   * `startedAt`, it is gone. Returns whether it has responded.
+   * Sends a request to the peer. If its machine refuses the connection, and no message of it has
+   * arrived since `startedAt`, it is gone. Returns whether it has responded.
    */
   async verify(
     record: MemberRecord,

@@ -17,7 +17,10 @@ const FIRST_REQUESTS = 3;
 /** Ticks of 200 ms between two requests to a seed: doubling from one second to ten. */
 const FIRST_DELAY = 5;
 const LAST_DELAY = 50;
-/** A seed that leads back to this instance is retried once a minute, and only while no peer is known. */
+/**
+ * A seed that leads back to this instance is retried once a minute, and only while no peer is
+ * known.
+ */
 const SELF_DELAY = 300;
 /** A seed that has not responded for this many ticks counts as a missing peer. */
 const MISSING_TICKS = 25;
@@ -52,9 +55,9 @@ export interface JoinOptions {
 }
 
 /**
- * Joins the cluster through seeds, which are the addresses that discovery lists. Sends requests to each seed until an
- * instance responds, and again when that instance is no longer present. A seed may be an alias of an instance's
- * address, and may lead back to this instance.
+ * Joins the cluster through seeds, which are the addresses that discovery lists. Sends requests to
+ * each seed until an instance responds, and again when that instance is no longer present. A seed
+ * may be an alias of an instance's address, and may lead back to this instance.
  */
 export class Join {
   readonly #options: JoinOptions;
@@ -138,7 +141,8 @@ export class Join {
     seed.isPending = true;
     this.#requests++;
     try {
-      // Usually no peer responds, so the full state is sent only to one that does, or if the state is small.
+      // Usually no peer responds, so the full state is sent only to one that does, or if the state
+      // is small.
       const kind = list.present.size === 0 ? 'state' : 'identity';
       const response = await dissemination.request(seed.address, kind);
       if (this.#responded(seed, response) && kind === 'identity') sync(response.self.address);
@@ -178,7 +182,10 @@ export class Join {
     return true;
   }
 
-  /** A refused connection means that no instance is missing. An unreachable one may be behind a network partition. */
+  /**
+   * A refused connection means that no instance is missing. An unreachable one may be behind a
+   * network partition.
+   */
   #failed(seed: Seed, isRefused: boolean): void {
     const { list, suspicion, ticks } = this.#options;
     if (seed.isSelf) return;

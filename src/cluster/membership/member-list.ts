@@ -4,7 +4,9 @@ import type { Member, MemberState, Peer } from '../cluster.ts';
 import type { Update, UpdateState } from './swim-messages.ts';
 import { isPresent } from './swim-messages.ts';
 
-/** Maximum number of known peers, the same as in the replay protection. Further peers are ignored. */
+/**
+ * Maximum number of known peers, the same as in the replay protection. Further peers are ignored.
+ */
 export const MAX_MEMBERS = 16_384;
 
 /** For how long a peer that is gone is still listed for operators. */
@@ -24,8 +26,8 @@ export interface MemberListOptions {
 }
 
 /**
- * All known peers by address, with their states. Forgets absent peers after some time. {@link Suspicion} decides on the
- * states.
+ * All known peers by address, with their states. Forgets absent peers after some time.
+ * {@link Suspicion} decides on the states.
  */
 export class MemberList {
   readonly #options: MemberListOptions;
@@ -98,14 +100,18 @@ export class MemberList {
     if (state === 'dead' && record.discovery === 'removed') this.forget(record);
   }
 
-  /** Stops counting a dead peer as missing. Not disseminated, because the other members use their own discovery. */
+  /**
+   * Stops counting a dead peer as missing. Not disseminated, because the other members use their
+   * own discovery.
+   */
   forget(record: MemberRecord): void {
     record.isForgotten = true;
     this.move(record, 'gone');
   }
 
   /**
-   * The peer was forgotten because discovery had removed it, and has been discovered again: it is missing as before.
+   * The peer was forgotten because discovery had removed it, and has been discovered again: it is
+   * missing as before.
    */
   recall(record: MemberRecord): void {
     if (
@@ -126,8 +132,8 @@ export class MemberList {
   }
 
   /**
-   * Forgets dead peers after `forgetAfterMs`, and removes peers that are gone when outdated updates about them can no
-   * longer arrive.
+   * Forgets dead peers after `forgetAfterMs`, and removes peers that are gone when outdated updates
+   * about them can no longer arrive.
    */
   sweep(): void {
     const { clock, forgetAfterMs } = this.#options;
@@ -185,20 +191,27 @@ export class MemberList {
 }
 
 /**
- * The record of one peer. Modified only by {@link MemberList} and {@link Suspicion}. Times are monotonic milliseconds.
+ * The record of one peer. Modified only by {@link MemberList} and {@link Suspicion}. Times are
+ * monotonic milliseconds.
  */
 export class MemberRecord {
   readonly address: string;
   /** 0: discovered, but never seen. */
   incarnation: number;
   refutation = 0;
-  /** The worst reported state for this refutation number. `state` is better if messages of the peer still arrive. */
+  /**
+   * The worst reported state for this refutation number. `state` is better if messages of the peer
+   * still arrive.
+   */
   reported: UpdateState;
   state: MemberState;
   since: number;
   /** When its last message arrived. */
   lastSeen = Number.NEGATIVE_INFINITY;
-  /** The ticks in which a suspicion begins and ends, and in which this instance last pinged the suspect. */
+  /**
+   * The ticks in which a suspicion begins and ends, and in which this instance last pinged the
+   * suspect.
+   */
   suspectedAt = 0;
   suspectUntil = 0;
   verifiedAt = 0;
@@ -219,7 +232,10 @@ export class MemberRecord {
     this.since = this.deadSince = now;
   }
 
-  /** The update for other members: the state that this instance sees, which may be better than the reported one. */
+  /**
+   * The update for other members: the state that this instance sees, which may be better than the
+   * reported one.
+   */
   update(now: number): Update {
     const { address, incarnation, refutation } = this;
     const state = this.state === 'gone' && this.reported === 'left' ? 'left' : this.state;
@@ -241,9 +257,10 @@ export class MemberRecord {
 }
 
 /**
- * Round-robin selection (Das, Gupta, Motivala, DSN 2002, section 4.3): each item once per round, in a new random order
- * each round. This bounds the time until a failure is detected: an item is selected again before two more rounds have
- * passed. All operations take constant time, because the items are shuffled while they are selected.
+ * Round-robin selection (Das, Gupta, Motivala, DSN 2002, section 4.3): each item once per round, in
+ * a new random order each round. This bounds the time until a failure is detected: an item is
+ * selected again before two more rounds have passed. All operations take constant time, because the
+ * items are shuffled while they are selected.
  */
 export class RoundRobin<T> {
   readonly #random: Random;

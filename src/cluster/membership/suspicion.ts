@@ -5,12 +5,15 @@ import type { Update, UpdateState } from './swim-messages.ts';
 import { isWorse, overrides } from './swim-messages.ts';
 
 /**
- * Duration of a suspicion in protocol periods: the minimum, and the number per power of ten of members, because updates
- * take longer to reach all members of a large cluster.
+ * Duration of a suspicion in protocol periods: the minimum, and the number per power of ten of
+ * members, because updates take longer to reach all members of a large cluster.
  */
 const MIN_PERIODS = 5;
 const PERIODS_PER_POWER = 4;
-/** If another member reports a peer as gone that was seen within this time, the peer only becomes suspect. */
+/**
+ * If another member reports a peer as gone that was seen within this time, the peer only becomes
+ * suspect.
+ */
 const RECENT_MS = 1_000;
 /** Suspects considered in a tick for {@link Suspicion.nextToVerify}, those that expire first. */
 const MAX_LOOKS = 16;
@@ -18,7 +21,10 @@ const MAX_LOOKS = 16;
 export interface SuspicionOptions {
   readonly list: MemberList;
   readonly clock: Clock;
-  /** Ticks so far. Suspicions are timed in ticks, because this instance receives nothing while it does not run. */
+  /**
+   * Ticks so far. Suspicions are timed in ticks, because this instance receives nothing while it
+   * does not run.
+   */
   readonly ticks: () => number;
   readonly ticksPerPeriod: number;
   /** Sends the new state of a peer to other members. */
@@ -26,12 +32,14 @@ export interface SuspicionOptions {
 }
 
 /**
- * Decides on the state of each peer: SWIM's suspicion mechanism (Das, Gupta, Motivala, DSN 2002, section 4.2) with two
- * changes.
+ * Decides on the state of each peer: SWIM's suspicion mechanism (Das, Gupta, Motivala, DSN 2002,
+ * section 4.2) with two changes.
  *
- * - What this instance observes overrides updates. A message of a peer that is reported dead makes it alive here, and
+ * - What this instance observes overrides updates. A message of a peer that is reported dead makes
+ *   it alive here, and
  *   the peer is notified, so that it can refute the report everywhere.
- * - A peer that is alive here becomes suspect, not dead, by an update. Otherwise, after a network partition, each side
+ * - A peer that is alive here becomes suspect, not dead, by an update. Otherwise, after a network
+ *   partition, each side
  *   would accept that the other one is dead.
  */
 export class Suspicion {
@@ -149,8 +157,8 @@ export class Suspicion {
   }
 
   /**
-   * A suspect past half of its timeout. This instance pings it once per period before it declares it dead. Most
-   * suspicions come from other members, and the refutation may have been lost.
+   * A suspect past half of its timeout. This instance pings it once per period before it declares
+   * it dead. Most suspicions come from other members, and the refutation may have been lost.
    */
   nextToVerify(): MemberRecord | undefined {
     const { ticks, ticksPerPeriod } = this.#options;
@@ -165,7 +173,9 @@ export class Suspicion {
     return undefined;
   }
 
-  /** A member that reports the suspect dead from now on has waited about as long as this instance. */
+  /**
+   * A member that reports the suspect dead from now on has waited about as long as this instance.
+   */
   #isHalfOver({ suspectedAt, suspectUntil }: MemberRecord): boolean {
     return 2 * this.#options.ticks() >= suspectedAt + suspectUntil;
   }

@@ -3,7 +3,8 @@ import type { MemberState, Peer } from '../cluster.ts';
 import { Reader, Writer } from '../wire/binary.ts';
 
 /**
- * From good to bad. `gone`: its machine refuses connections. `left`: the instance has left the cluster, which is final.
+ * From good to bad. `gone`: its machine refuses connections. `left`: the instance has left the
+ * cluster, which is final.
  */
 export const UPDATE_STATES = ['alive', 'suspect', 'dead', 'gone', 'left'] as const;
 export type UpdateState = (typeof UPDATE_STATES)[number];
@@ -11,8 +12,8 @@ export type UpdateState = (typeof UPDATE_STATES)[number];
 /** A membership update: the state of one incarnation of an instance, according to some member. */
 export interface Update extends Peer {
   /**
-   * Raised by the instance itself each time it refutes a suspicion. The paper's incarnation number, but within one
-   * process.
+   * Raised by the instance itself each time it refutes a suspicion. The paper's incarnation number,
+   * but within one process.
    */
   readonly refutation: number;
   readonly state: UpdateState;
@@ -21,8 +22,8 @@ export interface Update extends Peer {
 }
 
 /**
- * Whether `update` overrides `known`. A total order (Das, Gupta, Motivala, DSN 2002, section 4.2), so members agree
- * regardless of the order of updates.
+ * Whether `update` overrides `known`. A total order (Das, Gupta, Motivala, DSN 2002, section 4.2),
+ * so members agree regardless of the order of updates.
  */
 export function overrides(
   update: Omit<Update, 'ageMs' | 'address'>,
@@ -47,8 +48,8 @@ export function isPresent(state: MemberState): boolean {
  *
  *     state | length, address | incarnation | refutation | seconds since (`dead` only)
  *
- * `ping-req` asks the receiver to ping `target`; `relayed-ack` is the response if `target` has acknowledged in its
- * `incarnation`.
+ * `ping-req` asks the receiver to ping `target`; `relayed-ack` is the response if `target` has
+ * acknowledged in its `incarnation`.
  */
 export type MessageHead =
   | { readonly kind: 'ping' | 'ack'; readonly sequence: number }

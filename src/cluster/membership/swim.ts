@@ -16,7 +16,9 @@ import { isPresent, readMessage, readRequest } from './swim-messages.ts';
 
 /** A protocol period is five ticks: one second. */
 const TICK_MS = 200;
-/** Two ticks this far apart mean that the process did not run: it was stopped, or starved of CPU. */
+/**
+ * Two ticks this far apart mean that the process did not run: it was stopped, or starved of CPU.
+ */
 const PAUSE_MS = 1_000;
 /** After a pause, no peer is suspected for this long. */
 const AFTER_PAUSE_TICKS = 10;
@@ -24,7 +26,10 @@ const AFTER_PAUSE_TICKS = 10;
 const UPDATE_FANOUT = 3;
 /** Between two full syncs; longer with more than 32 members. */
 const SYNC_TICKS = 50;
-/** The updates of a full sync are disseminated if there are at most this many, or as many as known members. */
+/**
+ * The updates of a full sync are disseminated if there are at most this many, or as many as known
+ * members.
+ */
 const FEW = 8;
 
 export interface SwimOptions {
@@ -41,23 +46,25 @@ export interface SwimOptions {
 }
 
 /**
- * Membership with the SWIM protocol (A. Das, I. Gupta, A. Motivala, SWIM: Scalable Weakly-consistent Infection-style
- * Process Group Membership Protocol, DSN 2002), with suspicion, refutation and round-robin probes, and a full sync with
- * a random peer every 10 s. A message fits into one packet and a tick takes constant time, however many members there
- * are.
+ * Membership with the SWIM protocol (A. Das, I. Gupta, A. Motivala, SWIM: Scalable
+ * Weakly-consistent Infection-style Process Group Membership Protocol, DSN 2002), with suspicion,
+ * refutation and round-robin probes, and a full sync with a random peer every 10 s. A message fits
+ * into one packet and a tick takes constant time, however many members there are.
  *
- * **Detection.** A silent peer is suspect after 1 to 4 s, and dead 5 s later (4 log₁₀ N s with more than 17 members).
- * If its machine refuses connections, it is gone after 1 to 4 s. If many fail together, it takes up to twice as long.
- * An instance that pauses for 5 s is not declared dead; after a longer pause, it refutes its death immediately.
+ * **Detection.** A silent peer is suspect after 1 to 4 s, and dead 5 s later (4 log₁₀ N s with more
+ * than 17 members). If its machine refuses connections, it is gone after 1 to 4 s. If many fail
+ * together, it takes up to twice as long. An instance that pauses for 5 s is not declared dead;
+ * after a longer pause, it refutes its death immediately.
  *
- * **Pauses of this instance** do not indicate failures of peers. Suspicions are timed in ticks that have run. After a
- * second without a tick, this instance suspects no peer for 2 s, refutes its own death, and runs a full sync.
+ * **Pauses of this instance** do not indicate failures of peers. Suspicions are timed in ticks that
+ * have run. After a second without a tick, this instance suspects no peer for 2 s, refutes its own
+ * death, and runs a full sync.
  *
- * **Forgetting.** A dead peer counts as missing until a message of it arrives, or a connection to it is refused, or
- * discovery no longer lists it (each instance follows its own), or it has been dead for `forgetAfterMs`. Then it is
- * gone. An alive peer is a member whether it is listed or not. A listed address that never responds is a dead peer with
- * incarnation 0 after 5 s, because this instance may be the isolated one; an address that refuses connections is not a
- * peer.
+ * **Forgetting.** A dead peer counts as missing until a message of it arrives, or a connection to
+ * it is refused, or discovery no longer lists it (each instance follows its own), or it has been
+ * dead for `forgetAfterMs`. Then it is gone. An alive peer is a member whether it is listed or not.
+ * A listed address that never responds is a dead peer with incarnation 0 after 5 s, because this
+ * instance may be the isolated one; an address that refuses connections is not a peer.
  */
 export class Swim implements Membership {
   readonly self: Peer;
@@ -183,7 +190,8 @@ export class Swim implements Membership {
       return;
     }
     this.#isReached ||= hasConnected;
-    // A new peer learns that it can be reached, and one that was absent gets the reports about it, to refute them.
+    // A new peer learns that it can be reached, and one that was absent gets the reports about it,
+    // to refute them.
     if (this.#suspicion.seen(peer) !== 'known')
       this.#dissemination.send(peer.address, { kind: 'updates' });
   }
@@ -276,8 +284,8 @@ export class Swim implements Membership {
   }
 
   /**
-   * Applies the updates of a full sync, and disseminates new ones. If this instance has just joined, most are new only
-   * to itself, and are not disseminated.
+   * Applies the updates of a full sync, and disseminates new ones. If this instance has just
+   * joined, most are new only to itself, and are not disseminated.
    */
   #applyState(updates: readonly Update[]): void {
     const known = this.#list.size;

@@ -29,7 +29,10 @@ export function putFrame(out: Buffer, at: number, type: number, bytes: Uint8Arra
 
 const NOTHING = Buffer.alloc(0);
 
-/** Splits a stream into frames. Checks each length against a maximum, and allocates no more than has arrived. */
+/**
+ * Splits a stream into frames. Checks each length against a maximum, and allocates no more than has
+ * arrived.
+ */
 export class FrameReader {
   readonly #limitOf: (type: number) => number | undefined;
   readonly #onFrame: (type: number, bytes: Buffer) => boolean;

@@ -10,7 +10,10 @@ export function parseHostPort(text: string): Address | undefined {
   return 'value' in reading && reading.value.port > 0 ? reading.value : undefined;
 }
 
-/** The address to bind for `listen.host`, which may be a name. @throws SluiceError SLUICE_LISTEN */
+/**
+ * The address to bind for `listen.host`, which may be a name.
+ * @throws SluiceError SLUICE_LISTEN
+ */
 export async function addressToBind(listen: Address): Promise<string> {
   if (isIP(listen.host) !== 0) return listen.host;
   try {
@@ -36,8 +39,8 @@ interface Entry {
 }
 
 /**
- * Resolves `host:port` to an address for datagrams. Names are looked up on first use, and again every 30 s in the
- * background; the last known address stays in use while lookups fail.
+ * Resolves `host:port` to an address for datagrams. Names are looked up on first use, and again
+ * every 30 s in the background; the last known address stays in use while lookups fail.
  */
 export class AddressResolver {
   readonly #clock: Clock;
@@ -51,8 +54,8 @@ export class AddressResolver {
   }
 
   /**
-   * Calls `then` with the address: immediately if it is known, otherwise after the lookup. If the lookup fails, `then`
-   * is not called.
+   * Calls `then` with the address: immediately if it is known, otherwise after the lookup. If the
+   * lookup fails, `then` is not called.
    */
   find(to: string, then: (ip: string, port: number) => void): void {
     const entry = this.#entries.get(to) ?? this.#add(to);

@@ -26,8 +26,8 @@ export interface AcceptedConnectionOptions {
 }
 
 /**
- * An accepted connection. The peer sends a greeting, then either messages or a single request. Reads at most
- * {@link MAX_HELLO} bytes until the greeting is accepted.
+ * An accepted connection. The peer sends a greeting, then either messages or a single request.
+ * Reads at most {@link MAX_HELLO} bytes until the greeting is accepted.
  */
 export class AcceptedConnection {
   readonly #socket: Socket;

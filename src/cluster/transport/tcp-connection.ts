@@ -9,14 +9,17 @@ import { ACK, FRAME_HEAD, FrameReader, MESSAGE, putFrame, RESPONSE } from './fra
 import { MAX_REQUEST } from './transport.ts';
 
 const QUEUE_BYTES = 512 << 10;
-/** Older messages are dropped: newer ones contain the same counts, and peers reject messages older than 10 s. */
+/**
+ * Older messages are dropped: newer ones contain the same counts, and peers reject messages older
+ * than 10 s.
+ */
 const QUEUE_MS = 5_000;
 const CONNECT_MS = 2_000;
 /** TCP repeats a lost packet only after a second. */
 const LATE_MS = 500;
 /**
- * Peers acknowledge every second. If the acknowledgment is missing, reconnect: that detects a broken connection sooner
- * than TCP.
+ * Peers acknowledge every second. If the acknowledgment is missing, reconnect: that detects a
+ * broken connection sooner than TCP.
  */
 const ACK_MS = 4_000;
 const IDLE_MS = 60_000;
@@ -44,8 +47,9 @@ interface QueuedMessage {
 }
 
 /**
- * Sends messages to one peer over a connection that is kept open and reconnects. Messages wait in a queue of at most
- * 512 KiB and 5 s, from which the oldest are dropped, so a slow peer does not affect the others.
+ * Sends messages to one peer over a connection that is kept open and reconnects. Messages wait in a
+ * queue of at most 512 KiB and 5 s, from which the oldest are dropped, so a slow peer does not
+ * affect the others.
  */
 export class TcpConnection {
   readonly #address: Address;
@@ -89,7 +93,8 @@ export class TcpConnection {
   }
 
   /**
-   * Must be called regularly, to apply the timeouts. Returns false if the connection has not been used for a minute.
+   * Must be called regularly, to apply the timeouts. Returns false if the connection has not been
+   * used for a minute.
    */
   tick(now: number): boolean {
     if (this.#state === 'connecting' && now - this.#since >= CONNECT_MS) this.#failed();
@@ -98,7 +103,10 @@ export class TcpConnection {
     return now - this.#usedAt < IDLE_MS;
   }
 
-  /** The peer can be reached again, as it has connected to this instance. Does not wait for the next attempt. */
+  /**
+   * The peer can be reached again, as it has connected to this instance. Does not wait for the next
+   * attempt.
+   */
   retry(): void {
     this.#backoffMs = FIRST_BACKOFF_MS;
     const isLate =
@@ -223,8 +231,9 @@ function socketError(to: string, error: Error): PeerError {
 }
 
 /**
- * Sends one request over its own connection, so that a large response does not delay messages, and a refused connection
- * means that the peer has stopped. The caller can destroy the socket with the reason.
+ * Sends one request over its own connection, so that a large response does not delay messages, and
+ * a refused connection means that the peer has stopped. The caller can destroy the socket with the
+ * reason.
  *
  * @param parts of the request, sent in one write
  * @returns the socket, and the response or a PeerError

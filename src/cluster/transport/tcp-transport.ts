@@ -27,8 +27,8 @@ const MAX_CONNECTIONS = 4_096;
 const CONNECTION_TICK_MS = 500;
 
 /**
- * Messages and requests over TCP, for networks that lose or forbid datagrams. Each instance keeps one connection to
- * every peer that it sends messages to, and opens one for each request.
+ * Messages and requests over TCP, for networks that lose or forbid datagrams. Each instance keeps
+ * one connection to every peer that it sends messages to, and opens one for each request.
  */
 export class TcpTransport implements Transport {
   readonly maxMessage = MAX_MESSAGE;
@@ -101,11 +101,16 @@ export class TcpTransport implements Transport {
 }
 
 const ENDPOINT_TICK_MS = 1_000;
-/** Maximum number of accepted connections without a greeting. Peers send it in their first packet. */
+/**
+ * Maximum number of accepted connections without a greeting. Peers send it in their first packet.
+ */
 const MAX_UNKNOWN = 128;
 const MAX_REQUESTS = 256;
 
-/** The part that both transports have in common: accepts connections, and sends and receives requests. */
+/**
+ * The part that both transports have in common: accepts connections, and sends and receives
+ * requests.
+ */
 export class TcpEndpoint {
   readonly framing = PREFACE.length + 2 * FRAME_HEAD;
   readonly #options: TransportOptions;

@@ -20,16 +20,17 @@ export interface Transport {
    */
   start(): Promise<number>;
   /**
-   * Sends one message, best effort: it may be lost, duplicated, late, or out of order. Never throws for network errors
-   * and never waits. Queues a bounded number of bytes for a slow peer. `bytes` must not be changed afterwards.
+   * Sends one message, best effort: it may be lost, duplicated, late, or out of order. Never throws
+   * for network errors and never waits. Queues a bounded number of bytes for a slow peer. `bytes`
+   * must not be changed afterwards.
    *
    * @param to `host:port`, with an IPv4 address, an IPv6 address in brackets, or a name
    */
   send(to: string, bytes: Uint8Array): void;
   /**
    * Sends a request and resolves with the response.
-   * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's machine refused the
-   * connection
+   * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's
+   *   machine refused the connection
    * @throws UnsentRequestError if this instance cannot send another request now
    */
   request(to: string, bytes: Uint8Array): Promise<Uint8Array>;
@@ -41,7 +42,10 @@ export interface Transport {
 export interface TransportHandler {
   /** The greeting that opens a connection: at most 512 bytes, different each time. */
   hello(): Uint8Array;
-  /** The address of the peer that has opened a connection with this greeting; undefined: it is not from a peer. */
+  /**
+   * The address of the peer that has opened a connection with this greeting; undefined: it is not
+   * from a peer.
+   */
   admit(hello: Uint8Array): string | undefined;
   /** @param bytes only valid during the call */
   message(bytes: Uint8Array): void;

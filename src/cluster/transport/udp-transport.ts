@@ -9,7 +9,9 @@ import { TcpEndpoint } from './tcp-transport.ts';
 import type { Transport, TransportHandler } from './transport.ts';
 import { MAX_REQUEST } from './transport.ts';
 
-/** Fits into the smallest common MTU, 1,500 bytes minus tunnels and headers, to avoid fragmentation. */
+/**
+ * Fits into the smallest common MTU, 1,500 bytes minus tunnels and headers, to avoid fragmentation.
+ */
 const MAX_PACKET = 1_400;
 /** Maximum number of bytes waiting for space in the socket buffer of the kernel. */
 const MAX_UNSENT_BYTES = 1 << 20;

@@ -3,11 +3,11 @@ import { WireError } from '../../core/errors.ts';
 const FIRST_SIZE = 512;
 
 /**
- * Writes one message of at most `maxBytes`. What does not fit is not written and sets {@link overflowed}; the caller
- * can then go back to an earlier length.
+ * Writes one message of at most `maxBytes`. What does not fit is not written and sets
+ * {@link overflowed}; the caller can then go back to an earlier length.
  *
- * Numbers are integers from 0 to 2^53 − 1 in LEB128: seven bits per byte, the lowest first, the top bit set on all but
- * the last.
+ * Numbers are integers from 0 to 2^53 − 1 in LEB128: seven bits per byte, the lowest first, the top
+ * bit set on all but the last.
  */
 export class Writer {
   #bytes: Buffer;
@@ -98,7 +98,10 @@ export function sizeOfNumber(value: number): number {
   return size;
 }
 
-/** Reads what {@link Writer} has written. Checks every length, and accepts only the shortest encoding of a number. */
+/**
+ * Reads what {@link Writer} has written. Checks every length, and accepts only the shortest
+ * encoding of a number.
+ */
 export class Reader {
   readonly #bytes: Buffer;
   #at = 0;
@@ -137,7 +140,10 @@ export class Reader {
     throw new WireError('has a number of 2^53 or more');
   }
 
-  /** Printable ASCII without spaces, preceded by its length. @throws WireError also for other characters */
+  /**
+   * Printable ASCII without spaces, preceded by its length.
+   * @throws WireError also for other characters
+   */
   text(): string {
     const length = this.byte();
     if (length > this.left) throw new WireError('ends too early');

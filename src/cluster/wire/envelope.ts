@@ -52,19 +52,22 @@ export interface Rejected {
  *     0xE0 + version | kind (bits 0, 1), addressed (bit 2) | subject | length, sender's address | its incarnation
  *     | sequence number | wall time, ms | payload | 16 bytes of HMAC-SHA-256 over all before and the context
  *
- * Numbers as {@link Writer.number}. The context is not sent: the receiver's address if `addressed`, the tag of the
- * request for a response, otherwise nothing. It is signed after the body, followed by its length in one byte.
+ * Numbers as {@link Writer.number}. The context is not sent: the receiver's address if `addressed`,
+ * the tag of the request for a response, otherwise nothing. It is signed after the body, followed
+ * by its length in one byte.
  *
- * **Protects against** forged and modified messages, provided that the secret cannot be guessed; and against replays:
- * each sequence number of a sender is accepted once, within the last 8,192; messages of an earlier incarnation are
- * rejected; and so are messages older than 10 s. A response is only valid for its request.
+ * **Protects against** forged and modified messages, provided that the secret cannot be guessed;
+ * and against replays: each sequence number of a sender is accepted once, within the last 8,192;
+ * messages of an earlier incarnation are rejected; and so are messages older than 10 s. A response
+ * is only valid for its request.
  *
- * **Does not protect against** eavesdropping: counters and their keys are not encrypted. An attacker on the path can
- * drop, delay (up to 10 s) and reorder messages, which counters that are merged by maximum tolerate. A message that is
- * not addressed can be replayed once to instances that it was not sent to, and those of the last 10 s once to an
- * instance that has just started, so it must be true for every receiver. With the secret, an attacker can use the
- * address of any instance. An instance whose clock differs by more than 10 s is rejected by all others, and rejects
- * them.
+ * **Does not protect against** eavesdropping: counters and their keys are not encrypted. An
+ * attacker on the path can drop, delay (up to 10 s) and reorder messages, which counters that are
+ * merged by maximum tolerate. A message that is not addressed can be replayed once to instances
+ * that it was not sent to, and those of the last 10 s once to an instance that has just started, so
+ * it must be true for every receiver. With the secret, an attacker can use the address of any
+ * instance. An instance whose clock differs by more than 10 s is rejected by all others, and
+ * rejects them.
  *
  * A signed message may be sent to many peers: sequence numbers belong to the sender.
  */
@@ -78,7 +81,10 @@ export class Envelope {
   #messages = 0;
   #sessions = 0;
 
-  /** @throws SluiceError SLUICE_WIRE_MALFORMED for an address that is not 1 to 255 characters of printable ASCII */
+  /**
+   * @throws SluiceError SLUICE_WIRE_MALFORMED for an address that is not 1 to 255 characters of
+   *   printable ASCII
+   */
   constructor(self: Peer, secret: string, clock: Clock) {
     if (!/^[\x21-\x7e]{1,255}$/.test(self.address))
       throw new WireError(`"${self.address}" cannot be a host's address`);
@@ -211,14 +217,14 @@ function rejected(reason: PeerRejection, from?: Peer): Rejected {
 const MAX_CLOCK_GAP_MS = 10_000;
 
 /**
- * Silent senders are forgotten after this time, when all their messages are rejected as too old: they were at most one
- * gap ahead.
+ * Silent senders are forgotten after this time, when all their messages are rejected as too old:
+ * they were at most one gap ahead.
  */
 const FORGET_MS = 2 * MAX_CLOCK_GAP_MS + 1_000;
 
 /**
- * Messages arrive out of order, and each peer receives only some of the numbers: as many as a large cluster sends in a
- * second.
+ * Messages arrive out of order, and each peer receives only some of the numbers: as many as a large
+ * cluster sends in a second.
  */
 const MESSAGE_WINDOW = 8_192;
 const SESSION_WINDOW = 1_024;
@@ -235,8 +241,8 @@ interface Sender {
 }
 
 /**
- * Remembers the sequence numbers of each sender, to accept no message twice. About 1.3 KiB per sender, until 21 s after
- * its last message.
+ * Remembers the sequence numbers of each sender, to accept no message twice. About 1.3 KiB per
+ * sender, until 21 s after its last message.
  */
 export class ReplayGuard {
   readonly #clock: Clock;
@@ -291,8 +297,9 @@ export class ReplayGuard {
 const WORD_BITS = 32;
 
 /**
- * The sequence numbers of one sender that have been seen. Accepts each number once, in any order, within the last
- * `size` below the highest. A ring of bit blocks, so that advancing clears blocks and shifts nothing (RFC 6479).
+ * The sequence numbers of one sender that have been seen. Accepts each number once, in any order,
+ * within the last `size` below the highest. A ring of bit blocks, so that advancing clears blocks
+ * and shifts nothing (RFC 6479).
  */
 export class ReplayWindow {
   readonly #words: Uint32Array;
@@ -327,13 +334,16 @@ export class ReplayWindow {
 
 const BLOCK = 64;
 const DIGEST = 32;
-/** Up to this size, two one-shot hashes over a buffer are used, which take half as long as an Hmac object. */
+/**
+ * Up to this size, two one-shot hashes over a buffer are used, which take half as long as an Hmac
+ * object.
+ */
 const ONE_SHOT = 4_096;
 
 /**
- * The key of a deployment, derived from the configured secret by HKDF-SHA-256 (RFC 5869). Signs with HMAC-SHA-256 (RFC
- * 2104). HKDF does not make a weak secret strong: an attacker who has captured one packet can guess offline, so the
- * secret should be 16 random bytes or more.
+ * The key of a deployment, derived from the configured secret by HKDF-SHA-256 (RFC 5869). Signs
+ * with HMAC-SHA-256 (RFC 2104). HKDF does not make a weak secret strong: an attacker who has
+ * captured one packet can guess offline, so the secret should be 16 random bytes or more.
  */
 export class PeerKey {
   readonly #key: KeyObject;
@@ -371,8 +381,8 @@ export class PeerKey {
   }
 
   /**
-   * @param context known to both sides: at most 255 one-byte characters. Its length comes last, so that it cannot be
-   * confused with the body.
+   * @param context known to both sides: at most 255 one-byte characters. Its length comes last, so
+   *   that it cannot be confused with the body.
    */
   #digest(bytes: Buffer, end: number, context: string): string {
     const signed = end + context.length + 1;

@@ -53,8 +53,9 @@ export interface MessengerOptions {
 }
 
 /**
- * Sends and receives the messages of all subjects over one transport. Signs and verifies them, passes each to the
- * receiver of its subject, and counts messages and bytes, including envelope and framing.
+ * Sends and receives the messages of all subjects over one transport. Signs and verifies them,
+ * passes each to the receiver of its subject, and counts messages and bytes, including envelope and
+ * framing.
  */
 export class Messenger {
   readonly clocks: PeerClocks;
@@ -79,8 +80,8 @@ export class Messenger {
   }
 
   /**
-   * Sets the listener that is called for each authentic message, request and response of a peer, before its receiver.
-   * `hasConnected`: it is not a response.
+   * Sets the listener that is called for each authentic message, request and response of a peer,
+   * before its receiver. `hasConnected`: it is not a response.
    */
   onReceived(listener: (from: Peer, hasConnected: boolean) => void): void {
     this.#onReceived = listener;
@@ -206,7 +207,10 @@ export class Messenger {
     this.#options.telemetry.peerMessage(traffic, direction, bytes);
   }
 
-  /** Logs errors that an operator must fix, at most once a minute. Other rejections are only counted. */
+  /**
+   * Logs errors that an operator must fix, at most once a minute. Other rejections are only
+   * counted.
+   */
   #warn({ rejected, from }: Rejected): void {
     const { self, clock, logger } = this.#options;
     if (from === undefined || clock.monotonic() - this.#warnedAt < WARN_EVERY_MS) return;

@@ -16,9 +16,10 @@ interface Measurement {
 }
 
 /**
- * Measures how far the clocks of peers are ahead, and logs differences of more than a second. A message is always older
- * than it seems by its time of travel, so the highest difference of many messages is the best estimate. A few late ones
- * do not matter, such as those that have waited while this process was paused.
+ * Measures how far the clocks of peers are ahead, and logs differences of more than a second. A
+ * message is always older than it seems by its time of travel, so the highest difference of many
+ * messages is the best estimate. A few late ones do not matter, such as those that have waited
+ * while this process was paused.
  */
 export class PeerClocks {
   readonly #clock: Clock;

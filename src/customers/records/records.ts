@@ -13,8 +13,8 @@ export interface Value {
 /** A record, or null for a deleted one. */
 export type Change = readonly [id: string, value: Value | null];
 /**
- * Of two entries with the same ID, the one with the higher version is valid. Versions are Unix milliseconds, but always
- * higher than all before.
+ * Of two entries with the same ID, the one with the higher version is valid. Versions are Unix
+ * milliseconds, but always higher than all before.
  */
 export type Entry = readonly [id: string, version: number, value: Value | null];
 
@@ -25,7 +25,10 @@ export function isEntry(entry: unknown): entry is Entry {
   return typeof id === 'string' && typeof version === 'number' && typeof value === 'object';
 }
 
-/** Records are removed this long after `expires`. Until then, an instance could have an older copy without it. */
+/**
+ * Records are removed this long after `expires`. Until then, an instance could have an older copy
+ * without it.
+ */
 const KEEP_MS = 30 * 86_400_000;
 const SYNC_MS = 500;
 /** All instances sync completely after one has removed records. */
@@ -36,8 +39,8 @@ const START_MS = 2_000;
 const SEARCH_PAGE = 5_000;
 
 /**
- * What operators change at run time: customers (`c:`), blocked and exempt clients (`b:`, `e:`) and overrides (`o:`). Each
- * instance has all of them in memory. IDs contain no spaces.
+ * What operators change at run time: customers (`c:`), blocked and exempt clients (`b:`, `e:`) and
+ * overrides (`o:`). Each instance has all of them in memory. IDs contain no spaces.
  */
 export class Records {
   readonly #clock: Clock;
@@ -55,7 +58,8 @@ export class Records {
   }
 
   /**
-   * Resolves when the changes are stored, and apply on this instance. Replaced if Redis or peers have the records, too.
+   * Resolves when the changes are stored, and apply on this instance. Replaced if Redis or peers
+   * have the records, too.
    * @throws StoreError
    */
   put = async (changes: readonly Change[]): Promise<void> => {
@@ -105,7 +109,10 @@ export class Records {
     return this.#entries.has(id);
   }
 
-  /** A record: the same object each time until it changes. undefined: there is none, or it has expired. */
+  /**
+   * A record: the same object each time until it changes. undefined: there is none, or it has
+   * expired.
+   */
   read<T extends object>(id: string): T | undefined {
     const value = this.#entries.get(id)?.[2];
     return value && !this.#hasExpired(value) ? (value as T) : undefined;
@@ -120,7 +127,10 @@ export class Records {
     }
   }
 
-  /** A page of the records whose IDs start with `prefix`. `after`: the last ID of the previous page, or '' */
+  /**
+   * A page of the records whose IDs start with `prefix`. `after`: the last ID of the previous page,
+   * or ''
+   */
   async list(prefix: string, after: string, count: number): Promise<readonly Entry[]> {
     const isListed = ([id, , value]: Entry): boolean =>
       id.startsWith(prefix) && value !== null && !this.#hasExpired(value);

@@ -10,7 +10,10 @@ type Request = readonly [changes: readonly Entry[], digest: number, after: strin
 /** Records per response, which is far below the maximum size. */
 const PAGE = 1_000;
 
-/** Shares records without Redis: each change is sent to all peers, and a sync gets what a random peer has. */
+/**
+ * Shares records without Redis: each change is sent to all peers, and a sync gets what a random
+ * peer has.
+ */
 export function syncWithPeers(
   records: Records,
   channel: Channel,

@@ -6,10 +6,16 @@ import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisKeys } from '../../sharing/redis/redis-keys.ts';
 import type { Entry, Records } from './records.ts';
 
-/** Records per call. Writes take longer, and checks of limits wait for them. The first is the same as in `records.lua`. */
+/**
+ * Records per call. Writes take longer, and checks of limits wait for them. The first is the same
+ * as in `records.lua`.
+ */
 const READ = 500;
 const WRITTEN = 100;
-/** If Redis has lost records, an instance writes its own back within this time, but not all instances at once. */
+/**
+ * If Redis has lost records, an instance writes its own back within this time, but not all
+ * instances at once.
+ */
 const RESTORE_MS = 5_000;
 
 /** Shares records through Redis. */
@@ -27,7 +33,9 @@ export function syncWithRedis(
   /** Monotonic time. */
   let restoreAt = Number.POSITIVE_INFINITY;
 
-  /** Writes entries, and merges all that are new. Resolves with the digest of the records in Redis. */
+  /**
+   * Writes entries, and merges all that are new. Resolves with the digest of the records in Redis.
+   */
   async function exchange(entries: readonly Entry[]): Promise<number> {
     const written = entries.flatMap(([id, version, value]) => [id, version, JSON.stringify(value)]);
     for (;;) {

@@ -13,7 +13,10 @@ type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance
 interface Total {
   /** Units that are not in a batch yet, by key ID. */
   readonly added: Map<string, number>;
-  /** Is sent until Redis confirms it, even if it is empty: Redis ignores another one with the same number. */
+  /**
+   * Is sent until Redis confirms it, even if it is empty: Redis ignores another one with the same
+   * number.
+   */
   batch?: readonly (readonly [key: string, units: number])[] | undefined;
   /** Number of the batch. 0: first restore what Redis may have lost. */
   number: number;
@@ -38,8 +41,9 @@ const MAX_KEYS = 200_000;
 const NAMES = 'names';
 
 /**
- * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches, so that none counts
- * twice. If Redis loses data, all processes first write their copies back, and then add new units.
+ * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches,
+ * so that none counts twice. If Redis loses data, all processes first write their copies back, and
+ * then add new units.
  */
 export class RedisUsage {
   readonly #options: Options;
@@ -56,14 +60,20 @@ export class RedisUsage {
     this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
-  /** @param name ends with the start and the end of the period in Unix seconds, such as `monthly:1794006000-1796598000` */
+  /**
+   * @param name ends with the start and the end of the period in Unix seconds, such as
+   *   `monthly:1794006000-1796598000`
+   */
   add(name: string, key: string, units: number): void {
     this.#timer ??= this.#options.clock.every(SEND_MS, () => void this.#send());
     const { added } = this.#totalOf(name);
     set(added, key, (added.get(key) ?? 0) + units);
   }
 
-  /** The units of the keys with the most units. @throws StoreError */
+  /**
+   * The units of the keys with the most units.
+   * @throws StoreError
+   */
   async read(name: string): Promise<ReadonlyMap<string, number>> {
     const { runner, keys } = this.#options;
     const found = new Map<string, number>();
@@ -161,7 +171,10 @@ export class RedisUsage {
     }
   }
 
-  /** @returns false if Redis has lost earlier batches. @throws StoreError */
+  /**
+   * @returns false if Redis has lost earlier batches.
+   * @throws StoreError
+   */
   async #run(
     name: string,
     { number, copy }: Total,

@@ -38,8 +38,8 @@ export interface Http1ConnectionOwner {
 }
 
 /**
- * Caches the latest response header of a server. Most servers send identical bytes until the second in `Date` changes,
- * which saves parsing them again.
+ * Caches the latest response header of a server. Most servers send identical bytes until the second
+ * in `Date` changes, which saves parsing them again.
  */
 export interface LastHead {
   /** Latin-1, with its empty line; '' for none. */
@@ -51,16 +51,23 @@ export interface LastHead {
 export class Http1ClientConnection implements CallCarrier {
   readonly #socket: Socket;
   readonly #owner: Http1ConnectionOwner;
-  /** For the pool: when the connection is too old for another request, in monotonic milliseconds. */
+  /**
+   * For the pool: when the connection is too old for another request, in monotonic milliseconds.
+   */
   retiresAt = 0;
   /** For the pool: number of checks after which the idle connection is closed. */
   idleSweeps = 0;
   /** For the pool: the only client connection whose requests it may carry; undefined: any. */
   session: object | undefined = undefined;
-  /** For the pool: the client whose request or upgraded connection it carries; undefined when idle. */
+  /**
+   * For the pool: the client whose request or upgraded connection it carries; undefined when idle.
+   */
   holder: ClientShare | undefined = undefined;
   #call: PooledCall | undefined;
-  /** The buffer for the next read; undefined: allocate one. Response bodies are written to clients directly from it. */
+  /**
+   * The buffer for the next read; undefined: allocate one. Response bodies are written to clients
+   * directly from it.
+   */
   #buffer: Buffer | undefined = SHARED_READ_BUFFER;
   #connected = false;
   /** Completed requests on this connection. */
@@ -150,15 +157,17 @@ export class Http1ClientConnection implements CallCarrier {
   }
 
   /**
-   * The request was aborted. Closes the connection, unless it is still being opened: then other requests can use it.
+   * The request was aborted. Closes the connection, unless it is still being opened: then other
+   * requests can use it.
    */
   abandon(): void {
     if (this.#connected) this.#socket.destroy();
   }
 
   #open(origin: Origin, reading: boolean): Socket {
-    // `onread` reuses one buffer, instead of a new buffer and a stream event for each read. Upgraded connections need
-    // an ordinary stream. TLS may read during a write on another connection, so it never uses the shared buffer.
+    // `onread` reuses one buffer, instead of a new buffer and a stream event for each read.
+    // Upgraded connections need an ordinary stream. TLS may read during a write on another
+    // connection, so it never uses the shared buffer.
     if (origin.isSecure) this.#buffer = undefined;
     const onread = {
       buffer: () => {
@@ -213,8 +222,9 @@ export class Http1ClientConnection implements CallCarrier {
   }
 
   /**
-   * A server may reject an upload and close the connection, while its response has arrived but was not read yet. Node.js
-   * destroys a socket when a write fails. Without that error, it reads the response, and then the end of the connection.
+   * A server may reject an upload and close the connection, while its response has arrived but was
+   * not read yet. Node.js destroys a socket when a write fails. Without that error, it reads the
+   * response, and then the end of the connection.
    */
   #keepReading(): void {
     const socket = this.#socket;
@@ -230,8 +240,8 @@ export class Http1ClientConnection implements CallCarrier {
 
   #read(bytes: Buffer, size: number): void {
     const call = this.#call;
-    // A request that is still held has no response yet. Otherwise bytes on an idle connection, or after an earlier
-    // response, would be read as the response to the next request.
+    // A request that is still held has no response yet. Otherwise bytes on an idle connection, or
+    // after an earlier response, would be read as the response to the next request.
     if (call === undefined || this.#heldAt === this.#owner.heldWrites.released) {
       this.#socket.destroy();
       return;
@@ -407,7 +417,8 @@ export class Http1ClientConnection implements CallCarrier {
       return;
     }
     const more = cause === '' ? '' : `: ${cause}`;
-    // After part of a response, the server has started to process the request, so it must not be retried.
+    // After part of a response, the server has started to process the request, so it must not be
+    // retried.
     if (this.#head !== undefined) {
       call.fail('lost', false, `connection closed before the end of the response${more}`, code);
     } else if (this.#received) {
@@ -427,7 +438,10 @@ export class Http1ClientConnection implements CallCarrier {
   }
 }
 
-/** Some servers send a body after a 204 or 304 whose header announces one. The connection cannot be reused then. */
+/**
+ * Some servers send a body after a 204 or 304 whose header announces one. The connection cannot be
+ * reused then.
+ */
 function announcesBody(head: ResponseHeadText): boolean {
   if (head.status === 204) return head.length === CHUNKED || head.length > 0;
   return head.status === 304 && head.length === CHUNKED;
@@ -449,7 +463,8 @@ export function requestHeadText(request: UpstreamRequest): string {
   } else if (connection !== '') head += `Connection: ${connection}\r\n`;
   if (length !== undefined) head += `Content-Length: ${length}\r\n`;
   else if (request.streaming) head += 'Transfer-Encoding: chunked\r\n';
-  // RFC 9110, 8.6. Browsers omit it over HTTP/2, and some servers then respond with 411 (Length Required).
+  // RFC 9110, 8.6. Browsers omit it over HTTP/2, and some servers then respond with 411 (Length
+  // Required).
   else if (/^P(OST|UT|ATCH)$/.test(request.method)) head += 'Content-Length: 0\r\n';
   return `${head}\r\n`;
 }

@@ -1,6 +1,6 @@
 /**
- * Parses the headers of HTTP/1.x requests and responses (RFC 9112). Rejects anything that two parsers could read
- * differently.
+ * Parses the headers of HTTP/1.x requests and responses (RFC 9112). Rejects anything that two
+ * parsers could read differently.
  */
 
 import { isForwardable } from '../../core/http.ts';
@@ -52,7 +52,8 @@ export function parseRequest(text: string, at: number, end: number): RequestText
 }
 
 /**
- * Checks an incomplete header for errors, so that input that is not HTTP fails immediately instead of after a timeout.
+ * Checks an incomplete header for errors, so that input that is not HTTP fails immediately instead
+ * of after a timeout.
  */
 export function startError(text: string, at: number): HttpError | undefined {
   if (text.length === at + 1 && text.charCodeAt(at) === 13) return undefined;
@@ -78,7 +79,10 @@ function versionError(text: string, lineEnd: number): HttpError {
     : HTTP_ERRORS.malformed;
 }
 
-/** The index of the request line. Skips empty lines, which some clients send after a request (RFC 9112, 2.2). */
+/**
+ * The index of the request line. Skips empty lines, which some clients send after a request (RFC
+ * 9112, 2.2).
+ */
 export function startOf(text: string): number {
   let start = 0;
   while (text.startsWith('\r\n', start)) start += 2;
@@ -86,9 +90,9 @@ export function startOf(text: string): number {
 }
 
 /**
- * How the end of the request body is determined (RFC 9112, 6). Anything that two parsers could read differently is
- * `malformed`: both Content-Length and Transfer-Encoding, several lengths, an invalid Transfer-Encoding, or one in
- * HTTP/1.0.
+ * How the end of the request body is determined (RFC 9112, 6). Anything that two parsers could read
+ * differently is `malformed`: both Content-Length and Transfer-Encoding, several lengths, an
+ * invalid Transfer-Encoding, or one in HTTP/1.0.
  */
 export function requestFraming(head: RequestHead, version: HttpVersion): BodyFraming {
   const coding = head.transferEncoding;
@@ -98,8 +102,8 @@ export function requestFraming(head: RequestHead, version: HttpVersion): BodyFra
   }
   if (head.contentLength !== undefined || version === '1.0') return 'malformed';
   if (coding === 'chunked' || coding.toLowerCase() === 'chunked') return 'chunked';
-  // A valid list that ends in `chunked` contains codings that Sluice does not support: 501. Otherwise the end is
-  // ambiguous: 400.
+  // A valid list that ends in `chunked` contains codings that Sluice does not support: 501.
+  // Otherwise the end is ambiguous: 400.
   const codings = coding.toLowerCase().split(',');
   const named = codings.every((part) => part.trim() !== '' && part.trim() !== 'identity');
   const last = codings.at(-1)?.trim() === 'chunked';
@@ -108,7 +112,10 @@ export function requestFraming(head: RequestHead, version: HttpVersion): BodyFra
     : 'malformed';
 }
 
-/** Special values for the length of a response body: it is chunked, or ends when the connection is closed. */
+/**
+ * Special values for the length of a response body: it is chunked, or ends when the connection is
+ * closed.
+ */
 export const CHUNKED = -1;
 export const UNTIL_CLOSE = -2;
 
@@ -116,7 +123,10 @@ export interface ResponseHeadText {
   readonly status: number;
   /** Flat: name, value, name, value. Values are trimmed. */
   readonly fields: string[];
-  /** Length of the body, CHUNKED or UNTIL_CLOSE. Derived from the fields alone, regardless of status and method. */
+  /**
+   * Length of the body, CHUNKED or UNTIL_CLOSE. Derived from the fields alone, regardless of status
+   * and method.
+   */
   readonly length: number;
   /** Whether the connection may carry another request. */
   readonly keepAlive: boolean;
@@ -127,8 +137,9 @@ export interface ResponseHeadText {
 }
 
 /**
- * Where the last field of a response header ends; -1 if the header is incomplete. Some servers end all lines with LF.
- * If only some do, it is the first of these, because the expected end may never arrive.
+ * Where the last field of a response header ends; -1 if the header is incomplete. Some servers end
+ * all lines with LF. If only some do, it is the first of these, because the expected end may never
+ * arrive.
  */
 export function findResponseHeadEnd(text: string): number {
   if (/^[^\r\n]*\n/.test(text)) return text.search(/\n\r?\n/);
@@ -139,7 +150,8 @@ export function findResponseHeadEnd(text: string): number {
 /**
  * @param received Latin-1, begins with the status line
  * @param headEnd see `findResponseHeadEnd`
- * @returns a string if a field is invalid or the framing ambiguous, with the reason; undefined if it is not HTTP/1.x
+ * @returns a string if a field is invalid or the framing ambiguous, with the reason; undefined if
+ *   it is not HTTP/1.x
  */
 export function parseResponseHead(
   received: string,
@@ -172,7 +184,8 @@ export function parseResponseHead(
     } else if (name.length === 17) {
       if (name.toLowerCase() === 'transfer-encoding') {
         const value = (fields[i + 1] ?? '').toLowerCase();
-        // Applications that copy the header of another response repeat it. Like browsers, read one layer of chunks.
+        // Applications that copy the header of another response repeat it. Like browsers, read one
+        // layer of chunks.
         isRepeated = coding !== undefined;
         coding = coding === undefined || coding === value ? value : `${coding}, ${value}`;
       }
@@ -212,7 +225,10 @@ function invalidLine(head: string, fields: readonly string[]): string {
   return `invalid field ${JSON.stringify(line.slice(0, 40).split(':', 1)[0])}`;
 }
 
-/** @returns the status in a line such as `HTTP/1.1 200 OK`; -1 if the line is invalid. The reason phrase is optional */
+/**
+ * @returns the status in a line such as `HTTP/1.1 200 OK`; -1 if the line is invalid. The reason
+ *   phrase is optional
+ */
 function parseStatusLine(text: string, end: number): number {
   if (end < 12 || !text.startsWith('HTTP/1.')) return -1;
   const minor = text.charCodeAt(7);

@@ -10,19 +10,23 @@ import type {
 } from '../http-message.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 
-/** Bodies of up to this size are sent in one string with the header, because a single write is fastest. */
+/**
+ * Bodies of up to this size are sent in one string with the header, because a single write is
+ * fastest.
+ */
 const STRING_BODY_BYTES = 16_384;
 /**
- * If more than this remains of a request body, the connection is closed after the response. Otherwise the rest is
- * discarded.
+ * If more than this remains of a request body, the connection is closed after the response.
+ * Otherwise the rest is discarded.
  */
 const DRAIN_BYTES = 65_536;
 const CLOSE_FIELDS = 'Connection: close\r\n\r\n';
 const CRLF = '\r\n';
 
 /**
- * A response over HTTP/1.x. If the body is complete when the header is written, both are sent in one write, with a
- * Content-Length. Otherwise the body is chunked, or for HTTP/1.0 delimited by the end of the connection.
+ * A response over HTTP/1.x. If the body is complete when the header is written, both are sent in
+ * one write, with a Content-Length. Otherwise the body is chunked, or for HTTP/1.0 delimited by the
+ * end of the connection.
  */
 export class Http1Response implements ClientResponse {
   readonly #socket: Socket;
@@ -44,7 +48,10 @@ export class Http1Response implements ClientResponse {
   #takesBuffer = false;
   #bufferBytes = 0;
 
-  /** @param ended called when the whole response has been written to the socket, but not necessarily flushed */
+  /**
+   * @param ended called when the whole response has been written to the socket, but not necessarily
+   *   flushed
+   */
   constructor(
     socket: Socket,
     request: ClientRequest,
@@ -142,7 +149,8 @@ export class Http1Response implements ClientResponse {
   destroy(): void {
     // A complete response is still delivered, even if its write is held.
     if (this.ended && this.#socket.writableCorked > 0) this.#socket.destroySoon();
-    // Closing the connection normally would mark a close-delimited body as complete, so reset it instead.
+    // Closing the connection normally would mark a close-delimited body as complete, so reset it
+    // instead.
     else if (this.#isCloseDelimited) this.#socket.resetAndDestroy();
     else this.#socket.destroy();
   }
@@ -188,7 +196,10 @@ export class Http1Response implements ClientResponse {
     return body;
   }
 
-  /** The header with its framing. @param length value of Content-Length; undefined: omit the field */
+  /**
+   * The header with its framing.
+   * @param length value of Content-Length; undefined: omit the field
+   */
   #headText(head: ResponseHead, length: number | undefined, mayChunk: boolean): string {
     this.#head = undefined;
     const { complete, version } = this.#request;
@@ -208,8 +219,8 @@ export class Http1Response implements ClientResponse {
   /** The end of a header: date, connection, and the empty line. */
   #endText(hasDate: boolean): string {
     this.started = true;
-    // After a final response instead of 100 Continue, the client may or may not send the body, so the next bytes are
-    // ambiguous.
+    // After a final response instead of 100 Continue, the client may or may not send the body, so
+    // the next bytes are ambiguous.
     if (this.awaitsContinue || this.#context.draining) this.shouldKeepAlive = false;
     const end = this.shouldKeepAlive ? this.#context.keepAliveFields : CLOSE_FIELDS;
     return hasDate ? end : `Date: ${this.#context.httpDate()}\r\n${end}`;
@@ -221,7 +232,8 @@ export class Http1Response implements ClientResponse {
     const isQueued = socket.writableLength > 0;
     // TLS encrypts the chunk at once, unless it is queued.
     const isEncrypted = !isQueued && 'encrypted' in socket;
-    // Copy a chunk that is queued behind other data. Otherwise a slow client would occupy many read buffers.
+    // Copy a chunk that is queued behind other data. Otherwise a slow client would occupy many read
+    // buffers.
     const copies = isQueued || (!isEncrypted && chunk.buffer === SHARED_READ_BUFFER.buffer);
     const bytes = copies ? Buffer.from(chunk) : chunk;
     const before = this.#isChunked ? `${head}${chunk.length.toString(16)}\r\n` : head;
@@ -255,7 +267,10 @@ export class Http1Response implements ClientResponse {
   }
 }
 
-/** Status line and fields. @param fields flat */
+/**
+ * Status line and fields.
+ * @param fields flat
+ */
 function startText(status: number, fields: readonly string[]): string {
   let text = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'unknown'}\r\n`;
   for (let i = 0; i < fields.length; i += 2) text += `${fields[i]}: ${fields[i + 1]}\r\n`;

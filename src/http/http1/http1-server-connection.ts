@@ -23,13 +23,17 @@ import { parseRequest, requestFraming, startError, startOf } from './http1-parse
 import { Http1Response } from './http1-response.ts';
 
 /**
- * Maximum input that is buffered. Beyond it, reading a request body pauses, and pipelining more requests is an error.
+ * Maximum input that is buffered. Beyond it, reading a request body pauses, and pipelining more
+ * requests is an error.
  */
 const HELD_BYTES = 65_536;
 /** Search the first 4 KiB for the end of the header, to avoid decoding a large body. */
 const USUAL_HEAD_BYTES = 4_096;
 
-/** HTTP/1.x on a client connection. It reads one request at a time: the next one after the response to the previous one. */
+/**
+ * HTTP/1.x on a client connection. It reads one request at a time: the next one after the response
+ * to the previous one.
+ */
 export class Http1ServerConnection implements BodySource, ConnectionProtocol, RequestCarrier {
   readonly client: ClientConnection;
   readonly #socket: Socket;
@@ -99,8 +103,8 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   evict(): void {
     const quiet = this.#isBroken || (this.idle && this.#input === undefined);
     if (!quiet) this.#break(HTTP_ERRORS.memory);
-    // Without a request, there is nothing to respond to. With unflushed data, an error response would only use more
-    // memory.
+    // Without a request, there is nothing to respond to. With unflushed data, an error response
+    // would only use more memory.
     if (quiet || this.#socket.writableLength > 0) this.#socket.destroy();
   }
 
@@ -170,8 +174,9 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   }
 
   /**
-   * Ignores what the client still sends, until it closes the connection. Closing it first would cause a TCP reset, which
-   * can destroy the response before the client has read it (RFC 9112, 9.6).
+   * Ignores what the client still sends, until it closes the connection. Closing it first would
+   * cause a TCP reset, which can destroy the response before the client has read it (RFC 9112,
+   * 9.6).
    */
   #linger(): void {
     this.#lingersSince = this.#owner.coarseNow;
@@ -353,8 +358,9 @@ function allowsKeepAlive({ head: { connection }, version }: ClientRequest): bool
 }
 
 /**
- * Upgrades to h2c and TLS, and of requests with a body that is not buffered first, are not supported. Their Upgrade field
- * is ignored, as RFC 9110 allows. Apache HttpClient 5.4 sends `Upgrade: TLS/1.2` with its requests.
+ * Upgrades to h2c and TLS, and of requests with a body that is not buffered first, are not
+ * supported. Their Upgrade field is ignored, as RFC 9110 allows. Apache HttpClient 5.4 sends
+ * `Upgrade: TLS/1.2` with its requests.
  */
 function mayUpgrade({ head, version }: ClientRequest): boolean {
   const { upgrade, connection, transferEncoding, contentLength = 0 } = head;
@@ -372,7 +378,10 @@ function otherProtocolError(bytes: Buffer): HttpError | undefined {
   return parseProxyHeader(bytes) === 'invalid' ? undefined : HTTP_ERRORS.untrustedProxyHeader;
 }
 
-/** Maximum time for ignoring the rest of a request. Many clients read the response only after a whole upload. */
+/**
+ * Maximum time for ignoring the rest of a request. Many clients read the response only after a
+ * whole upload.
+ */
 const LINGER_MS = 30_000;
 
 const NO_TRAILERS: readonly string[] = [];
@@ -382,7 +391,10 @@ export class BodyDecoder {
   readonly #chunks: ChunkDecoder | undefined;
   #left: number;
 
-  /** @param length the Content-Length, if the framing is `length`. With invalid framing, the body never ends */
+  /**
+   * @param length the Content-Length, if the framing is `length`. With invalid framing, the body
+   *   never ends
+   */
   constructor(framing: BodyFraming, length: number | undefined) {
     this.#chunks = framing === 'chunked' ? new ChunkDecoder(false) : undefined;
     this.#left = framing === 'length' ? (length ?? 0) : Number.POSITIVE_INFINITY;

@@ -1,4 +1,7 @@
-/** The frames of HTTP/2 (RFC 9113, 4 and 6): their numbers, a reader, and writers that return Latin-1 text. */
+/**
+ * The frames of HTTP/2 (RFC 9113, 4 and 6): their numbers, a reader, and writers that return
+ * Latin-1 text.
+ */
 import { Buffer } from 'node:buffer';
 
 /** What a client sends first (RFC 9113, 3.4). */
@@ -43,13 +46,20 @@ export function errorName(error: number): string {
     : name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase();
 }
 
-/** Largest payload that each side accepts unless it says otherwise. Sluice neither raises nor uses a higher one. */
+/**
+ * Largest payload that each side accepts unless it says otherwise. Sluice neither raises nor uses a
+ * higher one.
+ */
 export const MAX_FRAME_BYTES = 16_384;
 const HEADER_BYTES = 9;
 const NO_BYTES = Buffer.alloc(0);
 
 export interface FrameHandler {
-  /** A DATA frame begins. @param length of its content @param padding further bytes that flow control counts */
+  /**
+   * A DATA frame begins.
+   * @param length of its content
+   * @param padding further bytes that flow control counts
+   */
   dataFrame(stream: number, length: number, padding: number, isLast: boolean): void;
   /** Content of the DATA frame, in pieces. */
   data(stream: number, chunk: Buffer): void;
@@ -118,7 +128,10 @@ export class FrameReader {
     if (at < bytes.length && !this.#isStopped) this.#partial = Buffer.from(bytes.subarray(at));
   }
 
-  /** @returns the index behind the frame, or behind the header of a DATA frame; `at` if it is incomplete */
+  /**
+   * @returns the index behind the frame, or behind the header of a DATA frame; `at` if it is
+   *   incomplete
+   */
   #readFrame(bytes: Buffer, at: number): number {
     const available = bytes.length - at;
     if (available < HEADER_BYTES) return at;

@@ -2,7 +2,10 @@
 import { Buffer } from 'node:buffer';
 import { decodeHuffman } from './huffman.ts';
 
-/** Size of the dynamic table that each side may use unless it agrees otherwise, in bytes (RFC 9113, 6.5.2). */
+/**
+ * Size of the dynamic table that each side may use unless it agrees otherwise, in bytes (RFC 9113,
+ * 6.5.2).
+ */
 export const DEFAULT_TABLE_SIZE = 4_096;
 /** What an entry counts in addition to its name and value (RFC 7541, 4.1). */
 const ENTRY_BYTES = 32;
@@ -10,7 +13,10 @@ const ENTRY_BYTES = 32;
 /** Longer header blocks are not kept for comparison. */
 const MAX_REPEATED_BYTES = 512;
 
-/** A decoded field. Fields of the tables are shared by all requests that refer to them, so that each is checked only once. */
+/**
+ * A decoded field. Fields of the tables are shared by all requests that refer to them, so that each
+ * is checked only once.
+ */
 export class HeaderField {
   readonly name: string;
   readonly value: string;
@@ -50,7 +56,9 @@ export interface DecodedBlock {
   readonly isTooLarge: boolean;
 }
 
-/** Decodes the header blocks of one direction of a connection, in the order in which they arrive. */
+/**
+ * Decodes the header blocks of one direction of a connection, in the order in which they arrive.
+ */
 export class HpackDecoder {
   /** Oldest first. Entries before `#first` are evicted. */
   #table: HeaderField[] = [];
@@ -58,15 +66,19 @@ export class HpackDecoder {
   #size = 0;
   #capacity = DEFAULT_TABLE_SIZE;
   #at = 0;
-  /** The last block, if it has not changed the table: most messages repeat the header before, byte for byte. */
+  /**
+   * The last block, if it has not changed the table: most messages repeat the header before, byte
+   * for byte.
+   */
   readonly #lastBytes = Buffer.allocUnsafeSlow(MAX_REPEATED_BYTES);
   #lastLength = 0;
   #last: DecodedBlock | undefined = undefined;
 
   /**
-   * @param maxSize most bytes of fields as RFC 9113 counts them (6.5.2). The table stays correct beyond it, but further fields
-   * are dropped
-   * @returns undefined if the block is malformed, after which no other can be decoded. `isTooLarge`: fields are missing
+   * @param maxSize most bytes of fields as RFC 9113 counts them (6.5.2). The table stays correct
+   *   beyond it, but further fields are dropped
+   * @returns undefined if the block is malformed, after which no other can be decoded.
+   *   `isTooLarge`: fields are missing
    */
   decode(bytes: Buffer, maxSize: number): DecodedBlock | undefined {
     const { length } = bytes;
@@ -136,7 +148,10 @@ export class HpackDecoder {
     return isHuffman ? decodeHuffman(bytes, start, end) : bytes.toString('latin1', start, end);
   }
 
-  /** @param prefix mask of the bits of the first byte that belong to it @returns -1 if it is incomplete, or larger than any that is valid */
+  /**
+   * @param prefix mask of the bits of the first byte that belong to it
+   * @returns -1 if it is incomplete, or larger than any that is valid
+   */
   #integer(bytes: Buffer, prefix: number): number {
     let value = (bytes[this.#at++] ?? 0) & prefix;
     if (this.#at > bytes.length) return -1;
@@ -182,9 +197,10 @@ interface KnownName {
 const MAX_NAMES = 128;
 
 /**
- * Encodes the header blocks of one direction of a connection, in the order in which they are sent, as Latin-1 text. A field enters
- * the dynamic table when it repeats the value of the message before, so that values such as `RateLimit` do not displace the others.
- * Strings have no Huffman code: most are sent once per connection, so it would save few bytes, and cost CPU time.
+ * Encodes the header blocks of one direction of a connection, in the order in which they are sent,
+ * as Latin-1 text. A field enters the dynamic table when it repeats the value of the message
+ * before, so that values such as `RateLimit` do not displace the others. Strings have no Huffman
+ * code: most are sent once per connection, so it would save few bytes, and cost CPU time.
  */
 export class HpackEncoder {
   readonly #names = new Map<string, KnownName>();
@@ -194,7 +210,10 @@ export class HpackEncoder {
   #capacity = DEFAULT_TABLE_SIZE;
   /** Entries ever inserted. The first has number 1. */
   #inserted = 0;
-  /** The smallest capacity since the last block, if it changed. The next block announces it, and then the current one. */
+  /**
+   * The smallest capacity since the last block, if it changed. The next block announces it, and
+   * then the current one.
+   */
   #smallest: number | undefined = undefined;
 
   /** The peer has limited the table. */
@@ -269,7 +288,10 @@ const STATUS_INDEXES = new Map(
   ) as [number, number][],
 );
 
-/** RFC 7541, 5.1. @param flags the bits before the prefix */
+/**
+ * RFC 7541, 5.1.
+ * @param flags the bits before the prefix
+ */
 function integer(flags: number, prefix: number, value: number): string {
   if (value < prefix) return String.fromCharCode(flags | value);
   let encoded = String.fromCharCode(flags | prefix);

@@ -15,13 +15,21 @@ import type { HeaderBlock, Http2Stream, SessionOwner, StreamHandler } from './ht
 import { Http2Session, MAX_UNREAD } from './http2-session.ts';
 
 const MAX_HEADER_BYTES = 65_536;
-/** Smaller parts of a response that arrive together are joined, because each would be a write to the client. */
+/**
+ * Smaller parts of a response that arrive together are joined, because each would be a write to the
+ * client.
+ */
 const SMALL_BYTES = 1_024;
 const LINGER_MS = 1_000;
 const SILENT_MS = 10_000;
-/** Most time that a server has to end its stream after a response that is complete for the client. */
+/**
+ * Most time that a server has to end its stream after a response that is complete for the client.
+ */
 const LATE_END_MS = 300_000;
-/** Servers close connections with many resets, and thereby abort the requests of others: Node.js and nghttp2 after 1,000. */
+/**
+ * Servers close connections with many resets, and thereby abort the requests of others: Node.js and
+ * nghttp2 after 1,000.
+ */
 const MAX_ABORTED = 100;
 /** The last stream number of a connection. */
 const LAST_STREAM = 2 ** 31 - 1;
@@ -61,7 +69,10 @@ export class Http2ClientConnection implements SessionOwner {
   #isRemoved = false;
   /** Number of requests. */
   #aborted = 0;
-  /** When the first request was sent after the last data of the server; undefined: none was sent. Monotonic milliseconds. */
+  /**
+   * When the first request was sent after the last data of the server; undefined: none was sent.
+   * Monotonic milliseconds.
+   */
   #unansweredSince: number | undefined = undefined;
 
   constructor(owner: Http2ConnectionOwner, origin: Origin, onEstablished = () => {}) {
@@ -98,7 +109,10 @@ export class Http2ClientConnection implements SessionOwner {
     return this.#requests.size >= (this.#session?.maxStreams ?? 100);
   }
 
-  /** Whether the server has sent nothing since a request 10 s ago. It may have lost the connection, or just be slow. */
+  /**
+   * Whether the server has sent nothing since a request 10 s ago. It may have lost the connection,
+   * or just be slow.
+   */
   get isSilent(): boolean {
     return (
       this.#unansweredSince !== undefined &&
@@ -106,7 +120,9 @@ export class Http2ClientConnection implements SessionOwner {
     );
   }
 
-  /** Whether the server reads what it is sent. Otherwise, further request bodies would have to wait. */
+  /**
+   * Whether the server reads what it is sent. Otherwise, further request bodies would have to wait.
+   */
   get hasRoom(): boolean {
     return this.#session?.hasRoom !== false;
   }
@@ -136,8 +152,9 @@ export class Http2ClientConnection implements SessionOwner {
   }
 
   /**
-   * For requests: one was aborted. If the server has sent nothing for `connectTimeout`, it may have lost the connection, for
-   * example in a power failure. Further requests then use another one, also if it does not read them or has received many resets.
+   * For requests: one was aborted. If the server has sent nothing for `connectTimeout`, it may have
+   * lost the connection, for example in a power failure. Further requests then use another one,
+   * also if it does not read them or has received many resets.
    */
   aborted(request: Http2ClientRequest): void {
     const since = this.#unansweredSince;

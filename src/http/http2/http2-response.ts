@@ -8,7 +8,10 @@ import type {
 import { ERROR } from './frames.ts';
 import type { Http2Stream } from './http2-session.ts';
 
-/** A response on a stream. What belongs together leaves in one write, as everything that is sent in one turn of the event loop. */
+/**
+ * A response on a stream. What belongs together leaves in one write, as everything that is sent in
+ * one turn of the event loop.
+ */
 export class Http2Response implements ClientResponse {
   readonly #stream: Http2Stream;
   readonly #request: ClientRequest;

@@ -80,7 +80,10 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     return bytes;
   }
 
-  /** Closes the connection. Trusted proxies keep it, and lose the largest requests: the others may be of other clients. */
+  /**
+   * Closes the connection. Trusted proxies keep it, and lose the largest requests: the others may
+   * be of other clients.
+   */
   evict(excess: number): void {
     let left = this.isShared ? excess : Number.POSITIVE_INFINITY;
     for (const request of [...this.#requests].sort((a, b) => b.buffered - a.buffered)) {
@@ -191,7 +194,10 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     }
   }
 
-  /** Further input is read and discarded, because closing the connection at once could destroy the last responses (RFC 9112, 9.6). */
+  /**
+   * Further input is read and discarded, because closing the connection at once could destroy the
+   * last responses (RFC 9112, 9.6).
+   */
   #close(error: number): void {
     if (this.#closedAt !== undefined) return;
     this.#closedAt = this.owner.coarseNow;

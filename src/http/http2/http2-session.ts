@@ -41,39 +41,58 @@ const MAX_HEADER_LIST_SIZE = 6;
 
 const DEFAULT_WINDOW = 65_535;
 const MAX_WINDOW = 2 ** 31 - 1;
-/** Most bytes of a message body that the peer may send before they are consumed: per stream, and in total. */
+/**
+ * Most bytes of a message body that the peer may send before they are consumed: per stream, and in
+ * total.
+ */
 const STREAM_WINDOW = 262_144;
 const CONNECTION_WINDOW = 1_048_576;
 /** Most streams at a time. */
 const MAX_STREAMS = 100;
-/** Proxies open many on a new connection before they know the maximum, and do not always retry those that are refused. */
+/**
+ * Proxies open many on a new connection before they know the maximum, and do not always retry those
+ * that are refused.
+ */
 const MAX_SHARED_STREAMS = 10_000;
 /** Most output that is collected within a turn of the event loop. */
 const MAX_COLLECTED = 65_536;
 /**
- * How long the peer may still send a message that was answered early. Some clients lose the response if a reset follows
- * at once (curl 7), or cannot read it before they have sent everything (httpx).
+ * How long the peer may still send a message that was answered early. Some clients lose the
+ * response if a reset follows at once (curl 7), or cannot read it before they have sent everything
+ * (httpx).
  */
 const LINGER_MS = 1_000;
 /** Streams that this side has reset, for which frames may still be on their way. */
 const MAX_RESET = 1_000;
-/** Frames that a connection may send in one turn of the event loop, so that other connections get theirs. */
+/**
+ * Frames that a connection may send in one turn of the event loop, so that other connections get
+ * theirs.
+ */
 const FRAMES_PER_TURN = 1_000;
-/** Opening a stream takes as long as this many frames, and a frame as long as this many bytes of a header. */
+/**
+ * Opening a stream takes as long as this many frames, and a frame as long as this many bytes of a
+ * header.
+ */
 const FRAMES_PER_STREAM = 50;
 const BYTES_PER_FRAME = 64;
 /** With more output that the peer has not read, no further streams are opened. */
 export const MAX_UNREAD = 262_144;
-/** A header block may be this many times as long as the fields that are accepted, so that the peer gets an answer. */
+/**
+ * A header block may be this many times as long as the fields that are accepted, so that the peer
+ * gets an answer.
+ */
 const MAX_BLOCK_FACTOR = 4;
-/** At least for shared connections, because closing them would affect other clients. Other proxies accept up to 128 KiB. */
+/**
+ * At least for shared connections, because closing them would affect other clients. Other proxies
+ * accept up to 128 KiB.
+ */
 const MAX_SHARED_BLOCK = 262_144;
 /** How long it takes to refill an allowance that is used up, and one unit of it. */
 const ALLOWANCE_MS = 10_000;
 const UNIT_MS = 10;
 /**
- * A reset wastes a request, also if an invalid frame makes this side reset the stream (CVE-2025-8671). Pages that abort 500 requests
- * at once are allowed.
+ * A reset wastes a request, also if an invalid frame makes this side reset the stream
+ * (CVE-2025-8671). Pages that abort 500 requests at once are allowed.
  */
 const RESET_COST = 2;
 /** Smaller frames achieve little, unless the message is small. */
@@ -85,13 +104,19 @@ export interface SessionOwner {
   readonly maxHeaderBytes: number;
   /** Whether many clients share the connection. The resets of one of them must not close it. */
   readonly isShared: boolean;
-  /** For servers: the peer has opened a stream. @returns what receives its further events */
+  /**
+   * For servers: the peer has opened a stream.
+   * @returns what receives its further events
+   */
   opened?(stream: Http2Stream, message: HeaderBlock): StreamHandler;
   /** All frames that have arrived were delivered. */
   wasRead?(): void;
   /** The peer accepts no more streams, and has not processed those after `lastStream`. */
   peerEnded(lastStream: number): void;
-  /** The peer violated the protocol, or flooded the connection. It was told so; the connection has to be closed. */
+  /**
+   * The peer violated the protocol, or flooded the connection. It was told so; the connection has
+   * to be closed.
+   */
   failed(error: number, reason: string): void;
 }
 
@@ -105,20 +130,27 @@ export interface HeaderBlock {
 
 /** Receives the events of one stream. */
 export interface StreamHandler {
-  /** For streams that this side has opened: the header of a response. @returns whether it is the final one */
+  /**
+   * For streams that this side has opened: the header of a response.
+   * @returns whether it is the final one
+   */
   header?(message: HeaderBlock): boolean;
   data(chunk: Buffer): void;
   /** The message of the peer is complete. */
   ended(trailers: readonly HeaderField[]): void;
-  /** The stream was reset, by the peer or because the peer sent something invalid. No further events. */
+  /**
+   * The stream was reset, by the peer or because the peer sent something invalid. No further
+   * events.
+   */
   reset(error: number, isInvalid?: boolean): void;
   /** More can be sent after `write` has returned false. */
   drained(): void;
 }
 
 /**
- * One side of an HTTP/2 connection (RFC 9113): frames, header compression and flow control. Output is collected, and leaves in one write
- * per turn of the event loop. Knows neither requests nor responses.
+ * One side of an HTTP/2 connection (RFC 9113): frames, header compression and flow control. Output
+ * is collected, and leaves in one write per turn of the event loop. Knows neither requests nor
+ * responses.
  */
 export class Http2Session implements FrameHandler {
   readonly #socket: Socket;
@@ -134,7 +166,10 @@ export class Http2Session implements FrameHandler {
   /** Frames to send at the end of this turn. */
   #output = '';
   #isScheduled = false;
-  /** Bytes that may be sent on the connection now, the most that it ever was, and those for a new stream. */
+  /**
+   * Bytes that may be sent on the connection now, the most that it ever was, and those for a new
+   * stream.
+   */
   #sendWindow = DEFAULT_WINDOW;
   #wholeWindow = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
@@ -143,7 +178,10 @@ export class Http2Session implements FrameHandler {
   #consumed = 0;
   /** Streams that have something to send, and a window for it. Each sends one frame in turn. */
   readonly #waiting = new Set<Http2Stream>();
-  /** Streams whose peer still sends a message that was answered, and until when it may do so. Oldest first. */
+  /**
+   * Streams whose peer still sends a message that was answered, and until when it may do so. Oldest
+   * first.
+   */
   readonly #lingering = new Map<Http2Stream, number>();
   /** A header block that continues in the next frame. */
   #block:
@@ -151,11 +189,14 @@ export class Http2Session implements FrameHandler {
     | undefined = undefined;
   #hasSettings = false;
   /**
-   * When the allowance is full again for frames that cost more than they achieve: pings, settings, empty frames (CVE-2019-9511 to
-   * 9518). Completed streams and transferred data refill it earlier.
+   * When the allowance is full again for frames that cost more than they achieve: pings, settings,
+   * empty frames (CVE-2019-9511 to 9518). Completed streams and transferred data refill it earlier.
    */
   #framesFullAt = 0;
-  /** The same for streams that were opened in vain (CVE-2023-44487). Only completed streams refill it earlier. */
+  /**
+   * The same for streams that were opened in vain (CVE-2023-44487). Only completed streams refill
+   * it earlier.
+   */
   #resetsFullAt = 0;
   /** Frames received since the last output. */
   #work = 0;
@@ -241,7 +282,10 @@ export class Http2Session implements FrameHandler {
     }
   }
 
-  /** Announces that the connection will be closed. Streams are served until then, because some may be on their way. */
+  /**
+   * Announces that the connection will be closed. Streams are served until then, because some may
+   * be on their way.
+   */
   announceEnd(): void {
     this.#send(goawayFrame(MAX_WINDOW, ERROR.none));
   }
@@ -289,7 +333,10 @@ export class Http2Session implements FrameHandler {
     return this.#socket.writableNeedDrain;
   }
 
-  /** For streams: sends a header or trailers. @param fields see `HpackEncoder.field` */
+  /**
+   * For streams: sends a header or trailers.
+   * @param fields see `HpackEncoder.field`
+   */
   sendHeader(stream: Http2Stream, block: string, isLast: boolean): void {
     this.#send(headersFrames(stream.id, block, isLast));
   }
@@ -307,8 +354,9 @@ export class Http2Session implements FrameHandler {
   }
 
   /**
-   * Most bytes that a stream can send now. Many peers reopen the window of the connection only for what was read. If clients share it, a
-   * stream fills at most three times as much of it as it leaves to the others.
+   * Most bytes that a stream can send now. Many peers reopen the window of the connection only for
+   * what was read. If clients share it, a stream fills at most three times as much of it as it
+   * leaves to the others.
    *
    * @param window how much the stream itself may send
    */
@@ -372,7 +420,10 @@ export class Http2Session implements FrameHandler {
     this.#lingering.set(stream, this.#owner.clock.monotonic() + LINGER_MS);
   }
 
-  /** For streams: it is closed. @param unconsumed bytes that are not needed any more */
+  /**
+   * For streams: it is closed.
+   * @param unconsumed bytes that are not needed any more
+   */
   remove(stream: Http2Stream, unconsumed: number): void {
     this.#streams.delete(stream.id);
     this.#waiting.delete(stream);
@@ -380,7 +431,10 @@ export class Http2Session implements FrameHandler {
     this.consumed(unconsumed);
   }
 
-  /** Data was transferred, for which the peer may send `frames`. A peer that does not read gets no more replies for it. */
+  /**
+   * Data was transferred, for which the peer may send `frames`. A peer that does not read gets no
+   * more replies for it.
+   */
   progressed(frames = 1): void {
     if (!this.isCongested) this.#framesFullAt -= frames * UNIT_MS;
   }
@@ -417,7 +471,10 @@ export class Http2Session implements FrameHandler {
     this.#owner.failed(error, reason);
   }
 
-  /** Uses up an allowance. @returns when it is full again */
+  /**
+   * Uses up an allowance.
+   * @returns when it is full again
+   */
   #use(fullAt: number, cost: number): number {
     const now = this.#owner.clock.monotonic();
     const next = Math.max(fullAt, now) + cost * UNIT_MS;
@@ -446,7 +503,8 @@ export class Http2Session implements FrameHandler {
       this.invalidFrame(ERROR.flowControl, 'more data than the connection accepts');
       return;
     }
-    // At once, because otherwise a client that does not read would block the others. The windows of the streams limit what is held.
+    // At once, because otherwise a client that does not read would block the others. The windows of
+    // the streams limit what is held.
     if (this.#owner.isShared) this.#accept(length + padding);
     this.received++;
     this.#worked(1);
@@ -563,7 +621,8 @@ export class Http2Session implements FrameHandler {
       return;
     }
     const increment = payload.readUInt32BE() & 0x7fffffff;
-    // Some peers send two for each frame that they receive. Servers in older versions of Go send them for each read.
+    // Some peers send two for each frame that they receive. Servers in older versions of Go send
+    // them for each read.
     if (increment < SMALL_FRAME_BYTES && !this.#owner.isShared) this.#charge(0.5);
     if (id !== 0) {
       const stream = this.#streams.get(id);
@@ -696,7 +755,10 @@ export class Http2Stream {
     this.isRemoteEnded = isRemoteEnded;
   }
 
-  /** Sends a header. Not for closed streams. @param block from `session.encoder`, which the peer has to decode in the same order */
+  /**
+   * Sends a header. Not for closed streams.
+   * @param block from `session.encoder`, which the peer has to decode in the same order
+   */
   header(block: string, isLast: boolean): void {
     this.session.sendHeader(this, block, isLast);
     if (isLast) this.#end();
@@ -735,14 +797,20 @@ export class Http2Stream {
     return isHeld;
   }
 
-  /** Ends the message. @param trailers flat */
+  /**
+   * Ends the message.
+   * @param trailers flat
+   */
   end(trailers: readonly string[]): void {
     if (this.isClosed || this.isEnded) return;
     if (this.queued > 0) this.#trailers = trailers;
     else this.#sendEnd(trailers);
   }
 
-  /** The message to the peer is complete, so the rest of the other one is not needed (RFC 9113, 8.1). */
+  /**
+   * The message to the peer is complete, so the rest of the other one is not needed (RFC 9113,
+   * 8.1).
+   */
   ignoreRest(): void {
     if (this.isClosed || this.#isIgnored) return;
     this.handler = IGNORED;
@@ -787,7 +855,10 @@ export class Http2Stream {
     return this.queued > 0 && this.session.sendable(this.#sendWindow) <= 0;
   }
 
-  /** Sends a frame of the queue. @returns whether there is more */
+  /**
+   * Sends a frame of the queue.
+   * @returns whether there is more
+   */
   sendNext(): boolean {
     const [chunk] = this.#queue;
     if (chunk !== undefined) {

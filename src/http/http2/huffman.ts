@@ -1,8 +1,9 @@
 import { Buffer } from 'node:buffer';
 
 /**
- * Length of the code of each byte in bits, and of the end-of-string symbol (RFC 7541, appendix B). The code is canonical: codes
- * of one length are consecutive numbers in the order of their symbols, so the lengths define it.
+ * Length of the code of each byte in bits, and of the end-of-string symbol (RFC 7541, appendix B).
+ * The code is canonical: codes of one length are consecutive numbers in the order of their symbols,
+ * so the lengths define it.
  */
 const CODE_LENGTHS = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28,
@@ -19,9 +20,9 @@ const CODE_LENGTHS = [
 const END_OF_STRING = 256;
 
 /**
- * The code as a state machine that reads four bits at a time. A state is the part of a code read so far. The entry for a state and
- * four bits is `next state << 9 | byte`, with NO_SYMBOL for the byte if no code ends there (codes have at least 5 bits, so at most
- * one does), or INVALID.
+ * The code as a state machine that reads four bits at a time. A state is the part of a code read so
+ * far. The entry for a state and four bits is `next state << 9 | byte`, with NO_SYMBOL for the byte
+ * if no code ends there (codes have at least 5 bits, so at most one does), or INVALID.
  */
 const NO_SYMBOL = 256;
 const INVALID = -1;
@@ -89,7 +90,10 @@ interface Node {
 
 let scratch = Buffer.allocUnsafeSlow(4_096);
 
-/** Decodes a string with Huffman code. @returns Latin-1; undefined if it is malformed */
+/**
+ * Decodes a string with Huffman code.
+ * @returns Latin-1; undefined if it is malformed
+ */
 export function decodeHuffman(bytes: Buffer, start: number, end: number): string | undefined {
   // The shortest code has 5 bits.
   const longest = Math.ceil(((end - start) * 8) / 5);

@@ -1,4 +1,6 @@
-/** The types of the package. `src/library/` implements them, so the compiler finds every difference. */
+/**
+ * The types of the package. `src/library/` implements them, so the compiler finds every difference.
+ */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 /** Units per window: `100/1m`, `10/1s`. */
@@ -6,8 +8,8 @@ export type Rate = `${number}/${string}`;
 /** A number with its unit: `50ms`, `30s`, `10m`. */
 export type Duration = string;
 /**
- * What a limit counts by, such as a user ID, or several values: `[email, address]`. With several limits: the key of each,
- * by its name. Limits without one do not apply.
+ * What a limit counts by, such as a user ID, or several values: `[email, address]`. With several
+ * limits: the key of each, by its name. Limits without one do not apply.
  */
 export type Key =
   | KeyValue
@@ -32,11 +34,14 @@ export interface LimitNumbers {
 
 /** The settings of a limit, with the names and defaults of the configuration file. */
 export interface LimitOptions {
-  /** Units per window. If there are several rates, all apply. Required, except for `concurrency`. */
+  /**
+   * Units per window. If there are several rates, all apply. Required, except for `concurrency`.
+   */
   readonly rate?: Rate | readonly Rate[];
   /**
-   * What adapters count by: `ip`, `header:x-api-key`, `cookie:session`, or `header:x-api-key|ip` for the first one
-   * present. Several parts are combined. Values of headers, cookies and parameters are hashed. Default: `ip`
+   * What adapters count by: `ip`, `header:x-api-key`, `cookie:session`, or `header:x-api-key|ip`
+   * for the first one present. Several parts are combined. Values of headers, cookies and
+   * parameters are hashed. Default: `ip`
    */
   readonly key?: string | readonly string[];
   /** Default: `sliding-window` */
@@ -49,19 +54,34 @@ export interface LimitOptions {
   readonly max?: number;
   /** `concurrency`: time until the permits of a crashed process expire. Default: 30 s */
   readonly leaseTime?: Duration;
-  /** `auto`: processes acquire units of busy keys ahead of demand, and decide in memory. Default: `none` */
+  /**
+   * `auto`: processes acquire units of busy keys ahead of demand, and decide in memory. Default:
+   * `none`
+   */
   readonly lease?: 'none' | 'auto';
-  /** Decision while Redis or peers are unreachable. `local`, the default: each process enforces its share. */
+  /**
+   * Decision while Redis or peers are unreachable. `local`, the default: each process enforces its
+   * share.
+   */
   readonly onFailure?: 'local' | 'allow' | 'deny';
   /** `shadow`: count, but never deny. Default: `enforce` */
   readonly mode?: 'enforce' | 'shadow';
-  /** Adapters: what happens to requests without the key. `skip`, the default: the limit does not apply. */
+  /**
+   * Adapters: what happens to requests without the key. `skip`, the default: the limit does not
+   * apply.
+   */
   readonly whenMissing?: 'skip' | 'deny';
-  /** Adapters: which responses are charged. `{ status: ['2xx', '3xx', '4xx'] }` refunds failures. Default: all */
+  /**
+   * Adapters: which responses are charged. `{ status: ['2xx', '3xx', '4xx'] }` refunds failures.
+   * Default: all
+   */
   readonly charge?: { readonly status: number | string | readonly (number | string)[] };
   /** Windows of `1d`, `1w` and `1mo` follow the calendar. Default: only `1mo` does. */
   readonly calendar?: { readonly timeZone?: string; readonly firstDay?: number };
-  /** Other numbers for some addresses, or for values of the header in `key`. The first matching pattern applies. */
+  /**
+   * Other numbers for some addresses, or for values of the header in `key`. The first matching
+   * pattern applies.
+   */
   readonly overrides?: readonly (LimitNumbers & { readonly key: string })[];
   /** Adapters: the response to denied requests. Default: problem details, or a page for browsers */
   readonly response?: {
@@ -97,8 +117,8 @@ export interface RedisOptions {
   /** Prefix of all keys in Redis. Default: `sluice` */
   readonly keyPrefix?: string;
   /**
-   * Maximum time that a decision waits for Redis. Default: 500 ms, because the event loop of an application is also busy with
-   * other work (gateway: 50 ms)
+   * Maximum time that a decision waits for Redis. Default: 500 ms, because the event loop of an
+   * application is also busy with other work (gateway: 50 ms)
    */
   readonly timeout?: Duration;
   /** Number of processes, used until Redis is reachable for the first time. Default: 1 */
@@ -118,7 +138,10 @@ export interface PeersOptions {
   /** Address for peers. Default: `0.0.0.0:7946` */
   readonly listen?: string;
   readonly advertise?: string;
-  /** The same in all processes, at least 16 characters. Required unless `listen` is a loopback address. */
+  /**
+   * The same in all processes, at least 16 characters. Required unless `listen` is a loopback
+   * address.
+   */
   readonly secret?: string;
   readonly timeout?: Duration;
   readonly forgetAfter?: Duration;
@@ -139,7 +162,10 @@ export interface Logger {
 }
 
 export interface LimiterOptions extends LimitOptions {
-  /** Name of the limit. Everything with this name in one Redis counts together. Required with `redis` and `peers`. */
+  /**
+   * Name of the limit. Everything with this name in one Redis counts together. Required with
+   * `redis` and `peers`.
+   */
   readonly name?: string;
   /** Several limits instead of one, by name. Each call charges all of them or none. */
   readonly limits?: { readonly [name: string]: LimitOptions };
@@ -149,11 +175,16 @@ export interface LimiterOptions extends LimitOptions {
    */
   readonly redis?: string | RedisOptions | RedisClient | undefined;
   readonly peers?: PeersOptions | undefined;
-  /** Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the framework */
+  /**
+   * Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the
+   * framework
+   */
   readonly trustedProxies?: readonly string[];
   /** Bits of an IPv6 address that identify a client. Default: 56 */
   readonly ipv6Prefix?: number;
-  /** Rate limit headers of adapters. Default: `draft`, which are `RateLimit` and `RateLimit-Policy` */
+  /**
+   * Rate limit headers of adapters. Default: `draft`, which are `RateLimit` and `RateLimit-Policy`
+   */
   readonly headers?: 'draft' | 'legacy' | 'both' | 'none';
   /** Default: warnings and errors go to `process.emitWarning`. */
   readonly logger?: Logger;
@@ -161,7 +192,10 @@ export interface LimiterOptions extends LimitOptions {
 
 export interface Decision {
   readonly allowed: boolean;
-  /** Milliseconds until the same call can succeed; 0 if it is allowed. Infinity: its cost is above the limit. */
+  /**
+   * Milliseconds until the same call can succeed; 0 if it is allowed. Infinity: its cost is above
+   * the limit.
+   */
   readonly retryAfterMs: number;
   /** Units left, of the rate with the fewest. Infinity: nothing was counted. */
   readonly remaining: number;
@@ -171,8 +205,9 @@ export interface Decision {
 
 export interface Reservation extends Decision {
   /**
-   * Corrects the charge to the units really used, even above the limit. Without `units`, the estimate stays. Call it in
-   * `finally`: until then, the call holds its permit of a `concurrency` limit.
+   * Corrects the charge to the units really used, even above the limit. Without `units`, the
+   * estimate stays. Call it in `finally`: until then, the call holds its permit of a `concurrency`
+   * limit.
    */
   settle(units?: number): void;
 }
@@ -182,9 +217,15 @@ export interface CallOptions {
   readonly cost?: number;
 }
 
-/** In TypeScript, the functions can name the type of the framework: `(request: Request) => request.body.email`. */
+/**
+ * In TypeScript, the functions can name the type of the framework: `(request: Request) =>
+ * request.body.email`.
+ */
 export interface AdapterOptions<R> {
-  /** Replaces the `key` of the limit: `(request) => request.user?.id`. Without a result, `whenMissing` applies. */
+  /**
+   * Replaces the `key` of the limit: `(request) => request.user?.id`. Without a result,
+   * `whenMissing` applies.
+   */
   key?(request: R): Key | null | undefined | Promise<Key | null | undefined>;
   /** Replaces the client address. Of a list such as `X-Forwarded-For`, the last one counts. */
   clientIp?(request: R): string | null | undefined;
@@ -237,14 +278,17 @@ export interface Adapters {
   fastify(
     options?: AdapterOptions<FastifyRequestLike>,
   ): (request: FastifyRequestLike, reply: FastifyReplyLike, done: (error?: Error) => void) => void;
-  /** Middleware for `@hono/node-server`: `app.use(limiter.hono())`. Elsewhere: `limiter.fetch(app.fetch, …)` */
+  /**
+   * Middleware for `@hono/node-server`: `app.use(limiter.hono())`. Elsewhere:
+   * `limiter.fetch(app.fetch, …)`
+   */
   hono(
     options?: AdapterOptions<HonoContextLike>,
   ): (context: HonoContextLike, next: () => Promise<void>) => Promise<Response | undefined>;
   /**
-   * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a `concurrency` limit is
-   * released when the handler returns its response. If the handler returns nothing, so does the
-   * wrapper.
+   * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a
+   * `concurrency` limit is released when the handler returns its response. If the handler returns
+   * nothing, so does the wrapper.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
   fetch<R extends Request, A extends unknown[], T extends Response | null | undefined | void>(
@@ -260,19 +304,22 @@ export interface Limiter extends Adapters {
    */
   take(key: Key, options?: CallOptions): Promise<Decision>;
   /**
-   * Charges an estimate, for calls whose cost is known afterwards, and for `concurrency`. An estimate above the limit counts
-   * as the whole limit.
+   * Charges an estimate, for calls whose cost is known afterwards, and for `concurrency`. An
+   * estimate above the limit counts as the whole limit.
    */
   reserve(key: Key, options?: CallOptions): Promise<Reservation>;
   /** Returns all units to a key. Rejects if Redis is unreachable. */
   reset(key: Key): Promise<void>;
-  /** Sends what Redis does not have yet, and releases everything. Later calls are not counted, so close the server first. */
+  /**
+   * Sends what Redis does not have yet, and releases everything. Later calls are not counted, so
+   * close the server first.
+   */
   close(): Promise<void>;
 }
 
 /**
- * Creates a limiter, which starts at once. With `peers`, Redis Cluster or Sentinel, it keeps the process alive until it is
- * closed.
+ * Creates a limiter, which starts at once. With `peers`, Redis Cluster or Sentinel, it keeps the
+ * process alive until it is closed.
  * @param options or the path of a configuration file
  * @throws TypeError with all errors in the options, one per line
  */

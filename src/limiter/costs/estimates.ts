@@ -15,8 +15,8 @@ export class Estimates {
   /**
    * @param unitsPerByte of streams, until one reports its units
    * @param capacity units of the limit
-   * @param share of the responses that cost at most what is expected. If it is low, many long responses at once exceed
-   * the limit; if it is high, requests are denied while units are left
+   * @param share of the responses that cost at most what is expected. If it is low, many long
+   *   responses at once exceed the limit; if it is high, requests are denied while units are left
    */
   constructor(unitsPerByte: number, capacity: number, share: number) {
     this.#capacity = capacity;
@@ -25,7 +25,10 @@ export class Estimates {
     this.#all = { units: [capacity / 20], next: 1, unitsPerByte };
   }
 
-  /** Adds to the units that requests in progress have reserved. @returns their sum */
+  /**
+   * Adds to the units that requests in progress have reserved.
+   * @returns their sum
+   */
   hold(key: string, units: number): number {
     const sum = (this.#held.get(key) ?? 0) + units;
     if (sum > 0) this.#held.set(key, sum);
@@ -53,11 +56,15 @@ export class Estimates {
     }
   }
 
-  /** @param streamed bytes so far; 0 before the response @param most units that the request allows */
+  /**
+   * @param streamed bytes so far; 0 before the response
+   * @param most units that the request allows
+   */
   predict(key: string, streamed: number, most = Number.POSITIVE_INFINITY): number {
     const soFar = this.soFar(key, streamed);
     const own = this.#expect(this.#keys.get(key) ?? this.#all, soFar);
-    // After many short responses, a client could request many long ones at once. So those of others count, too.
+    // After many short responses, a client could request many long ones at once. So those of others
+    // count, too.
     const others = Math.min(this.#expect(this.#all, soFar), this.#capacity / 200);
     return Math.min(most, Math.max(own, others, soFar * 1.5));
   }

@@ -19,7 +19,10 @@ export const LLM_REQUEST_PATHS = [
 
 /** In streams, the usage can be in an object that ends or begins the response. */
 const PARENTS = ['usage', 'response.usage', 'message.usage'];
-/** The fields that {@link tokensOf} reads of a response: of OpenAI, its Responses API, Anthropic, and both of OpenAI. */
+/**
+ * The fields that {@link tokensOf} reads of a response: of OpenAI, its Responses API, Anthropic,
+ * and both of OpenAI.
+ */
 export const LLM_RESPONSE_PATHS = [
   ...['prompt_tokens', 'completion_tokens', 'prompt_tokens_details.cached_tokens'],
   ...['input_tokens', 'output_tokens', 'input_tokens_details.cached_tokens'],
@@ -58,7 +61,10 @@ export function usesTokens({ method, path }: LimitedRequest): boolean {
   return method === 'POST' && ENDPOINT.test(path);
 }
 
-/** One request to an LLM API: how many tokens it allows, and the changes that make the server report them. */
+/**
+ * One request to an LLM API: how many tokens it allows, and the changes that make the server report
+ * them.
+ */
 export class LlmCall {
   /** Most tokens of the input. Servers may add some, such as earlier messages. */
   readonly input: number;
@@ -69,7 +75,10 @@ export class LlmCall {
   #content: Buffer | undefined;
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
   #additions: string[] = [];
-  /** Of a stream that loses its usage: the incomplete event at the end; undefined: the response stays as it is. */
+  /**
+   * Of a stream that loses its usage: the incomplete event at the end; undefined: the response
+   * stays as it is.
+   */
   #held: string | undefined = undefined;
 
   /**
@@ -111,13 +120,17 @@ export class LlmCall {
   #add(): void {
     const [addition = ''] = this.#additions;
     const content = this.#content ?? Buffer.of();
-    // The last one of fields with the same name counts. The rest stays as it is: a cache of the server may depend on it.
+    // The last one of fields with the same name counts. The rest stays as it is: a cache of the
+    // server may depend on it.
     const end = content.lastIndexOf('}');
     const parts = [content.subarray(0, end), Buffer.from(addition), content.subarray(end)];
     this.body = addition === '' ? undefined : Buffer.concat(parts);
   }
 
-  /** The server has rejected the body. @returns whether there is another one to send */
+  /**
+   * The server has rejected the body.
+   * @returns whether there is another one to send
+   */
   rejected(): boolean {
     if (this.#additions.length < 2) return false;
     this.#additions.shift();
@@ -148,7 +161,10 @@ export class LlmCall {
   }
 }
 
-/** The largest maximum, because servers differ in which one counts; undefined: none, or one that they may ignore. */
+/**
+ * The largest maximum, because servers differ in which one counts; undefined: none, or one that
+ * they may ignore.
+ */
 function maximumOf(body: RequestFields): number | undefined {
   const given = MAXIMUMS.map((name) => body.field(name)).filter((value) => value !== undefined);
   const isValid =

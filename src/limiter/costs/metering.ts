@@ -11,13 +11,16 @@ import { Estimates } from './estimates.ts';
 import { LLM_RESPONSE_PATHS, LlmCall, tokensOf, usesTokens } from './llm-tokens.ts';
 import { ResponseFields } from './response-fields.ts';
 
-/** Tokens per byte of a request and of a stream, roughly. Only used until responses report the number of tokens. */
+/**
+ * Tokens per byte of a request and of a stream, roughly. Only used until responses report the
+ * number of tokens.
+ */
 const TOKENS_PER_BYTE = 1 / 4;
 const TOKENS_PER_STREAMED_BYTE = 1 / 200;
 
 /**
- * Charges a request whose cost is only known after its response: reserves an estimate, raises it while a longer response
- * streams, and corrects it at the end.
+ * Charges a request whose cost is only known after its response: reserves an estimate, raises it
+ * while a longer response streams, and corrects it at the end.
  */
 export class Metering implements Meter {
   readonly #evaluation: Evaluation;
@@ -161,7 +164,10 @@ export class Metering implements Meter {
     return this.#editor?.end();
   }
 
-  /** The exchange has ended. @param wasSent without a response: whether an upstream may have received the request */
+  /**
+   * The exchange has ended.
+   * @param wasSent without a response: whether an upstream may have received the request
+   */
   settle(wasSent: boolean): void {
     for (const open of this.#open) {
       if (wasSent || this.#status > 0) this.#close(open, false);
@@ -169,7 +175,9 @@ export class Metering implements Meter {
     }
   }
 
-  /** Charges what a response has cost, or is likely to have cost. An error without a cost is free. */
+  /**
+   * Charges what a response has cost, or is likely to have cost. An error without a cost is free.
+   */
   #close(open: OpenCost, isComplete: boolean): void {
     const { applied, estimates, perByte, most = Number.POSITIVE_INFINITY, reserved } = open;
     const { name, cost, reserve } = applied.limit;

@@ -16,8 +16,8 @@ const DECODERS = new Map<string, (() => Transform) | undefined>([
 const MAX_WAITING = 8_388_608;
 
 /**
- * Reads amounts from the body of a response as it passes, in bounded memory: from a JSON object, or from those in
- * server-sent events. Of several objects, the last one with a value counts.
+ * Reads amounts from the body of a response as it passes, in bounded memory: from a JSON object, or
+ * from those in server-sent events. Of several objects, the last one with a value counts.
  */
 export class ResponseFields {
   readonly #paths: readonly string[];

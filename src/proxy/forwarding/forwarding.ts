@@ -45,8 +45,9 @@ const OVER = 4;
 /** A body of unknown length is streamed if it is incomplete after this time. */
 const COLLECT_MS = 50;
 /**
- * Most time in which a server seems to read nothing of a request body. If it reads 40 KB/s, the operating system accepts more
- * data only every 30 s. Until then, a disconnect of the client goes unnoticed.
+ * Most time in which a server seems to read nothing of a request body. If it reads 40 KB/s, the
+ * operating system accepts more data only every 30 s. Until then, a disconnect of the client goes
+ * unnoticed.
  */
 const UNREAD_MS = 120_000;
 
@@ -71,7 +72,10 @@ const MAX_UNREAD = 262_144;
 
 /** Forwards one request to an upstream, and its response to the client. Includes retries. */
 export class Forwarding implements UpstreamHandler {
-  /** Unless forwarding is aborted, exactly one of `forwarded`, `respondWithError` and `aborted` is called, once. */
+  /**
+   * Unless forwarding is aborted, exactly one of `forwarded`, `respondWithError` and `aborted` is
+   * called, once.
+   */
   readonly #owner: Exchange;
   readonly #context: ForwardingContext;
   readonly #route: Route;
@@ -98,7 +102,9 @@ export class Forwarding implements UpstreamHandler {
   #slowClient = false;
   #lastMoved: number;
   #sentAt = 0;
-  /** When the client of a gRPC call stops waiting, in monotonic milliseconds. Replaces `timeout`. */
+  /**
+   * When the client of a gRPC call stops waiting, in monotonic milliseconds. Replaces `timeout`.
+   */
   #deadline: number | undefined = undefined;
   #bytesOut = 0;
   /** Status of the upstream's response; 0 before it. */
@@ -177,8 +183,8 @@ export class Forwarding implements UpstreamHandler {
       this.#body =
         this.#owner.body ??
         new RequestBody(this.#owner, this.#context.server.maxBodyBytes, this.#route);
-      // Slow clients do not occupy upstream connections while they send a small body. Many applications ignore a body
-      // without Content-Length, so Sluice adds it to small ones.
+      // Slow clients do not occupy upstream connections while they send a small body. Many
+      // applications ignore a body without Content-Length, so Sluice adds it to small ones.
       const hasLength = framing === 'length';
       const isSmall = hasLength
         ? (head.contentLength ?? 0) <= COLLECT_BYTES
@@ -193,7 +199,8 @@ export class Forwarding implements UpstreamHandler {
   }
 
   /**
-   * Stops forwarding without further callbacks, because the client has disconnected or the owner responds.
+   * Stops forwarding without further callbacks, because the client has disconnected or the owner
+   * responds.
    *
    * @param error undefined: the end is not an error
    */
@@ -206,7 +213,10 @@ export class Forwarding implements UpstreamHandler {
     this.#tunnel?.destroy();
   }
 
-  /** Checks the timeouts. @param now monotonic milliseconds */
+  /**
+   * Checks the timeouts.
+   * @param now monotonic milliseconds
+   */
   tick(now: number): void {
     if (this.#phase === OVER) return;
     if (this.#tunnel?.moved === true) {
@@ -249,7 +259,10 @@ export class Forwarding implements UpstreamHandler {
     if (this.#res.awaitsContinue) this.#res.writeContinue();
   }
 
-  /** Sends a request whose end has arrived. What the client sends next belongs to the tunnel of an upgrade. */
+  /**
+   * Sends a request whose end has arrived. What the client sends next belongs to the tunnel of an
+   * upgrade.
+   */
   #sendComplete(now: number): void {
     const { upgrade } = this.#req;
     if (upgrade !== undefined) {
@@ -272,7 +285,8 @@ export class Forwarding implements UpstreamHandler {
     if (this.#req.complete) server.health.asked(now);
     const attempt = this.attempts.count;
     const call = server.client.dispatch(this.#requestTo(server, fresh), this, this.#client);
-    // The attempt may have failed synchronously. Then the next attempt has already started, or the request has ended.
+    // The attempt may have failed synchronously. Then the next attempt has already started, or the
+    // request has ended.
     if (attempt !== this.attempts.count) return;
     if (this.#phase === OVER) call.abort();
     else {

@@ -2,8 +2,9 @@ import type { HeaderChanges } from '../../config/config.ts';
 import { isReadAs } from '../../http/http-syntax.ts';
 
 /**
- * Applies the `requestHeaders` or `responseHeaders` of a route. Also removes other spellings of the names, such as
- * X_User, because clients could otherwise forge a header that the application reads as X-User.
+ * Applies the `requestHeaders` or `responseHeaders` of a route. Also removes other spellings of the
+ * names, such as X_User, because clients could otherwise forge a header that the application reads
+ * as X-User.
  *
  * @param fields flat
  */

@@ -36,7 +36,10 @@ import { changedFields, without } from './header-changes.ts';
 /** What Sluice adds about the client's connection, and which fields it removes. */
 interface Hop {
   readonly client: Pick<ClientConnection, 'peer' | 'scheme' | 'certificate'>;
-  /** Whether fields about earlier hops are extended, because the peer is a trusted proxy, or replaced. */
+  /**
+   * Whether fields about earlier hops are extended, because the peer is a trusted proxy, or
+   * replaced.
+   */
   readonly isPeerTrusted: boolean;
   /** Authority that the client requested. */
   readonly authority: string;
@@ -51,8 +54,9 @@ interface Hop {
 }
 
 /**
- * The end-to-end fields to send upstream, flat, without Host and framing. Removes hop-by-hop fields, those that the
- * Connection field lists, and `Expect`, which Sluice handles itself. Keeps order and spelling.
+ * The end-to-end fields to send upstream, flat, without Host and framing. Removes hop-by-hop
+ * fields, those that the Connection field lists, and `Expect`, which Sluice handles itself. Keeps
+ * order and spelling.
  */
 export function forwardedRequestFields(head: RequestHead, hop: Hop): string[] {
   const { client, credentials } = hop;
@@ -133,7 +137,10 @@ function decremented(value: string): string {
   return Number.isInteger(hops) && hops > 0 ? String(hops - 1) : value;
 }
 
-/** The header of an upstream's response as sent to the client. Its framing was checked when it was parsed. */
+/**
+ * The header of an upstream's response as sent to the client. Its framing was checked when it was
+ * parsed.
+ */
 export class ForwardedResponseHead implements ResponseHead {
   readonly status: number;
   /** End-to-end fields of the upstream, and those that Sluice adds. */
@@ -181,7 +188,8 @@ export class ForwardedResponseHead implements ResponseHead {
     const options = connection === '' ? undefined : connectionOptions(connection);
     this.fields = options === undefined ? fields : without(fields, options);
     for (let i = 0; i < added.length; i++) this.fields.push(added[i] ?? '');
-    // Pages on other origins can read only exposed fields. Browsers combine this list with that of the application.
+    // Pages on other origins can read only exposed fields. Browsers combine this list with that of
+    // the application.
     if (isCrossOrigin && added.length > 0)
       this.fields.push('Access-Control-Expose-Headers', fieldNames(added));
     this.fields.push('Via', via);

@@ -8,10 +8,16 @@ import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 import type { Forwarding } from './forwarding.ts';
 
-/** Chunks are joined in groups of this size, because each costs 100 bytes, and clients can send single bytes. */
+/**
+ * Chunks are joined in groups of this size, because each costs 100 bytes, and clients can send
+ * single bytes.
+ */
 const JOINED_CHUNKS = 128;
 
-/** The body of a request: buffered first, or streamed. Its first part is kept for retries until the response begins. */
+/**
+ * The body of a request: buffered first, or streamed. Its first part is kept for retries until the
+ * response begins.
+ */
 export class RequestBody implements BodyConsumer {
   readonly #owner: Exchange;
   readonly #req: ClientRequest;
@@ -46,7 +52,10 @@ export class RequestBody implements BodyConsumer {
     return this.#chunks !== undefined;
   }
 
-  /** Buffers the whole body. @param most bytes */
+  /**
+   * Buffers the whole body.
+   * @param most bytes
+   */
   collect(reader: Exchange | Forwarding, most: number): void {
     this.#reader = reader;
     this.#collects = most;

@@ -29,7 +29,10 @@ export class Tunnel {
     client.resume();
   }
 
-  /** The upstream has accepted the upgrade. @param head bytes already received in the new protocol */
+  /**
+   * The upstream has accepted the upgrade.
+   * @param head bytes already received in the new protocol
+   */
   connect(upstream: Duplex, head: Buffer): void {
     if (this.#over) {
       upstream.destroy();
@@ -58,7 +61,10 @@ export class Tunnel {
     this.#closed();
   }
 
-  /** After the upgrade, one direction may end before the other. Before it, the client has disconnected. */
+  /**
+   * After the upgrade, one direction may end before the other. Before it, the client has
+   * disconnected.
+   */
   #clientEnded(): void {
     if (this.#upstream === undefined) this.destroy();
     else this.#upstream.end();

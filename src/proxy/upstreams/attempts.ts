@@ -20,7 +20,10 @@ export interface AttemptsContext {
 /** A request whose connection was lost later than this is not repeated. */
 const MAX_REPEATED_MS = 30_000;
 
-/** The attempts to forward one request: selects the server, records failures, and decides on retries. */
+/**
+ * The attempts to forward one request: selects the server, records failures, and decides on
+ * retries.
+ */
 export class Attempts {
   readonly #upstream: Upstream;
   readonly #context: AttemptsContext;
@@ -53,7 +56,8 @@ export class Attempts {
   /**
    * Selects the server of the next attempt: a different one after a failure, if possible.
    *
-   * @param race the server closed an idle connection while the request was sent, which is not a failure
+   * @param race the server closed an idle connection while the request was sent, which is not a
+   *   failure
    */
   next(now: number, race: boolean): UpstreamServer | undefined {
     this.count++;
@@ -74,7 +78,10 @@ export class Attempts {
     this.#trace?.attemptEnded(now, status, error);
   }
 
-  /** The client has disconnected before the response. The access log names the server, because it may hang. */
+  /**
+   * The client has disconnected before the response. The access log names the server, because it
+   * may hang.
+   */
   abandoned(): void {
     const cause = 'the client disconnected before the response';
     this.error = upstreamError(this.#upstream.options.name, this.server?.label, cause, '');
@@ -86,7 +93,10 @@ export class Attempts {
     this.server?.health.succeeded();
   }
 
-  /** Records the error of the last attempt, and as the last error of the server. @param code selects the hint */
+  /**
+   * Records the error of the last attempt, and as the last error of the server.
+   * @param code selects the hint
+   */
   failed(cause: string, code: string): void {
     const { server } = this;
     this.error = upstreamError(this.#upstream.options.name, server?.label, cause, code);
@@ -94,7 +104,9 @@ export class Attempts {
       server.health.lastError = { error: this.error, at: this.#context.clock.now() };
   }
 
-  /** The server did not send a response header in time, or has not read the request (`isUnread`). */
+  /**
+   * The server did not send a response header in time, or has not read the request (`isUnread`).
+   */
   timedOut(now: number, ms: number, isUnread: boolean): void {
     if (isUnread)
       this.failed(
@@ -133,7 +145,8 @@ export class Attempts {
    * Records a failed attempt, and decides whether to retry.
    *
    * @param replayable the complete body is still buffered
-   * @returns undefined: do not retry. `race`: the server closed an idle connection, so retry on a new one
+   * @returns undefined: do not retry. `race`: the server closed an idle connection, so retry on a
+   *   new one
    */
   retry(
     failure: UpstreamFailure,
@@ -142,7 +155,8 @@ export class Attempts {
     now: number,
   ): { readonly race: boolean } | undefined {
     const { retries, name } = this.#upstream.options;
-    // Without a connection, nothing was sent: try all addresses of the name. Otherwise, they count as a single server.
+    // Without a connection, nothing was sent: try all addresses of the name. Otherwise, they count
+    // as a single server.
     const others = failure.kind === 'connect' ? (this.server?.entry.servers.length ?? 1) - 1 : 0;
     const left = Math.max(retries, others) - (this.count - 1 - (this.#raced ? 1 : 0));
     const race = isRace(failure);
@@ -166,8 +180,10 @@ export class Attempts {
 /**
  * Whether a request that failed before the first byte of the response may be sent again.
  *
- * - No connection was established, or the server rejected the request unseen (HTTP/2): yes, with any method.
- * - The connection was closed: only idempotent methods, and not if the server has worked on the request for long, because
+ * - No connection was established, or the server rejected the request unseen (HTTP/2): yes, with
+ *   any method.
+ * - The connection was closed: only idempotent methods, and not if the server has worked on the
+ *   request for long, because
  *   it may have failed because of it.
  * - Invalid responses and timeouts: never, because the server may have processed the request.
  */

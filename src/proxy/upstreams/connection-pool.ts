@@ -14,7 +14,10 @@ import type { Origin } from '../../http/upstream-socket.ts';
 import { originOf } from '../../http/upstream-socket.ts';
 import { FairShares } from './fair-shares.ts';
 
-/** Idle timeout if the server does not specify one. Below the shortest common default, the 2 s of gunicorn. */
+/**
+ * Idle timeout if the server does not specify one. Below the shortest common default, the 2 s of
+ * gunicorn.
+ */
 const KEEP_ALIVE_MS = 1_500;
 /** With TLS, where connecting costs more, and gunicorn is rare: below the 5 s of uvicorn. */
 const TLS_KEEP_ALIVE_MS = 4_000;
@@ -22,7 +25,10 @@ const MAX_KEEP_ALIVE_MS = 60_000;
 /** The interval at which expired idle connections are closed. */
 const SWEEP_MS = 500;
 
-/** HTTP/1.1 connections to one server. The most recently used idle connection is reused first, so that surplus ones expire. */
+/**
+ * HTTP/1.1 connections to one server. The most recently used idle connection is reused first, so
+ * that surplus ones expire.
+ */
 export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly clock: Clock;
   readonly lastHead: LastHead = { text: '', head: undefined };
@@ -59,7 +65,8 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
 
   released(connection: Http1ClientConnection, keepAliveSeconds: number | undefined): void {
     this.#release(connection);
-    // Expire one second before the server does, so that it does not close the connection while a request is being sent.
+    // Expire one second before the server does, so that it does not close the connection while a
+    // request is being sent.
     const usual = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
     const hint = keepAliveSeconds === undefined ? usual : (keepAliveSeconds - 1) * 1_000;
     const isOld =

@@ -17,9 +17,10 @@ export interface Slot {
 }
 
 /**
- * Distributes the slots of a server among clients by dynamic thresholds (Choudhury and Hahne, 1998): a client gets
- * another slot only while it holds no more than are free. One client can hold half of them, and n clients leave 1/(n+1)
- * of them free, so a new client does not wait for long responses to others.
+ * Distributes the slots of a server among clients by dynamic thresholds (Choudhury and Hahne,
+ * 1998): a client gets another slot only while it holds no more than are free. One client can hold
+ * half of them, and n clients leave 1/(n+1) of them free, so a new client does not wait for long
+ * responses to others.
  */
 export class FairShares {
   readonly #slot: Slot;
@@ -28,7 +29,10 @@ export class FairShares {
   readonly #start: (call: PooledCall) => void;
   /** Clients that hold slots or wait for one. */
   readonly #shares = new Map<string, ClientShare>();
-  /** The requests that wait for a slot, oldest first, by client. Clients take turns; the first is next. */
+  /**
+   * The requests that wait for a slot, oldest first, by client. Clients take turns; the first is
+   * next.
+   */
   readonly #waiting = new Map<ClientShare, Map<PooledCall, Timer>>();
   #held = 0;
 

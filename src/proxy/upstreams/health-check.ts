@@ -14,7 +14,10 @@ const CLIENT = 'health check';
 type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> &
   NonNullable<UpstreamConfig['healthCheck']>;
 
-/** Requests a path of one server at regular intervals, and records in its health whether that succeeds. */
+/**
+ * Requests a path of one server at regular intervals, and records in its health whether that
+ * succeeds.
+ */
 export class HealthCheck {
   readonly #server: UpstreamServer;
   readonly #options: HealthCheckOptions;
@@ -91,7 +94,8 @@ export class HealthCheck {
   #failed(failure: UpstreamFailure): void {
     const { kind, cause, code } = failure;
     const isLost = kind === 'lost' || kind === 'rejected';
-    // A server may close an idle HTTP/2 connection while a check is being sent, but not twice in a row.
+    // A server may close an idle HTTP/2 connection while a check is being sent, but not twice in a
+    // row.
     if (countsAgainstServer(failure) || (isLost && this.#wasLost)) this.#ended(cause, code);
     else this.#wait();
     this.#wasLost = isLost;
@@ -104,7 +108,10 @@ export class HealthCheck {
     this.#timer = this.#deps.clock.after(this.#options.intervalMs, () => this.#start());
   }
 
-  /** @param failure undefined: the check succeeded @param code selects the hint */
+  /**
+   * @param failure undefined: the check succeeded
+   * @param code selects the hint
+   */
   #ended(failure?: string, code = ''): void {
     this.#wasLost = false;
     this.#wait();

@@ -16,12 +16,15 @@ import { FairShares } from './fair-shares.ts';
 
 /** Streams per connection that a pool counts on. */
 const STREAMS = 100;
-/** Behind the only address of a name, such as a Kubernetes service, may be several servers. Each gets some of the connections. */
+/**
+ * Behind the only address of a name, such as a Kubernetes service, may be several servers. Each
+ * gets some of the connections.
+ */
 const SPREAD = 4;
 
 /**
- * HTTP/2 connections to one address: several if it is the only one of a name. More are opened only when all are full, silent, or
- * wait for the server to read request bodies.
+ * HTTP/2 connections to one address: several if it is the only one of a name. More are opened only
+ * when all are full, silent, or wait for the server to read request bodies.
  */
 export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   readonly clock: Clock;
@@ -99,7 +102,10 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
     return new Http2ClientConnection(this, this.#origin, onEstablished);
   }
 
-  /** Connects again, because the address may lead to other servers now. Long streams do not accumulate connections. */
+  /**
+   * Connects again, because the address may lead to other servers now. Long streams do not
+   * accumulate connections.
+   */
   #replace(old: Http2ClientConnection): void {
     this.#retired = this.#retired.filter(({ load }) => load > 0);
     if (old.load === 0) old.close();

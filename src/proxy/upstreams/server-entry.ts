@@ -16,7 +16,9 @@ import type { UpstreamDeps } from './upstream.ts';
 /** A new connection waits this long for DNS, much less than `connectTimeout`. */
 const MAX_LOOKUP_MS = 250;
 
-/** An entry of `servers`: one server, or all servers whose addresses a name has. They take turns. */
+/**
+ * An entry of `servers`: one server, or all servers whose addresses a name has. They take turns.
+ */
 export class ServerEntry {
   /** As configured, also for metrics. */
   readonly origin: string;
@@ -25,7 +27,10 @@ export class ServerEntry {
   readonly #create: (address: ServerAddress | undefined) => UpstreamServer;
   /** undefined: the entry has an IP address or is a Unix socket. */
   readonly #name: ReturnType<typeof followName> | undefined;
-  /** Often, only one address family works. Connections try these if their own address does not respond. */
+  /**
+   * Often, only one address family works. Connections try these if their own address does not
+   * respond.
+   */
   #others: readonly LookupAddress[] = [];
   readonly #clock: Clock;
   /** The result of the last lookup. */
@@ -61,7 +66,10 @@ export class ServerEntry {
     return undefined;
   }
 
-  /** Unhealthy or ejected only if all its servers are. @param epoch as for `Upstream.state` */
+  /**
+   * Unhealthy or ejected only if all its servers are.
+   * @param epoch as for `Upstream.state`
+   */
   state(epoch: number): ServerState {
     const all = this.servers.map(({ health }) => health);
     const ejectedUntil = Math.min(...all.map((health) => health.ejectedUntil ?? 0));
@@ -76,7 +84,10 @@ export class ServerEntry {
     };
   }
 
-  /** No connection to the server was established. It is removed now if the last lookup lacks its address. */
+  /**
+   * No connection to the server was established. It is removed now if the last lookup lacks its
+   * address.
+   */
   unreachable(server: UpstreamServer): void {
     if (this.#found.length === 0 || this.#found.some(({ name }) => name === server.address)) return;
     this.servers = this.servers.filter((other) => other !== server);
@@ -107,7 +118,10 @@ export class ServerEntry {
     });
   }
 
-  /** An address is removed when two lookups in a row lack it, because some name servers return a part of them at a time. */
+  /**
+   * An address is removed when two lookups in a row lack it, because some name servers return a
+   * part of them at a time.
+   */
   #update(found: readonly ServerAddress[]): void {
     const addresses = new Map([...this.#found, ...found].map((address) => [address.name, address]));
     this.#found = found;
@@ -178,7 +192,9 @@ function srvAddresses(records: readonly SrvRecord[], clock: Clock): ServerAddres
     }));
 }
 
-/** Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay. */
+/**
+ * Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay.
+ */
 function lookUpAgain(name: string, clock: Clock, known: readonly LookupAddress[]): LookupFunction {
   let last = known;
   let pending: Promise<void> | undefined;

@@ -6,13 +6,19 @@ const UNHEALTHY = Number.POSITIVE_INFINITY;
 /** After this time without any response, a server gets requests only if no other is available. */
 const SILENT_MS = 30_000;
 
-/** Whether one server gets requests, by their results and by health checks. Times are monotonic milliseconds. */
+/**
+ * Whether one server gets requests, by their results and by health checks. Times are monotonic
+ * milliseconds.
+ */
 export class ServerHealth {
   readonly #ejectAfter: number;
   readonly #ejectForMs: number;
   /** Consecutive failures. */
   failures = 0;
-  /** Time until which the server is ejected; afterwards, one trial request is sent. undefined: in rotation. */
+  /**
+   * Time until which the server is ejected; afterwards, one trial request is sent. undefined: in
+   * rotation.
+   */
   ejectedUntil: number | undefined;
   /** When the trial request was sent; undefined if there is none. */
   #trialSince: number | undefined;
@@ -31,7 +37,10 @@ export class ServerHealth {
     return this.ejectedUntil === UNHEALTHY;
   }
 
-  /** Whether to send requests: the server is in rotation, or its ejection has ended and no trial request is pending. */
+  /**
+   * Whether to send requests: the server is in rotation, or its ejection has ended and no trial
+   * request is pending.
+   */
   available(now: number): boolean {
     if (this.ejectedUntil === undefined) return true;
     if (now < this.ejectedUntil) return false;
@@ -39,7 +48,10 @@ export class ServerHealth {
     return this.#trialSince === undefined || now - this.#trialSince >= this.#ejectForMs;
   }
 
-  /** Whether the server may hang: it has answered nothing for a while, and a trial request is pending. */
+  /**
+   * Whether the server may hang: it has answered nothing for a while, and a trial request is
+   * pending.
+   */
   isSilent(now: number): boolean {
     return (
       this.#mayHang(now) &&
@@ -67,7 +79,10 @@ export class ServerHealth {
     if (this.failures > 0 && !this.isUnhealthy) this.#reset();
   }
 
-  /** A health check has ended. @returns whether its result differs from the one before */
+  /**
+   * A health check has ended.
+   * @returns whether its result differs from the one before
+   */
   checked(succeeded: boolean): boolean {
     const wasUnhealthy = this.isUnhealthy;
     if (!succeeded) {

@@ -6,8 +6,9 @@ import { KeyReader } from '../../request/key.ts';
 import type { ServerEntry, UpstreamServer } from './server-entry.ts';
 
 /**
- * Assigns keys to servers by weighted rendezvous hashing (Thaler and Ravishankar, 1998): each key ranks all servers, and
- * uses the first available one. All instances agree, and only the keys of a removed or unavailable server move.
+ * Assigns keys to servers by weighted rendezvous hashing (Thaler and Ravishankar, 1998): each key
+ * ranks all servers, and uses the first available one. All instances agree, and only the keys of a
+ * removed or unavailable server move.
  */
 export class StickyServers {
   readonly #reader: KeyReader;

@@ -3,7 +3,9 @@ import type { UpstreamError } from '../../core/telemetry.ts';
 /** Maximum length of a cause. A TLS error can list hundreds of names in a certificate. */
 const MAX_CAUSE = 300;
 
-/** Hints by error code of Node.js, OpenSSL or Sluice. `*` is replaced by the name of the upstream. */
+/**
+ * Hints by error code of Node.js, OpenSSL or Sluice. `*` is replaced by the name of the upstream.
+ */
 const HINTS: Readonly<Record<string, string>> = {
   ...forAll('start the server, or correct upstreams.*.servers', 'ECONNREFUSED', 'ENOENT'),
   ...forAll('allow the user of this process to write to the socket', 'EACCES'),

@@ -25,7 +25,10 @@ export class Upstream {
   /** undefined: all requests are distributed round-robin. */
   readonly sticky: StickyServers | undefined;
 
-  /** @param previous the same upstream before a reload: unchanged entries keep their connections and health */
+  /**
+   * @param previous the same upstream before a reload: unchanged entries keep their connections and
+   *   health
+   */
   constructor(
     options: UpstreamConfig,
     ipv6Prefix: number,
@@ -48,8 +51,8 @@ export class Upstream {
   }
 
   /**
-   * Selects the next available server that responds; otherwise one that may hang, or `except`. If none is available, it
-   * selects one nevertheless, because the request may succeed.
+   * Selects the next available server that responds; otherwise one that may hang, or `except`. If
+   * none is available, it selects one nevertheless, because the request may succeed.
    *
    * @param key of a sticky upstream: selects the server of this key instead of the next one
    */
@@ -83,7 +86,8 @@ export class Upstream {
       const entry = this.#turns[(this.#turn + i) % count];
       const server = entry === except?.entry ? undefined : entry?.next(isUsable);
       if (server === undefined) continue;
-      // A retry does not advance the turn. Otherwise, with two servers, the failed one could always be tried first.
+      // A retry does not advance the turn. Otherwise, with two servers, the failed one could always
+      // be tried first.
       if (except === undefined) this.#turn = (this.#turn + i + 1) % count;
       return server;
     }

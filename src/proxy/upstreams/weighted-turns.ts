@@ -1,6 +1,6 @@
 /**
- * The order in which servers take turns: each as often as its weight, spread evenly (smooth weighted round-robin, as in
- * nginx). Weights of 3 and 1 result in a, a, b, a.
+ * The order in which servers take turns: each as often as its weight, spread evenly (smooth
+ * weighted round-robin, as in nginx). Weights of 3 and 1 result in a, a, b, a.
  */
 export function weightedTurns<T>(servers: readonly T[], weights: readonly number[]): readonly T[] {
   const total = weights.reduce((sum, weight) => sum + weight, 0);

@@ -30,8 +30,9 @@ export type Handlers = Readonly<Record<string, (...args: any[]) => unknown>>;
 export type Send = (message: object) => void;
 
 /**
- * Calls functions of another process of this instance. Arguments and results pass through JSON. All calls of one turn of
- * the event loop leave in one message, because a message costs more than the calls in it.
+ * Calls functions of another process of this instance. Arguments and results pass through JSON. All
+ * calls of one turn of the event loop leave in one message, because a message costs more than the
+ * calls in it.
  */
 export class Link {
   readonly #clock: Clock;

@@ -20,8 +20,8 @@ type SentCheck = readonly [
 ];
 
 /**
- * A {@link Decision}, without the state of the counter that strategies add, and which may be large. Arrays take half of
- * the time of objects. JSON has null for undefined and Infinity.
+ * A {@link Decision}, without the state of the counter that strategies add, and which may be large.
+ * Arrays take half of the time of objects. JSON has null for undefined and Infinity.
  */
 type SentDecision = readonly [
   allowed: boolean,
@@ -38,8 +38,8 @@ type SentReservation = readonly [allowed: boolean, ...decisions: (SentDecision |
 const MAX_POLICIES = 100_000;
 
 /**
- * The sharing strategy of a worker whose counters are in its supervisor. All workers of an instance therefore share
- * exact counters, and to its peers they are one instance.
+ * The sharing strategy of a worker whose counters are in its supervisor. All workers of an instance
+ * therefore share exact counters, and to its peers they are one instance.
  */
 export class SupervisorStrategy implements Strategy {
   readonly sharing: SharingName;
@@ -56,7 +56,10 @@ export class SupervisorStrategy implements Strategy {
 
   async close(): Promise<void> {}
 
-  /** Rejects after an unexpected error in the supervisor, or its end. The limiter then decides without it. */
+  /**
+   * Rejects after an unexpected error in the supervisor, or its end. The limiter then decides
+   * without it.
+   */
   async reserve(checks: readonly Check[]): Promise<Reservation> {
     if (this.#policies.size > MAX_POLICIES) this.#policies.clear();
     const sent = checks.map((check) => this.#sent(check));
@@ -149,7 +152,9 @@ export class StrategyServer {
     },
   };
 
-  /** Releases the permits of a worker that has ended, now and when its pending checks are decided. */
+  /**
+   * Releases the permits of a worker that has ended, now and when its pending checks are decided.
+   */
   close(): void {
     this.#isClosed = true;
     for (const release of this.#permits.values()) release();

@@ -56,12 +56,18 @@ interface Exit {
   readonly reason: string | undefined;
 }
 
-/** A worker that exits sooner is replaced after a pause, because the next one may exit for the same reason. */
+/**
+ * A worker that exits sooner is replaced after a pause, because the next one may exit for the same
+ * reason.
+ */
 const SHORT_LIFE_MS = 10_000;
 const PAUSE_MS = 1_000;
 /** A worker that takes longer to start is replaced. */
 const START_MS = 60_000;
-/** A worker that takes this much longer than `shutdownDelay` and `shutdownTimeout` to stop is killed. */
+/**
+ * A worker that takes this much longer than `shutdownDelay` and `shutdownTimeout` to stop is
+ * killed.
+ */
 const STOP_MS = 5_000;
 /** A scrape waits this long for the snapshot of a worker, and then uses its previous snapshot. */
 const SNAPSHOT_MS = 250;
@@ -76,8 +82,8 @@ const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
 /**
  * Runs the workers of an instance, and replaces those that exit unexpectedly.
  *
- * All workers accept connections from one socket, so a connection is never assigned to a worker that has exited, and an
- * idle worker takes the next one. The socket belongs to this process.
+ * All workers accept connections from one socket, so a connection is never assigned to a worker
+ * that has exited, and an idle worker takes the next one. The socket belongs to this process.
  */
 export class WorkerPool {
   readonly #options: WorkerPoolOptions;
@@ -113,7 +119,10 @@ export class WorkerPool {
     });
   }
 
-  /** Resolves with the address when all workers accept requests. @throws SluiceError SLUICE_LISTEN */
+  /**
+   * Resolves with the address when all workers accept requests.
+   * @throws SluiceError SLUICE_LISTEN
+   */
   async start(): Promise<Address> {
     const { count } = this.#options;
     cluster.schedulingPolicy = cluster.SCHED_NONE;
@@ -129,7 +138,9 @@ export class WorkerPool {
     return address as Address;
   }
 
-  /** Applies a configuration to all workers. If one of them rejects it, all keep the previous one. */
+  /**
+   * Applies a configuration to all workers. If one of them rejects it, all keep the previous one.
+   */
   async apply(config: Config): Promise<void> {
     const previous = this.#config;
     try {
@@ -261,7 +272,8 @@ export class WorkerPool {
 
   /**
    * Runs a worker, and another one each time it exits.
-   * @param started resolves when the first one accepts requests. Rejects if it reports an error or crashes before
+   * @param started resolves when the first one accepts requests. Rejects if it reports an error or
+   *   crashes before
    */
   async #keepRunning(started: PromiseWithResolvers<Address>): Promise<void> {
     const { clock, logs } = this.#options;
@@ -270,7 +282,8 @@ export class WorkerPool {
       const exit = await this.#runWorker(started).catch(
         (error: unknown): Exit => ({ reason: reasonOf(error) }),
       );
-      // A signal for all processes of a terminal or service may end a worker before it can ignore it.
+      // A signal for all processes of a terminal or service may end a worker before it can ignore
+      // it.
       if (!exit.signal)
         started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
       if (!this.#isRunning) return;
@@ -401,7 +414,10 @@ export class WorkerPool {
   }
 }
 
-/** The variables of a worker that differ from those of this process. Half of its part of the memory is for the heap. */
+/**
+ * The variables of a worker that differ from those of this process. Half of its part of the memory
+ * is for the heap.
+ */
 function environment(processes: number): Record<string, string> {
   const heapMiB = Math.floor(availableMemory() / processes / 2 / 1024 ** 2);
   const options = (process.env['NODE_OPTIONS'] ?? '').replace(HEAP_PERCENTAGE, '');

@@ -1,6 +1,7 @@
 /**
- * A worker: a process that serves clients, on a port that it shares with the other workers of its instance. Its
- * supervisor sends the configuration, keeps the counters that are not in Redis, and collects metrics.
+ * A worker: a process that serves clients, on a port that it shares with the other workers of its
+ * instance. Its supervisor sends the configuration, keeps the counters that are not in Redis, and
+ * collects metrics.
  */
 
 import { Buffer } from 'node:buffer';
@@ -55,7 +56,10 @@ export interface WorkerReport {
 }
 
 const REPORT_MS = 250;
-/** Maximum number of limits in a report whose busiest keys are included, because each takes about 0.2 ms. */
+/**
+ * Maximum number of limits in a report whose busiest keys are included, because each takes about
+ * 0.2 ms.
+ */
 const MAX_TOPS = 10;
 
 export function sendableConfig(config: Config): SentConfig {
@@ -131,7 +135,10 @@ function run(): void {
 
 /** Returns a function that reports what has happened since its last call. */
 function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport {
-  /** Limits whose busiest keys have changed since they were reported. Those that wait for longest are first. */
+  /**
+   * Limits whose busiest keys have changed since they were reported. Those that wait for longest
+   * are first.
+   */
   const changed = new Set<string>();
   return () => {
     const report = metrics.takeReport();

@@ -36,7 +36,9 @@ export interface LeaderSharingOptions {
 const probe = (n: number): string => `:probe:${n}`;
 const KEYS = { ...redisKeys(''), counters: '', probe, recovery: probe };
 
-/** The instance that holds the partition of a key decides on it, through the same strategy as Redis. */
+/**
+ * The instance that holds the partition of a key decides on it, through the same strategy as Redis.
+ */
 export class LeaderSharing {
   readonly strategy: RedisStrategy;
   readonly holdings: Holdings;
@@ -67,7 +69,10 @@ export class LeaderSharing {
     });
   }
 
-  /** Hands all counters over. Call it after the strategy was closed, and after the goodbye of membership. */
+  /**
+   * Hands all counters over. Call it after the strategy was closed, and after the goodbye of
+   * membership.
+   */
   async close(): Promise<void> {
     await this.holdings.leave();
     this.ledger.close();

@@ -28,7 +28,10 @@ export interface LedgerOptions {
   readonly memory: CounterMemory | undefined;
 }
 
-/** The end of the lease of each permit, Unix milliseconds. Ascending, because a renewed permit moves to the end. */
+/**
+ * The end of the lease of each permit, Unix milliseconds. Ascending, because a renewed permit moves
+ * to the end.
+ */
 type Permits = Map<string, number>;
 
 /** undefined after a reset. */
@@ -46,7 +49,10 @@ interface Entry extends CounterEntry {
   readonly partition: Partition;
   policy: Policy;
   state: State;
-  /** {@link Partition.releases} when this instance last decided on the counter. If it is lower, this is a copy. */
+  /**
+   * {@link Partition.releases} when this instance last decided on the counter. If it is lower, this
+   * is a copy.
+   */
   decided: number;
 }
 
@@ -63,16 +69,19 @@ const PERMITS_BYTES = 570;
 const SWEEP_MS = 250;
 const SWEEP_STEPS = 5_000;
 
-/** The same for all counters of a key, so that a request with several limits usually needs one call. */
+/**
+ * The same for all counters of a key, so that a request with several limits usually needs one call.
+ */
 export function partitionOf(counter: string): number {
   // `limit:state:key`
   return hash(counter.slice(counter.indexOf(':', counter.indexOf(':') + 1) + 1), 0) % PARTITIONS;
 }
 
 /**
- * The counters of this instance: those that it decides on, and copies of others. Executes the calls of the Redis strategy
- * like the scripts in `lua/`, whose headers describe arguments and replies. Only a reset differs: it leaves a counter
- * without units, because instances that have not heard of it would take a missing counter for a loss of data.
+ * The counters of this instance: those that it decides on, and copies of others. Executes the calls
+ * of the Redis strategy like the scripts in `lua/`, whose headers describe arguments and replies.
+ * Only a reset differs: it leaves a counter without units, because instances that have not heard of
+ * it would take a missing counter for a loss of data.
  */
 export class Ledger {
   readonly #clock: Clock;
@@ -283,7 +292,10 @@ export class Ledger {
     entry.expiresAt = expiresAt;
   }
 
-  /** Grants or renews a permit. Registers a lost one again, even above the limit, because its request is still running. */
+  /**
+   * Grants or renews a permit. Registers a lost one again, even above the limit, because its
+   * request is still running.
+   */
   #hold(key: string, policy: ConcurrencyPolicy, permit: string, now: number): void {
     const permits = permitsIn(this.#find(key, now), policy, now) ?? new Map();
     permits.delete(permit);
@@ -359,8 +371,8 @@ export class Ledger {
   }
 
   /**
-   * Adds counters of a peer or a file. Of two states, the one with more units wins. Exception: if the sender has decided
-   * on the partition until now (`isHolder`), its counters replace copies.
+   * Adds counters of a peer or a file. Of two states, the one with more units wins. Exception: if
+   * the sender has decided on the partition until now (`isHolder`), its counters replace copies.
    */
   merge(partition: number, counters: readonly SavedCounter[], isHolder: boolean): void {
     const now = this.#clock.now();
@@ -457,7 +469,10 @@ export class Ledger {
   }
 }
 
-/** Reads the arguments of a call, or a saved counter. All methods throw a WireError if the next value is different. */
+/**
+ * Reads the arguments of a call, or a saved counter. All methods throw a WireError if the next
+ * value is different.
+ */
 class Reader {
   readonly #values: readonly (string | number)[];
   #at = 0;

@@ -23,7 +23,10 @@ export class PeerLink {
     });
   }
 
-  /** Best effort. Large bodies are sent as a request, so that they do not displace messages in the queue of the peer. */
+  /**
+   * Best effort. Large bodies are sent as a request, so that they do not displace messages in the
+   * queue of the peer.
+   */
   send(to: string, kind: Kind, body: Json): void {
     const payload = encode(kind, body);
     if (payload.length <= this.#channel.maxPayload) this.#channel.send(to, payload);
@@ -35,7 +38,9 @@ export class PeerLink {
     return parse(await this.#channel.request(to, encode(kind, body)));
   }
 
-  /** @param handle returns the response to a request. Throws a WireError if the body is malformed */
+  /**
+   * @param handle returns the response to a request. Throws a WireError if the body is malformed
+   */
   on(kind: Kind, handle: Handler): void {
     this.#handlers.set(kind, handle);
   }

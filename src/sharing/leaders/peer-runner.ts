@@ -43,8 +43,9 @@ const UNDECIDED: Answer = [FAILED, 'no instance decides on this key yet'];
 const STOPPED: Answer = [FAILED, 'the instance that decided on this key has stopped'];
 
 /**
- * Runs the calls of the Redis strategy on the instance that holds their partition. Calls and replies of one turn of the
- * event loop to one peer are one message. No call is executed twice: it is only redirected before anything is charged.
+ * Runs the calls of the Redis strategy on the instance that holds their partition. Calls and
+ * replies of one turn of the event loop to one peer are one message. No call is executed twice: it
+ * is only redirected before anything is charged.
  */
 export class PeerRunner implements ScriptRunner {
   readonly #options: PeerRunnerOptions;
@@ -90,7 +91,9 @@ export class PeerRunner implements ScriptRunner {
     }
   }
 
-  /** @throws StoreError SLUICE_STORE_CONNECTION: nothing was charged; SLUICE_STORE_TIMEOUT: perhaps */
+  /**
+   * @throws StoreError SLUICE_STORE_CONNECTION: nothing was charged; SLUICE_STORE_TIMEOUT: perhaps
+   */
   async run(
     { name }: LuaScript,
     keys: readonly string[],
@@ -115,13 +118,17 @@ export class PeerRunner implements ScriptRunner {
     throw failed('the instances disagree on who decides on this key');
   }
 
-  /** Executes a call if this instance holds its partition, or can claim it. @param isAsked by a peer */
+  /**
+   * Executes a call if this instance holds its partition, or can claim it.
+   * @param isAsked by a peer
+   */
   #answer(call: Call, isAsked: boolean): Answer | Promise<Answer> {
     const { holdings, clock, timeoutMs } = this.#options;
     const partition = partitionOf(call[1][0] ?? '');
     const claim = holdings.holds(partition) ? undefined : holdings.claim(partition, isAsked);
     if (claim === undefined) return this.#answerNow(call, partition);
-    // The rest of the time is for the reply: after a timeout, the caller would assume that the units were charged.
+    // The rest of the time is for the reply: after a timeout, the caller would assume that the
+    // units were charged.
     return withDeadline(clock, timeoutMs / 2, claim, () => failed('')).then(
       () => this.#answerNow(call, partition),
       (error: unknown) => {
@@ -175,7 +182,10 @@ export class PeerRunner implements ScriptRunner {
     });
   }
 
-  /** @param entry a call or a reply. @param isForThis false: the message was sent to a process that has ended */
+  /**
+   * @param entry a call or a reply.
+   * @param isForThis false: the message was sent to a process that has ended
+   */
   #receive(from: Peer, entry: readonly Json[], isForThis: boolean): void {
     const [serial, ...rest] = entry;
     if (typeof serial !== 'number') throw new WireError('has a call without a number');
@@ -212,7 +222,9 @@ export class PeerRunner implements ScriptRunner {
   }
 }
 
-/** The instance that was asked first is not the cause, so its circuit breaker ignores this error. */
+/**
+ * The instance that was asked first is not the cause, so its circuit breaker ignores this error.
+ */
 function failed(reason: string): StoreError {
   return new RedirectedError('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
 }

@@ -21,8 +21,9 @@ const SAFE_PART = 0.9;
 const TIMEOUT_MS = 1_000;
 
 /**
- * The instances that are registered in etcd may lead: all instances agree on them, so a network partition cannot have two
- * leaders for a key. Without etcd, this instance leads until its registration may have ended.
+ * The instances that are registered in etcd may lead: all instances agree on them, so a network
+ * partition cannot have two leaders for a key. Without etcd, this instance leads until its
+ * registration may have ended.
  */
 export class RegisteredCandidates implements Candidates {
   readonly mustAnswer = true;

@@ -28,19 +28,26 @@ interface Entry extends CounterEntry {
   since: number;
 }
 
-/** `Retry-After` for `concurrency`: a constant, because the duration of requests in flight is unknown. */
+/**
+ * `Retry-After` for `concurrency`: a constant, because the duration of requests in flight is
+ * unknown.
+ */
 const PERMIT_RETRY_MS = 1_000;
 /** Heap size of a counter without its name, as measured. See docs/algorithms.md. */
 const COUNTER_BYTES = 250;
 const PERMITS_BYTES = 450;
 const SWEEP_MS = 250;
-/** Entries per sweep. A sweep takes less than a millisecond, and a pass over a million entries takes about a minute. */
+/**
+ * Entries per sweep. A sweep takes less than a millisecond, and a pass over a million entries takes
+ * about a minute.
+ */
 const SWEEP_STEPS = 5_000;
 const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shutting down');
 
 /**
- * Counts in the memory of one instance, without sharing. The limit is exact for each instance, so N instances together
- * allow up to N times the limit. Permits have no lease, because they end with the process.
+ * Counts in the memory of one instance, without sharing. The limit is exact for each instance, so N
+ * instances together allow up to N times the limit. Permits have no lease, because they end with
+ * the process.
  */
 export class LocalStrategy implements Strategy {
   readonly sharing = 'local';
@@ -82,7 +89,10 @@ export class LocalStrategy implements Strategy {
     }
   }
 
-  /** Adds the counters of {@link read}. @throws RangeError if they are malformed */
+  /**
+   * Adds the counters of {@link read}.
+   * @throws RangeError if they are malformed
+   */
   restore(counters: readonly SavedCounter[]): void {
     const at = this.#clock.now();
     for (const [counter, code, limit, periodMs, extra, ...numbers] of counters) {

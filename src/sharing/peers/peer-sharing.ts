@@ -88,8 +88,9 @@ export interface LeaderReport {
 const JOIN_MS = 2_000;
 
 /**
- * All components that share limits without Redis: transport, membership, discovery, and four sharing strategies. A
- * strategy that no limit uses is not started and sends nothing. A reload can start it.
+ * All components that share limits without Redis: transport, membership, discovery, and four
+ * sharing strategies. A strategy that no limit uses is not started and sends nothing. A reload can
+ * start it.
  */
 export class PeerSharing {
   readonly strategies: ReadonlyMap<SharingName, Strategy>;
@@ -231,7 +232,9 @@ export class PeerSharing {
     await this.use(used);
   }
 
-  /** Finds an address at which peers cannot reach this instance, such as one in a network of Docker. */
+  /**
+   * Finds an address at which peers cannot reach this instance, such as one in a network of Docker.
+   */
   async #checkAddress(): Promise<void> {
     const { clock, logger } = this.#deps;
     const membership = this.#membership;
@@ -280,7 +283,10 @@ export class PeerSharing {
     await file.start((savedAt, counters) => leaders.holdings.offer(savedAt, counters));
   }
 
-  /** Broadcasts the last changes, hands over the partitions of this instance, and leaves the cluster. */
+  /**
+   * Broadcasts the last changes, hands over the partitions of this instance, and leaves the
+   * cluster.
+   */
   async stop(): Promise<void> {
     await Promise.allSettled(this.#started.values());
     for (const sharing of this.#started.keys()) await this.strategies.get(sharing)?.close();

@@ -20,16 +20,19 @@ export interface PeerTopKeysOptions {
   readonly own: (limit: string) => TopSummary | undefined;
 }
 
-/** The result lists peers as missing if they do not respond within this time, or exceed the maximum number. */
+/**
+ * The result lists peers as missing if they do not respond within this time, or exceed the maximum
+ * number.
+ */
 const TIMEOUT_MS = 1_500;
 const MAX_PEERS = 256;
 /** Maximum number of concurrent requests, over all limits. */
 const MAX_REQUESTS = 32;
 
 /**
- * Collects the busiest keys of a limit from all instances, on request of an operator. A request contains the name of
- * the limit. A response contains at most a hundred keys of each kind, or nothing if the instance does not have the
- * limit.
+ * Collects the busiest keys of a limit from all instances, on request of an operator. A request
+ * contains the name of the limit. A response contains at most a hundred keys of each kind, or
+ * nothing if the instance does not have the limit.
  */
 export class PeerTopKeys implements Receiver {
   readonly #options: PeerTopKeysOptions;
@@ -77,7 +80,10 @@ export class PeerTopKeys implements Receiver {
     );
   }
 
-  /** Returns undefined if there is no valid response. @param isNeeded whether the result is still needed */
+  /**
+   * Returns undefined if there is no valid response.
+   * @param isNeeded whether the result is still needed
+   */
   async #request(
     address: string,
     request: Uint8Array,

@@ -1,4 +1,7 @@
-/** Encodes the arguments of `lua/check.lua` and `lua/check_single.lua`, and decodes their replies. Pure. */
+/**
+ * Encodes the arguments of `lua/check.lua` and `lua/check_single.lua`, and decodes their replies.
+ * Pure.
+ */
 import type { Policy } from '../../algorithms/algorithm.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
@@ -31,7 +34,10 @@ export class PolicyTable {
 /** The checks of one request whose counters are in the same slot. */
 export interface Group {
   readonly checks: readonly Check[];
-  /** For each check of a `concurrency` limit, the name of the permit to acquire. undefined: there are none. */
+  /**
+   * For each check of a `concurrency` limit, the name of the permit to acquire. undefined: there
+   * are none.
+   */
   readonly permits: readonly (string | undefined)[] | undefined;
   /** For each check, the units to lease in addition. undefined: none. */
   readonly leases: readonly (LeaseRequest | undefined)[] | undefined;
@@ -60,7 +66,9 @@ export interface BatchCall {
   readonly decode: (reply: unknown) => Reservation[];
 }
 
-/** Chooses the script for a batch. Groups keep their order, so earlier requests are decided first. */
+/**
+ * Chooses the script for a batch. Groups keep their order, so earlier requests are decided first.
+ */
 export function encodeBatch(groups: readonly Group[], keyPrefix: string): BatchCall {
   const policy = groups[0]?.checks[0]?.policy;
   if (policy?.algorithm === 'sliding-window') {

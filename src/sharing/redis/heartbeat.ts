@@ -25,9 +25,9 @@ const RESETS_MS = 60_000;
 const LEASE_MS = 5_000;
 
 /**
- * Registers this instance in Redis, and reads the number of live instances, which determines the share of each instance
- * during an outage. After Redis has lost its data, a lower number is ignored for the duration of one lease, until the
- * other instances have registered again.
+ * Registers this instance in Redis, and reads the number of live instances, which determines the
+ * share of each instance during an outage. After Redis has lost its data, a lower number is ignored
+ * for the duration of one lease, until the other instances have registered again.
  */
 export class Heartbeat {
   readonly #options: HeartbeatOptions;
@@ -54,7 +54,10 @@ export class Heartbeat {
     return this.#before;
   }
 
-  /** @param isCounted whether this process is an instance. Otherwise, it only reads the number of instances */
+  /**
+   * @param isCounted whether this process is an instance. Otherwise, it only reads the number of
+   *   instances
+   */
   async start({ isCounted = true } = {}): Promise<void> {
     this.#leaseMs = isCounted ? LEASE_MS : 0;
     this.#timer = this.#options.clock.every(INTERVAL_MS, () => void this.check());
@@ -77,8 +80,8 @@ export class Heartbeat {
       ? (reply as unknown[])
       : [];
     if (typeof live !== 'number' || typeof resets !== 'number') return;
-    // If the registration was missing, Redis has lost its data, or this instance was disconnected for longer than its
-    // lease.
+    // If the registration was missing, Redis has lost its data, or this instance was disconnected
+    // for longer than its lease.
     const wasForgotten = before !== undefined && joined === 1;
     if (wasForgotten) {
       this.#before = this.live;
@@ -123,8 +126,8 @@ export class PeerRegistry {
   }
 
   /**
-   * Registers `address` for `leaseMs` milliseconds by the clock of Redis. Resolves with all live addresses, and with
-   * whether this one is new.
+   * Registers `address` for `leaseMs` milliseconds by the clock of Redis. Resolves with all live
+   * addresses, and with whether this one is new.
    * @throws StoreError
    */
   async beat(

@@ -29,8 +29,9 @@ const HEADER = /^--\[\[(.*?)\]\]/s;
 const scripts = new Map<string, LuaScript>();
 
 /**
- * Reads `lua/<name>.lua` once and replaces each `--- @include "name"` line with that file from `lua/include/`. Each file is
- * included once, after its own includes. Also checks that the header documents KEYS, ARGV and the reply.
+ * Reads `lua/<name>.lua` once and replaces each `--- @include "name"` line with that file from
+ * `lua/include/`. Each file is included once, after its own includes. Also checks that the header
+ * documents KEYS, ARGV and the reply.
  * @throws SluiceError SLUICE_SCRIPT_INVALID with the file and the cause
  */
 export function loadScript(name: string, directory: string = LUA_DIRECTORY): LuaScript {
@@ -82,10 +83,13 @@ function fail(file: string, what: string): never {
 
 /** Runs scripts on Redis: a single server, a primary with sentinels, or a cluster. */
 export interface ScriptRunner {
-  /** Hash slot of a key; always 0 without a cluster. All keys of a call must be in the same slot. */
+  /**
+   * Hash slot of a key; always 0 without a cluster. All keys of a call must be in the same slot.
+   */
   slotOf(key: string): number;
   /**
-   * Name of the node that currently serves the slot; undefined if it is unknown. Failovers and resharding change it.
+   * Name of the node that currently serves the slot; undefined if it is unknown. Failovers and
+   * resharding change it.
    */
   nodeOf(slot: number): string | undefined;
   /**

@@ -23,8 +23,8 @@ interface NodeAddress {
 const REFRESH_MS = 1_000;
 
 /**
- * Connections to the primaries of a Redis Cluster. Follows one redirection (MOVED, ASK) per command, because the
- * redirecting node has not executed it. Never retries other commands.
+ * Connections to the primaries of a Redis Cluster. Follows one redirection (MOVED, ASK) per
+ * command, because the redirecting node has not executed it. Never retries other commands.
  */
 export class RedisClusterConnection implements ScriptRunner {
   readonly #cluster: Cluster;
@@ -75,14 +75,16 @@ export class RedisClusterConnection implements ScriptRunner {
         Object.assign(this.#cluster, { startupNodes: [...options.nodes, ...this.#seen] });
         return reconnectDelay(attempt);
       },
-      // Keeps the announced names instead of resolving them here, because clients behind NAT must use these names.
+      // Keeps the announced names instead of resolving them here, because clients behind NAT must
+      // use these names.
       dnsLookup: (address, callback) => callback(null, address),
     });
     this.#cluster.on('error', (error: unknown) => this.#failed(error));
     this.#cluster.on('node error', (error: unknown) => this.#nodeFailed(error));
     this.#cluster.on('+node', (node: Redis) => {
       ignoreFurtherErrors(node);
-      // The slot map can lose a demoted primary before it has redirected its pending calls. QUIT waits for their replies.
+      // The slot map can lose a demoted primary before it has redirected its pending calls. QUIT
+      // waits for their replies.
       const disconnect = node.disconnect.bind(node);
       node.disconnect = () => {
         if (this.#closed || node.status !== 'ready' || node.commandQueue.length === 0) disconnect();
@@ -112,7 +114,8 @@ export class RedisClusterConnection implements ScriptRunner {
 
   /** As {@link RedisConnection.start}. */
   async start(): Promise<void> {
-    // Replaces the refresh timer of ioredis, which keeps the process alive after a disconnect during a refresh.
+    // Replaces the refresh timer of ioredis, which keeps the process alive after a disconnect
+    // during a refresh.
     this.#timer = this.#clock.every(REFRESH_MS, () => {
       if (this.#cluster.status === 'ready') void this.#refresh();
     });
@@ -182,7 +185,8 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /**
-   * Connects immediately. By default, ioredis connects on the first command, and commands fail until it is connected.
+   * Connects immediately. By default, ioredis connects on the first command, and commands fail
+   * until it is connected.
    */
   #connect(node: Redis): void {
     const name = nameOf(node);
@@ -219,7 +223,10 @@ export class RedisClusterConnection implements ScriptRunner {
     return name !== undefined && !this.#nodes.has(name);
   }
 
-  /** Whether the first connection attempt to the slot's node is in progress, so that no command was sent to it yet. */
+  /**
+   * Whether the first connection attempt to the slot's node is in progress, so that no command was
+   * sent to it yet.
+   */
   #isNew(slot: number): boolean {
     const node = this.#nodes.get(this.nodeOf(slot) ?? '');
     // A promoted replica is in the slot map, but not connected yet.
@@ -240,8 +247,8 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /**
-   * Reconnects from the startup nodes if no node is connected. Otherwise ioredis may keep querying unreachable
-   * replicas.
+   * Reconnects from the startup nodes if no node is connected. Otherwise ioredis may keep querying
+   * unreachable replicas.
    */
   #startOver(): void {
     const isReady = [...this.#nodes.values()].some(({ status }) => status === 'ready');
@@ -249,7 +256,10 @@ export class RedisClusterConnection implements ScriptRunner {
       this.#cluster.disconnect(true);
   }
 
-  /** Stores the failure as the cause if the cluster becomes unavailable. The node's circuit breaker logs it. */
+  /**
+   * Stores the failure as the cause if the cluster becomes unavailable. The node's circuit breaker
+   * logs it.
+   */
   #nodeFailed(error: unknown): void {
     this.#failure = failureOf(error) ?? this.#failure;
   }
@@ -278,8 +288,9 @@ const TABLE = Uint16Array.from({ length: 256 }, (_, byte) => {
 });
 
 /**
- * Hash slot of a key: CRC-16 of the key, or of the part between the first `{` and the next `}` when that is not empty,
- * modulo 16384 (Redis cluster specification). The key must be ASCII, like all keys of Sluice.
+ * Hash slot of a key: CRC-16 of the key, or of the part between the first `{` and the next `}` when
+ * that is not empty, modulo 16384 (Redis cluster specification). The key must be ASCII, like all
+ * keys of Sluice.
  */
 export function hashSlot(key: string): number {
   let start = 0;

@@ -52,7 +52,10 @@ const IS_CLUSTER_NODE = new StoreError(
   'redis: server is a node of a Redis Cluster: list nodes of the cluster in redis.cluster',
 );
 
-/** A connection to one primary, at a fixed address or found through sentinels. Reconnects automatically. */
+/**
+ * A connection to one primary, at a fixed address or found through sentinels. Reconnects
+ * automatically.
+ */
 export class RedisConnection implements ScriptRunner {
   readonly #redis: Redis;
   readonly #sentinels: readonly Redis[];
@@ -99,7 +102,8 @@ export class RedisConnection implements ScriptRunner {
         : { ...endpointOf(address), db: address.database }),
       lazyConnect: true,
       retryStrategy: reconnectDelay,
-      // If the server was demoted to a replica, reconnects to find the new primary. Does not retry the command.
+      // If the server was demoted to a replica, reconnects to find the new primary. Does not retry
+      // the command.
       reconnectOnError: (error) => error.message.startsWith('READONLY'),
     });
     this.#redis.on('connect', () => {
@@ -124,7 +128,8 @@ export class RedisConnection implements ScriptRunner {
   }
 
   /**
-   * Starts connecting; resolves at the first success or failure. A failure is not logged: the first check reports it.
+   * Starts connecting; resolves at the first success or failure. A failure is not logged: the first
+   * check reports it.
    */
   async start(): Promise<void> {
     // ioredis subscribes again after each reconnect.
@@ -171,9 +176,13 @@ export class RedisConnection implements ScriptRunner {
     });
   }
 
-  /** Replaces the connection if calls are pending and nothing arrives. Idle, it does not keep the process alive. */
+  /**
+   * Replaces the connection if calls are pending and nothing arrives. Idle, it does not keep the
+   * process alive.
+   */
   #watch(stream: Redis['stream'], maxSilenceMs: number): void {
-    // ioredis uses `prependListener`. Without a listener added by `on`, Node.js buffers each reply before it emits it.
+    // ioredis uses `prependListener`. Without a listener added by `on`, Node.js buffers each reply
+    // before it emits it.
     stream.on('data', () => {});
     let received = -1;
     let silentMs = 0;
@@ -195,7 +204,10 @@ export class RedisConnection implements ScriptRunner {
     this.#redis.connect().catch((error: unknown) => this.#failed(error));
   }
 
-  /** Reconnects. Does not interrupt a connection attempt, because ioredis would then stop permanently. */
+  /**
+   * Reconnects. Does not interrupt a connection attempt, because ioredis would then stop
+   * permanently.
+   */
   #reconnect(): void {
     if (this.#redis.status === 'ready') this.#redis.disconnect(true);
   }
@@ -211,9 +223,11 @@ export class RedisConnection implements ScriptRunner {
 }
 
 /**
- * Calls EVAL the first time, so that no later call overtakes this one, and then EVALSHA. If Redis has lost the script since,
- * calls EVAL again. This never charges twice, because NOSCRIPT means that nothing was executed.
- * @param sent the scripts that the node has received on this connection @param node its name, if there are several
+ * Calls EVAL the first time, so that no later call overtakes this one, and then EVALSHA. If Redis
+ * has lost the script since, calls EVAL again. This never charges twice, because NOSCRIPT means
+ * that nothing was executed.
+ * @param sent the scripts that the node has received on this connection
+ * @param node its name, if there are several
  * @throws the error of the client
  */
 export function runScript(
@@ -228,7 +242,8 @@ export function runScript(
   // The check of permissions needs the one for EVALSHA, too.
   const isSent = sent.has(id) || script.name === 'permissions';
   sent.add(id);
-  // `client.evalsha` copies and converts its arguments several times, which takes a few microseconds per check.
+  // `client.evalsha` copies and converts its arguments several times, which takes a few
+  // microseconds per check.
   const command = new Command(isSent ? 'evalsha' : 'eval', [], { replyEncoding: 'utf8' });
   command.args = [
     isSent ? script.sha : script.source,
@@ -244,8 +259,8 @@ export function runScript(
 }
 
 /**
- * Settings that report failures immediately and never retry a command that may have been executed, because a check
- * could then be charged twice. By default, ioredis queues and retries commands.
+ * Settings that report failures immediately and never retry a command that may have been executed,
+ * because a check could then be charged twice. By default, ioredis queues and retries commands.
  */
 export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptions) {
   return {
@@ -315,8 +330,9 @@ function endpointOf({ host, port }: Address): Address | { readonly path: string 
 const SWITCH_CHANNEL = '+switch-master';
 
 /**
- * Subscribes to all sentinels and calls `onSwitch` after a failover, because the old primary may still reply. Does not
- * use the `failoverDetector` of ioredis, which writes to standard error if a sentinel is unreachable.
+ * Subscribes to all sentinels and calls `onSwitch` after a failover, because the old primary may
+ * still reply. Does not use the `failoverDetector` of ioredis, which writes to standard error if a
+ * sentinel is unreachable.
  */
 function watchSentinels(
   { name, nodes, username, password }: SentinelAddress,
@@ -342,7 +358,10 @@ function watchSentinels(
   });
 }
 
-/** ioredis handles only the first error of a socket. A TLS socket can report more, which would end the process. */
+/**
+ * ioredis handles only the first error of a socket. A TLS socket can report more, which would end
+ * the process.
+ */
 export function ignoreFurtherErrors(client: Redis): void {
   client.on('error', () => (client.stream as Redis['stream'] | undefined)?.on('error', () => {}));
 }
@@ -357,8 +376,8 @@ interface Connectable {
 const START_WAIT_MS = 3_000;
 
 /**
- * Starts connecting; resolves at the first success or failure. The promise of ioredis may never settle, because it
- * keeps retrying unreachable sentinels and clusters.
+ * Starts connecting; resolves at the first success or failure. The promise of ioredis may never
+ * settle, because it keeps retrying unreachable sentinels and clusters.
  */
 export async function startClient(
   client: Connectable,

@@ -78,7 +78,8 @@ const NO_SENTINEL = /^All sentinels are unreachable\b(?:.*?Last error: (.*))?/;
 
 /**
  * Explains an error to operators; undefined if it only reports a missing connection.
- * @param sentinelError the last error of a connection to a sentinel, which the error may not contain
+ * @param sentinelError the last error of a connection to a sentinel, which the error may not
+ *   contain
  */
 export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure | undefined {
   const reason = reasonOf(error);
@@ -118,7 +119,10 @@ function explain(reason: string, explanations: typeof PERMANENT_ERRORS): string 
 /** The call was redirected to another node and failed there. */
 export class RedirectedError extends StoreError {}
 
-/** The keys of a call are migrating between two nodes. Nothing was charged. Calls with a single key succeed. */
+/**
+ * The keys of a call are migrating between two nodes. Nothing was charged. Calls with a single key
+ * succeed.
+ */
 export class SlotMovingError extends RedirectedError {}
 
 /** @param known the cause of the missing connection, if known */
@@ -161,7 +165,9 @@ function replyAfterRedirection(error: unknown): string | undefined {
     : undefined;
 }
 
-/** Whether a node redirected the call without executing it, and the target node was not connected. */
+/**
+ * Whether a node redirected the call without executing it, and the target node was not connected.
+ */
 export function isClosedAfterRedirection(error: unknown): boolean {
   return replyAfterRedirection(error) === 'Connection is closed.';
 }

@@ -1,7 +1,8 @@
 /**
- * Key layout in Redis: `<prefix>:<kind>:<rest>`. With one prefix per team, the ACL pattern `~<prefix>:*` restricts a
- * team to its own keys. Counters have no hash tag, so the counters of a limit are distributed over all slots of a
- * cluster. The other keys are small and share a tag, because scripts read several of them together.
+ * Key layout in Redis: `<prefix>:<kind>:<rest>`. With one prefix per team, the ACL pattern
+ * `~<prefix>:*` restricts a team to its own keys. Counters have no hash tag, so the counters of a
+ * limit are distributed over all slots of a cluster. The other keys are small and share a tag,
+ * because scripts read several of them together.
  */
 export function redisKeys(prefix: string) {
   return {
@@ -13,7 +14,10 @@ export function redisKeys(prefix: string) {
     instances: `${prefix}:{fleet}:instances`,
     /** Sorted set of peers that use Redis for discovery, by the end of their lease. */
     peers: `${prefix}:{fleet}:peers`,
-    /** Time of the last reset by an operator. When it changes, instances discard what they know about counters. */
+    /**
+     * Time of the last reset by an operator. When it changes, instances discard what they know
+     * about counters.
+     */
     resets: `${prefix}:{fleet}:resets`,
     /** Sorted set of the counters that were reset recently, by the time of the reset. */
     resetCounters: `${prefix}:{fleet}:reset-counters`,

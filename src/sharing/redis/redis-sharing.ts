@@ -138,7 +138,8 @@ function connect(
 }
 
 /**
- * Verifies on each node that the user has all permissions for the scripts. Ignores unreachable nodes.
+ * Verifies on each node that the user has all permissions for the scripts. Ignores unreachable
+ * nodes.
  * @throws StoreError SLUICE_STORE_REFUSED with the fix
  */
 export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promise<void> {
@@ -157,7 +158,10 @@ export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promis
   }
 }
 
-/** One key for each node. If no node is known, returns a single key, so that a call reports the error. */
+/**
+ * One key for each node. If no node is known, returns a single key, so that a call reports the
+ * error.
+ */
 function keyOnEachNode(runner: ScriptRunner, keys: RedisKeys): ReadonlyMap<string, string> {
   const found = new Map<string, string>();
   for (let n = 0; n < KEY_NUMBERS; n++) {

@@ -24,9 +24,10 @@ const MAX_LIMITS = 64;
 const MAX_INSTANCES = 256;
 
 /**
- * Collects the busiest keys of a limit from all instances that share a Redis. A request registers the limit in Redis.
- * Instances receive it with their next heartbeat and publish their summaries, so the first response takes about a
- * second, and later ones are immediate. Without requests, nothing is published.
+ * Collects the busiest keys of a limit from all instances that share a Redis. A request registers
+ * the limit in Redis. Instances receive it with their next heartbeat and publish their summaries,
+ * so the first response takes about a second, and later ones are immediate. Without requests,
+ * nothing is published.
  */
 export class RedisTopKeys {
   readonly #options: RedisTopKeysOptions;
@@ -41,7 +42,10 @@ export class RedisTopKeys {
     this.#options = options;
   }
 
-  /** Publishes the busiest keys of this instance. If that fails, the response lists the instance as missing. */
+  /**
+   * Publishes the busiest keys of this instance. If that fails, the response lists the instance as
+   * missing.
+   */
   publish(limits: readonly string[]): void {
     const { runner, keys, instance, host, own } = this.#options;
     for (const limit of limits) {

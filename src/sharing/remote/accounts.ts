@@ -15,8 +15,8 @@ import type { RedisNodeOptions } from './store-node.ts';
 const NEVER: Reset = { at: Number.NEGATIVE_INFINITY, time: Number.NEGATIVE_INFINITY };
 
 /**
- * All that this instance knows about one counter in Redis. Times are monotonic milliseconds, except for those in states,
- * which are by the clock of Redis.
+ * All that this instance knows about one counter in Redis. Times are monotonic milliseconds, except
+ * for those in states, which are by the clock of Redis.
  */
 export class Account implements CounterEntry {
   expiresAt = 0;
@@ -27,7 +27,10 @@ export class Account implements CounterEntry {
   readonly slot: number;
   /** The policy of the last reply. */
   policy: WindowedPolicy;
-  /** The counter after the last reply. Changes otherwise only with charges and refunds that Redis probably has. */
+  /**
+   * The counter after the last reply. Changes otherwise only with charges and refunds that Redis
+   * probably has.
+   */
   state: WindowedState | undefined = undefined;
   denial: Denial | undefined = undefined;
   lease: Lease | undefined = undefined;
@@ -51,7 +54,10 @@ export class Account implements CounterEntry {
 interface Reset {
   /** When this instance learned it, on the monotonic clock. */
   readonly at: number;
-  /** The same by the clock of Redis. Estimated only once: after a slow reply, it would seem to precede the charges. */
+  /**
+   * The same by the clock of Redis. Estimated only once: after a slow reply, it would seem to
+   * precede the charges.
+   */
   readonly time: number;
 }
 
@@ -63,17 +69,22 @@ interface Denial {
   readonly holdMs: number;
   /** When the denial expires. Measured from when the check was sent, so it is never too late. */
   readonly until: number;
-  /** When the client should retry. Measured from when the reply arrived, so it is never too early. */
+  /**
+   * When the client should retry. Measured from when the reply arrived, so it is never too early.
+   */
   readonly retryAt: number;
   readonly resetAt: number;
 }
 
 /**
- * The counter as this instance imagines it while Redis is unavailable. Both are states, not sums, so that their units
- * expire at the right time.
+ * The counter as this instance imagines it while Redis is unavailable. Both are states, not sums,
+ * so that their units expire at the right time.
  */
 interface Alone {
-  /** Each unit is charged once for each of these, because the other instances probably allow as much. */
+  /**
+   * Each unit is charged once for each of these, because the other instances probably allow as
+   * much.
+   */
   readonly instances: number;
   state: WindowedState | undefined;
   /** `state` when Redis had received all units. The difference is still to be sent. */
@@ -100,12 +111,15 @@ export interface AccountsOptions
 }
 
 /**
- * A refund on another instance can make a denial wrong, so it is first repeated for this long. After each further denial
- * by Redis, the time doubles, up to the maximum.
+ * A refund on another instance can make a denial wrong, so it is first repeated for this long.
+ * After each further denial by Redis, the time doubles, up to the maximum.
  */
 const FIRST_DENIAL_MS = 500;
 const MAX_DENIAL_MS = 2_000;
-/** A request waits for the lease of another one for at most this part of the timeout. The rest is for its own check. */
+/**
+ * A request waits for the lease of another one for at most this part of the timeout. The rest is
+ * for its own check.
+ */
 const MAX_WAIT = 0.25;
 const SWEEP_STEPS = 1_000;
 /** Heap size of an account without its key, as measured. */
@@ -113,8 +127,8 @@ const ACCOUNT_BYTES = 400;
 const MAX_LEASES = 10_000;
 
 /**
- * The accounts of an instance. They decide without Redis if they can: from leased units, from a denial that was just
- * received, and by their last known state while Redis is unavailable.
+ * The accounts of an instance. They decide without Redis if they can: from leased units, from a
+ * denial that was just received, and by their last known state while Redis is unavailable.
  */
 export class Accounts {
   readonly #options: AccountsOptions;
@@ -125,7 +139,10 @@ export class Accounts {
   readonly #pending = new Map<number, Set<Account>>();
   /** When another instance has reset a counter without its name. */
   #resetAt = Number.NEGATIVE_INFINITY;
-  /** Decisions on checks that Redis may have charged without replying in time, with the units to refund if it has. */
+  /**
+   * Decisions on checks that Redis may have charged without replying in time, with the units to
+   * refund if it has.
+   */
   readonly #late = new WeakMap<Decision, number>();
 
   constructor(options: AccountsOptions) {
@@ -146,7 +163,10 @@ export class Accounts {
     return this.#accounts.values();
   }
 
-  /** Decides in memory if leases cover all checks, or if a denial is known. undefined: Redis must decide. */
+  /**
+   * Decides in memory if leases cover all checks, or if a denial is known. undefined: Redis must
+   * decide.
+   */
   reserve(checks: readonly Check[]): Reservation | undefined {
     const now = this.#clock.monotonic();
     let isCovered = true;
@@ -246,7 +266,10 @@ export class Accounts {
     });
   }
 
-  /** The reply with more units for a lease, which probably decides the checks, too. undefined: none is pending. */
+  /**
+   * The reply with more units for a lease, which probably decides the checks, too. undefined: none
+   * is pending.
+   */
   pendingLease(checks: readonly Check[]): Promise<void> | undefined {
     let reply: Promise<void> | undefined;
     for (const check of checks) {
@@ -276,8 +299,9 @@ export class Accounts {
   }
 
   /**
-   * Records the replies to the checks of one request. Returns the reservation to use: a different one if Redis has lost a
-   * counter. Monotonic and wall time are those at which the checks were sent.
+   * Records the replies to the checks of one request. Returns the reservation to use: a different
+   * one if Redis has lost a counter. Monotonic and wall time are those at which the checks were
+   * sent.
    */
   observe(
     checks: readonly Check[],
@@ -418,7 +442,8 @@ export class Accounts {
     lease.units = 0;
     if (units === 0) return;
     const { policy } = account;
-    // Units of a fixed window expire when it ends; a sliding window still counts them, and a calendar has longer windows.
+    // Units of a fixed window expire when it ends; a sliding window still counts them, and a
+    // calendar has longer windows.
     const isExpired =
       algorithmOf(policy).resetsAtOnce &&
       leaseBucketOf(policy) === policy.windowMs &&
@@ -560,7 +585,10 @@ export class Accounts {
     this.#keepAlone(account, alone.state, now);
   }
 
-  /** Refunds units that were allowed without Redis: also there, if it has certainly received them in the meantime. */
+  /**
+   * Refunds units that were allowed without Redis: also there, if it has certainly received them in
+   * the meantime.
+   */
   #refundAlone(account: Account, units: number, decision: Decision): void {
     const { policy, alone, slot } = account;
     const now = this.#options.timeIn(slot);
@@ -576,7 +604,10 @@ export class Accounts {
     }
   }
 
-  /** Redis has replied after the deadline. Refunds what it has charged, but the request does not use. */
+  /**
+   * Redis has replied after the deadline. Refunds what it has charged, but the request does not
+   * use.
+   */
   charged(checks: readonly Check[], alone: Reservation, replies: Reservation): void {
     if (!replies.allowed) return;
     for (const [i, check] of checks.entries()) {
@@ -668,8 +699,8 @@ export class Accounts {
   }
 
   /**
-   * The clock of Redis counts whole milliseconds. The process may stop between both readings of the clock. The time is then
-   * too late, which only loses refunds.
+   * The clock of Redis counts whole milliseconds. The process may stop between both readings of the
+   * clock. The time is then too late, which only loses refunds.
    */
   #resetOf({ slot }: Account, at: number): Reset {
     const elapsedMs = this.#clock.monotonic() - at;

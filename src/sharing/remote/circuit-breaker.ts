@@ -9,15 +9,18 @@ export interface CircuitOptions {
   /** Delay before the first probe. It doubles after each failed probe, up to `maxPauseMs`. */
   readonly pauseMs: number;
   readonly maxPauseMs: number;
-  /** Checks whether the store is available. The circuit closes if the promise resolves. The promise must settle. */
+  /**
+   * Checks whether the store is available. The circuit closes if the promise resolves. The promise
+   * must settle.
+   */
   readonly probe: () => Promise<void>;
   readonly onState: (state: CircuitState) => void;
 }
 
 /**
- * A circuit breaker (M. Nygard, Release It!, 2007). After repeated failures, no requests are sent to the store, and
- * `onFailure` applies immediately. Probes, one at a time, detect when the store is available again. Requests are never
- * used as probes.
+ * A circuit breaker (M. Nygard, Release It!, 2007). After repeated failures, no requests are sent
+ * to the store, and `onFailure` applies immediately. Probes, one at a time, detect when the store
+ * is available again. Requests are never used as probes.
  */
 export class CircuitBreaker {
   readonly #options: CircuitOptions;

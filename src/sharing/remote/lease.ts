@@ -9,11 +9,14 @@ export interface LeaseRequest {
   readonly share: number;
 }
 
-/** Maximum lifetime of a lease, from when it was requested. Bounds how long an idle key holds units. */
+/**
+ * Maximum lifetime of a lease, from when it was requested. Bounds how long an idle key holds units.
+ */
 const LIFETIME_MS = 500;
 /**
- * A lease ends this long before its bucket: 1 ms because the time of Redis is rounded down to milliseconds, and 1 ms for
- * clock drift, which is four times the maximum slew rate of NTP (500 ppm) during `LIFETIME_MS`.
+ * A lease ends this long before its bucket: 1 ms because the time of Redis is rounded down to
+ * milliseconds, and 1 ms for clock drift, which is four times the maximum slew rate of NTP (500
+ * ppm) during `LIFETIME_MS`.
  */
 const MARGIN_MS = 2;
 /** In shorter buckets, a lease would expire almost immediately. */
@@ -33,9 +36,9 @@ export function leaseBucketOf(policy: Policy): number {
 }
 
 /**
- * The demand for one counter on this instance, and the units that Redis has charged ahead of it. They can be used at any
- * time in the bucket of their charge, because the algorithms count a bucket as a whole. Times are monotonic milliseconds
- * unless stated otherwise.
+ * The demand for one counter on this instance, and the units that Redis has charged ahead of it.
+ * They can be used at any time in the bucket of their charge, because the algorithms count a bucket
+ * as a whole. Times are monotonic milliseconds unless stated otherwise.
  */
 export class Lease {
   /** Name of the limit, for telemetry. */
@@ -54,7 +57,9 @@ export class Lease {
   reply: PromiseWithResolvers<void> | undefined;
   /** More units are requested when no more than these are left. */
   refillAt = 0;
-  /** Units after the last charge. Refunds above it go to Redis, where other instances can use them. */
+  /**
+   * Units after the last charge. Refunds above it go to Redis, where other instances can use them.
+   */
   #size = 0;
   #endsAt = 0;
   /** By the wall clock, because the monotonic one stops while a machine is suspended. */
@@ -121,8 +126,8 @@ export class Lease {
   }
 
   /**
-   * Shortly before the end of a bucket, milliseconds until the next one, in which a busy counter can lease units again.
-   * Otherwise 0.
+   * Shortly before the end of a bucket, milliseconds until the next one, in which a busy counter
+   * can lease units again. Otherwise 0.
    */
   nextBucketIn(policy: Policy, now: number, serverTime: number): number {
     const length = leaseBucketOf(policy);

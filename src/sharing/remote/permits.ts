@@ -22,8 +22,9 @@ interface Held {
 const RENEW_MS = 25;
 
 /**
- * The permits of this instance's requests in flight. Renews them until the requests have ended, and registers them again
- * after Redis has lost them. While Redis is unavailable, each instance allows an equal share of the permits.
+ * The permits of this instance's requests in flight. Renews them until the requests have ended, and
+ * registers them again after Redis has lost them. While Redis is unavailable, each instance allows
+ * an equal share of the permits.
  */
 export class Permits {
   readonly #options: PermitsOptions;
@@ -75,7 +76,10 @@ export class Permits {
     this.#options.queue.release(check, permit);
   }
 
-  /** Decides while Redis is unavailable, or has incomplete permits. It gets the permit as soon as it is available. */
+  /**
+   * Decides while Redis is unavailable, or has incomplete permits. It gets the permit as soon as it
+   * is available.
+   */
   decideAlone(check: Check): Decision {
     const { policy, onFailure, counter } = check;
     const held = this.#counts.get(counter) ?? 0;

@@ -27,7 +27,9 @@ export interface RedisStrategyOptions extends Omit<RedisNodeOptions, 'scripts'> 
   readonly liveInstances: () => number;
   readonly maxKeys?: number;
   readonly memory?: CounterMemory | undefined;
-  /** Checks whether an operator has reset counters, and calls {@link RedisStrategy.forget} if so. */
+  /**
+   * Checks whether an operator has reset counters, and calls {@link RedisStrategy.forget} if so.
+   */
   readonly checkResets?: () => Promise<void>;
   /** Replaces scripts that ship with Sluice. */
   readonly scripts?: Partial<ReturnType<typeof loadScripts>> | undefined;
@@ -50,12 +52,14 @@ const NO_NODE = new StoreError(
 );
 
 /**
- * Counts exactly, in Redis. All checks of one turn of the event loop whose counters share a hash slot are sent in one
- * script call, which decides them atomically by the clock of the node. Only a lone check is sent earlier. {@link Accounts}
- * decide without Redis if they can, and while it is unavailable.
+ * Counts exactly, in Redis. All checks of one turn of the event loop whose counters share a hash
+ * slot are sent in one script call, which decides them atomically by the clock of the node. Only a
+ * lone check is sent earlier. {@link Accounts} decide without Redis if they can, and while it is
+ * unavailable.
  *
- * A request with counters in several slots is charged in all of them at the same time, and refunded if one of them
- * denies it. This never exceeds a limit, but other requests may be denied until the refund arrives.
+ * A request with counters in several slots is charged in all of them at the same time, and refunded
+ * if one of them denies it. This never exceeds a limit, but other requests may be denied until the
+ * refund arrives.
  */
 export class RedisStrategy implements Strategy {
   readonly sharing: SharingName;
@@ -133,7 +137,8 @@ export class RedisStrategy implements Strategy {
     for (let n = 0; n < KEY_NUMBERS; n++) this.#nodeOf(runner.slotOf(keys.probe(n)));
     // `recover.lua` leaves a key. If it is missing after an outage, the node has lost its data.
     const started = Array.from(this.#nodes, ([name, node]) => {
-      // As for checks, one late reply does not mean that the node is down: a new process is slow at first.
+      // As for checks, one late reply does not mean that the node is down: a new process is slow at
+      // first.
       const retry = (error: StoreError): Promise<void> =>
         error.code === 'SLUICE_STORE_TIMEOUT' ? node.probe() : Promise.reject(error);
       const probed = node.probe().catch(retry).catch(retry);
@@ -159,7 +164,10 @@ export class RedisStrategy implements Strategy {
     await inTime(Promise.all([this.#queue.close(), this.#repair.close()]));
   }
 
-  /** @param deadline monotonic time by which the caller needs a decision; default: one timeout from now */
+  /**
+   * @param deadline monotonic time by which the caller needs a decision; default: one timeout from
+   *   now
+   */
   reserve(checks: readonly Check[], deadline?: number): Reservation | Promise<Reservation> {
     if (this.#closed) return decideWithoutCounters(checks, CLOSED);
     const known = this.#accounts.reserve(checks);
@@ -170,7 +178,10 @@ export class RedisStrategy implements Strategy {
       : this.#reserveAfter(lease, checks);
   }
 
-  /** Waits for the lease of another request. If it does not suffice, both replies arrive within one timeout. */
+  /**
+   * Waits for the lease of another request. If it does not suffice, both replies arrive within one
+   * timeout.
+   */
   async #reserveAfter(lease: Promise<void>, checks: readonly Check[]): Promise<Reservation> {
     const { clock, timeoutMs } = this.#options;
     const deadline = clock.monotonic() + timeoutMs;
@@ -186,7 +197,10 @@ export class RedisStrategy implements Strategy {
     return this.#reserveInSlot(slot, checks, deadline);
   }
 
-  /** The hash slot of the counter, or {@link RECOVERING} if units or permits in that slot may be missing. */
+  /**
+   * The hash slot of the counter, or {@link RECOVERING} if units or permits in that slot may be
+   * missing.
+   */
   #slotOf({ counter, policy, onFailure }: Check): number {
     const { runner, keys } = this.#options;
     const slot = runner.slotOf(keys.counters + counter);
@@ -197,7 +211,10 @@ export class RedisStrategy implements Strategy {
     return isIncomplete ? RECOVERING : slot;
   }
 
-  /** Whether permits in the slot may be missing, because other instances may not have reconnected yet. */
+  /**
+   * Whether permits in the slot may be missing, because other instances may not have reconnected
+   * yet.
+   */
   #hasReconnected(slot: number): boolean {
     if (this.#reconnectedAt.size === 0) return false;
     const { clock, runner } = this.#options;
@@ -224,8 +241,8 @@ export class RedisStrategy implements Strategy {
     }
     if (!this.#flushScheduled) {
       this.#flushScheduled = true;
-      // Corrections that wait for the end of this turn may concern the same counter. Fake timers of tests would replace
-      // queueMicrotask.
+      // Corrections that wait for the end of this turn may concern the same counter. Fake timers of
+      // tests would replace queueMicrotask.
       if (node.isLone && !this.#queue.isScheduled) void Promise.resolve().then(this.#flush);
       else this.#options.clock.endOfTurn(this.#flush);
     }
@@ -342,14 +359,18 @@ export class RedisStrategy implements Strategy {
       await this.#run(this.#scripts.announceReset, [keys.resets, keys.resetCounters], [counter]);
       this.#accounts.forget(counter);
     };
-    // Before, so that no instance restores the counter. After, because they may know new denials in the meantime.
+    // Before, so that no instance restores the counter. After, because they may know new denials in
+    // the meantime.
     await announce();
     const existed = await this.#run(this.#scripts.reset, [keys.counters + counter], []);
     await announce();
     return existed === 1;
   }
 
-  /** An operator has reset these counters. @param counters undefined: unknown ones */
+  /**
+   * An operator has reset these counters.
+   * @param counters undefined: unknown ones
+   */
   forget(counters: readonly string[] | undefined): void {
     if (counters === undefined) this.#accounts.forgetAll();
     else for (const counter of counters) this.#accounts.forget(counter);
@@ -362,7 +383,10 @@ export class RedisStrategy implements Strategy {
     this.#available(...this.#nodes.keys());
   }
 
-  /** Sends what the successor of a leader may not have: units that were allowed alone, and permits in use. */
+  /**
+   * Sends what the successor of a leader may not have: units that were allowed alone, and permits
+   * in use.
+   */
   resend(): void {
     this.#permits.renewAll();
     void this.#repair.send();
@@ -410,7 +434,10 @@ export class RedisStrategy implements Strategy {
     return node;
   }
 
-  /** Finds a key on the node. Removes the node if there is none, because it no longer serves any slot. */
+  /**
+   * Finds a key on the node. Removes the node if there is none, because it no longer serves any
+   * slot.
+   */
   #probeKeyOn(name: string): string | undefined {
     const { runner, keys } = this.#options;
     const key = keyOn(runner, name, keys.probe);

@@ -28,7 +28,8 @@ export interface RepairOptions {
 }
 
 /**
- * Time in which all instances reconnect after an outage: the maximum delay between two attempts, plus half a second.
+ * Time in which all instances reconnect after an outage: the maximum delay between two attempts,
+ * plus half a second.
  */
 export const RECOVERY_MS = 1_500;
 /** The last part of a recovery, in which all instances are connected. */
@@ -39,22 +40,26 @@ const MAX_PER_CALL = 64;
 const MAX_CALLS = 8;
 const MARK_STEPS = 5_000;
 /**
- * Number of keys that are tried to find one on a given node. With 100 nodes, the search fails with a probability of
- * 10^−17.
+ * Number of keys that are tried to find one on a given node. With 100 nodes, the search fails with
+ * a probability of 10^−17.
  */
 export const KEY_NUMBERS = 4_000;
 
 /**
- * Brings Redis up to date after an outage or a loss of data: charges the units that this instance has allowed alone, and
- * restores the counters that it knows.
+ * Brings Redis up to date after an outage or a loss of data: charges the units that this instance
+ * has allowed alone, and restores the counters that it knows.
  *
- * When a node is available again, the instances join a recovery, which the node times. Until it ends, they continue to
- * decide alone with `onFailure: local`, because none knows what the others have allowed.
+ * When a node is available again, the instances join a recovery, which the node times. Until it
+ * ends, they continue to decide alone with `onFailure: local`, because none knows what the others
+ * have allowed.
  */
 export class Repair {
   readonly #options: RepairOptions;
   readonly #timer: Timer;
-  /** By node: whether it has lost its data. All instances then restore what they know before they charge units. */
+  /**
+   * By node: whether it has lost its data. All instances then restore what they know before they
+   * charge units.
+   */
   readonly #recoveries = new Map<string, { isLoss: boolean }>();
   #sending = Promise.resolve();
   #next: Promise<void> | undefined;
@@ -99,7 +104,10 @@ export class Repair {
     await this.send();
   }
 
-  /** Starts or joins the recovery of a node. See `recover.lua`, which leaves a key that reveals a loss of data. */
+  /**
+   * Starts or joins the recovery of a node. See `recover.lua`, which leaves a key that reveals a
+   * loss of data.
+   */
   async join(node: string): Promise<readonly [leftMs: number, isLoss: number]> {
     const { runner, keys, scripts } = this.#options;
     const key = keyOn(runner, node, keys.recovery);
@@ -122,7 +130,10 @@ export class Repair {
     return false;
   }
 
-  /** Restores all counters of a node. Clients may send their next request to an instance that does not know them. */
+  /**
+   * Restores all counters of a node. Clients may send their next request to an instance that does
+   * not know them.
+   */
   async #restoreAll(node: string): Promise<void> {
     const { accounts, clock, runner, onLoss } = this.#options;
     // The restored counters contain these corrections.
@@ -138,7 +149,10 @@ export class Repair {
     }
   }
 
-  /** Charges what was allowed alone, and restores lost counters. Calls during a transfer share the next one. */
+  /**
+   * Charges what was allowed alone, and restores lost counters. Calls during a transfer share the
+   * next one.
+   */
   send(): Promise<void> {
     this.#next ??= this.#sending.then(() => {
       this.#next = undefined;
@@ -183,7 +197,10 @@ export class Repair {
     return true;
   }
 
-  /** Returns false if Redis has not received the units. @param isLoss only restores the counters */
+  /**
+   * Returns false if Redis has not received the units.
+   * @param isLoss only restores the counters
+   */
   async #charge(all: readonly Account[], isLoss: boolean): Promise<boolean> {
     const { keys, scripts, accounts, timeIn, telemetry } = this.#options;
     const policies = new PolicyTable();
@@ -229,7 +246,10 @@ export class Repair {
   }
 }
 
-/** The first key on the node, so that all instances use the same one. undefined: the node serves no slot. */
+/**
+ * The first key on the node, so that all instances use the same one. undefined: the node serves no
+ * slot.
+ */
 export function keyOn(
   runner: ScriptRunner,
   node: string,

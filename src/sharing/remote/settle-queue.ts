@@ -30,16 +30,17 @@ export interface SettleQueueOptions {
 
 const RETRY_MS = 200;
 /**
- * Maximum number of pending operations. The oldest are dropped; their units and permits remain in use until they
- * expire.
+ * Maximum number of pending operations. The oldest are dropped; their units and permits remain in
+ * use until they expire.
  */
 const MAX_WAITING = 20_000;
 const MAX_PER_CALL = 256;
 
 /**
- * Corrects charges in Redis, and releases and renews permits. Sends the operations of one turn of the event loop in
- * batches, separately from checks, and no request waits for them. Operations wait while their node is unavailable. A
- * refund is sent at most once, because a second one would return units that were never charged.
+ * Corrects charges in Redis, and releases and renews permits. Sends the operations of one turn of
+ * the event loop in batches, separately from checks, and no request waits for them. Operations wait
+ * while their node is unavailable. A refund is sent at most once, because a second one would return
+ * units that were never charged.
  */
 export class SettleQueue {
   readonly #options: SettleQueueOptions;
@@ -74,7 +75,10 @@ export class SettleQueue {
     this.#add({ name: 'renew', counter, policy, permit });
   }
 
-  /** Drops corrections of charges that Redis no longer has. @param counter default: all */
+  /**
+   * Drops corrections of charges that Redis no longer has.
+   * @param counter default: all
+   */
   forget(counter?: string): void {
     this.#waiting = this.#waiting.filter(
       (each) =>
@@ -140,13 +144,15 @@ export class SettleQueue {
     try {
       await runInTime(this.#options, this.#options.script, keys, policies.arguments.concat(args));
     } catch (error) {
-      // Nothing was executed, because the keys are split between two nodes. Calls with a single key succeed.
+      // Nothing was executed, because the keys are split between two nodes. Calls with a single key
+      // succeed.
       if (error instanceof SlotMovingError) {
         const byKey = [...Map.groupBy(operations, (operation) => this.#keyOf(operation)).values()];
         if (byKey.length > 1)
           return void (await Promise.all(byKey.map((each) => this.#send(each))));
       }
-      // After a timeout, Redis may still charge the units. Does not report the error, because checks do so.
+      // After a timeout, Redis may still charge the units. Does not report the error, because
+      // checks do so.
       const isLate = error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
       const kept = operations.filter(
         ({ name }) => name === 'release' || (name === 'charge' && !isLate),

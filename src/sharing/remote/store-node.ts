@@ -34,13 +34,19 @@ interface RedisNodeOwner {
     sentAt: number,
     sentWall: number,
   ) => Reservation;
-  /** Decides without the node. @param permits names of permits that it may have granted */
+  /**
+   * Decides without the node.
+   * @param permits names of permits that it may have granted
+   */
   readonly decideAlone: (
     checks: readonly Check[],
     error: StoreError,
     permits?: Group['permits'],
   ) => Reservation;
-  /** The node has decided after all, but too late. @param alone what was decided without it */
+  /**
+   * The node has decided after all, but too late.
+   * @param alone what was decided without it
+   */
   readonly onLate: (checks: readonly Check[], alone: Reservation, replies: Reservation) => void;
   /** Returns a key on this node for probes; undefined if the node no longer serves any slot. */
   readonly probeKey: () => string | undefined;
@@ -81,7 +87,10 @@ interface Waiting {
   alone?: Reservation;
 }
 
-/** Sends checks to one Redis node, with a circuit breaker. Batches the checks of one turn of the event loop by slot. */
+/**
+ * Sends checks to one Redis node, with a circuit breaker. Batches the checks of one turn of the
+ * event loop by slot.
+ */
 export class RedisNode {
   readonly #options: RedisNodeOptions & RedisNodeOwner;
   readonly #errors: ErrorLog;
@@ -136,13 +145,17 @@ export class RedisNode {
       : Math.floor(this.#options.clock.monotonic() + this.#aheadMs);
   }
 
-  /** Whether no other check is likely to follow in this turn, so that waiting for its end would only cost time. */
+  /**
+   * Whether no other check is likely to follow in this turn, so that waiting for its end would only
+   * cost time.
+   */
   get isLone(): boolean {
     return this.#waiting === 0 && this.#sent === 1;
   }
 
   /**
-   * Adds a group, whose counters are all in `slot`, to the batch of this turn. The caller sends it with {@link flush}.
+   * Adds a group, whose counters are all in `slot`, to the batch of this turn. The caller sends it
+   * with {@link flush}.
    */
   reserve(slot: number, group: Group): Reservation | Promise<Reservation> {
     const { telemetry, decideAlone } = this.#options;
@@ -219,7 +232,8 @@ export class RedisNode {
       try {
         resolve(onReplies(group, reply, sentAt, sentWall));
       } catch (failure) {
-        // The node has decided, even if a bug prevents recording it. The other requests of the batch also need a decision.
+        // The node has decided, even if a bug prevents recording it. The other requests of the
+        // batch also need a decision.
         resolve({ ...reply, failure });
       }
     }
@@ -236,7 +250,8 @@ export class RedisNode {
 
   #failed(waiting: readonly Waiting[], error: StoreError, deadline: number): void {
     if (error instanceof SlotMovingError) {
-      // Nothing was charged, because the keys are split between two nodes. Retry each key separately.
+      // Nothing was charged, because the keys are split between two nodes. Retry each key
+      // separately.
       const byCounters = Map.groupBy(waiting, ({ group }) =>
         group.checks.map(({ counter }) => counter).join(' '),
       );
@@ -267,8 +282,8 @@ export class RedisNode {
   }
 
   /**
-   * Charges a test counter, because a node that replies may still reject writes, for example if it is a replica or out
-   * of memory.
+   * Charges a test counter, because a node that replies may still reject writes, for example if it
+   * is a replica or out of memory.
    */
   async probe(): Promise<void> {
     const { scripts, probeKey } = this.#options;

@@ -11,8 +11,8 @@ import type {
 import { MAX_LEVEL } from './counter-message.ts';
 
 /**
- * Format of counter messages, version 1. Numbers as in `Writer.number`, buckets as in `writeBucket`, strings preceded
- * by their length.
+ * Format of counter messages, version 1. Numbers as in `Writer.number`, buckets as in
+ * `writeBucket`, strings preceded by their length.
  *
  *     message: 1 | number of origins | each: address as in `writeName`, incarnation, age | records to the end
  *     record: bucket, with the depth × 8 in its flags | counts of each origin, the last one marked
@@ -41,8 +41,8 @@ const BUCKET_FLAGS = 8;
 const MAX_NAME = 200;
 const MAX_KEEP = 61;
 /**
- * Maximum difference between two indices that is encoded as a difference. Its zigzag encoding is twice as large, and
- * must be below 2^53.
+ * Maximum difference between two indices that is encoded as a difference. Its zigzag encoding is
+ * twice as large, and must be below 2^53.
  */
 const MAX_STEP = 2 ** 51;
 
@@ -50,8 +50,9 @@ const MAX_STEP = 2 ** 51;
 const NO_BUCKET: BucketId = { counter: '', bucketMs: 0, bucketCount: 0, epoch: 0, index: 0 };
 
 /**
- * Encodes a message as one or more payloads of at most `maxPayload` bytes, each readable alone. The counts of a bucket
- * may be distributed over several. Omits origins without counts, and rounds ages to milliseconds.
+ * Encodes a message as one or more payloads of at most `maxPayload` bytes, each readable alone. The
+ * counts of a bucket may be distributed over several. Omits origins without counts, and rounds ages
+ * to milliseconds.
  *
  * @param maxPayload 700 or more, so that any record fits
  */
@@ -118,7 +119,8 @@ function readOriginCounts(from: Reader, origins: number, max: number): OriginCou
 }
 
 /**
- * Distributes the records of one message over payloads. Each payload contains the origins that its records refer to.
+ * Distributes the records of one message over payloads. Each payload contains the origins that its
+ * records refer to.
  */
 class CounterEncoder {
   readonly #message: CounterMessage;
@@ -127,7 +129,8 @@ class CounterEncoder {
   readonly #origins: Writer;
   readonly #records: Writer;
   /**
-   * The origins of this payload as indices into those of the message; and by such index, the position here + 1, or 0.
+   * The origins of this payload as indices into those of the message; and by such index, the
+   * position here + 1, or 0.
    */
   readonly #named: number[] = [];
   readonly #places: Uint32Array;
@@ -324,7 +327,10 @@ function readBucket(
   return { bucket: { counter, bucketMs, bucketCount, epoch, index }, flags };
 }
 
-/** Writes the number of characters shared with the name before, the number of those that follow, and these. */
+/**
+ * Writes the number of characters shared with the name before, the number of those that follow, and
+ * these.
+ */
 function writeName(out: Writer, name: string, before: string): void {
   const shared = sharedLength(name, before);
   out.byte(shared);

@@ -1,6 +1,6 @@
 /**
- * The messages between peers about counters, as plain data. `encodeCounters` and `decodeCounters` convert them to and
- * from bytes.
+ * The messages between peers about counters, as plain data. `encodeCounters` and `decodeCounters`
+ * convert them to and from bytes.
  */
 import type { Peer } from '../../cluster/cluster.ts';
 
@@ -10,11 +10,14 @@ export interface BucketId {
   readonly counter: string;
   /** Length of a bucket, milliseconds, 1 or more. */
   readonly bucketMs: number;
-  /** For how many buckets a charge counts, 1 to 61: a bucket expires at (index + bucketCount) × bucketMs. */
+  /**
+   * For how many buckets a charge counts, 1 to 61: a bucket expires at (index + bucketCount) ×
+   * bucketMs.
+   */
   readonly bucketCount: number;
   /**
-   * 0 until an operator resets the counter, then the Unix milliseconds of the last reset, so that the last reset wins.
-   * Counts of a lower epoch are ignored.
+   * 0 until an operator resets the counter, then the Unix milliseconds of the last reset, so that
+   * the last reset wins. Counts of a lower epoch are ignored.
    */
   readonly epoch: number;
   /** floor(Unix time / bucketMs). */
@@ -33,11 +36,14 @@ export interface Counts {
 /** Highest level of a subtree. */
 export const MAX_LEVEL = 16;
 
-/** An instance whose counts are in a message, or a subtree of instances, with the sum of their counts. */
+/**
+ * An instance whose counts are in a message, or a subtree of instances, with the sum of their
+ * counts.
+ */
 export interface Origin extends Peer {
   /**
-   * Milliseconds since the oldest change in the message (own counts), or since the origin last updated its counts
-   * (relayed ones).
+   * Milliseconds since the oldest change in the message (own counts), or since the origin last
+   * updated its counts (relayed ones).
    */
   readonly ageMs: number;
 }

@@ -5,13 +5,15 @@ import type { Replica } from './replica.ts';
 import type { ReplicaBucket } from './replica-counter.ts';
 import { sharedLevels, subtreeAt } from './subtrees.ts';
 
-/** Estimated size of a record or origin without its name, and of the counts of one origin, in bytes. */
+/**
+ * Estimated size of a record or origin without its name, and of the counts of one origin, in bytes.
+ */
 const RECORD_BYTES = 16;
 const COUNTS_BYTES = 12;
 
 /**
- * Builds a message with counts of a replica: the recent changes, or the complete state for a full sync. Instead of the
- * counts of all instances, a receiver in another subtree gets their total.
+ * Builds a message with counts of a replica: the recent changes, or the complete state for a full
+ * sync. Instead of the counts of all instances, a receiver in another subtree gets their total.
  */
 export class Delta {
   /** Estimated size of the message. */
@@ -19,7 +21,10 @@ export class Delta {
   readonly #replica: Replica;
   readonly #monotonic: number;
   readonly #to: ReplicaPeer;
-  /** Number of levels on which sender and receiver are in the same subtree, and the sender's subtree below them. */
+  /**
+   * Number of levels on which sender and receiver are in the same subtree, and the sender's subtree
+   * below them.
+   */
   readonly #shared: number;
   readonly #subtree: ReplicaPeer;
   readonly #origins: ReplicaPeer[] = [];
@@ -46,8 +51,8 @@ export class Delta {
   }
 
   /**
-   * Adds the counts of all instances. With `since`, adds only counts that changed after that round and have not reached
-   * most peers yet.
+   * Adds the counts of all instances. With `since`, adds only counts that changed after that round
+   * and have not reached most peers yet.
    */
   addAll(bucket: ReplicaBucket, since = Number.NEGATIVE_INFINITY): void {
     const { self, levels, maxEchoes } = this.#replica;

@@ -6,9 +6,9 @@ export interface Propagation {
   /** Time after which a charge has normally reached all peers, milliseconds. */
   readonly horizonMs: number;
   /**
-   * Two thirds of the average time until a charge reaches a peer. The charges of the current and the previous period of
-   * this length are, on average, those that have not reached the peers. With longer periods, units remain unused; with
-   * shorter ones, the limit is exceeded more.
+   * Two thirds of the average time until a charge reaches a peer. The charges of the current and
+   * the previous period of this length are, on average, those that have not reached the peers. With
+   * longer periods, units remain unused; with shorter ones, the limit is exceeded more.
    */
   readonly unseenMs: number;
 }
@@ -18,7 +18,8 @@ const AVERAGE = 1.5;
 const MIN_PERIOD_MS = 200;
 
 /**
- * Length of the periods over which demand is compared, milliseconds. Sums cover the current and the previous period.
+ * Length of the periods over which demand is compared, milliseconds. Sums cover the current and the
+ * previous period.
  */
 export function demandPeriod(horizonMs: number): number {
   return Math.max(4 * horizonMs, MIN_PERIOD_MS);
@@ -32,24 +33,30 @@ export interface TokenLevel {
 }
 
 /**
- * Determines this instance's share of the remaining units of one counter. Estimates how many of its charges have not
- * reached the peers, and its part of the total demand. Each sum covers the current and the previous period.
+ * Determines this instance's share of the remaining units of one counter. Estimates how many of its
+ * charges have not reached the peers, and its part of the total demand. Each sum covers the current
+ * and the previous period.
  *
- * While the counter is exhausted, the demand periods are paused, because denied clients may all return when units are
- * available again.
+ * While the counter is exhausted, the demand periods are paused, because denied clients may all
+ * return when units are available again.
  */
 export class FairShare {
-  /** For token buckets: the level, and the level of the visible share while peers are unreachable. */
+  /**
+   * For token buckets: the level, and the level of the visible share while peers are unreachable.
+   */
   level: TokenLevel | undefined;
   visibleLevel: TokenLevel | undefined;
   /** Set by {@link update}. */
   propagation: Propagation | undefined;
-  /** Time of the last update. If the clock is set back, the other times are moved by the same amount. */
+  /**
+   * Time of the last update. If the clock is set back, the other times are moved by the same
+   * amount.
+   */
   #latest: number;
 
   /**
-   * Counts in periods of `unseenMs`: units charged here, and for the current period only, units requested here and
-   * units charged by peers.
+   * Counts in periods of `unseenMs`: units charged here, and for the current period only, units
+   * requested here and units charged by peers.
    */
   #unseenFrom: number;
   #charged = 0;
@@ -91,11 +98,11 @@ export class FairShare {
   }
 
   /**
-   * Advances to `now`, and adds the units that peers have requested and charged since the last call. Must be called
-   * before any other method.
+   * Advances to `now`, and adds the units that peers have requested and charged since the last
+   * call. Must be called before any other method.
    *
-   * @param totalNet running total of units charged by peers; for a fixed window, only in the current one, see {@link
-   * startWindow}
+   * @param totalNet running total of units charged by peers; for a fixed window, only in the
+   *   current one, see {@link startWindow}
    * @param mergedAt time of the last merge of a peer's counts, Unix milliseconds
    * @returns milliseconds since the last call
    */
@@ -215,8 +222,9 @@ export class FairShare {
   }
 
   /**
-   * This instance's part of the total demand, in (0, 1]; 1 if no peer has reported demand. Excludes its own requests in
-   * the current `unseenMs` period, because those of peers have not arrived yet either.
+   * This instance's part of the total demand, in (0, 1]; 1 if no peer has reported demand. Excludes
+   * its own requests in the current `unseenMs` period, because those of peers have not arrived yet
+   * either.
    *
    * @param cost the cost of the current request, which is the minimum demand
    */
@@ -228,8 +236,8 @@ export class FairShare {
   }
 
   /**
-   * Upper estimate of the units that peers have charged and not sent yet: twice their average demand in that time,
-   * because requests arrive in bursts.
+   * Upper estimate of the units that peers have charged and not sent yet: twice their average
+   * demand in that time, because requests arrive in bursts.
    */
   peersUnseen(unseenMs: number): number {
     const overMs =
@@ -241,22 +249,26 @@ export class FairShare {
   }
 }
 
-/** The position of this instance among all visible ones, sorted by address: 0 to `instances` − 1. */
+/**
+ * The position of this instance among all visible ones, sorted by address: 0 to `instances` − 1.
+ */
 export interface Rank {
   readonly rank: number;
   readonly instances: number;
 }
 
 /**
- * Selects at random which instance may charge a unit when the shares of several instances are fractions of a unit.
- * Returns whether this instance is selected. A round lasts two horizons: the selected instance charges the unit in the
- * first half, and its broadcast propagates in the second half, so that two rounds never select instances for the same
- * unit.
+ * Selects at random which instance may charge a unit when the shares of several instances are
+ * fractions of a unit.
+ * Returns whether this instance is selected. A round lasts two horizons: the selected instance
+ * charges the unit in the first half, and its broadcast propagates in the second half, so that two
+ * rounds never select instances for the same unit.
  *
- * Uses systematic sampling (W. G. and L. H. Madow, On the Theory of Systematic Sampling, 1944): the instances are
- * placed on a circle at equal distances, and all derive the same random point on it from the counter and the round. An
- * instance is selected if its distance from that point is less than its `chance`. If N instances have equal chances of
- * R / N, exactly R of them are selected; otherwise R on average.
+ * Uses systematic sampling (W. G. and L. H. Madow, On the Theory of Systematic Sampling, 1944): the
+ * instances are placed on a circle at equal distances, and all derive the same random point on it
+ * from the counter and the round. An instance is selected if its distance from that point is less
+ * than its `chance`. If N instances have equal chances of R / N, exactly R of them are selected;
+ * otherwise R on average.
  */
 export function isSelected(
   counter: string,
@@ -272,7 +284,10 @@ export function isSelected(
   return (distance < 0 ? distance + 1 : distance) < chance;
 }
 
-/** Milliseconds until the next half of a round, 1 to one horizon. An earlier retry would get the same result. */
+/**
+ * Milliseconds until the next half of a round, 1 to one horizon. An earlier retry would get the
+ * same result.
+ */
 export function untilNextSelection(now: number, horizonMs: number): number {
   return Math.max(
     1,

@@ -16,21 +16,24 @@ const EXTRA_ECHOES = 3;
 const MAX_SYNCED_COUNTS = 20_000;
 
 /**
- * Epidemic broadcast (A. Demers et al., Epidemic Algorithms for Replicated Database Maintenance, PODC 1987). In each
- * interval, an instance sends recent changes, both its own and those of peers, to `fanout` peers. It relays a change
- * for log₂ N + 2 rounds, or until (ln N) / 2 + 3 peers have returned it unchanged, which means that nearly all
- * instances have it ("rumor death by counting"). If messages are lost, fewer peers return the change, and instances
- * relay it for longer. The few instances that miss a change receive it with the next one, or with the full sync every
- * 10 s. This takes at most fanout × N messages per interval.
+ * Epidemic broadcast (A. Demers et al., Epidemic Algorithms for Replicated Database Maintenance,
+ * PODC 1987). In each interval, an instance sends recent changes, both its own and those of peers,
+ * to `fanout` peers. It relays a change for log₂ N + 2 rounds, or until (ln N) / 2 + 3 peers have
+ * returned it unchanged, which means that nearly all instances have it ("rumor death by counting").
+ * If messages are lost, fewer peers return the change, and instances relay it for longer. The few
+ * instances that miss a change receive it with the next one, or with the full sync every 10 s. This
+ * takes at most fanout × N messages per interval.
  *
- * From 32 instances on, a receiver in another subtree gets totals instead of single counts, because the traffic for a key
- * that all instances count would grow with N². An instance selects its peers in turn from all instances, from its own
- * subtree of level 1, and so on: the total of a subtree is only complete once one instance in it has all counts.
+ * From 32 instances on, a receiver in another subtree gets totals instead of single counts, because
+ * the traffic for a key that all instances count would grow with N². An instance selects its peers
+ * in turn from all instances, from its own subtree of level 1, and so on: the total of a subtree is
+ * only complete once one instance in it has all counts.
  *
- * Staleness τ: the number of rounds until all N instances have a change, times interval plus network delay. With a
- * fanout of 3, that is log₄ N + ln N / 3 + 1 rounds on average, and one more for each level of subtrees; a message loss
- * of 5% adds a third of a round. With D units requested per second, no window exceeds its limit L (token bucket: B + L ×
- * τ) by more than min(D × τ, (N − 1) × L).
+ * Staleness τ: the number of rounds until all N instances have a change, times interval plus
+ * network delay. With a fanout of 3, that is log₄ N + ln N / 3 + 1 rounds on average, and one more
+ * for each level of subtrees; a message loss of 5% adds a third of a round. With D units requested
+ * per second, no window exceeds its limit L (token bucket: B + L × τ) by more than min(D × τ, (N −
+ * 1) × L).
  */
 export class GossipStrategy extends ReplicatedStrategy {
   readonly sharing = 'gossip';
@@ -92,8 +95,8 @@ export class GossipStrategy extends ReplicatedStrategy {
       return area;
     });
     this.replica.maxEchoes = Math.ceil(logN / 2) + EXTRA_ECHOES;
-    // Number of rounds until half of the instances have a change, and until all have it. Measured with a fanout of 3,
-    // and extrapolated to others.
+    // Number of rounds until half of the instances have a change, and until all have it. Measured
+    // with a fanout of 3, and extrapolated to others.
     const untilHalfKnow = logN / Math.log(this.#fanout + 1) + levels;
     const untilAllKnow = Math.ceil(untilHalfKnow + logN / Math.min(3, this.#fanout) + 1);
     this.decisions.propagation = {

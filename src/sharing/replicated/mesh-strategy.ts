@@ -5,13 +5,14 @@ import { ReplicatedStrategy } from './replicated-strategy.ts';
 const BROADCASTS_PER_CHANGE = 2;
 
 /**
- * Every instance broadcasts its own counts to all peers. This takes N × (N − 1) messages per interval if all instances
- * have changes, and none if nothing changes.
+ * Every instance broadcasts its own counts to all peers. This takes N × (N − 1) messages per
+ * interval if all instances have changes, and none if nothing changes.
  *
- * Staleness τ: one interval plus the network delay. A lost message adds one interval; two consecutive lost messages add
- * the time until the next full sync. With N instances and D units requested per second, no window exceeds its limit L
- * (token bucket: B + L × τ) by more than min(D × τ, (N − 1) × L), because the instance that charges the last unit has
- * received all charges older than τ.
+ * Staleness τ: one interval plus the network delay. A lost message adds one interval; two
+ * consecutive lost messages add the time until the next full sync. With N instances and D units
+ * requested per second, no window exceeds its limit L (token bucket: B + L × τ) by more than min(D
+ * × τ, (N − 1) × L), because the instance that charges the last unit has received all charges older
+ * than τ.
  */
 export class MeshStrategy extends ReplicatedStrategy {
   readonly sharing = 'mesh';

@@ -17,8 +17,8 @@ const NO_PEERS: ReplicaPeer[] = [];
 const NO_VALUES: number[] = [];
 
 /**
- * The counts of each peer in one bucket, and their sums. Uses flat arrays, because there may be a million buckets:
- * about 150 bytes with one peer, and up to 100 bytes for each further peer.
+ * The counts of each peer in one bucket, and their sums. Uses flat arrays, because there may be a
+ * million buckets: about 150 bytes with one peer, and up to 100 bytes for each further peer.
  */
 export class PeerCounts implements Counts {
   /** Sums over all peers. */
@@ -54,7 +54,9 @@ export class PeerCounts implements Counts {
     return at;
   }
 
-  /** Merges the counts of the peer at position `at`, by maximum. Returns whether anything changed. */
+  /**
+   * Merges the counts of the peer at position `at`, by maximum. Returns whether anything changed.
+   */
   merge(at: number, { charged, refunded, requested }: Counts): boolean {
     const values = this.#values;
     const i = at * STRIDE;
@@ -119,8 +121,9 @@ export class PeerCounts implements Counts {
   }
 
   /**
-   * Records that another peer has sent counts that are already merged. The fractional part of {@link roundAt} counts
-   * these echoes since the last change. After `maxEchoes` of them, the round becomes `settled`.
+   * Records that another peer has sent counts that are already merged. The fractional part of
+   * {@link roundAt} counts these echoes since the last change. After `maxEchoes` of them, the round
+   * becomes `settled`.
    */
   echoed(
     at: number,
@@ -146,7 +149,10 @@ export function addTo(total: { -readonly [name in keyof Counts]: number }, count
   total.requested += counts.requested;
 }
 
-/** One incarnation of a peer, or a subtree of peers. All buckets of a replica refer to the same object. */
+/**
+ * One incarnation of a peer, or a subtree of peers. All buckets of a replica refer to the same
+ * object.
+ */
 export class ReplicaPeer implements Peer {
   readonly address: string;
   readonly incarnation: number;

@@ -27,20 +27,26 @@ export class ReplicaCounter implements CounterEntry {
   /** The newest bucket that this instance has charged, or −1. */
   ownIndex = -1;
   /**
-   * Units that peers have requested, and that they have charged and not refunded. These are running totals over all
-   * buckets: only the difference between two readings is meaningful.
+   * Units that peers have requested, and that they have charged and not refunded. These are running
+   * totals over all buckets: only the difference between two readings is meaningful.
    */
   peersRequested = 0;
   peersNet = 0;
   /** Time of the last merge of a peer's counts, Unix milliseconds. */
   mergedAt = 0;
-  /** Refunds of earlier charges have no effect, because the counter was reset or evicted since. 0: no charges yet. */
+  /**
+   * Refunds of earlier charges have no effect, because the counter was reset or evicted since. 0:
+   * no charges yet.
+   */
   since = 0;
   /** The policy of the last check, which determines the shape of the buckets. */
   policy: unknown;
   /** This instance's share of the remaining units. A reset removes it. */
   fairShare: FairShare | undefined;
-  /** Cached sum of the buckets before bucket `#summedUntil` that count together with it; invalid if that is −1. */
+  /**
+   * Cached sum of the buckets before bucket `#summedUntil` that count together with it; invalid if
+   * that is −1.
+   */
   #older = 0;
   #summedUntil = -1;
 
@@ -86,7 +92,10 @@ export class ReplicaCounter implements CounterEntry {
     return expired;
   }
 
-  /** Units that count at the time of bucket `index`: those in it and in the earlier buckets of the window. */
+  /**
+   * Units that count at the time of bucket `index`: those in it and in the earlier buckets of the
+   * window.
+   */
   netUntil(index: number): number {
     if (this.#summedUntil !== index) {
       this.#summedUntil = index;
@@ -99,16 +108,20 @@ export class ReplicaCounter implements CounterEntry {
     return this.#older + (this.find(index)?.net ?? 0);
   }
 
-  /** Must be called after a change to the units of bucket `index`, except for a charge to the current bucket. */
+  /**
+   * Must be called after a change to the units of bucket `index`, except for a charge to the
+   * current bucket.
+   */
   netChanged(index: number): void {
     if (index < this.#summedUntil) this.#summedUntil = -1;
   }
 
   /**
-   * Updates `fairShare` with the units that peers have requested and charged. Returns the milliseconds since the last
-   * call.
+   * Updates `fairShare` with the units that peers have requested and charged. Returns the
+   * milliseconds since the last call.
    *
-   * @param index the current bucket. For a fixed window, which has a single bucket, a new one starts from zero.
+   * @param index the current bucket. For a fixed window, which has a single bucket, a new one
+   *   starts from zero.
    */
   updateShare(fairShare: FairShare, index: number, now: number, propagation: Propagation): number {
     let net = this.peersNet;
@@ -120,8 +133,8 @@ export class ReplicaCounter implements CounterEntry {
   }
 
   /**
-   * Does the same after a merge, so that the next decision is faster. Skips token buckets, whose level must be updated
-   * in the same step.
+   * Does the same after a merge, so that the next decision is faster. Skips token buckets, whose
+   * level must be updated in the same step.
    */
   merged(now: number): void {
     const { fairShare } = this;
@@ -140,17 +153,26 @@ export class ReplicaBucket implements BucketId, Counts {
   readonly owner: ReplicaCounter;
   readonly index: number;
   epoch = 0;
-  /** Highest number of levels on which an instance has added up counts. It remains, because totals are not divided. */
+  /**
+   * Highest number of levels on which an instance has added up counts. It remains, because totals
+   * are not divided.
+   */
   depth = 0;
   /** This instance's counts. */
   charged = 0;
   refunded = 0;
   requested = 0;
   peerCounts: PeerCounts | undefined;
-  /** The units that peers have charged and requested, derived from `peerCounts`. Decisions use only these. */
+  /**
+   * The units that peers have charged and requested, derived from `peerCounts`. Decisions use only
+   * these.
+   */
   peersNet = 0;
   peersRequested = 0;
-  /** The round in which this instance's counts last changed, and how many times peers have returned them since. */
+  /**
+   * The round in which this instance's counts last changed, and how many times peers have returned
+   * them since.
+   */
   ownChanged = NEVER;
   ownEchoes = 0;
   /** The round of the last change by any instance. */
@@ -197,7 +219,10 @@ export class ReplicaBucket implements BucketId, Counts {
     this.peersRequested = requested;
   }
 
-  /** Merges this instance's own counts from a peer, which restores them if the counter was evicted here. */
+  /**
+   * Merges this instance's own counts from a peer, which restores them if the counter was evicted
+   * here.
+   */
   mergeOwn({ charged, refunded, requested }: Counts): void {
     if (charged === this.charged && refunded === this.refunded && requested === this.requested)
       this.ownEchoes++;
@@ -212,7 +237,9 @@ export class ReplicaBucket implements BucketId, Counts {
 
 /** The visible peers, for decisions that may use only a share of the limit. */
 export interface Visibility {
-  /** Addresses of the visible peers, including all their incarnations. Replaced after each change. */
+  /**
+   * Addresses of the visible peers, including all their incarnations. Replaced after each change.
+   */
   readonly addresses: ReadonlySet<string>;
 }
 

@@ -37,22 +37,25 @@ type Numbers = Pick<Decision, 'allowed' | 'remaining' | 'retryAfterMs' | 'resetM
 /**
  * Decides checks from a replica, in memory. Used by all replicated strategies.
  *
- * A check must be allowed by the algorithm, applied to the sum of the counts of all instances. Because charges of peers
- * arrive late, it must also fit into this instance's fair share of the remaining units:
+ * A check must be allowed by the algorithm, applied to the sum of the counts of all instances.
+ * Because charges of peers arrive late, it must also fit into this instance's fair share of the
+ * remaining units:
  *
  *     unseen + cost ≤ weight × shared
  *
  * - `unseen`: units that this instance charged recently and that have not reached the peers
- * - `weight`: the part of the total demand that this instance has; 1 if no peer has demand, which results in the same
+ * - `weight`: the part of the total demand that this instance has; 1 if no peer has demand, which
+ *   results in the same
  *   decisions as `local`
  * - `shared`: remaining units + `unseen` + units that peers charged recently
  *
- * There are two exceptions. A check is also allowed if enough units remain even if peers have charged everything that
- * was recently requested from them. If the share is a fraction of the cost, the check is allowed with the probability
- * (weight × shared − unseen) / cost, see {@link isSelected}.
+ * There are two exceptions. A check is also allowed if enough units remain even if peers have
+ * charged everything that was recently requested from them. If the share is a fraction of the cost,
+ * the check is allowed with the probability (weight × shared − unseen) / cost, see
+ * {@link isSelected}.
  *
- * Each broadcast redistributes unused shares. The limit is exceeded only by charges that have not reached the other
- * instances.
+ * Each broadcast redistributes unused shares. The limit is exceeded only by charges that have not
+ * reached the other instances.
  */
 export class ReplicaDecisions {
   /** Set by the strategy. */
@@ -66,8 +69,8 @@ export class ReplicaDecisions {
   }
 
   /**
-   * @param visibleShare the part of the instances that is visible, in (0, 1]. Below 1, checks with `onFailure: local`
-   * may use only this part of the limit, and the others use what is known.
+   * @param visibleShare the part of the instances that is visible, in (0, 1]. Below 1, checks with
+   *   `onFailure: local` may use only this part of the limit, and the others use what is known.
    */
   reserve(checks: readonly Check[], visibleShare: number): Reservation {
     const now = this.#options.clock.now();
@@ -277,8 +280,8 @@ export class ReplicaDecisions {
     if (isCharged && counter.since === 0) counter.since = now;
     fairShare?.request(cost);
     this.#replica.charge(counter, index, cost, isCharged ? cost : 0, now);
-    // Keeps the counter until its demand is outdated, so that instances share a new window from its start. Keeps a
-    // token bucket until the largest possible debt is refilled.
+    // Keeps the counter until its demand is outdated, so that instances share a new window from its
+    // start. Keeps a token bucket until the largest possible debt is refilled.
     const from = level === undefined ? index * counter.bucketMs : now;
     const until = from + counter.bucketCount * counter.bucketMs + demandMemory(this.propagation);
     if (until > counter.expiresAt) counter.expiresAt = until;
@@ -330,7 +333,10 @@ function demandMemory({ horizonMs }: Propagation): number {
   return 2 * demandPeriod(horizonMs);
 }
 
-/** The policy for the visible share of a limit. Its numbers are rounded down, and at least 1, as for every fallback. */
+/**
+ * The policy for the visible share of a limit. Its numbers are rounded down, and at least 1, as for
+ * every fallback.
+ */
 function scaled<P extends WindowedPolicy>(policy: P, share: number): P {
   return algorithmOf(policy).scale(policy, (units) =>
     Math.max(1, Math.floor(units * share + 1e-9)),
@@ -347,8 +353,9 @@ function stricter(a: Numbers, b: Numbers): Numbers {
 }
 
 /**
- * The bucket in which units are charged at `now`. Units of peers whose clocks are ahead count when this instance's
- * clock reaches their bucket. If the clock was set back, charges continue in the last bucket, as in `algorithms/`.
+ * The bucket in which units are charged at `now`. Units of peers whose clocks are ahead count when
+ * this instance's clock reaches their bucket. If the clock was set back, charges continue in the
+ * last bucket, as in `algorithms/`.
  */
 function currentBucket({ bucketMs, bucketCount, ownIndex }: ReplicaCounter, now: number): number {
   const here = Math.floor(now / bucketMs);
@@ -357,8 +364,9 @@ function currentBucket({ bucketMs, bucketCount, ownIndex }: ReplicaCounter, now:
 }
 
 /**
- * Makes the same decisions as `algorithms/` for fixed and sliding windows, with the units of all instances. Reads the
- * buckets directly instead of building a state, because this takes most of the time of a decision.
+ * Makes the same decisions as `algorithms/` for fixed and sliding windows, with the units of all
+ * instances. Reads the buckets directly instead of building a state, because this takes most of the
+ * time of a decision.
  *
  * @param index the current bucket, see {@link currentBucket}
  * @param cost 0 only reads the counter
@@ -418,12 +426,13 @@ function visibleUntil(
 const LONG_MS = 1_000;
 
 /**
- * Updates the level of a token bucket: refills it at the full rate, and subtracts the charges of peers when they
- * arrive. The level may become negative. This debt ensures that all instances together keep to the rate over time. It
- * is limited to one full bucket, so that a key is denied for at most the time in which an empty bucket refills.
+ * Updates the level of a token bucket: refills it at the full rate, and subtracts the charges of
+ * peers when they arrive. The level may become negative. This debt ensures that all instances
+ * together keep to the rate over time. It is limited to one full bucket, so that a key is denied
+ * for at most the time in which an empty bucket refills.
  *
- * @param elapsedMs time since the last update. After a long time, the level is at least the one that follows from the
- * counts by bucket, because the peers' charges were spread over that time.
+ * @param elapsedMs time since the last update. After a long time, the level is at least the one
+ *   that follows from the counts by bucket, because the peers' charges were spread over that time.
  */
 function updateLevel(
   level: TokenLevel | undefined,
@@ -452,8 +461,8 @@ function updateLevel(
 }
 
 /**
- * The lowest level that is consistent with the counts by bucket: assumes that all units of the previous bucket were
- * charged at its end, and all units of the current one now.
+ * The lowest level that is consistent with the counts by bucket: assumes that all units of the
+ * previous bucket were charged at its end, and all units of the current one now.
  */
 function levelFromBuckets(
   counter: ReplicaCounter,
@@ -476,7 +485,8 @@ function subtract(level: number, units: number, { burst, windowMs }: TokenBucket
 }
 
 /**
- * Refunds `cost` units to this instance's level. Returns the number of units that peers can refund, too, rounded down.
+ * Refunds `cost` units to this instance's level. Returns the number of units that peers can refund,
+ * too, rounded down.
  */
 function refundLevel(
   policy: TokenBucketPolicy,

@@ -16,7 +16,10 @@ export interface ReplicaOptions {
   readonly maxPeerCounts?: number;
   /** Whether the strategy relays the counts that it receives to other peers. */
   readonly relays: boolean;
-  /** Called for each eviction of a counter or of a peer's counts, whose units can then be charged again. */
+  /**
+   * Called for each eviction of a counter or of a peer's counts, whose units can then be charged
+   * again.
+   */
   readonly onEvict: () => void;
   /** Called after a merge, for each peer with new counts, with their age. */
   readonly onMerge: (ageMs: number) => void;
@@ -28,26 +31,33 @@ const SKEW_MS = 10_000;
 const MAX_PEERS = 20_000;
 
 /**
- * A replica of all counters, with the counts of each instance: a state-based grow-only counter for each bucket (M.
- * Shapiro, N. Preguiça, C. Baquero, M. Zawirski, A comprehensive study of Convergent and Commutative Replicated Data
- * Types, INRIA 2011). Each instance increases its own numbers only, and numbers are merged by maximum, so messages may
- * arrive late, twice, or in any order.
+ * A replica of all counters, with the counts of each instance: a state-based grow-only counter for
+ * each bucket (M. Shapiro, N. Preguiça, C. Baquero, M. Zawirski, A comprehensive study of
+ * Convergent and Commutative Replicated Data Types, INRIA 2011). Each instance increases its own
+ * numbers only, and numbers are merged by maximum, so messages may arrive late, twice, or in any
+ * order.
  *
- * A restarted instance is a new peer. Its earlier counts remain until their buckets expire. A reset raises the epoch of
- * the buckets, which invalidates all counts of lower epochs. Buckets are numbered by Unix time, so all instances use
- * the same numbers. `now` is Unix milliseconds.
+ * A restarted instance is a new peer. Its earlier counts remain until their buckets expire. A reset
+ * raises the epoch of the buckets, which invalidates all counts of lower epochs. Buckets are
+ * numbered by Unix time, so all instances use the same numbers. `now` is Unix milliseconds.
  */
 export class Replica {
   readonly self: ReplicaPeer;
   readonly changes = new ReplicaChanges();
-  /** Counts that peers have returned this many times have reached nearly all peers, and are no longer relayed. */
+  /**
+   * Counts that peers have returned this many times have reached nearly all peers, and are no
+   * longer relayed.
+   */
   maxEchoes = Number.POSITIVE_INFINITY;
   /** Number of levels on which this instance adds up counts. */
   levels = 0;
   readonly #options: ReplicaOptions;
   readonly #counters: CounterMap<ReplicaCounter>;
   readonly #peers = new ReplicaPeers();
-  /** Peers whose reference count has dropped to zero. They are removed if it is still zero after the merge. */
+  /**
+   * Peers whose reference count has dropped to zero. They are removed if it is still zero after the
+   * merge.
+   */
   readonly #unreferenced: ReplicaPeer[] = [];
   readonly #maxPeerCounts: number;
   #peerCounts = 0;
@@ -86,7 +96,8 @@ export class Replica {
   }
 
   /**
-   * Returns the counter for a check, and creates it if necessary. Replaces one whose buckets differ, as after a reload.
+   * Returns the counter for a check, and creates it if necessary. Replaces one whose buckets
+   * differ, as after a reload.
    */
   counter(name: string, bucketMs: number, bucketCount: number): ReplicaCounter {
     const found = this.#counters.get(name);
@@ -95,7 +106,10 @@ export class Replica {
     return this.#create({ counter: name, bucketMs, bucketCount });
   }
 
-  /** Records a check: clients requested `requested` units, and this instance charged `charged` of them. */
+  /**
+   * Records a check: clients requested `requested` units, and this instance charged `charged` of
+   * them.
+   */
   charge(
     counter: ReplicaCounter,
     index: number,
@@ -128,8 +142,8 @@ export class Replica {
       if (counter.find(index) === undefined) this.#addBucket(counter, index, now);
     }
     for (const bucket of counter.buckets) {
-      // Uses the time instead of the next number, so that the epoch is also higher than that of a reset that has not
-      // arrived yet.
+      // Uses the time instead of the next number, so that the epoch is also higher than that of a
+      // reset that has not arrived yet.
       this.#startEpoch(bucket, Math.max(bucket.epoch + 1, now));
       this.changes.own(bucket, now);
     }
@@ -173,14 +187,18 @@ export class Replica {
     this.#removePeers();
   }
 
-  /** The bucket for a record from a peer; undefined if it has expired or this instance uses different buckets. */
+  /**
+   * The bucket for a record from a peer; undefined if it has expired or this instance uses
+   * different buckets.
+   */
   #bucketOf(id: BucketId, now: number): ReplicaBucket | undefined {
     const { bucketMs, bucketCount, index, epoch } = id;
     if ((index + bucketCount) * bucketMs <= now || (index - 1) * bucketMs > now + SKEW_MS)
       return undefined;
     let counter = this.#counters.get(id.counter);
     if (counter?.bucketMs !== bucketMs || counter.bucketCount !== bucketCount) {
-      // The peer has another configuration. A counter that this instance has charged keeps its buckets.
+      // The peer has another configuration. A counter that this instance has charged keeps its
+      // buckets.
       if (counter !== undefined && counter.ownIndex >= 0) return undefined;
       counter = this.#create(id);
     }
@@ -291,14 +309,17 @@ export class Replica {
 }
 
 /**
- * The recently changed buckets. A strategy broadcasts once per round. It includes each change in several consecutive
- * rounds, so that the next message compensates for a lost one.
+ * The recently changed buckets. A strategy broadcasts once per round. It includes each change in
+ * several consecutive rounds, so that the next message compensates for a lost one.
  */
 class ReplicaChanges {
   /** The current round. */
   round = 0;
   readonly #buckets: ReplicaBucket[] = [];
-  /** Time of this instance's first change in the current and in the previous round, Unix milliseconds. */
+  /**
+   * Time of this instance's first change in the current and in the previous round, Unix
+   * milliseconds.
+   */
   #firstAt: number | undefined;
   #firstBefore: number | undefined;
 
@@ -319,8 +340,8 @@ class ReplicaChanges {
   }
 
   /**
-   * The buckets that changed in the last `rounds` rounds, including the current one. The array is valid until the next
-   * call.
+   * The buckets that changed in the last `rounds` rounds, including the current one. The array is
+   * valid until the next call.
    */
   recent(rounds: number): readonly ReplicaBucket[] {
     const buckets = this.#buckets;
@@ -340,7 +361,10 @@ class ReplicaChanges {
     this.#firstAt = undefined;
   }
 
-  /** Milliseconds since this instance's first change in this round, or in the previous one if there is none. */
+  /**
+   * Milliseconds since this instance's first change in this round, or in the previous one if there
+   * is none.
+   */
   ownAge(now: number): number {
     return Math.max(0, now - (this.#firstAt ?? this.#firstBefore ?? now));
   }

@@ -54,9 +54,10 @@ const START_WAIT_MS = 1_000;
 const SWEEP_STEPS = 2_000;
 
 /**
- * The base class of the replicated strategies. Every instance decides from its own replica, and broadcasts its
- * changes in each interval. To compensate for lost messages, it runs a full sync (anti-entropy) at startup, when peers
- * appear, and every 10 s with a random peer. Subclasses determine the content and receivers of messages.
+ * The base class of the replicated strategies. Every instance decides from its own replica, and
+ * broadcasts its changes in each interval. To compensate for lost messages, it runs a full sync
+ * (anti-entropy) at startup, when peers appear, and every 10 s with a random peer. Subclasses
+ * determine the content and receivers of messages.
  */
 export abstract class ReplicatedStrategy implements Strategy {
   abstract readonly sharing: ReplicatedSharing;
@@ -78,7 +79,8 @@ export abstract class ReplicatedStrategy implements Strategy {
       self: membership.self,
       maxCounters: maxKeys,
       memory,
-      // At 100 bytes each, peer counts use at most an additional quarter of the memory for counters.
+      // At 100 bytes each, peer counts use at most an additional quarter of the memory for
+      // counters.
       maxPeerCounts: Math.min(16 * maxKeys, (memory?.limit ?? Number.POSITIVE_INFINITY) / 400),
       relays,
       onEvict: () => telemetry.evicted(this.sharing),
@@ -98,7 +100,8 @@ export abstract class ReplicatedStrategy implements Strategy {
   }
 
   /**
-   * Starts receiving messages. Must be called before any instance syncs, because instances may start at the same time.
+   * Starts receiving messages. Must be called before any instance syncs, because instances may
+   * start at the same time.
    */
   listen(): void {
     const { channel, codec } = this.options;
@@ -116,7 +119,8 @@ export abstract class ReplicatedStrategy implements Strategy {
     const syncs = Promise.allSettled(this.initialSyncs());
     await withDeadline(clock, START_WAIT_MS, syncs, () => new Error('timeout')).catch(() => {});
     if (this.#closed) return;
-    // The delay is random, so that instances that start at the same time broadcast at different times.
+    // The delay is random, so that instances that start at the same time broadcast at different
+    // times.
     this.#syncAt = clock.monotonic() + random.next() * SYNC_EVERY_MS;
     this.#timer = clock.after(random.next() * intervalMs, () => {
       this.#timer = clock.every(intervalMs, () => this.#tick());
@@ -140,8 +144,8 @@ export abstract class ReplicatedStrategy implements Strategy {
   }
 
   /**
-   * Applies failure policies while some peers are unreachable, because their counts may be missing. `local` enforces the
-   * share of the visible instances, `allow` uses the known counts.
+   * Applies failure policies while some peers are unreachable, because their counts may be missing.
+   * `local` enforces the share of the visible instances, `allow` uses the known counts.
    */
   #reserveShare(checks: readonly Check[], visibleShare: number): Reservation {
     const isDenied = checks.some(({ onFailure, shadow }) => onFailure === 'deny' && !shadow);
@@ -173,8 +177,8 @@ export abstract class ReplicatedStrategy implements Strategy {
   }
 
   /**
-   * The part of the known instances that is visible now, in (0, 1]. Below 1, counts may be missing, and failure policies
-   * apply.
+   * The part of the known instances that is visible now, in (0, 1]. Below 1, counts may be missing,
+   * and failure policies apply.
    */
   visibleShare(): number {
     return this.options.membership.visibleShare;
@@ -204,7 +208,10 @@ export abstract class ReplicatedStrategy implements Strategy {
   /** Called at startup, and after peers have appeared or disappeared. */
   protected abstract peersChanged(): void;
 
-  /** Full syncs before the first decision, with the nearest peers: others have only a total of this instance's subtree. */
+  /**
+   * Full syncs before the first decision, with the nearest peers: others have only a total of this
+   * instance's subtree.
+   */
   protected initialSyncs(): Promise<void>[] {
     const { position } = this.replica.self;
     const distance = ({ address }: Peer): number => (position ^ positionOf(address)) >>> 0;
@@ -213,8 +220,8 @@ export abstract class ReplicatedStrategy implements Strategy {
   }
 
   /**
-   * Syncs with a single peer: after a network partition, the peers on the other side have the same counts, or will
-   * soon.
+   * Syncs with a single peer: after a network partition, the peers on the other side have the same
+   * counts, or will soon.
    */
   protected peersAppeared(peers: readonly Member[]): void {
     this.syncWithOneOf(peers, SYNC_ALL);
@@ -333,8 +340,8 @@ export abstract class ReplicatedStrategy implements Strategy {
 }
 
 /**
- * One page of a full sync. A request consists of the requested page number, the scope and a payload; a response
- * consists of `next` and a payload.
+ * One page of a full sync. A request consists of the requested page number, the scope and a
+ * payload; a response consists of `next` and a payload.
  */
 interface Page {
   readonly payload: Uint8Array;

@@ -2,13 +2,15 @@ import { hash } from '../../core/hash.ts';
 import { MAX_LEVEL } from './counter-message.ts';
 
 /**
- * Instances have positions in a tree, so that counts can be added up by subtree. A position has 32 bits, and each two of
- * them select one of four branches. It depends only on the address, so all instances agree on it, whatever peers they
- * see.
+ * Instances have positions in a tree, so that counts can be added up by subtree. A position has 32
+ * bits, and each two of them select one of four branches. It depends only on the address, so all
+ * instances agree on it, whatever peers they see.
  */
 const SUBTREE = /^~[0-3]*$/;
 
-/** A subtree is named `~` and its branches, such as `~013`. Addresses of instances contain a colon. */
+/**
+ * A subtree is named `~` and its branches, such as `~013`. Addresses of instances contain a colon.
+ */
 export function isSubtree(address: string): boolean {
   return SUBTREE.test(address);
 }

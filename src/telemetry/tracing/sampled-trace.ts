@@ -14,7 +14,10 @@ export interface SampledTraceOptions {
   readonly caller: TraceContext | undefined;
   /** Start of the request on the monotonic clock. */
   readonly at: number;
-  /** Unix time at which the monotonic clock was 0. The same for all spans of a trace, so that they stay in order. */
+  /**
+   * Unix time at which the monotonic clock was 0. The same for all spans of a trace, so that they
+   * stay in order.
+   */
   readonly epoch: number;
   readonly ids: Ids;
   readonly spans: SpanExporter;
@@ -24,9 +27,9 @@ export interface SampledTraceOptions {
 const MAX_ATTEMPTS = 32;
 
 /**
- * Records one request, and creates its spans when it has ended. Attributes follow OpenTelemetry's conventions for HTTP
- * spans (https://opentelemetry.io/docs/specs/semconv/http/http-spans/); others start with `sluice.`. They contain the
- * path, but neither query, headers, client address nor keys.
+ * Records one request, and creates its spans when it has ended. Attributes follow OpenTelemetry's
+ * conventions for HTTP spans (https://opentelemetry.io/docs/specs/semconv/http/http-spans/); others
+ * start with `sluice.`. They contain the path, but neither query, headers, client address nor keys.
  */
 export class SampledTrace implements RequestTrace {
   readonly traceId: string;

@@ -57,8 +57,8 @@ const MAX_DELAY_MS = 1_000;
 const MAX_EXPORTS = 64;
 
 /**
- * Exports spans in batches by OTLP over HTTP. A slow or failing collector does not affect requests: spans beyond
- * `maxSpans`, and those that were not accepted, are counted and lost.
+ * Exports spans in batches by OTLP over HTTP. A slow or failing collector does not affect requests:
+ * spans beyond `maxSpans`, and those that were not accepted, are counted and lost.
  */
 export class SpanExporter {
   readonly #deps: SpanExporterDeps;

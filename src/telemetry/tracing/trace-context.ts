@@ -18,7 +18,9 @@ const SAMPLED = 1;
 const MAX_STATE_MEMBERS = 32;
 /** The standard asks for at least 512 characters. */
 const MAX_STATE = 4_096;
-/** `key=value`. The value is printable, without comma and equals sign, and does not end in a space. */
+/**
+ * `key=value`. The value is printable, without comma and equals sign, and does not end in a space.
+ */
 const STATE_MEMBER =
   /^[a-z0-9][a-z0-9_\-*/@]{0,255}=[\x20-\x2b\x2d-\x3c\x3e-\x7e]{0,255}[\x21-\x2b\x2d-\x3c\x3e-\x7e]$/;
 

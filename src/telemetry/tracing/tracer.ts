@@ -11,10 +11,12 @@ import { Ids, readTraceContext, traceFields } from './trace-context.ts';
 const FLUSH_MS = 2_000;
 
 /**
- * Starts a trace for each request, or continues that of the caller, and exports the sampled ones. The
- * process that starts a trace decides whether it is sampled. The trace context is passed on in either case.
+ * Starts a trace for each request, or continues that of the caller, and exports the sampled ones.
+ * The process that starts a trace decides whether it is sampled. The trace context is passed on in
+ * either case.
  *
- * This module imports OpenTelemetry's libraries, which take long to load: import it only if requests are traced.
+ * This module imports OpenTelemetry's libraries, which take long to load: import it only if
+ * requests are traced.
  */
 export class TracingEngine implements Tracer {
   readonly #sample: number;
@@ -47,7 +49,10 @@ export class TracingEngine implements Tracer {
   }
 }
 
-/** Records nothing, but passes the trace context on, so that upstreams do not start a trace of their own. */
+/**
+ * Records nothing, but passes the trace context on, so that upstreams do not start a trace of their
+ * own.
+ */
 class UnsampledTrace implements RequestTrace {
   readonly traceId: string;
   readonly #state: string | undefined;

@@ -124,7 +124,10 @@ export const anyHistory: fc.Arbitrary<readonly Step[]> = historiesOf(
   ['stay', 'stay', 'within', 'within', 'edge', 'windows', 'retry', 'retry', 'back', 'far', 'past'],
 );
 
-/** Histories with one policy and a clock that never goes back, with refunds if `kinds` contains them. */
+/**
+ * Histories with one policy and a clock that never goes back, with refunds if `kinds` contains
+ * them.
+ */
 export function orderlyHistory(
   kinds: readonly ('check' | 'refund')[],
 ): fc.Arbitrary<readonly Step[]> {

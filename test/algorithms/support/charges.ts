@@ -1,4 +1,7 @@
-/** Collects the charges that an algorithm allows, and finds intervals with more units than its bound. */
+/**
+ * Collects the charges that an algorithm allows, and finds intervals with more units than its
+ * bound.
+ */
 import type { WindowedState } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { Step } from './history.ts';
@@ -36,8 +39,10 @@ export function unitsIn(log: readonly Charge[], from: number, to: number): numbe
 }
 
 /**
- * Describes the first interval between two charges that contains more units than `bound` allows for its length.
- * @param bound returns the maximum for a length in milliseconds, and must not decrease with the length
+ * Describes the first interval between two charges that contains more units than `bound` allows for
+ * its length.
+ * @param bound returns the maximum for a length in milliseconds, and must not decrease with the
+ *   length
  */
 export function spanAbove(
   log: readonly Charge[],

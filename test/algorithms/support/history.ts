@@ -54,8 +54,8 @@ export function replay(steps: readonly Step[]): string[] {
 }
 
 /**
- * A state in the text format of Redis. Sliding windows are binary there; here they are `s:` and each bucket as
- * number=units, from the oldest to the current one.
+ * A state in the text format of Redis. Sliding windows are binary there; here they are `s:` and
+ * each bucket as number=units, from the oldest to the current one.
  */
 export function textOf(policy: WindowedPolicy, state: WindowedState): string {
   if (!('entries' in state))

@@ -1,4 +1,7 @@
-/** Runs the Lua counterparts in a real Redis through lua/replay.lua, which gets the time as an argument. */
+/**
+ * Runs the Lua counterparts in a real Redis through lua/replay.lua, which gets the time as an
+ * argument.
+ */
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +18,10 @@ import { slidingStateOf, stateOf, textOf } from './history.ts';
 import type { PermitStep } from './permits.ts';
 
 export interface LuaReplay extends AsyncDisposable {
-  /** Returns the same as `replay` of history.ts for each history, and checks that keys do not expire too early. */
+  /**
+   * Returns the same as `replay` of history.ts for each history, and checks that keys do not expire
+   * too early.
+   */
   replay(histories: readonly (readonly Step[])[]): Promise<string[][]>;
   /** Returns the same as `replayPermits`. */
   replayPermits(steps: readonly PermitStep[]): Promise<string[]>;

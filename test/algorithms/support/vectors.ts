@@ -15,7 +15,10 @@ type Numbers = {
   readonly resetMs: number;
 };
 
-/** `policy`: a reload changes these numbers. `force`: units that are charged even above the limit, for a request of `chargedAt`. `state`: the stored text after the step, or null. */
+/**
+ * `policy`: a reload changes these numbers. `force`: units that are charged even above the limit,
+ * for a request of `chargedAt`. `state`: the stored text after the step, or null.
+ */
 type WindowedLine =
   | Changes
   | ({ readonly at: number; readonly cost: number; readonly state: string | null } & Numbers)

@@ -1,4 +1,7 @@
-/** DNS discovery with the resolver of the system. Its files in /etc are replaced in a separate mount namespace. */
+/**
+ * DNS discovery with the resolver of the system. Its files in /etc are replaced in a separate mount
+ * namespace.
+ */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

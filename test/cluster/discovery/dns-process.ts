@@ -1,4 +1,7 @@
-/** Prints each list of addresses that DNS discovery reports, and each log message, as JSON. Runs until stdin ends. */
+/**
+ * Prints each list of addresses that DNS discovery reports, and each log message, as JSON. Runs
+ * until stdin ends.
+ */
 import { DnsDiscovery } from '../../../src/cluster/discovery/dns-discovery.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';

@@ -4,7 +4,10 @@ interface Entry {
   readonly fn: () => void;
 }
 
-/** Scheduled functions, in virtual milliseconds. Those with the same time run in the order of insertion. */
+/**
+ * Scheduled functions, in virtual milliseconds. Those with the same time run in the order of
+ * insertion.
+ */
 export class Agenda {
   now = 0;
   /** Set when a promise has been settled. Its callbacks then run before the next function. */

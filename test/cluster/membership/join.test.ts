@@ -1,4 +1,6 @@
-/** Seed addresses: which peers are found and which are missing, and the effects of a changed list. */
+/**
+ * Seed addresses: which peers are found and which are missing, and the effects of a changed list.
+ */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Logger } from '../../../src/core/logger.ts';

@@ -13,7 +13,10 @@ interface Run {
   readonly seed: number;
 }
 
-/** Counts how often an instance declared another one dead or suspected it. `hours` is the total over all instances. */
+/**
+ * Counts how often an instance declared another one dead or suspected it. `hours` is the total over
+ * all instances.
+ */
 async function countLosses({ instances: count, loss, requestLoss, hours, seed }: Run) {
   const fleet = new VirtualFleet({ seed, loss });
   const instances = await fleet.start(count);
@@ -53,8 +56,8 @@ it('with 5% packet loss and without the reliable transport, suspicions are rare 
       seed,
     });
     assert.equal(lost, 0, `seed ${seed}`);
-    // A ping fails with a probability of 1 − 0.95² = 0.1, each of three indirect ones with 1 − 0.95⁴ = 0.19.
-    // So one probe in 1,600 fails, and 9 instances receive the suspicion.
+    // A ping fails with a probability of 1 − 0.95² = 0.1, each of three indirect ones with 1 −
+    // 0.95⁴ = 0.19. So one probe in 1,600 fails, and 9 instances receive the suspicion.
     assert.ok(suspected < 2 * 9 * ((4 * 3_600) / 1_600), `${suspected} suspicions, seed ${seed}`);
   }
 });

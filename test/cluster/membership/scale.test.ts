@@ -1,4 +1,7 @@
-/** With 10,000 peers, an instance sends no more messages and needs no more CPU time per tick than with a few. */
+/**
+ * With 10,000 peers, an instance sends no more messages and needs no more CPU time per tick than
+ * with a few.
+ */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Channel, Receiver } from '../../../src/cluster/cluster.ts';
@@ -119,6 +122,7 @@ it('a tick takes as long with 10,000 peers as with 100', () => {
   };
   for (const instance of [few, many]) cost(instance);
   const ratios = [0, 1, 2, 3, 4].map(() => cost(many) / cost(few)).sort((a, b) => a - b);
-  // CPU caches have room for 100 peers, not for 10,000. A loop over all would cost 100 times as much.
+  // CPU caches have room for 100 peers, not for 10,000. A loop over all would cost 100 times as
+  // much.
   assert.ok((ratios[2] ?? 0) < 8, `${ratios.map((ratio) => ratio.toFixed(1))}`);
 });

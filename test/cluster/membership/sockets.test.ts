@@ -1,4 +1,6 @@
-/** Membership over real sockets. Everything that does not need them is tested on a virtual network. */
+/**
+ * Membership over real sockets. Everything that does not need them is tested on a virtual network.
+ */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';

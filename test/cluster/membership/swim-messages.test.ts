@@ -123,7 +123,10 @@ describe('a membership message', () => {
   });
 });
 
-/** Recorded before the first release, because instances of different versions run together during a rolling upgrade. */
+/**
+ * Recorded before the first release, because instances of different versions run together during a
+ * rolling upgrade.
+ */
 it('messages, requests and responses have the recorded bytes', () => {
   const hex = (text: string): string => Buffer.from(text).toString('hex');
   const update = (i: number, ageMs = 0): Update => ({

@@ -1,4 +1,7 @@
-/** State changes, and the time until all instances have them. Each instance probes one peer per period of a second. */
+/**
+ * State changes, and the time until all instances have them. Each instance probes one peer per
+ * period of a second.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { randomRuns } from '../../support/random-runs.ts';
@@ -7,7 +10,10 @@ import { VirtualFleet } from './virtual-cluster.ts';
 const PERIOD = 1_000;
 const SIZES = [2, 3, 5, 30];
 
-/** A cluster with 5% packet loss whose instances know each other. The last one is the subject of the test. */
+/**
+ * A cluster with 5% packet loss whose instances know each other. The last one is the subject of the
+ * test.
+ */
 async function settled(size: number, seed = size) {
   const fleet = new VirtualFleet({ seed, loss: 0.05, duplication: 0.02 });
   const instances = await fleet.start(size);

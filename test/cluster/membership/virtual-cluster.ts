@@ -44,7 +44,10 @@ export class VirtualFleet {
   readonly closed = new Set<string>();
   /** Probability that a message is lost. */
   loss: number;
-  /** Probability that a request fails. The reliable transport retransmits lost packets, so the default is 0. */
+  /**
+   * Probability that a request fails. The reliable transport retransmits lost packets, so the
+   * default is 0.
+   */
   requestLoss = 0;
   messages = 0;
   bytes = 0;
@@ -299,7 +302,9 @@ export class VirtualInstance {
     });
   }
 
-  /** Runs `fn` now, or when a paused process resumes. A process that stops first does not run it. */
+  /**
+   * Runs `fn` now, or when a paused process resumes. A process that stops first does not run it.
+   */
   whenRunning(fn: () => void): void {
     if (this.#pausedUntil > this.#fleet.agenda.now) this.#waiting.push(fn);
     else {

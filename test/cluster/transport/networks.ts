@@ -28,7 +28,10 @@ export function makeTransport(
     : new TcpTransport({ ...options, telemetry, random: seededRandom(1) });
 }
 
-/** Instances on one IP address, each with its own port. `rejections` collects why their messages were rejected. */
+/**
+ * Instances on one IP address, each with its own port. `rejections` collects why their messages
+ * were rejected.
+ */
 export function network(
   name: TransportName,
   options: Partial<TransportOptions> = {},

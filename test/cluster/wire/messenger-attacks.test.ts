@@ -1,4 +1,6 @@
-/** Attackers who can read and send packets, but do not know the secret. Instances use real sockets. */
+/**
+ * Attackers who can read and send packets, but do not know the secret. Instances use real sockets.
+ */
 import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { connect } from 'node:net';

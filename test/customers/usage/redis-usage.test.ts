@@ -82,7 +82,8 @@ test('each unit counts once, whatever happens to calls, processes and data', asy
         fail(() => undefined);
         await pass(70);
         data.delete();
-        // A process that stops before the others have restored their copies could lose its last units.
+        // A process that stops before the others have restored their copies could lose its last
+        // units.
         await pass(2);
       }
     }

@@ -131,7 +131,8 @@ function decode(
   const ends = [...new Set(cuts.map((cut) => cut % (bytes.length + 1)))].sort((a, b) => a - b);
   for (const end of [...ends, bytes.length]) {
     while (at < end && !decoder.done) {
-      // Each piece is a separate buffer that is overwritten afterwards, like the read buffer of a connection.
+      // Each piece is a separate buffer that is overwritten afterwards, like the read buffer of a
+      // connection.
       const piece = Buffer.from(bytes.subarray(at, end));
       const stop = decoder.decode(piece, 0, piece.length, (chunk) => {
         body += chunk.toString('latin1');

@@ -17,7 +17,10 @@ import { HpackDecoder, HpackEncoder } from '../../../src/http/http2/hpack.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { PREFACE } from './raw-client.ts';
 
-/** Decodes blocks of one connection. @param blocks hexadecimal */
+/**
+ * Decodes blocks of one connection.
+ * @param blocks hexadecimal
+ */
 function decode(...blocks: string[]): (string[] | undefined)[] {
   const decoder = new HpackDecoder();
   return blocks.map((hex) => {

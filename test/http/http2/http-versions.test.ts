@@ -1,4 +1,7 @@
-/** The requests that protect HTTP/1.1, through both versions: upstream, limits and logs see the same. */
+/**
+ * The requests that protect HTTP/1.1, through both versions: upstream, limits and logs see the
+ * same.
+ */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';

@@ -42,7 +42,10 @@ export function uint32(value: number): string {
   return String.fromCharCode(value >>> 24, (value >>> 16) & 255, (value >>> 8) & 255, value & 255);
 }
 
-/** A header block without compression. @param fields flat */
+/**
+ * A header block without compression.
+ * @param fields flat
+ */
 export function headerBlock(fields: readonly string[]): string {
   return fields.map((text, i) => (i % 2 === 0 ? '\0' : '') + length(text.length) + text).join('');
 }
@@ -124,18 +127,27 @@ export class RawHttp2Client extends RawClient {
     return first;
   }
 
-  /** Waits for the header of a response. @returns its status */
+  /**
+   * Waits for the header of a response.
+   * @returns its status
+   */
   async status(stream: number): Promise<number> {
     const fields = this.#fields.get(await this.frame(FRAMES.headers, stream)) ?? [];
     return Number(fields.find(({ name }) => name === ':status')?.value);
   }
 
-  /** Waits for a reset of the stream. @returns the error code */
+  /**
+   * Waits for a reset of the stream.
+   * @returns the error code
+   */
   async resetError(stream: number): Promise<number> {
     return (await this.frame(FRAMES.reset, stream)).payload.readUInt32BE();
   }
 
-  /** Waits for GOAWAY and the end of the connection. @returns the error code */
+  /**
+   * Waits for GOAWAY and the end of the connection.
+   * @returns the error code
+   */
   async goawayError(): Promise<number> {
     await this.closed();
     return this.ofType(FRAMES.goaway).at(-1)?.payload.readUInt32BE(4) ?? -1;

@@ -4,7 +4,8 @@ import { registerHooks } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 
-// A connection begins with one of its last stream numbers, because a test cannot send 2^30 requests.
+// A connection begins with one of its last stream numbers, because a test cannot send 2^30
+// requests.
 let isChanged = false;
 registerHooks({
   load: (url, context, nextLoad) => {

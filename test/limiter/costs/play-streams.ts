@@ -15,7 +15,8 @@ const WINDOW_MS = 60_000;
 const TOKENS_PER_SECOND = 50;
 
 /**
- * Plays 50 clients of an LLM API who always want more, behind three instances with one Redis, in virtual time.
+ * Plays 50 clients of an LLM API who always want more, behind three instances with one Redis, in
+ * virtual time.
  * @param limit with a rate per minute, as in the configuration file
  * @returns the tokens of all responses to the requests of each minute
  */
@@ -111,7 +112,9 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
   });
 }
 
-/** Log-normal, as in real use: half of the responses have at most 150 tokens, and the longest 4,000. */
+/**
+ * Log-normal, as in real use: half of the responses have at most 150 tokens, and the longest 4,000.
+ */
 function drawLength(random: Random): number {
   const normal =
     Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next());

@@ -90,7 +90,8 @@ describe('streaming', () => {
     assert.equal(await upload(port, block, true), String(BIG));
     assert.equal(await upload(port, block, false), String(BIG));
     clearInterval(watch);
-    // Client, instance and upstream share this process. 64 MiB is half a body, and above what they may buffer.
+    // Client, instance and upstream share this process. 64 MiB is half a body, and above what they
+    // may buffer.
     assert.ok(most < 64 * MIB, `grew by ${Math.round(most / MIB)} MiB`);
     await until(() => events.length === 5, 'five events');
     assert.deepEqual(
@@ -125,7 +126,8 @@ describe('streaming', () => {
       10_000,
       () => new Promise((resolve) => setTimeout(resolve, 150)),
     );
-    // Kernel buffers of two connections and our own. Without backpressure, it would grow indefinitely.
+    // Kernel buffers of two connections and our own. Without backpressure, it would grow
+    // indefinitely.
     assert.ok(written < 40 * MIB, `${written} bytes`);
     raw.socket.destroy();
   });

@@ -327,7 +327,9 @@ const METER_WITH_EMPTY_REST: Meter = {
   end: () => Buffer.alloc(0),
 };
 
-/** Returns a function that gets a response with a client of Node.js, always on the same connection. */
+/**
+ * Returns a function that gets a response with a client of Node.js, always on the same connection.
+ */
 function clientOf(
   t: TestContext,
   port: number,

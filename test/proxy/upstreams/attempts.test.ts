@@ -262,7 +262,8 @@ describe('upstream failures', () => {
     };
     const { port } = await startGateway(t, {
       clock,
-      // Otherwise, connections that are opened right after the clock has skipped an hour count as idle for that long.
+      // Otherwise, connections that are opened right after the clock has skipped an hour count as
+      // idle for that long.
       server: { headersTimeoutMs: 0, requestTimeoutMs: 0, keepAliveTimeoutMs: 0 },
       servers: [flaky.origin, steady.origin],
       upstream: { ejectAfter: 2, ejectForMs: 3_600_000, retries: 0 },
@@ -316,7 +317,8 @@ describe('upstream failures', () => {
       };
       for (const text of await Promise.all(Array.from({ length: 20 }, upload))) {
         assert.match(text, /^HTTP\/1.1 401 /);
-        // A body without length that ends with a reset may be incomplete, so its last chunk is missing.
+        // A body without length that ends with a reset may be incomplete, so its last chunk is
+        // missing.
         assert.match(text, i === 0 ? /no$/ : /no\r\n$/);
       }
     }

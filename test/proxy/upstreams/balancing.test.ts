@@ -10,7 +10,10 @@ import { exchange, startGateway, startUpstream, UPSTREAM } from '../helpers.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
-/** A gateway with servers that respond with their names. Its function sends a request, and returns the name. */
+/**
+ * A gateway with servers that respond with their names. Its function sends a request, and returns
+ * the name.
+ */
 async function startNamed(t: TestContext, names: string, upstream: Partial<UpstreamConfig>) {
   const servers = await Promise.all(
     Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))),

@@ -1,4 +1,6 @@
-/** Connections are replaced after a minute, because their address may lead to other servers by then. */
+/**
+ * Connections are replaced after a minute, because their address may lead to other servers by then.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';

@@ -33,7 +33,10 @@ async function startServer(t: TestContext, name: string) {
   return server;
 }
 
-/** A server that uses HTTP/2. On its first `silent` connections, it receives requests, but never responds. */
+/**
+ * A server that uses HTTP/2. On its first `silent` connections, it receives requests, but never
+ * responds.
+ */
 async function startHttp2Server(
   t: TestContext,
   silent: number,

@@ -1,4 +1,7 @@
-/** Upstreams that send random responses, and what clients may get from them: their own response, the beginning of it, or an error. */
+/**
+ * Upstreams that send random responses, and what clients may get from them: their own response, the
+ * beginning of it, or an error.
+ */
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
@@ -133,7 +136,10 @@ function clientOf(
     isHttp2 ? receiveHttp2(session, method, path) : receive(port, method, path, agent);
 }
 
-/** Fails if a client has received bytes of another request. @returns the details for further checks */
+/**
+ * Fails if a client has received bytes of another request.
+ * @returns the details for further checks
+ */
 function checkTokens(path: string, received: Received, sent: unknown): string {
   const details = JSON.stringify({ path, received, sent });
   for (const [token] of JSON.stringify(received).matchAll(/t\d{6}_/g))
@@ -262,7 +268,10 @@ const script = fc
     return { text: text + after, cuts: [...cuts].sort((a, b) => a - b), closesAt };
   });
 
-/** Valid or common, but rejected by Node.js: framing fields in trailers, which Sluice removes, and unusual text after the size of a chunk. */
+/**
+ * Valid or common, but rejected by Node.js: framing fields in trailers, which Sluice removes, and
+ * unusual text after the size of a chunk.
+ */
 const REJECTED_BY_NODE = [
   /\r\n0+\r\n(.+\r\n)*(Content-Length|Transfer-Encoding):/i,
   /^[\da-f]+(?!;x\r|;a="<token>_"\r)[ \t;]/im,
@@ -439,11 +448,17 @@ const conversation = fc
 interface Sent {
   body: string;
   isEnded: boolean;
-  /** A header has a Content-Length: the client may get a complete response before the end of the stream. */
+  /**
+   * A header has a Content-Length: the client may get a complete response before the end of the
+   * stream.
+   */
   hasLength: boolean;
 }
 
-/** Calls `respond` when that many requests have arrived on the connection, with their paths by stream. */
+/**
+ * Calls `respond` when that many requests have arrived on the connection, with their paths by
+ * stream.
+ */
 function onRequests(
   socket: Socket,
   expected: () => number,

@@ -79,7 +79,8 @@ describe('an upstream over TLS', () => {
 
   test('gets several requests with bodies over one connection', async (t) => {
     const { port: secure, connections } = await startTlsUpstream(t, right);
-    // When the first lookup of a name has ended, requests use connections to the address that it has found.
+    // When the first lookup of a name has ended, requests use connections to the address that it
+    // has found.
     for (const [name, most] of [
       ['127.0.0.1', 1],
       ['localhost', 2],

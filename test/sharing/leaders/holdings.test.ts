@@ -1,4 +1,7 @@
-/** The histories that break simpler versions, in virtual time, with the shipped membership, messages and ledger. */
+/**
+ * The histories that break simpler versions, in virtual time, with the shipped membership, messages
+ * and ledger.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';

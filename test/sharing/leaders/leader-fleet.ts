@@ -1,4 +1,7 @@
-/** Instances whose leaders decide, in virtual time, with the shipped membership, ledger and messages. */
+/**
+ * Instances whose leaders decide, in virtual time, with the shipped membership, ledger and
+ * messages.
+ */
 import { AssertionError } from 'node:assert';
 import type { Swim } from '../../../src/cluster/membership/swim.ts';
 import type { Clock } from '../../../src/core/clock.ts';
@@ -73,7 +76,10 @@ export class LeaderFleet {
     );
   }
 
-  /** Sends `times` checks of each counter, from all instances in turn. Returns how many each counter has allowed. */
+  /**
+   * Sends `times` checks of each counter, from all instances in turn. Returns how many each counter
+   * has allowed.
+   */
   async check(
     counters: readonly string[],
     times: number,
@@ -119,7 +125,10 @@ export class Leader {
     await this.lead(swim);
   }
 
-  /** Starts to take part in decisions. @param isUsed false: no limit needs them yet */
+  /**
+   * Starts to take part in decisions.
+   * @param isUsed false: no limit needs them yet
+   */
   async lead(swim: Swim, isUsed = true): Promise<void> {
     const clock = new SettlingClock(this.#fleet.network, this.machine.clock);
     const channel = this.machine.channel(swim.self, 'leaders');

@@ -22,7 +22,10 @@ const TEN_A_DAY = [10, 86_400_000, 2];
 
 type Holdings = PeerRunnerOptions['holdings'];
 
-/** Decides on the partitions that a test assigns to it, and believes what the test says about the others. */
+/**
+ * Decides on the partitions that a test assigns to it, and believes what the test says about the
+ * others.
+ */
 class AssignedHoldings implements Holdings {
   /** By partition. */
   readonly held = new Set<number>();

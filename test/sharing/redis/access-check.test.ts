@@ -39,7 +39,8 @@ describe('the check of Redis permissions', () => {
     const needed = new Set(
       ['.', 'include'].flatMap((directory) =>
         readdirSync(join(LUA_DIRECTORY, directory))
-          // Only the rate limit service calls count.lua, so other instances need no permission for its commands.
+          // Only the rate limit service calls count.lua, so other instances need no permission for
+          // its commands.
           .filter((name) => name.endsWith('.lua') && name !== 'count.lua')
           .flatMap((name) => called(readFileSync(join(LUA_DIRECTORY, directory, name), 'utf8'))),
       ),

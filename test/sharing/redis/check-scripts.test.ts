@@ -1,4 +1,7 @@
-/** `check.lua` and `check_single.lua` have short paths for common checks. They decide like the complete algorithms. */
+/**
+ * `check.lua` and `check_single.lua` have short paths for common checks. They decide like the
+ * complete algorithms.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

@@ -1,4 +1,7 @@
-/** Short histories that are easy to get wrong, with whole instances in virtual time. They have failed in earlier versions. */
+/**
+ * Short histories that are easy to get wrong, with whole instances in virtual time. They have
+ * failed in earlier versions.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';

@@ -1,4 +1,7 @@
-/** The maximum size of a counter in Redis, as docs/redis-sizing.md states it, measured on a real server. */
+/**
+ * The maximum size of a counter in Redis, as docs/redis-sizing.md states it, measured on a real
+ * server.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -38,7 +41,8 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
     const sizes: number[] = [];
     for (const [i, policy] of policies.entries()) {
       const check = { ...checkOf(`${i}${LONGEST}`.slice(0, 200), policy), cost: 1_000_007 };
-      // All buckets of the longest window are in use, with at least one check in each of their 20 ms.
+      // All buckets of the longest window are in use, with at least one check in each of their 20
+      // ms.
       const until =
         performance.now() +
         (policy.algorithm === 'sliding-window' && policy.buckets === 60 ? 1_180 : 0);

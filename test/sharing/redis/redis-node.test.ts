@@ -23,7 +23,10 @@ interface Call {
   readonly args: readonly (string | number)[];
 }
 
-/** Two slots: keys that end in an even number, and all others. Every node that is up allows everything. */
+/**
+ * Two slots: keys that end in an even number, and all others. Every node that is up allows
+ * everything.
+ */
 class FakeCluster implements ScriptRunner {
   owners: readonly string[] = ['a', 'b'];
   readonly down = new Set<string>();

@@ -8,8 +8,8 @@ import type { CounterMessage } from '../../../src/sharing/replicated/counter-mes
 import { messages } from '../../cluster/wire/arbitraries.ts';
 import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 
-// Derived from the documented format, not by the encoder. Instances of different versions exchange messages, so these
-// bytes never change; a different format needs a new version.
+// Derived from the documented format, not by the encoder. Instances of different versions exchange
+// messages, so these bytes never change; a different format needs a new version.
 const hexOf = (text: string): string => Buffer.from(text).toString('hex');
 const RECORDED_COUNTS = [
   ...['01', '02'],
@@ -296,7 +296,10 @@ function randomBytes(next: (bound: number) => number): Uint8Array {
   return bytes;
 }
 
-/** Applies one to four mutations: a flipped bit, an extreme byte, or removed, repeated or appended bytes. */
+/**
+ * Applies one to four mutations: a flipped bit, an extreme byte, or removed, repeated or appended
+ * bytes.
+ */
 function mutated(sample: Uint8Array, next: (bound: number) => number): Uint8Array {
   let bytes = [...sample];
   for (let left = 1 + next(4); left > 0; left--) {

@@ -8,7 +8,10 @@ import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
 import { check } from '../../conformance/strategy.ts';
 import { CODEC, NetMembership } from '../../support/peer-net.ts';
 
-/** Recorded before the first release, because instances of different versions run together during a rolling upgrade. */
+/**
+ * Recorded before the first release, because instances of different versions run together during a
+ * rolling upgrade.
+ */
 it('a full sync has the recorded bytes', async () => {
   const self = { address: '10.0.0.1:7946', incarnation: 1 };
   const peer = { address: '10.0.0.2:7946', incarnation: 2, state: 'alive', since: 0 } as const;

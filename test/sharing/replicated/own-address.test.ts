@@ -1,4 +1,7 @@
-/** The address of an instance, if it is not configured: how it is found, and what happens if it is wrong. */
+/**
+ * The address of an instance, if it is not configured: how it is found, and what happens if it is
+ * wrong.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -60,7 +63,10 @@ test('otherwise, it is an address that peers may reach, even if discovery does n
 
 let incarnation = 1;
 
-/** Starts an instance that listens on a port, but has found another address. Returns the errors that it has logged. */
+/**
+ * Starts an instance that listens on a port, but has found another address. Returns the errors that
+ * it has logged.
+ */
 async function start(
   t: TestContext,
   port: number,

@@ -1,6 +1,7 @@
 /**
  * The bound that docs/sharing.md publishes, in many runs with random traffic for each strategy.
- * They include the first windows of a new key, in which the instances do not know each other's demand yet.
+ * They include the first windows of a new key, in which the instances do not know each other's
+ * demand yet.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,10 +15,15 @@ const WINDOW_MS = 1_000;
 const LIMIT = 100;
 const STEP_MS = 5;
 const SEEDS = 24;
-/** Longest network delay, milliseconds. A message that arrives within a step is handled at its end. */
+/**
+ * Longest network delay, milliseconds. A message that arrives within a step is handled at its end.
+ */
 const DELAY_MS = 10;
 
-/** τ of the formula. Gossip with a fanout of 3 reaches 4 instances in one round, but the table says 3. */
+/**
+ * τ of the formula. Gossip with a fanout of 3 reaches 4 instances in one round, but the table says
+ * 3.
+ */
 const BOUNDS: Readonly<Record<ReplicatedSharing, { readonly tauMs: number }>> = {
   mesh: { tauMs: INTERVAL + DELAY_MS + STEP_MS },
   gossip: { tauMs: 3 * (INTERVAL + DELAY_MS + STEP_MS) },
@@ -28,7 +34,10 @@ interface Step {
   allowed: number;
 }
 
-/** Requests and allowed requests in each step. Half of the runs have steady traffic, the others bursts. */
+/**
+ * Requests and allowed requests in each step. Half of the runs have steady traffic, the others
+ * bursts.
+ */
 async function run(make: Make, seed: number): Promise<readonly Step[]> {
   const fleet = new Fleet(make, {}, seed);
   const { random, clock } = fleet.net;

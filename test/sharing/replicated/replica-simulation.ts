@@ -1,4 +1,7 @@
-/** Simulates instances that broadcast only on demand, so that each test determines which counts they have received. */
+/**
+ * Simulates instances that broadcast only on demand, so that each test determines which counts they
+ * have received.
+ */
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Delta } from '../../../src/sharing/replicated/delta.ts';
@@ -73,7 +76,10 @@ export class Simulation {
     }
   }
 
-  /** Sends `perSecond` checks a second to each instance, at random times. All broadcast every {@link INTERVAL}. */
+  /**
+   * Sends `perSecond` checks a second to each instance, at random times. All broadcast every
+   * {@link INTERVAL}.
+   */
   run(check: Check, ms: number, perSecond: (instance: number) => number, seed = 1): void {
     const random = seededRandom(seed);
     for (let t = 0; t < ms; t++) {

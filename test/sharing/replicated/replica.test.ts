@@ -77,7 +77,9 @@ function stateOf(of: Replica): unknown {
   return lines.sort();
 }
 
-/** Messages as instances send them: counts only grow, and a new epoch invalidates earlier counts. */
+/**
+ * Messages as instances send them: counts only grow, and a new epoch invalidates earlier counts.
+ */
 const history = fc
   .array(
     fc.record({

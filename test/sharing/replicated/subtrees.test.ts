@@ -158,7 +158,10 @@ describe('a total of a subtree', () => {
   });
 });
 
-/** Instances see different numbers of peers, restart, and exchange messages in any order, several times. */
+/**
+ * Instances see different numbers of peers, restart, and exchange messages in any order, several
+ * times.
+ */
 it('no instance counts a unit twice, and all have the same total in the end', () => {
   for (const seed of randomSeeds(200)) {
     const random = seededRandom(seed);

@@ -9,7 +9,9 @@ import { startServer } from '../process.ts';
 const TYPES = 'type.googleapis.com/envoy.extensions';
 const HTTP2 = { explicit_http_config: { http2_protocol_options: {} } };
 
-/** Follows Envoy's advice for benchmarks: no circuit breakers, request IDs or dynamic statistics. */
+/**
+ * Follows Envoy's advice for benchmarks: no circuit breakers, request IDs or dynamic statistics.
+ */
 export async function startEnvoy(setting: Setting): Promise<Running> {
   installServers(['envoy', 'ratelimit']);
   const { dir, upstream, http2 } = setting;
@@ -120,7 +122,10 @@ function cluster(name: string, port: number, http2: boolean): object {
   };
 }
 
-/** Envoy's rate limit service, which combines calls to Redis and caches denials as its documentation recommends. */
+/**
+ * Envoy's rate limit service, which combines calls to Redis and caches denials as its documentation
+ * recommends.
+ */
 async function startRatelimit({
   dir,
   redisPort,

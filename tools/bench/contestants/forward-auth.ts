@@ -3,7 +3,10 @@ import type { StartProxy } from '../contestant.ts';
 import { startNginx } from './nginx.ts';
 import { startSluice } from './sluice.ts';
 
-/** nginx, which asks Sluice about each request. @param countsNginx whether its CPU time counts, too */
+/**
+ * nginx, which asks Sluice about each request.
+ * @param countsNginx whether its CPU time counts, too
+ */
 export function startForwardAuth(countsNginx: boolean): StartProxy {
   return async (setting) => {
     const forwardAuth = await freePort();

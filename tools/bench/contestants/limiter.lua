@@ -1,5 +1,5 @@
--- Rate limiting for nginx as usual in production: pooled connections to Redis, one EVALSHA per request, and denials
--- cached in shared memory until the client may retry.
+-- Rate limiting for nginx as usual in production: pooled connections to Redis, one EVALSHA per
+-- request, and denials cached in shared memory until the client may retry.
 local redis = require("nginx.redis")
 local to_hex = function(bytes)
   return (bytes:gsub(".", function(char) return string.format("%02x", char:byte()) end))

@@ -73,7 +73,10 @@ const AUTH_REQUEST = `
     proxy_set_header X-Forwarded-For $remote_addr;
   }`;
 
-/** A leaky bucket: `limit` is the burst. Supports rates from 1 per minute and bursts up to 10 million. */
+/**
+ * A leaky bucket: `limit` is the burst. Supports rates from 1 per minute and bursts up to 10
+ * million.
+ */
 function limitReq(limit: number): string {
   const perMinute = Math.min(1_000_000, Math.max(1, Math.round(limit / 60)));
   return `
@@ -95,7 +98,10 @@ function lua({ redisPort, limit }: Setting): string {
     }`;
 }
 
-/** The upstream of all proxies. Responds at once with 200 and a small body, or with 64 KiB for `/64k`. */
+/**
+ * The upstream of all proxies. Responds at once with 200 and a small body, or with 64 KiB for
+ * `/64k`.
+ */
 export async function startUpstream(dir: string): Promise<Upstream> {
   const [port, http2Port] = [await freePort(), await freePort()];
   writeFileSync(join(dir, '64k'), 'x'.repeat(65_536));

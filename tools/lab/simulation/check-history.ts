@@ -1,8 +1,9 @@
 /**
  * Checks a played history against the guarantees of docs/guarantees.md.
  *
- * The time of a charge is only known to be between request and decision. All checks therefore count what was certainly
- * charged within a time span, or what was possibly charged, whichever favors Sluice.
+ * The time of a charge is only known to be between request and decision. All checks therefore count
+ * what was certainly charged within a time span, or what was possibly charged, whichever favors
+ * Sluice.
  */
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Disturbance, History } from './history.ts';
@@ -29,13 +30,18 @@ const EPOCH = 1_700_000_000_000;
 const RECOVERY_MS = 3_000;
 /** Time in which a refund or an additional charge reaches Redis. */
 const SETTLING_MS = 100;
-/** The first denial is repeated from memory for this long, although units were refunded. Later ones at most for the second. */
+/**
+ * The first denial is repeated from memory for this long, although units were refunded. Later ones
+ * at most for the second.
+ */
 const DENIAL_MS = 600;
 const MAX_DENIAL_MS = 2_100;
 /** Time until all instances know that an operator has reset a counter. */
 const RESET_MS = 1_200;
 
-/** The second instance of a key does not have what was charged this long before the leader crashed. */
+/**
+ * The second instance of a key does not have what was charged this long before the leader crashed.
+ */
 const UNCOPIED_MS = 120;
 /** If two leaders crash within this time, the second may not have got all copies of the first. */
 const CRASHES_MS = 3_000;
@@ -193,7 +199,8 @@ class Counter {
       isForced: false,
     };
     if (decision === undefined) return [charge];
-    // Another limit may deny a request that this one has already charged. In a failure, the refund can get lost.
+    // Another limit may deny a request that this one has already charged. In a failure, the refund
+    // can get lost.
     const isCalm = decidedAt >= calmFrom;
     if (!this.#isCharged(request))
       return [isCalm ? { ...charge, until: decidedAt + SETTLING_MS } : charge];
@@ -201,7 +208,8 @@ class Counter {
     const lowest = Math.min(cost, ...corrections);
     const more = Math.max(lowest, ...corrections) - lowest;
     if (isFallback && this.limit.onFailure === 'allow') return [{ ...charge, most: cost + more }];
-    // In a failure, additional units are charged later. They count from the decision, unless its window has passed.
+    // In a failure, additional units are charged later. They count from the decision, unless its
+    // window has passed.
     const late = Math.max(Math.min(settledAt, lostAt) + SETTLING_MS, calmFrom);
     const additional: Charge = { ...charge, to: late, most: more, isForced: true };
     if (this.#resets.some((reset) => reset.from <= to && reset.to >= sentAt))
@@ -266,7 +274,10 @@ class Counter {
       : undefined;
   }
 
-  /** More than the published excess of a single failure: a share from each instance that does not know the client. */
+  /**
+   * More than the published excess of a single failure: a share from each instance that does not
+   * know the client.
+   */
   excessOfFailure(history: History): string | undefined {
     const { instances, events } = history;
     const { onFailure, rates, burst } = this.limit;
@@ -375,7 +386,8 @@ class Counter {
       // Charges that are refunded in one node can deny requests in the meantime.
       if (lease === 'auto' || (nodes > 1 && Object.keys(limits).length + rates.length > 2))
         continue;
-      // Each repeated denial by Redis is kept for twice as long as the one before, up to the maximum.
+      // Each repeated denial by Redis is kept for twice as long as the one before, up to the
+      // maximum.
       const knownAt = Math.max(deniedSince - DENIAL_MS, sentAt - MAX_DENIAL_MS);
       let hasRoom: boolean;
       if (algorithm === 'concurrency') {

@@ -1,9 +1,9 @@
 /**
- * Compiles the part of Lua 5.1 that Sluice's scripts use to JavaScript, which runs them as fast as Redis does. Anything
- * else is an error.
+ * Compiles the part of Lua 5.1 that Sluice's scripts use to JavaScript, which runs them as fast as
+ * Redis does. Anything else is an error.
  *
- * Strings have one character per byte, nil is undefined, and tables are arrays from index 1, whose other keys have the
- * prefix `$`. Each function returns an array of values.
+ * Strings have one character per byte, nil is undefined, and tables are arrays from index 1, whose
+ * other keys have the prefix `$`. Each function returns an array of values.
  */
 import type { LuaValue, RunCommand } from './lua-library.ts';
 import { LIBRARY } from './lua-library.ts';

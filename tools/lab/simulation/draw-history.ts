@@ -29,7 +29,10 @@ const OUTAGES_OF_PEERS = ['crash', 'isolate'];
 const ALL_OF_PEERS = [...OF_PEERS, ...OUTAGES_OF_PEERS, 'pause', 'slow network', 'set clock'];
 const START_MS = 1_000;
 
-/** Draws a history: a few limits and clients, requests, and what goes wrong meanwhile. At the end, clients use their whole quota. */
+/**
+ * Draws a history: a few limits and clients, requests, and what goes wrong meanwhile. At the end,
+ * clients use their whole quota.
+ */
 export function drawHistory(seed: number, options: DrawOptions = {}): History {
   const random = seededRandom(seed);
   const between = (min: number, max: number): number => min + random.below(max - min + 1);

@@ -1,4 +1,7 @@
-/** A history is plain data, so that it can be printed, shortened and kept as a test. Times are in milliseconds. */
+/**
+ * A history is plain data, so that it can be printed, shortened and kept as a test. Times are in
+ * milliseconds.
+ */
 import type { Config } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import type { Delays } from './world.ts';
@@ -41,7 +44,10 @@ export interface RequestEvent {
   readonly ms?: number;
   /** The units that it has really used, known at its end. Default: `cost`. */
   readonly units?: number;
-  /** The units that it seems to use while its response streams, at equal intervals of `ms`. Default: none. */
+  /**
+   * The units that it seems to use while its response streams, at equal intervals of `ms`. Default:
+   * none.
+   */
   readonly estimates?: readonly number[];
   /** Whether the client sends a denied request again after `Retry-After`. */
   readonly retries?: boolean;

@@ -12,8 +12,9 @@ export interface InstanceClockOptions {
 }
 
 /**
- * The clock and event loop of one simulated process. During a pause of the process (SIGSTOP, swapping, garbage
- * collection), its callbacks wait and time continues. After {@link kill}, nothing runs any more.
+ * The clock and event loop of one simulated process. During a pause of the process (SIGSTOP,
+ * swapping, garbage collection), its callbacks wait and time continues. After {@link kill}, nothing
+ * runs any more.
  */
 export class InstanceClock implements Clock {
   readonly #base: VirtualClock;
@@ -28,7 +29,8 @@ export class InstanceClock implements Clock {
   constructor({ base, skewMs = 0, driftPpm = 0 }: InstanceClockOptions) {
     this.#base = base;
     this.#rate = 1 + driftPpm / 1e6;
-    // `now` is rounded down. Otherwise, the clocks of restarted instances would be up to a millisecond slow.
+    // `now` is rounded down. Otherwise, the clocks of restarted instances would be up to a
+    // millisecond slow.
     this.#origin = Math.ceil(base.now() - base.monotonic() - 0.001);
     this.#skewMs = skewMs;
   }

@@ -35,8 +35,8 @@ const JOIN_MS = 2_000;
 const TIMEOUT_MS = 50;
 
 /**
- * Knows all instances from the start. It replaces the shipped membership if nothing fails, because that takes most of
- * the time of a simulation with hundreds of instances.
+ * Knows all instances from the start. It replaces the shipped membership if nothing fails, because
+ * that takes most of the time of a simulation with hundreds of instances.
  */
 class FixedMembership implements Membership {
   readonly self: Peer;
@@ -71,7 +71,10 @@ export interface InstancePeersOptions extends SimulatedPeers {
   readonly random: Random;
 }
 
-/** What `PeerSharing` is in a real instance: the shipped membership and strategies, on the simulated network. */
+/**
+ * What `PeerSharing` is in a real instance: the shipped membership and strategies, on the simulated
+ * network.
+ */
 export class InstancePeers {
   readonly strategies = new Map<SharingName, Strategy>();
   readonly #replicated: ReplicatedStrategy[] = [];

@@ -1,4 +1,6 @@
-/** The standard library of Lua and Redis for compiled scripts, as far as Sluice's scripts use it. */
+/**
+ * The standard library of Lua and Redis for compiled scripts, as far as Sluice's scripts use it.
+ */
 
 export type LuaValue =
   | undefined

@@ -1,4 +1,7 @@
-/** `npm run -s simulate`: plays random histories with the shipped limiter, and reports violated guarantees. */
+/**
+ * `npm run -s simulate`: plays random histories with the shipped limiter, and reports violated
+ * guarantees.
+ */
 import { Command } from 'commander';
 import { systemClock } from '../../../src/core/clock.ts';
 import { checkHistory } from './check-history.ts';

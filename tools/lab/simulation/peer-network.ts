@@ -28,7 +28,10 @@ interface Datagram {
 const MAX_PACKET = 1_400;
 /** Over TCP, which strategies with leaders require. */
 const MAX_MESSAGE = 65_536;
-/** Over TCP, a sender keeps messages for this long while it is not connected, and tries to connect this often. */
+/**
+ * Over TCP, a sender keeps messages for this long while it is not connected, and tries to connect
+ * this often.
+ */
 const QUEUE_MS = 5_000;
 const RECONNECT_MS = 500;
 const MAX_REQUEST = 4 << 20;
@@ -38,7 +41,10 @@ const RETRANSMIT_MS = 200;
 /** Datagrams arrive at multiples of this time, so that many of them are one event. */
 const TICK_MS = 1 / 8;
 
-/** The network between instances. It replaces sockets and signatures, and counts what strategies send. */
+/**
+ * The network between instances. It replaces sockets and signatures, and counts what strategies
+ * send.
+ */
 export class PeerNetwork {
   readonly traffic = { messages: 0, bytes: 0 };
   /** Messages sent and received by each instance. */
@@ -193,7 +199,10 @@ export class PeerNetwork {
     else receive();
   }
 
-  /** One round trip for the connection, and one for the request. A machine without a process refuses connections. */
+  /**
+   * One round trip for the connection, and one for the request. A machine without a process refuses
+   * connections.
+   */
   #request(
     from: PeerProcess,
     to: number | undefined,
@@ -226,7 +235,10 @@ export class PeerNetwork {
     });
   }
 
-  /** The way of a packet over TCP, which is slower if it is lost, and never ends without a connection. */
+  /**
+   * The way of a packet over TCP, which is slower if it is lost, and never ends without a
+   * connection.
+   */
   #travel(a: number, b: number, arrive: () => void): void {
     let delay = this.#world.delay();
     while (this.#random.next() < this.#loss) delay += RETRANSMIT_MS;

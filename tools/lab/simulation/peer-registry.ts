@@ -16,7 +16,10 @@ export class PeerRegistry {
     this.#world = world;
   }
 
-  /** The registry as one process uses it. @param isReachable whether it is connected with etcd */
+  /**
+   * The registry as one process uses it.
+   * @param isReachable whether it is connected with etcd
+   */
   connect(clock: InstanceClock, isReachable: () => boolean): RegistryStore {
     const call = <T>(work: () => T): Promise<T> =>
       new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * The data of one Redis node, in memory, with the commands that Sluice's scripts use. Runs the shipped scripts, compiled
- * to JavaScript. Time passes only with the clock of the caller.
+ * The data of one Redis node, in memory, with the commands that Sluice's scripts use. Runs the
+ * shipped scripts, compiled to JavaScript. Time passes only with the clock of the caller.
  */
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
 import type { CompiledScript } from './compile-lua.ts';
@@ -203,7 +203,10 @@ function boundary(text: string): { readonly score: number; readonly isOpen: bool
   return { score, isOpen };
 }
 
-/** Converts a value of Lua to a reply: numbers are truncated, false is nil, and a list ends at its first nil. */
+/**
+ * Converts a value of Lua to a reply: numbers are truncated, false is nil, and a list ends at its
+ * first nil.
+ */
 function replyOf(value: LuaValue): unknown {
   if (value === undefined || value === false) return null;
   if (value === true) return 1;

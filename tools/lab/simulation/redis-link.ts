@@ -21,7 +21,10 @@ export interface RedisLinkOptions {
   readonly onAttempt: (isConnected: boolean) => void;
 }
 
-/** The TCP connection of an instance to a node, with the timeouts that Sluice sets for ioredis. Reconnects. */
+/**
+ * The TCP connection of an instance to a node, with the timeouts that Sluice sets for ioredis.
+ * Reconnects.
+ */
 export class RedisLink {
   readonly #options: RedisLinkOptions;
   /** Increases with each connection and its end. Replies to earlier connections are ignored. */
@@ -31,7 +34,10 @@ export class RedisLink {
   #attempts = 0;
   /** The life of the node in which it accepted this connection. */
   #life = 0;
-  /** Times before which no packet arrives, because TCP keeps their order: at the node, at the instance. */
+  /**
+   * Times before which no packet arrives, because TCP keeps their order: at the node, at the
+   * instance.
+   */
   #earliest: [number, number] = [0, 0];
   /** Packets that TCP repeats after a network partition. */
   #held: (() => void)[] | undefined;

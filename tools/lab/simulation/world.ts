@@ -65,7 +65,10 @@ export class World {
     );
   }
 
-  /** Lets time pass until `until` (monotonic), or until `isDone`. Call it only outside of promise callbacks. */
+  /**
+   * Lets time pass until `until` (monotonic), or until `isDone`. Call it only outside of promise
+   * callbacks.
+   */
   run(until: number, isDone: () => boolean = () => false): void {
     let at = -1;
     let steps = 0;

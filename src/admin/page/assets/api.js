@@ -3,7 +3,12 @@
 /** An instance that hangs counts as unreachable. */
 const TIMEOUT_MS = 10_000;
 
-/** @param {string} path @param {object} [body] sent as JSON @param {string} [method] @returns {Promise<unknown>} */
+/**
+ * @param {string} path
+ * @param {object} [body] sent as JSON
+ * @param {string} [method]
+ * @returns {Promise<unknown>}
+ */
 export async function callApi(path, body, method = body === undefined ? 'GET' : 'POST') {
   const json = { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
   const signal = AbortSignal.timeout(TIMEOUT_MS);

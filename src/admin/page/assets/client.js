@@ -1,4 +1,6 @@
-/** The dialog of a client: its remaining quota, and buttons to reset, explain, block and exempt it. */
+/**
+ * The dialog of a client: its remaining quota, and buttons to reset, explain, block and exempt it.
+ */
 import { callApi } from './api.js';
 import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
@@ -28,7 +30,10 @@ export class KeyButton {
     this.element.addEventListener('click', () => this.#open?.());
   }
 
-  /** @param {Limit} limit @param {Key} key */
+  /**
+   * @param {Limit} limit
+   * @param {Key} key
+   */
   show(limit, { key, label }) {
     const name = label ?? key.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
     setText(this.element, name);
@@ -65,7 +70,11 @@ export function clientDialog() {
   });
 }
 
-/** @param {string} title @param {Limit} [limit] @param {string} [key] */
+/**
+ * @param {string} title
+ * @param {Limit} [limit]
+ * @param {string} [key]
+ */
 function openClient(title, limit, key = '') {
   setText(byId('client-title'), title);
   setText(error, '');
@@ -88,7 +97,10 @@ async function showQuota() {
   quota.replaceChildren(...counters.map(counterItem));
 }
 
-/** Shows the error if there is one. @param {() => Promise<void>} action */
+/**
+ * Shows the error if there is one.
+ * @param {() => Promise<void>} action
+ */
 async function attempt(action) {
   setText(error, '');
   try {
@@ -98,7 +110,11 @@ async function attempt(action) {
   }
 }
 
-/** The client that a key stands for; undefined if it is unknown. @param {Limit} limit @param {string} key */
+/**
+ * The client that a key stands for; undefined if it is unknown.
+ * @param {Limit} limit
+ * @param {string} key
+ */
 function clientOf({ key: parts }, key) {
   const [first = '', ...others] = parts.length === 1 ? (parts[0] ?? '').split('|') : [];
   const isHash = key.startsWith('sha256=');

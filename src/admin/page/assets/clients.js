@@ -3,7 +3,10 @@ import { callApi } from './api.js';
 import { byId, el, th } from './dom.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
-/** @typedef {{ readonly client: string, readonly reason?: string, readonly expires?: string, readonly source?: 'file' }} Listed */
+/**
+ * @typedef {{ readonly client: string, readonly reason?: string, readonly expires?: string,
+ *   readonly source?: 'file' }} Listed
+ */
 
 const LISTS = ['blocked', 'exempt'];
 
@@ -50,7 +53,12 @@ export class Clients {
   }
 }
 
-/** Changes a list, and shows it. @param {unknown} list @param {unknown} client @param {object} [record] undefined: removes it */
+/**
+ * Changes a list, and shows it.
+ * @param {unknown} list
+ * @param {unknown} client
+ * @param {object} [record] undefined: removes it
+ */
 export async function changeList(list, client, record) {
   await callApi(
     `/v1/${list}/${encodeURIComponent(String(client))}`,

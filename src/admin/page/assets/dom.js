@@ -31,26 +31,39 @@ export function svg(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** @param {string} text @param {string} [name] @param {'col' | 'row'} [scope] */
+/**
+ * @param {string} text
+ * @param {string} [name]
+ * @param {'col' | 'row'} [scope]
+ */
 export function th(text, name = '', scope = 'col') {
   return el('th', { scope, class: name === '' ? undefined : name }, text);
 }
 
-/** @param {string} id @returns {HTMLElement} */
+/**
+ * @param {string} id
+ * @returns {HTMLElement}
+ */
 export function byId(id) {
   const element = document.getElementById(id);
   if (element === null) throw new Error(`the page has no ${id}`);
   return element;
 }
 
-/** Changes the page only if the text differs. @param {Node} node @param {string} text */
+/**
+ * Changes the page only if the text differs.
+ * @param {Node} node
+ * @param {string} text
+ */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
 }
 
 /**
  * Replaces the children of `parent` if `from`, the data that they show, has changed.
- * @param {HTMLElement} parent @param {unknown} from @param {() => readonly (Node | string)[]} build
+ * @param {HTMLElement} parent
+ * @param {unknown} from
+ * @param {() => readonly (Node | string)[]} build
  */
 export function rebuild(parent, from, build) {
   const text = JSON.stringify(from) ?? '';
@@ -72,7 +85,10 @@ export class Rows {
   /** @type {{ readonly element: HTMLElement, show(item: Item): void }[]} */
   #rows = [];
 
-  /** @param {HTMLElement} parent @param {() => { readonly element: HTMLElement, show(item: Item): void }} create */
+  /**
+   * @param {HTMLElement} parent
+   * @param {() => { readonly element: HTMLElement, show(item: Item): void }} create
+   */
   constructor(parent, create) {
     this.#parent = parent;
     this.#create = create;

@@ -28,7 +28,10 @@ import { count, span } from './format.js';
  * @property {string} [response]
  * @property {readonly ExplainedLimit[]} limits
  */
-/** @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number, readonly resetMs: number }} Counter */
+/**
+ * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number, readonly
+ *   resetMs: number }} Counter
+ */
 
 const error = byId('x-error');
 const result = byId('explained');
@@ -91,7 +94,11 @@ function fields(text) {
   return found;
 }
 
-/** The counters of the key; none if they are unknown. @param {ExplainedLimit} limit @returns {Promise<readonly Counter[]>} */
+/**
+ * The counters of the key; none if they are unknown.
+ * @param {ExplainedLimit} limit
+ * @returns {Promise<readonly Counter[]>}
+ */
 async function countersOf({ limit, applies, key }) {
   if (!applies || key === undefined) return [];
   try {
@@ -102,7 +109,10 @@ async function countersOf({ limit, applies, key }) {
   }
 }
 
-/** @param {Explanation} explanation @param {readonly (readonly Counter[])[]} counters */
+/**
+ * @param {Explanation} explanation
+ * @param {readonly (readonly Counter[])[]} counters
+ */
 function shown({ method, host, path, clientIp, route, upstream, response, limits }, counters) {
   const facts = el(
     'dl',
@@ -125,12 +135,18 @@ function shown({ method, host, path, clientIp, route, upstream, response, limits
   ];
 }
 
-/** @param {string} name @param {string} text */
+/**
+ * @param {string} name
+ * @param {string} text
+ */
 function fact(name, text) {
   return el('div', {}, el('dt', {}, name), el('dd', {}, text));
 }
 
-/** @param {ExplainedLimit} limit @param {readonly Counter[]} counters */
+/**
+ * @param {ExplainedLimit} limit
+ * @param {readonly Counter[]} counters
+ */
 function limitDetails(limit, counters) {
   const title = el('h3', {}, limit.limit);
   if (!limit.applies)

@@ -3,7 +3,10 @@
 const GAP = '\u202f';
 const whole = new Intl.NumberFormat('en-GB', { maximumFractionDigits: 0 });
 
-/** @param {number} value @returns {string} 0, 0.4, 7.2, 83, 1,204, 12.3k, 4.1M */
+/**
+ * @param {number} value
+ * @returns {string} 0, 0.4, 7.2, 83, 1,204, 12.3k, 4.1M
+ */
 export function amount(value) {
   if (value === 0) return '0';
   if (value < 0.05) return '<0.1';
@@ -18,12 +21,18 @@ function short(value) {
   return value < 99.95 ? value.toFixed(1) : value.toFixed(0);
 }
 
-/** @param {number} value @returns {string} with all its digits */
+/**
+ * @param {number} value
+ * @returns {string} with all its digits
+ */
 export function count(value) {
   return whole.format(value);
 }
 
-/** @param {number} part @returns {string} 0%, <0.1%, 0.4%, 12%, >99.9% */
+/**
+ * @param {number} part
+ * @returns {string} 0%, <0.1%, 0.4%, 12%, >99.9%
+ */
 export function percent(part) {
   const value = part * 100;
   if (value > 0 && value < 0.1) return '<0.1%';
@@ -31,7 +40,10 @@ export function percent(part) {
   return `${value.toFixed(value > 0 && value < 9.95 ? 1 : 0)}%`;
 }
 
-/** @param {number} seconds @returns {string} 45 µs, 1.2 ms, 340 ms, 1.4 s */
+/**
+ * @param {number} seconds
+ * @returns {string} 45 µs, 1.2 ms, 340 ms, 1.4 s
+ */
 export function secondsText(seconds) {
   if (seconds < 0.000_999_5) return `${(seconds * 1e6).toFixed(0)}${GAP}µs`;
   if (seconds < 0.009_95) return `${(seconds * 1e3).toFixed(1)}${GAP}ms`;
@@ -39,7 +51,10 @@ export function secondsText(seconds) {
   return `${seconds.toFixed(1)}${GAP}s`;
 }
 
-/** @param {number} ms @returns {string} the two largest units: 12 s, 4 min, 3 h 12 min, 5 d 2 h */
+/**
+ * @param {number} ms
+ * @returns {string} the two largest units: 12 s, 4 min, 3 h 12 min, 5 d 2 h
+ */
 export function span(ms) {
   const total = Math.max(0, Math.floor(ms / 1000));
   const minutes = Math.floor(total / 60);
@@ -50,30 +65,48 @@ export function span(ms) {
   return `${Math.floor(hours / 24)}${GAP}d ${hours % 24}${GAP}h`;
 }
 
-/** @param {string} iso @param {string} now @returns {string} */
+/**
+ * @param {string} iso
+ * @param {string} now
+ * @returns {string}
+ */
 export function ago(iso, now) {
   return `${span(Date.parse(now) - Date.parse(iso))} ago`;
 }
 
-/** @param {string} iso @param {string} now @returns {string} 14:05, and the weekday if that is more than a day ago */
+/**
+ * @param {string} iso
+ * @param {string} now
+ * @returns {string} 14:05, and the weekday if that is more than a day ago
+ */
 export function timeOf(iso, now) {
   const isOld = Date.parse(now) - Date.parse(iso) > 86_400_000;
   const weekday = isOld ? 'short' : undefined;
   return new Date(iso).toLocaleTimeString('en-GB', { weekday, hour: '2-digit', minute: '2-digit' });
 }
 
-/** @param {number} n @param {string} one @param {string} [many] */
+/**
+ * @param {number} n
+ * @param {string} one
+ * @param {string} [many]
+ */
 export function plural(n, one, many = `${one}s`) {
   return `${count(n)} ${n === 1 ? one : many}`;
 }
 
-/** @param {readonly string[]} names @returns {string} a, b, c and 9 more */
+/**
+ * @param {readonly string[]} names
+ * @returns {string} a, b, c and 9 more
+ */
 export function listed(names) {
   const more = names.length - 3;
   return names.slice(0, 3).join(', ') + (more > 0 ? ` and ${count(more)} more` : '');
 }
 
-/** @param {{ readonly cause: string, readonly hint?: string }} error of an upstream @returns {string} with the next step */
+/**
+ * @param {{ readonly cause: string, readonly hint?: string }} error of an upstream
+ * @returns {string} with the next step
+ */
 export function causeOf({ cause, hint }) {
   return hint === undefined ? cause : `${cause}: ${hint}`;
 }

@@ -5,7 +5,10 @@ import { amount, count, percent, plural } from './format.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot.ts').SnapshotLimit} Limit */
-/** @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string, readonly checked: number | undefined, readonly denied: number, readonly most: number }} Key */
+/**
+ * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string, readonly
+ *   checked: number | undefined, readonly denied: number, readonly most: number }} Key
+ */
 
 const ROWS = 5;
 
@@ -105,7 +108,10 @@ export class Limits {
   }
 }
 
-/** Requests per second, and the throttled share. @param {Limit} limit */
+/**
+ * Requests per second, and the throttled share.
+ * @param {Limit} limit
+ */
 function trafficOf({ allowedPerSecond, deniedPerSecond, shadowDeniedPerSecond }) {
   const denied = deniedPerSecond + shadowDeniedPerSecond;
   const all = allowedPerSecond + denied;
@@ -127,7 +133,11 @@ function isInUnits({ top }) {
   return top !== undefined && top.used.length > 0;
 }
 
-/** The keys with the most units or requests, then those with the most denials. @param {Limit} limit @returns {readonly Key[]} */
+/**
+ * The keys with the most units or requests, then those with the most denials.
+ * @param {Limit} limit
+ * @returns {readonly Key[]}
+ */
 function busiest(limit) {
   const { requested = [], used = [], denied = [] } = limit.top ?? {};
   const busy = used.length > 0 ? used : requested;

@@ -56,7 +56,10 @@ function stateOf({ state, clockAheadMs = 0 }) {
     : state;
 }
 
-/** @param {Snapshot} snapshot @param {string} address */
+/**
+ * @param {Snapshot} snapshot
+ * @param {string} address
+ */
 function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
   return (

@@ -36,7 +36,8 @@ function errorLine(text) {
 }
 
 /**
- * `limit points: rate 100/1m → 200/1m (takes effect after a restart)`. The name of the setting is one word, but the old value may be a list.
+ * `limit points: rate 100/1m → 200/1m (takes effect after a restart)`. The name of the setting is
+ * one word, but the old value may be a list.
  * @param {string} text
  */
 function changeLine(text) {

@@ -8,7 +8,10 @@ const WIDTH = 900;
 const HEIGHT = 200;
 /** From the bottom to the top. */
 const KINDS = /** @type {const} */ (['failed', 'throttled', 'successful']);
-/** A new chart has at least this many points, so that the first ones are not stretched over its width. */
+/**
+ * A new chart has at least this many points, so that the first ones are not stretched over its
+ * width.
+ */
 const MIN_POINTS = 24;
 
 export class Requests {
@@ -114,7 +117,10 @@ export class Requests {
   }
 }
 
-/** @param {Snapshot['requests']} requests @param {boolean} isInFleet */
+/**
+ * @param {Snapshot['requests']} requests
+ * @param {boolean} isInFleet
+ */
 function factsOf({ latency }, isInFleet) {
   if (latency !== undefined) {
     return `Response time: median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
@@ -123,7 +129,10 @@ function factsOf({ latency }, isInFleet) {
   return 'No requests in the last minute. Check that clients use the address of Sluice.';
 }
 
-/** The next number whose half is as round as itself: 1, 2, 3, 4, 5, 6, 8, 10, 20, … @param {number} value */
+/**
+ * The next number whose half is as round as itself: 1, 2, 3, 4, 5, 6, 8, 10, 20, …
+ * @param {number} value
+ */
 function niceAbove(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return (

@@ -3,7 +3,10 @@ import { byId, el, Rows, setText } from './dom.js';
 import { causeOf, listed, plural } from './format.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
-/** @typedef {{ readonly level: 'good' | 'warn' | 'bad', readonly title: string, readonly more: readonly (string | undefined)[] }} Problem the parts of `more` are lines */
+/**
+ * @typedef {{ readonly level: 'good' | 'warn' | 'bad', readonly title: string, readonly more:
+ *   readonly (string | undefined)[] }} Problem the parts of `more` are lines
+ */
 
 const MAX_SHOWN = 3;
 const SIGNS = { good: '✓', warn: '!', bad: '✕' };
@@ -34,7 +37,10 @@ export class Status {
   /** @type {string | undefined} */
   #announced;
 
-  /** @param {Snapshot | undefined} snapshot the last one @param {boolean} isLost it is old */
+  /**
+   * @param {Snapshot | undefined} snapshot the last one
+   * @param {boolean} isLost it is old
+   */
   show(snapshot, isLost) {
     const parts = snapshot === undefined ? [] : partsOf(snapshot);
     const problems = parts
@@ -66,12 +72,20 @@ export class Status {
   }
 }
 
-/** @param {string} title @param {...(string | undefined)} more @returns {Problem} */
+/**
+ * @param {string} title
+ * @param {...(string | undefined)} more
+ * @returns {Problem}
+ */
 function bad(title, ...more) {
   return { level: 'bad', title, more };
 }
 
-/** @param {string} title @param {...(string | undefined)} more @returns {Problem} */
+/**
+ * @param {string} title
+ * @param {...(string | undefined)} more
+ * @returns {Problem}
+ */
 function warn(title, ...more) {
   return { level: 'warn', title, more };
 }
@@ -84,7 +98,11 @@ function lost(snapshot) {
 
 /** @typedef {{ readonly name: string | undefined, readonly problems: readonly Problem[] }} Part */
 
-/** What this instance depends on. @param {Snapshot} snapshot @returns {readonly Part[]} */
+/**
+ * What this instance depends on.
+ * @param {Snapshot} snapshot
+ * @returns {readonly Part[]}
+ */
 function partsOf({
   ready,
   reasons,
@@ -139,7 +157,11 @@ function proxyProblem(address) {
   return warn(`All clients of ${address} share their limits`, hint);
 }
 
-/** @param {Snapshot['upstreams'][number]} upstream @param {string} at @returns {Problem[]} */
+/**
+ * @param {Snapshot['upstreams'][number]} upstream
+ * @param {string} at
+ * @returns {Problem[]}
+ */
 function upstreamProblems({ name, servers, failedShare = 0, routes }, at) {
   const failing = servers.filter(({ state }) => state !== 'healthy');
   const errors = servers.flatMap(({ state, lastError }) =>
@@ -165,7 +187,11 @@ const WITHOUT_REDIS = {
   deny: 'all requests get a 503',
 };
 
-/** @param {NonNullable<Snapshot['store']>} store @param {Snapshot['limits']} limits @returns {Problem[]} */
+/**
+ * @param {NonNullable<Snapshot['store']>} store
+ * @param {Snapshot['limits']} limits
+ * @returns {Problem[]}
+ */
 function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
   if (circuit === 'closed')
     return errorsPerSecond === 0
@@ -193,7 +219,11 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
   ];
 }
 
-/** @param {Snapshot['peers']} peers @param {number} all @returns {Problem[]} */
+/**
+ * @param {Snapshot['peers']} peers
+ * @param {number} all
+ * @returns {Problem[]}
+ */
 function peerProblems({ peers, visibleShare }, all) {
   const [dead, suspect] = ['dead', 'suspect'].map(
     (wanted) => peers.filter(({ state }) => state === wanted).length,

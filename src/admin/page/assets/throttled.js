@@ -15,7 +15,10 @@ class Row {
   #where = el('p', { class: 'quiet' });
   element = el('li', {}, this.#key.element, this.#times, this.#where);
 
-  /** @param {{ readonly denied: readonly [Denied, ...Denied[]], readonly at: string }} item by each limit */
+  /**
+   * @param {{ readonly denied: readonly [Denied, ...Denied[]], readonly at: string }} item by each
+   *   limit
+   */
   show({ denied, at }) {
     const [{ limit, count, since, routes = [], ...key }] = denied;
     this.#key.show(limit, key);
