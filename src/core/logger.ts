@@ -1,5 +1,6 @@
 import type { Clock } from './clock.ts';
 import { framesOf, isBug, reasonOf, StoreError } from './errors.ts';
+import { LogThrottle } from './log-throttle.ts';
 
 /**
  * The part of pino's logger that Sluice uses. Fields never contain secrets or keys in plain text.
@@ -78,14 +79,15 @@ const FRAME_OF_DEPENDENCY = /node_modules(?!.*sluice-gateway)/;
 
 /** Logs unexpected errors with their stack frames, once a minute for each place in the code. */
 export class ErrorLog {
-  readonly #clock: Clock;
   readonly #logger: Logger;
-  /** The monotonic time of the last line about each place, oldest first. */
-  readonly #loggedAt = new Map<string, number>();
+  readonly #throttle: LogThrottle;
 
   constructor(clock: Clock, logger: Logger) {
-    this.#clock = clock;
     this.#logger = logger;
+    this.#throttle = new LogThrottle(clock, {
+      intervalMs: REPEAT_AFTER_MS,
+      maxSubjects: MAX_PLACES,
+    });
   }
 
   /**
@@ -100,7 +102,7 @@ export class ErrorLog {
     const frames = framesOf(error);
     const type = error instanceof Error ? error.name : typeof error;
     const place = placeOf(frames) ?? `${where}: ${type}`;
-    if (!this.#startInterval(place)) return;
+    if (!this.#throttle.tryAcquire(place)) return;
 
     const stack = frames.length > 0 ? frames.join('\n') : undefined;
     const hint = 'this is a bug in Sluice; report it with this line';
@@ -111,19 +113,6 @@ export class ErrorLog {
   /** Logs the error only if it is a bug, for callers that expect and handle other failures. */
   reportIfBug(where: string, error: unknown): void {
     if (isBug(error)) this.report(where, error);
-  }
-
-  /** Starts the quiet interval of a place. Returns false if the place must not be logged now. */
-  #startInterval(place: string): boolean {
-    const now = this.#clock.monotonic();
-    for (const [loggedPlace, loggedAt] of this.#loggedAt) {
-      if (now - loggedAt < REPEAT_AFTER_MS) break;
-      this.#loggedAt.delete(loggedPlace);
-    }
-
-    if (this.#loggedAt.has(place) || this.#loggedAt.size >= MAX_PLACES) return false;
-    this.#loggedAt.set(place, now);
-    return true;
   }
 }
 
