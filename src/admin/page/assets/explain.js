@@ -29,8 +29,8 @@ import { count, span } from './format.js';
  * @property {readonly ExplainedLimit[]} limits
  */
 /**
- * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number, readonly
- *   resetMs: number }} Counter
+ * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number,
+ *   readonly resetMs: number }} Counter
  */
 
 const error = byId('x-error');

@@ -6,8 +6,8 @@ import { amount, count, percent, plural } from './format.js';
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot.ts').SnapshotLimit} Limit */
 /**
- * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string, readonly
- *   checked: number | undefined, readonly denied: number, readonly most: number }} Key
+ * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string,
+ *   readonly checked: number | undefined, readonly denied: number, readonly most: number }} Key
  */
 
 const ROWS = 5;
