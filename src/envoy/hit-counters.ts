@@ -8,7 +8,7 @@ import { CounterMap } from '../sharing/counter-map.ts';
 import type { ScriptRunner } from '../sharing/redis/lua-script.ts';
 import { loadScript } from '../sharing/redis/lua-script.ts';
 import type { RedisSharingOptions } from '../sharing/redis/redis-sharing.ts';
-import type { RedisStrategy } from '../sharing/remote/remote-strategy.ts';
+import type { RemoteStrategy } from '../sharing/remote/remote-strategy.ts';
 import { kindOf } from '../sharing/remote/store-node.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
@@ -40,7 +40,7 @@ interface HitCounterOptions
     'clock' | 'logger' | 'telemetry' | 'liveInstances' | 'maxKeys' | 'memory'
   > {
   readonly runner: ScriptRunner;
-  readonly strategy: RedisStrategy;
+  readonly strategy: RemoteStrategy;
   readonly timeoutMs: number;
 }
 

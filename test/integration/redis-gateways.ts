@@ -17,8 +17,8 @@ import { RedisClusterConnection } from '../../src/sharing/redis/redis-cluster-co
 import type { PrimaryAddress, RedisAccess } from '../../src/sharing/redis/redis-connection.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import type { RedisStrategyOptions } from '../../src/sharing/remote/remote-strategy.ts';
-import { RedisStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import type { RemoteStrategyOptions } from '../../src/sharing/remote/remote-strategy.ts';
+import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import { NO_CREDENTIALS } from '../support/redis.ts';
@@ -47,7 +47,7 @@ export function checkOf(counter: string, policy: Policy): Check {
 }
 
 export interface TestGateway extends AsyncDisposable {
-  readonly strategy: RedisStrategy;
+  readonly strategy: RemoteStrategy;
   readonly connection: ScriptRunner & { start(): Promise<void>; close(): void };
   /** Its log messages, oldest first. */
   readonly logs: string[];
@@ -62,7 +62,7 @@ export interface GatewayOptions {
   /** Default 50, as in production. */
   readonly timeoutMs?: number;
   readonly access?: RedisAccess;
-  readonly scripts?: RedisStrategyOptions['scripts'];
+  readonly scripts?: RemoteStrategyOptions['scripts'];
 }
 
 export const PREFIX = 'team';
@@ -89,7 +89,7 @@ export async function gatewayOn(
       : new RedisConnection({ address: where, ...common });
   const errors = new Map<StoreErrorKind, number>();
   const batches: number[] = [];
-  const strategy = new RedisStrategy({
+  const strategy = new RemoteStrategy({
     clock,
     runner: connection,
     scripts: options.scripts,

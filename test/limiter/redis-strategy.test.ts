@@ -11,7 +11,7 @@ import { createLimiter } from '../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import { RedisStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
@@ -25,7 +25,7 @@ const TIMEOUT_MS = 500;
 describe('with a real Redis', () => {
   let redis: Redis;
   let connection: RedisConnection;
-  let strategy: RedisStrategy;
+  let strategy: RemoteStrategy;
 
   before(async () => {
     redis = await startRedis();
@@ -37,7 +37,7 @@ describe('with a real Redis', () => {
       clock: systemClock,
       logger: silentLogger,
     });
-    strategy = new RedisStrategy({
+    strategy = new RemoteStrategy({
       clock: systemClock,
       runner: connection,
       keys: redisKeys('limiter-test'),

@@ -6,14 +6,14 @@ import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import { RedisStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
 
 const TIMEOUT_MS = 2_000;
 
 export interface Member {
-  readonly strategy: RedisStrategy;
+  readonly strategy: RemoteStrategy;
   /** Checks that reached Redis. */
   checks: number;
   close(): Promise<void>;
@@ -28,7 +28,7 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
     clock: systemClock,
     logger: silentLogger,
   });
-  const strategy = new RedisStrategy({
+  const strategy = new RemoteStrategy({
     clock: systemClock,
     random: systemRandom,
     runner: connection,

@@ -6,11 +6,11 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { redisKeys } from '../redis/redis-keys.ts';
-import { RedisStrategy } from '../remote/remote-strategy.ts';
+import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Holdings } from './holdings.ts';
 import { Ledger } from './ledger.ts';
 import { listOf, PeerLink } from './peer-link.ts';
-import { PeerRunner } from './peer-runner.ts';
+import { PeerRunner } from './peer-store.ts';
 import type { Candidates } from './types.ts';
 
 export interface LeaderSharingOptions {
@@ -40,7 +40,7 @@ const KEYS = { ...redisKeys(''), counters: '', probe, recovery: probe };
  * The instance that holds the partition of a key decides on it, through the same strategy as Redis.
  */
 export class LeaderSharing {
-  readonly strategy: RedisStrategy;
+  readonly strategy: RemoteStrategy;
   readonly holdings: Holdings;
   readonly ledger: Ledger;
 
@@ -49,7 +49,7 @@ export class LeaderSharing {
     const link = new PeerLink(channel);
     this.ledger = new Ledger(options);
     this.holdings = new Holdings({ ...options, link, ledger: this.ledger });
-    this.strategy = new RedisStrategy({
+    this.strategy = new RemoteStrategy({
       ...options,
       section: 'peers',
       runner: new PeerRunner({ ...options, link, holdings: this.holdings, ledger: this.ledger }),

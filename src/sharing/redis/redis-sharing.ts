@@ -13,7 +13,7 @@ import type { HitCounter } from '../../envoy/hit-counters.ts';
 import { HitCounters } from '../../envoy/hit-counters.ts';
 import type { TopSummary } from '../../telemetry/top-keys.ts';
 import type { CounterMemory } from '../counter-map.ts';
-import { RedisStrategy } from '../remote/remote-strategy.ts';
+import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { KEY_NUMBERS } from '../remote/repair.ts';
 import { Heartbeat, PeerRegistry } from './heartbeat.ts';
 import type { ScriptRunner } from './lua-script.ts';
@@ -45,7 +45,7 @@ export interface RedisSharingOptions {
 
 /** All components that use Redis, created from the `redis` section of the configuration. */
 export class RedisSharing {
-  readonly strategy: RedisStrategy;
+  readonly strategy: RemoteStrategy;
   /** Must be started by the caller, as soon as this instance can serve requests. */
   readonly heartbeat: Heartbeat;
   readonly registry: PeerRegistry;
@@ -62,7 +62,7 @@ export class RedisSharing {
     const { timeoutMs } = config;
     const runner = options.connect?.(config) ?? connect(config, options);
     const keys = redisKeys(config.keyPrefix);
-    const strategy = new RedisStrategy({
+    const strategy = new RemoteStrategy({
       ...options,
       runner,
       keys,

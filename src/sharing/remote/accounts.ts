@@ -9,7 +9,7 @@ import type { Check, Decision, Reservation } from '../strategy.ts';
 import type { LeaseRequest } from './lease.ts';
 import { Lease, leaseBucketOf } from './lease.ts';
 import type { SettleQueue } from './settle-queue.ts';
-import type { RedisNodeOptions } from './store-node.ts';
+import type { StoreNodeOptions } from './store-node.ts';
 
 /** Shared, because most counters are never reset. */
 const NEVER: Reset = { at: Number.NEGATIVE_INFINITY, time: Number.NEGATIVE_INFINITY };
@@ -92,7 +92,7 @@ interface Alone {
 }
 
 export interface AccountsOptions
-  extends Pick<RedisNodeOptions, 'clock' | 'telemetry' | 'timeoutMs'> {
+  extends Pick<StoreNodeOptions, 'clock' | 'telemetry' | 'timeoutMs'> {
   readonly maxKeys: number;
   readonly memory: CounterMemory | undefined;
   readonly queue: SettleQueue;

@@ -14,10 +14,10 @@ import { Accounts } from './accounts.ts';
 import { Permits } from './permits.ts';
 import { KEY_NUMBERS, keyOn, RECOVERY_MS, Repair } from './repair.ts';
 import { SettleQueue } from './settle-queue.ts';
-import type { RedisNodeOptions } from './store-node.ts';
-import { RedisNode, runInTime, timeoutError } from './store-node.ts';
+import type { StoreNodeOptions } from './store-node.ts';
+import { runInTime, StoreNode, timeoutError } from './store-node.ts';
 
-export interface RedisStrategyOptions extends Omit<RedisNodeOptions, 'scripts'> {
+export interface RemoteStrategyOptions extends Omit<StoreNodeOptions, 'scripts'> {
   /** The strategy whose leaders decide in place of Redis. Default: redis */
   readonly sharing?: SharingName | undefined;
   readonly random: Random;
@@ -28,7 +28,7 @@ export interface RedisStrategyOptions extends Omit<RedisNodeOptions, 'scripts'> 
   readonly maxKeys?: number;
   readonly memory?: CounterMemory | undefined;
   /**
-   * Checks whether an operator has reset counters, and calls {@link RedisStrategy.forget} if so.
+   * Checks whether an operator has reset counters, and calls {@link RemoteStrategy.forget} if so.
    */
   readonly checkResets?: () => Promise<void>;
   /** Replaces scripts that ship with Sluice. */
@@ -61,12 +61,12 @@ const NO_NODE = new StoreError(
  * if one of them denies it. This never exceeds a limit, but other requests may be denied until the
  * refund arrives.
  */
-export class RedisStrategy implements Strategy {
+export class RemoteStrategy implements Strategy {
   readonly sharing: SharingName;
-  readonly #options: RedisStrategyOptions;
+  readonly #options: RemoteStrategyOptions;
   readonly #scripts: ReturnType<typeof loadScripts>;
   /** By name. Failovers and resharding add and remove nodes. */
-  readonly #nodes = new Map<string, RedisNode>();
+  readonly #nodes = new Map<string, StoreNode>();
   readonly #queue: SettleQueue;
   readonly #accounts: Accounts;
   readonly #permits: Permits;
@@ -79,7 +79,7 @@ export class RedisStrategy implements Strategy {
   #flushScheduled = false;
   #closed = false;
 
-  constructor(options: RedisStrategyOptions) {
+  constructor(options: RemoteStrategyOptions) {
     this.#options = options;
     this.sharing = options.sharing ?? 'redis';
     this.#scripts = { ...loadScripts(), ...options.scripts };
@@ -407,13 +407,13 @@ export class RedisStrategy implements Strategy {
   }
 
   /** The node that serves the slot; undefined if it is unknown. */
-  #nodeOf(slot: number): RedisNode | undefined {
+  #nodeOf(slot: number): StoreNode | undefined {
     const name = this.#options.runner.nodeOf(slot);
     return name === undefined ? undefined : (this.#nodes.get(name) ?? this.#addNode(name));
   }
 
-  #addNode(name: string): RedisNode {
-    const node: RedisNode = new RedisNode(name, {
+  #addNode(name: string): StoreNode {
+    const node: StoreNode = new StoreNode(name, {
       ...this.#options,
       scripts: this.#scripts,
       onReplies: (group, replies, sentAt, sentWall) =>

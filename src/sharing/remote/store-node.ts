@@ -13,7 +13,7 @@ import type { Check, Reservation } from '../strategy.ts';
 import type { CircuitState } from './circuit-breaker.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
 
-export interface RedisNodeOptions {
+export interface StoreNodeOptions {
   readonly clock: Clock;
   readonly runner: ScriptRunner;
   readonly scripts: Readonly<Record<BatchCall['script'], LuaScript>>;
@@ -26,7 +26,7 @@ export interface RedisNodeOptions {
   readonly logger: Logger;
 }
 
-interface RedisNodeOwner {
+interface StoreNodeOwner {
   /** Records the replies to a group. Returns the reservation to use. */
   readonly onReplies: (
     group: Group,
@@ -91,8 +91,8 @@ interface Waiting {
  * Sends checks to one Redis node, with a circuit breaker. Batches the checks of one turn of the
  * event loop by slot.
  */
-export class RedisNode {
-  readonly #options: RedisNodeOptions & RedisNodeOwner;
+export class StoreNode {
+  readonly #options: StoreNodeOptions & StoreNodeOwner;
   readonly #errors: ErrorLog;
   readonly #circuit: CircuitBreaker;
   readonly #deadlines: Deadlines;
@@ -108,7 +108,7 @@ export class RedisNode {
   #aheadMs: number | undefined;
 
   /** @param name the name of the node in logs */
-  constructor(name: string, options: RedisNodeOptions & RedisNodeOwner) {
+  constructor(name: string, options: StoreNodeOptions & StoreNodeOwner) {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
     const { clock, logger, onState, section = 'redis' } = options;
@@ -323,7 +323,7 @@ export function runInTime(
     runner,
     timeoutMs,
     section,
-  }: Pick<RedisNodeOptions, 'clock' | 'runner' | 'timeoutMs' | 'section'>,
+  }: Pick<StoreNodeOptions, 'clock' | 'runner' | 'timeoutMs' | 'section'>,
   ...call: Parameters<ScriptRunner['run']>
 ): Promise<unknown> {
   return withDeadline(clock, timeoutMs, runner.run(...call), () => timeoutError(section));

@@ -9,7 +9,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
-import { RedisStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../conformance/strategy.ts';
@@ -27,7 +27,7 @@ class Scene {
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
 
-  async start(live = 1): Promise<RedisStrategy> {
+  async start(live = 1): Promise<RemoteStrategy> {
     const runner: ScriptRunner = {
       slotOf: () => 0,
       nodeOf: () => 'redis',
@@ -42,7 +42,7 @@ class Scene {
         return reply;
       },
     };
-    const strategy = new RedisStrategy({
+    const strategy = new RemoteStrategy({
       clock: this.clock,
       random: seededRandom(live),
       runner,
@@ -66,7 +66,7 @@ class Scene {
     }
   }
 
-  async reserve(strategy: RedisStrategy, ...checks: readonly Check[]): Promise<Reservation> {
+  async reserve(strategy: RemoteStrategy, ...checks: readonly Check[]): Promise<Reservation> {
     const reservation = strategy.reserve(checks);
     if (reservation instanceof Promise) await this.pass(this.delayMs);
     return reservation;
@@ -188,7 +188,7 @@ describe('a busy key in a month of the calendar', () => {
   const DAY = 86_400_000;
   const LIMIT = 100_000;
   /** Sends 1,000 requests in one second, and returns how many were allowed. */
-  async function send(scene: Scene, strategy: RedisStrategy, c: Check): Promise<number> {
+  async function send(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
     let allowed = 0;
     for (let i = 0; i < 1_000; i++) {
       if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
@@ -289,7 +289,7 @@ describe('a check whose reply is late', () => {
 
 describe('while Redis is down', () => {
   /** The number of requests that an instance allows for a key. */
-  async function allowed(scene: Scene, strategy: RedisStrategy, c: Check): Promise<number> {
+  async function allowed(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
     let count = 0;
     for (let i = 0; i < c.policy.limit; i++)
       if ((await scene.reserve(strategy, c)).allowed) count += 1;

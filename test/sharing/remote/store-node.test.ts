@@ -10,8 +10,8 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { LuaScript, ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import type { CircuitState } from '../../../src/sharing/remote/circuit-breaker.ts';
-import { RedisStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
-import { RedisNode } from '../../../src/sharing/remote/store-node.ts';
+import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { StoreNode } from '../../../src/sharing/remote/store-node.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { checkOf, forever } from '../../integration/redis-gateways.ts';
 
@@ -70,7 +70,7 @@ async function setup({
   if (!isKnown) cluster.owners = [];
   for (const node of down) cluster.down.add(node);
   const states: CircuitState[] = [];
-  const strategy = new RedisStrategy({
+  const strategy = new RemoteStrategy({
     clock,
     runner: cluster,
     keys: redisKeys('test'),
@@ -185,7 +185,7 @@ describe('an unexpected error while a reply is processed', () => {
     const runner = new FakeCluster();
     const script = (name: string): LuaScript => ({ name, source: '', sha: '' });
     const bug = new TypeError('a bug');
-    const node = new RedisNode('a', {
+    const node = new StoreNode('a', {
       clock,
       runner,
       scripts: { check: script('check'), checkSingle: script('check') },
