@@ -1,6 +1,6 @@
 import { fieldValue, STATUS_CODES } from '../core/http.ts';
-import type { ProblemResponse } from '../limiter/request-decision.ts';
 import { fieldNames, hasField } from './http-syntax.ts';
+import type { ProblemResponse } from './problem-response.ts';
 
 /** An error response that Sluice generates, as `application/problem+json` (RFC 9457). */
 export interface HttpError {

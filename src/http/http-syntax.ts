@@ -2,7 +2,7 @@
  * The header fields that a proxy must process (RFC 9110, 7.6.1), and the character classes of HTTP
  * and URIs.
  */
-import type { CredentialNames } from '../limiter/request-decision.ts';
+import type { CredentialNames } from './credential-names.ts';
 
 /** An end-to-end field that is forwarded unchanged. */
 export const PLAIN = 0;

@@ -1,5 +1,6 @@
 import type { Amount, CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
 import type { LimitedRequest } from '../request/key.ts';
 import { AmbiguousField, countedAddress, KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
@@ -7,7 +8,6 @@ import type { Denial, Plan, PlanDeps } from './plans.ts';
 import { Plans } from './plans.ts';
 import type { ThrottledResponse } from './problem.ts';
 import { keyMissing, reducedCapacity, throttledResponse } from './problem.ts';
-import type { CredentialNames } from './request-decision.ts';
 
 /** A compiled limit: everything that does not depend on a request is precomputed. */
 export interface Limit {

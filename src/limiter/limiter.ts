@@ -8,8 +8,11 @@ import type { DecisionTrace, DeniedKey, Telemetry } from '../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 import type { Caller, CallerNeeds, Callers } from '../customers/callers.ts';
 import type { Records } from '../customers/records/records.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
+import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/key.ts';
 import { AmbiguousField } from '../request/key.ts';
+import type { NeededBody } from '../request/request-fields.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Decision, Strategy } from '../sharing/strategy.ts';
 import type { TopSummary } from '../telemetry/top-keys.ts';
@@ -42,14 +45,7 @@ import {
   reducedCapacity,
 } from './problem.ts';
 import { RateLimitFields, withCostField } from './rate-limit-headers.ts';
-import type {
-  CredentialNames,
-  LimitExplanation,
-  LimitSet,
-  NeededBody,
-  ProblemResponse,
-  RequestDecision,
-} from './request-decision.ts';
+import type { LimitExplanation, LimitSet, RequestDecision } from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
 
 /** Decides which requests are allowed. Independent of HTTP connections and the proxy. */

@@ -1,6 +1,7 @@
 import type { ResponseConfig } from '../config/config.ts';
+import type { ProblemResponse } from '../http/problem-response.ts';
 import { PROBLEMS } from './rate-limit-headers.ts';
-import type { ProblemResponse, RequestDecision } from './request-decision.ts';
+import type { RequestDecision } from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';

@@ -1,6 +1,9 @@
 import type { DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
+import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/key.ts';
+import type { NeededBody } from '../request/request-fields.ts';
 
 /** The limits of one route. The interface between the limiter and its callers. */
 export interface LimitSet {
@@ -64,19 +67,6 @@ export interface RequestDecision {
   readonly charges: Charges | undefined;
 }
 
-/** The part of a request body that the limits of a route read. */
-export interface NeededBody {
-  /**
-   * If the body is too large or unreadable, the request is an error. Otherwise, it is decided
-   * without its body.
-   */
-  readonly isRequired: boolean;
-  /** Fields of the body, such as `user.name`. */
-  readonly paths: readonly string[];
-  /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
-  readonly keyPaths: readonly string[];
-}
-
 export interface Charges {
   /** undefined: the cost of the request is known before its response. */
   readonly meter?: Meter | undefined;
@@ -123,36 +113,6 @@ export const UNLIMITED: RequestDecision = {
   shadowDenied: [],
   charges: undefined,
 };
-
-export interface ProblemResponse {
-  /**
-   * 429 if a limit denies the request, 403 if the key is blocked, 503 for `onFailure: deny`, 400
-   * for an invalid key or cost, 401 for an invalid token, and 500 after a bug.
-   */
-  readonly status: number;
-  /** What happened, as a sentence. */
-  readonly detail: string;
-  /** Default: `application/problem+json`. */
-  readonly contentType?: string;
-  readonly body: string;
-  /**
-   * Creates an HTML page with the same content, for browsers; undefined: all clients get `body`.
-   */
-  readonly page?: () => string;
-  /** The request is invalid: the error code, for the access log. */
-  readonly code?: string;
-  /** Names the part of the key for which `whenMissing: deny` has denied the request. */
-  readonly missingKeyPart?: string;
-}
-
-/**
- * The headers (in lower case) and cookies that limits use as keys. Other spellings of them are not
- * forwarded.
- */
-export interface CredentialNames {
-  readonly headers: readonly string[];
-  readonly cookies: readonly string[];
-}
 
 /** How one limit applies to a request. */
 export interface LimitExplanation {

@@ -4,8 +4,8 @@
  * own quota.
  */
 import { isUtf8 } from 'node:buffer';
+import type { CredentialNames } from '../http/credential-names.ts';
 import { isReadAs } from '../http/http-syntax.ts';
-import type { CredentialNames } from '../limiter/request-decision.ts';
 
 const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
 

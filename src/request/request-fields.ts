@@ -9,7 +9,6 @@ import type { Buffer } from 'node:buffer';
 import { isUtf8 } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { STEP_BYTES } from '../core/steps.ts';
-import type { NeededBody } from '../limiter/request-decision.ts';
 import { measureText } from './embedded-files.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
@@ -17,6 +16,19 @@ import type { RequestFields } from './key.ts';
 import { AmbiguousField } from './key.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
+
+/** The part of a request body that the limits of a route read. */
+export interface NeededBody {
+  /**
+   * Whether a body that is too large or unreadable makes the request an error. Otherwise, such a
+   * request is decided without its body.
+   */
+  readonly isRequired: boolean;
+  /** The paths of the fields that limits read, such as `user.name`. */
+  readonly paths: readonly string[];
+  /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
+  readonly keyPaths: readonly string[];
+}
 
 const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
 const JSON_TYPE = new RegExp(`^application/(?:[\\w.-]+\\+)?json${CHARSET}$`, 'i');

@@ -1,12 +1,13 @@
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../core/http.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { ProblemResponse } from '../../http/problem-response.ts';
 import type { LimitedRequest } from '../../request/key.ts';
 import type { AppliedLimit, Evaluation } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
 import type { Plan, PlannedRate } from '../plans.ts';
 import { costAboveLimit } from '../problem.ts';
-import type { Meter, ProblemResponse } from '../request-decision.ts';
+import type { Meter } from '../request-decision.ts';
 import { Estimates } from './estimates.ts';
 import { LLM_RESPONSE_PATHS, LlmCall, tokensOf, usesTokens } from './llm-tokens.ts';
 import { ResponseFields } from './response-fields.ts';

@@ -1,6 +1,7 @@
 import type { HeaderChanges } from '../../config/config.ts';
 import { UNIX_PEER } from '../../core/ip-address.ts';
 import type { ClientConnection } from '../../http/client-connection.ts';
+import type { CredentialNames } from '../../http/credential-names.ts';
 import type { RequestHead, ResponseHead } from '../../http/http-message.ts';
 import {
   ALLOW_ORIGIN,
@@ -29,7 +30,6 @@ import {
   TRANSFER_ENCODING,
   UPGRADE,
 } from '../../http/http-syntax.ts';
-import type { CredentialNames } from '../../limiter/request-decision.ts';
 import { withoutOtherSpellings } from '../../request/credential-spellings.ts';
 import { changedFields, without } from './header-changes.ts';
 
