@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { isLoopback } from '../config/addresses.ts';
 import type { Address, Config } from '../config/config.ts';
-import type { Problem } from './problem-error.ts';
+import type { Problem } from '../http/problem-error.ts';
 
 /** The token of a proxy, because Authorization is a field of the original request. */
 export const TOKEN_HEADER = 'x-sluice-token';

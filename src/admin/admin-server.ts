@@ -18,12 +18,12 @@ import { canonicalIp } from '../core/ip-address.ts';
 import { ErrorLog } from '../core/logger.ts';
 import type { OpenConnection } from '../http/connection-limits.ts';
 import { ConnectionLimits } from '../http/connection-limits.ts';
+import type { Problem } from '../http/problem-error.ts';
+import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
 import { countedAddress } from '../request/key.ts';
 import type { AccessRules } from './access.ts';
 import { checkAccess, checkNotForwarded, TOKEN_HEADER } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import type { Problem } from './problem-error.ts';
-import { PROBLEM_TYPE, ProblemError, problemBody } from './problem-error.ts';
 import type { TypeBoxProvider } from './problems.ts';
 import { ProblemSchema, sendProblem } from './problems.ts';
 

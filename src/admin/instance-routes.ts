@@ -1,9 +1,9 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { ServerState } from '../core/telemetry.ts';
+import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { ProblemError } from './problem-error.ts';
 import { problems, Quantiles } from './problems.ts';
 import { quantiles } from './rates.ts';
 

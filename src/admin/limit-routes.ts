@@ -5,10 +5,10 @@ import { formatPart } from '../config/value-types.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
 import { suggest } from '../core/suggest.ts';
 import { formatRate } from '../core/units.ts';
+import type { Problem } from '../http/problem-error.ts';
+import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import type { Problem } from './problem-error.ts';
-import { ProblemError } from './problem-error.ts';
 import type { LimitSummary } from './problems.ts';
 import {
   LimitName,

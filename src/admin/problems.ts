@@ -6,8 +6,8 @@ import { ALGORITHM_NAMES } from '../algorithms/registry.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { SharingName } from '../core/types.ts';
-import type { Problem } from './problem-error.ts';
-import { PROBLEM_TYPE, ProblemError, problemBody } from './problem-error.ts';
+import type { Problem } from '../http/problem-error.ts';
+import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
 
 export function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {
   return reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(problemBody(problem));

@@ -1,13 +1,13 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../customers/callers.ts';
+import { ProblemError } from '../http/problem-error.ts';
 import type { Summary, TopSummary } from '../telemetry/top-keys.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { some, timeText } from './instance-routes.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { ProblemError } from './problem-error.ts';
 import { LimitName, orUnavailable, PAGE, problems } from './problems.ts';
 
 const MAX_KEYS = 100;

@@ -5,10 +5,10 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
 import type { AdminApp } from '../admin/admin-server.ts';
-import { PROBLEM_TYPE, ProblemError } from '../admin/problem-error.ts';
 import { problems } from '../admin/problems.ts';
 import { METHODS } from '../core/http.ts';
 import { RequestHead } from '../http/http-message.ts';
+import { PROBLEM_TYPE, ProblemError } from '../http/problem-error.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import type { Check } from './forward-auth.ts';
 import { originalRequest, statusFor } from './forward-auth.ts';

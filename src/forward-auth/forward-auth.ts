@@ -21,10 +21,10 @@
  * part is missing, repeated, or differs between two fields.
  */
 import { TOKEN_HEADER } from '../admin/access.ts';
-import { ProblemError } from '../admin/problem-error.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
 import type { RequestHead } from '../http/http-message.ts';
+import { ProblemError } from '../http/problem-error.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { badRequest, INTERNAL_ERROR } from '../limiter/problem.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
