@@ -3,12 +3,12 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { UpstreamState } from '../core/telemetry.ts';
 import type { Records } from '../customers/records/records.ts';
+import type { AccessRules } from '../http/access-rules.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
-import type { AccessRules } from './access.ts';
 import type { LimitSummary } from './problems.ts';
 
 /** The functions and data of an instance that the admin API needs. */

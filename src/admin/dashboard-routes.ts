@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
+import { problems } from '../http/openapi-problems.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { FleetView } from './fleet-view.ts';
 import { History } from './history.ts';
-import { asIs, content, PAGE, problems } from './problems.ts';
+import { asIs, content, PAGE } from './problems.ts';
 import { Snapshot, snapshot } from './snapshot.ts';
 
 /**

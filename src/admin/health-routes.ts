@@ -1,8 +1,9 @@
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
+import { problems } from '../http/openapi-problems.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { content, PUBLIC, problems } from './problems.ts';
+import { content, PUBLIC } from './problems.ts';
 
 export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(

@@ -1,10 +1,11 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { ServerState } from '../core/telemetry.ts';
+import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { problems, Quantiles } from './problems.ts';
+import { Quantiles } from './problems.ts';
 import { quantiles } from './rates.ts';
 
 export function peerRoutes(app: AdminApp, deps: AdminDeps): void {

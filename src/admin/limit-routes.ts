@@ -5,6 +5,7 @@ import { formatPart } from '../config/value-types.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
 import { suggest } from '../core/suggest.ts';
 import { formatRate } from '../core/units.ts';
+import { problems } from '../http/openapi-problems.ts';
 import type { Problem } from '../http/problem-error.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -17,7 +18,6 @@ import {
   OnFailure,
   orUnavailable,
   PAGE,
-  problems,
   Sharing,
 } from './problems.ts';
 

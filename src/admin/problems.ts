@@ -37,36 +37,6 @@ export const ProblemSchema = Type.Object(
   { $id: 'Problem', description: 'Problem details, RFC 9457.' },
 );
 
-const PROBLEMS = {
-  400: 'The request is invalid.',
-  401: 'The bearer token is missing or wrong.',
-  403: 'Cross-site request of a browser. Without a token also: a proxy, or a Host other than an address or localhost.',
-  404: 'The limit does not exist.',
-  409: 'The configuration of this instance does not support it.',
-  413: 'The body is too large.',
-  415: 'The media type of the body is not supported.',
-  422: 'The new configuration is invalid. The previous one stays active.',
-  429: 'A limit denies the request.',
-  500: 'Internal error. See the log.',
-  503: 'The store is unreachable, or the gateway is not ready.',
-} as const;
-
-/**
- * The error responses in the OpenAPI description of a route: `codes`, and those that all routes
- * have.
- */
-export function problems(...codes: readonly (keyof typeof PROBLEMS)[]) {
-  return Object.fromEntries(
-    [403 as const, 500 as const, ...codes].map((code) => [
-      code,
-      {
-        description: PROBLEMS[code],
-        content: { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } },
-      },
-    ]),
-  );
-}
-
 /** A response with another media type than JSON. */
 export function content(description: string, mediaType: string, schema: TSchema) {
   return { description, content: { [mediaType]: { schema } } };

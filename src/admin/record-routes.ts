@@ -12,12 +12,13 @@ import { pagesInTurns } from '../core/pages.ts';
 import { formatRate } from '../core/units.ts';
 import { clientId, parseClient } from '../customers/client-id.ts';
 import type { Change, Value } from '../customers/records/records.ts';
+import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import { countedAddress } from '../request/key.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { orUnavailable, PAGE, problems } from './problems.ts';
+import { orUnavailable, PAGE } from './problems.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
 const Text = Type.Optional(Type.String({ maxLength: 500 }));

@@ -1,6 +1,7 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../customers/callers.ts';
+import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import type { Summary, TopSummary } from '../telemetry/top-keys.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
@@ -8,7 +9,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { some, timeText } from './instance-routes.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { LimitName, orUnavailable, PAGE, problems } from './problems.ts';
+import { LimitName, orUnavailable, PAGE } from './problems.ts';
 
 const MAX_KEYS = 100;
 const DEFAULT_KEYS = 10;

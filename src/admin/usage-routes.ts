@@ -7,12 +7,13 @@ import { periodAt } from '../core/calendar.ts';
 import { pagesInTurns } from '../core/pages.ts';
 import { customerWith } from '../customers/callers.ts';
 import type { Records } from '../customers/records/records.ts';
+import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import { totalName, usageUnitOf } from '../limiter/plans.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { LimitName, orUnavailable, problems } from './problems.ts';
+import { LimitName, orUnavailable } from './problems.ts';
 
 const Row = Type.Object({
   key: Type.String({ description: 'Credentials are hashed.' }),

@@ -2,12 +2,11 @@
  * Forward auth on the admin listener. `check-service.ts` answers the same requests in less CPU
  * time.
  */
-import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
-import type { AdminApp } from '../admin/admin-server.ts';
-import { problems } from '../admin/problems.ts';
 import { METHODS } from '../core/http.ts';
 import { RequestHead } from '../http/http-message.ts';
+import { problems } from '../http/openapi-problems.ts';
 import { PROBLEM_TYPE, ProblemError } from '../http/problem-error.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import type { Check } from './forward-auth.ts';
@@ -17,7 +16,8 @@ const Query = Type.Object({
   deniedStatus: Type.Optional(
     Type.Literal('403', {
       description:
-        'Return this status for all denied requests and invalid checks, except for a 401. For nginx, which does not support 429.',
+        'Return this status for all denied requests and invalid checks, except for a 401. ' +
+        'For nginx, which does not support 429.',
     }),
   ),
 });
@@ -37,7 +37,8 @@ const schema = {
   tags: ['decisions'],
   summary: 'Check a request for another proxy',
   description:
-    'Checks and charges the request that the proxy has received. The response has the same RateLimit fields and body as a response of the gateway.',
+    'Checks and charges the request that the proxy has received. ' +
+    'The response has the same RateLimit fields and body as a response of the gateway.',
   security: [{ proxyToken: [] }, {}],
   querystring: Query,
   headers: Headers,
@@ -61,7 +62,8 @@ function describedBy({ raw }: FastifyRequest, is403: boolean): DescribedRequest 
   }
 }
 
-export async function checkRoutes(parent: AdminApp, check: Check): Promise<void> {
+/** Adds the route `/v1/check`, for all methods, to a server that authenticates its callers. */
+export async function checkRoutes(parent: FastifyInstance, check: Check): Promise<void> {
   const decide = async (
     request: FastifyRequest<{ Querystring: { deniedStatus?: string } }>,
     reply: FastifyReply,

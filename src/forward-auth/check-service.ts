@@ -1,10 +1,10 @@
 import { Buffer } from 'node:buffer';
-import type { AccessRules } from '../admin/access.ts';
-import { checkAccess, TOKEN_HEADER } from '../admin/access.ts';
 import type { Clock } from '../core/clock.ts';
 import { fieldValue } from '../core/http.ts';
 import type { Logger } from '../core/logger.ts';
 import { OutageLog } from '../core/logger.ts';
+import type { AccessRules } from '../http/access-rules.ts';
+import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { Service } from '../proxy/service.ts';

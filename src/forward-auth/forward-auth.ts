@@ -20,8 +20,9 @@
  * proxy does not overwrite, and select another route or key. Requests are therefore rejected if a
  * part is missing, repeated, or differs between two fields.
  */
-import { TOKEN_HEADER } from '../admin/access.ts';
+
 import type { ErrorLog } from '../core/logger.ts';
+import { TOKEN_HEADER } from '../http/access-rules.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
 import type { RequestHead } from '../http/http-message.ts';
 import { ProblemError } from '../http/problem-error.ts';

@@ -1,8 +1,10 @@
+/** Errors that the admin API and forward auth report to their callers. */
 import { STATUS_CODES } from '../core/http.ts';
 
+/** The media type of problem details. */
 export const PROBLEM_TYPE = 'application/problem+json';
 
-/** An error response of the admin API: problem details (RFC 9457). */
+/** An error response, as problem details (RFC 9457). */
 export interface Problem {
   readonly status: number;
   readonly detail: string;
@@ -22,6 +24,7 @@ export class ProblemError extends Error {
   }
 }
 
+/** Writes a problem as the JSON body of a response. */
 export function problemBody(problem: Problem): string {
   return JSON.stringify({
     type: 'about:blank',

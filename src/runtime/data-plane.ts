@@ -2,8 +2,6 @@
  * The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics.
  */
 
-import type { AccessRules } from '../admin/access.ts';
-import { forwardAuthRules } from '../admin/access.ts';
 import type { Address, Config } from '../config/config.ts';
 import { deepFreeze } from '../config/config.ts';
 import { partsOf } from '../config/config-parts.ts';
@@ -18,6 +16,7 @@ import type { SharingName } from '../core/types.ts';
 import { grpcService } from '../envoy/grpc-service.ts';
 import type { HitCounter } from '../envoy/hit-counters.ts';
 import type { RateLimitService } from '../envoy/rate-limit-service.ts';
+import { forwardAuthRules } from '../forward-auth/check-access.ts';
 import { checkService } from '../forward-auth/check-service.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
 import {
@@ -25,6 +24,7 @@ import {
   denyingAfterErrors,
   MAX_CHECK_HEADER_BYTES,
 } from '../forward-auth/forward-auth.ts';
+import type { AccessRules } from '../http/access-rules.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { Gateway } from '../proxy/gateway.ts';

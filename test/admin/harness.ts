@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import type { ValidateFunction } from 'ajv/dist/2020.js';
 import { Ajv2020 } from 'ajv/dist/2020.js';
-import { adminRules, forwardAuthRules } from '../../src/admin/access.ts';
+import { adminRules } from '../../src/admin/access.ts';
 import type { Admin } from '../../src/admin/admin.ts';
 import { createAdmin } from '../../src/admin/admin.ts';
 import type { AdminDeps } from '../../src/admin/admin-deps.ts';
@@ -18,6 +18,7 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
 import { checkRoutes } from '../../src/forward-auth/check-routes.ts';
 import { checkService } from '../../src/forward-auth/check-service.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';

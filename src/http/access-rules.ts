@@ -1,0 +1,74 @@
+/** Decides who may use a listener that is not meant for clients, such as the admin listener. */
+import type { Buffer } from 'node:buffer';
+import { createHash, timingSafeEqual } from 'node:crypto';
+import { isIP } from 'node:net';
+import { isLoopback } from '../config/addresses.ts';
+import type { Address } from '../config/config.ts';
+import type { Problem } from './problem-error.ts';
+
+/** The header for the token of a proxy, because Authorization belongs to the original request. */
+export const TOKEN_HEADER = 'x-sluice-token';
+
+/** Who may use a listener. A reload can change it, so it is read for each request. */
+export interface AccessRules {
+  /** The SHA-256 digests of the valid tokens, by name. Digests can be compared in constant time. */
+  readonly tokens: ReadonlyMap<string, Buffer>;
+  /** Whether requests need no token. Only a listener on loopback without tokens is open. */
+  readonly isOpen: boolean;
+}
+
+/**
+ * Creates the rules of the listener at an address, from its tokens by name.
+ *
+ * A listener keeps its address until a restart. If a reload removes the last token of a listener
+ * that other machines can reach, the listener therefore rejects all requests that need a token.
+ */
+export function accessRules(
+  listen: Address,
+  tokens: Readonly<Record<string, string>>,
+): AccessRules {
+  const digests = new Map(Object.entries(tokens).map(([name, token]) => [name, sha256(token)]));
+  return { tokens: digests, isOpen: digests.size === 0 && isLoopback(listen.host) };
+}
+
+/**
+ * Checks who sends a request. Returns the name of its token, a problem, or undefined if the
+ * listener is open.
+ *
+ * @param given the token that the request has sent
+ * @param how tells the sender of a wrong token where it belongs, such as `X-Sluice-Token: TOKEN`
+ */
+export function checkAccess(
+  { tokens, isOpen }: AccessRules,
+  host: string | undefined,
+  given: unknown,
+  how: string,
+): string | Problem | undefined {
+  if (isOpen) return checkHost(host);
+
+  const sent = sha256(typeof given === 'string' ? given : '');
+  for (const [name, digest] of tokens) {
+    if (timingSafeEqual(digest, sent)) return name;
+  }
+  return { status: 401, detail: 'the token is missing or wrong', hint: `send it as ${how}` };
+}
+
+function sha256(text: string): Buffer {
+  return createHash('sha256').update(text).digest();
+}
+
+/** Browsers always send Host, so a page cannot avoid this check by DNS rebinding. */
+function checkHost(field = ''): Problem | undefined {
+  if (field === 'localhost') return undefined;
+  const host = field.replace(/:\d*$/, '').toLowerCase();
+  const address = host.replace(/^\[(.*)\]$/, '$1');
+  if (host === '' || host === 'localhost' || host.endsWith('.localhost') || isIP(address) !== 0)
+    return undefined;
+  return {
+    status: 403,
+    detail: 'without an admin token, the Host must be an IP address or localhost',
+    hint:
+      'send Host: localhost, or configure admin.token ' +
+      '(nginx: proxy_set_header Host localhost; Caddy: header_up Host localhost)',
+  };
+}

@@ -1,0 +1,30 @@
+/** The error responses in the OpenAPI description of the routes on the admin listener. */
+import { PROBLEM_TYPE } from './problem-error.ts';
+
+const PROBLEMS = {
+  400: 'The request is invalid.',
+  401: 'The bearer token is missing or wrong.',
+  403:
+    'Cross-site request of a browser. ' +
+    'Without a token also: a proxy, or a Host other than an address or localhost.',
+  404: 'The limit does not exist.',
+  409: 'The configuration of this instance does not support it.',
+  413: 'The body is too large.',
+  415: 'The media type of the body is not supported.',
+  422: 'The new configuration is invalid. The previous one stays active.',
+  429: 'A limit denies the request.',
+  500: 'Internal error. See the log.',
+  503: 'The store is unreachable, or the gateway is not ready.',
+} as const;
+
+/**
+ * Describes the error responses of a route: the given statuses, and 403 and 500, which every route
+ * can return. They refer to the schema `Problem`, which the listener must have.
+ */
+export function problems(...statuses: readonly (keyof typeof PROBLEMS)[]) {
+  const content = () => ({ [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } });
+  const all = [403, 500, ...statuses] as const;
+  return Object.fromEntries(
+    all.map((status) => [status, { description: PROBLEMS[status], content: content() }]),
+  );
+}
