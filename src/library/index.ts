@@ -1,13 +1,47 @@
-/** The entry of the package for applications. `src/library/types/index.d.ts` documents it. */
-
-import { adaptersOf } from './adapters.ts';
+/**
+ * The entry of the package for applications. `src/library/types/index.d.ts` documents it.
+ *
+ * The package is built as one CommonJS file, which `import` loads, too. Two builds in one process
+ * would count apart, and Jest cannot require ES modules.
+ */
+import { systemClock } from '../core/clock.ts';
+import { TrustedProxies } from '../request/trusted-proxies.ts';
+import { UntrustedProxies } from '../request/untrusted-proxies.ts';
+import { expressAdapter } from './adapters/express.ts';
+import { fastifyAdapter } from './adapters/fastify.ts';
+import { fetchAdapter } from './adapters/fetch.ts';
+import { honoAdapter } from './adapters/hono.ts';
 import { KeyLimiter } from './engine.ts';
 import { readOptions } from './options.ts';
-import type * as api from './types/index.d.ts';
+import type { CheckContext } from './request-check.ts';
+import type { Limiter, LimiterOptions } from './types/index.d.ts';
 
-export const createLimiter: typeof api.createLimiter = (options) => {
+/**
+ * Creates a limiter from options, or from the path of a configuration file. Its methods work
+ * without `this`, so applications can destructure it.
+ *
+ * @throws TypeError with all errors in the options, one per line
+ */
+export function createLimiter(options: LimiterOptions | string): Limiter {
   const settings = readOptions(options, process.env);
+  const { config, logger } = settings;
   const limiter = new KeyLimiter(settings);
-  const { take, reserve, reset, close } = limiter;
-  return { take, reserve, reset, close, ...adaptersOf(limiter, settings) };
-};
+  const context: CheckContext = {
+    limiter,
+    settings,
+    trustedProxies: new TrustedProxies(config.trustedProxies, config.clientIpHeader),
+    untrustedProxies: new UntrustedProxies(systemClock, logger),
+    checked: new WeakMap(),
+  };
+
+  return {
+    take: limiter.take,
+    reserve: limiter.reserve,
+    reset: limiter.reset,
+    close: limiter.close,
+    express: expressAdapter(context),
+    fastify: fastifyAdapter(context),
+    hono: honoAdapter(context),
+    fetch: fetchAdapter(context),
+  };
+}

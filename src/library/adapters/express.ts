@@ -1,0 +1,42 @@
+/** Limits the requests of an Express application: `app.use(limiter.express())`. */
+import type { CheckContext } from '../request-check.ts';
+import { RequestCheck } from '../request-check.ts';
+import type { Adapters, ExpressRequest } from '../types/index.d.ts';
+import { asError, nodeExchange } from './node-exchange.ts';
+
+/**
+ * Returns the method `express` of a limiter. Its middleware answers a denied request itself, and
+ * passes what `key` or `clientIp` throw to the error handlers of the application.
+ */
+export function expressAdapter(context: CheckContext): Adapters['express'] {
+  const { config, logger } = context.settings;
+  const usesAddressOfExpress = config.trustedProxies.length === 0;
+  let hasWarned = false;
+
+  function warnIfAllProxiesAreTrusted({ app }: ExpressRequest): void {
+    if (hasWarned || !usesAddressOfExpress) return;
+    if (app?.get?.('trust proxy') !== true) return;
+
+    hasWarned = true;
+    const hint = "app.set('trust proxy', 1)";
+    logger.warn({ hint }, 'Express trusts all proxies, so clients can forge addresses');
+  }
+
+  return (options) => {
+    const check = new RequestCheck(context, options);
+
+    return (incoming, response, next) => {
+      // The public type accepts any request of `node:http`, to fit all versions of Express.
+      const request = incoming as ExpressRequest;
+      warnIfAllProxiesAreTrusted(request);
+
+      check
+        .run(request, nodeExchange(request, response))
+        .then((denial) => {
+          if (denial === undefined) next();
+          else response.writeHead(denial.status, denial.headers).end(denial.body);
+        })
+        .catch((error: unknown) => next(asError(error)));
+    };
+  };
+}

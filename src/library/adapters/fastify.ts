@@ -1,0 +1,27 @@
+/** Limits the requests of a Fastify application: `app.addHook('onRequest', limiter.fastify())`. */
+import type { CheckContext } from '../request-check.ts';
+import { RequestCheck } from '../request-check.ts';
+import type { Adapters } from '../types/index.d.ts';
+import { asError, nodeExchange } from './node-exchange.ts';
+
+/**
+ * Returns the method `fastify` of a limiter. Its hook answers a denied request itself, and passes
+ * what `key` or `clientIp` throw to the error handler of the application.
+ */
+export function fastifyAdapter(context: CheckContext): Adapters['fastify'] {
+  return (options) => {
+    const check = new RequestCheck(context, options);
+
+    // This hook is not async. After an async hook, Fastify runs the handler unless the reply has
+    // been sent, and a denial stays unsent if the client leaves while an `onSend` hook waits.
+    return (request, reply, done) => {
+      check
+        .run(request, nodeExchange(request.raw, reply.raw))
+        .then((denial) => {
+          if (denial === undefined) done();
+          else reply.code(denial.status).headers(denial.headers).send(denial.body);
+        })
+        .catch((error: unknown) => done(asError(error)));
+    };
+  };
+}

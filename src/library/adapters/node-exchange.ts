@@ -1,0 +1,42 @@
+/** Describes the requests of frameworks that are built on `node:http`, for `RequestCheck`. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { finished } from 'node:stream/promises';
+import { peerAddressOf } from '../peer-address.ts';
+import type { AdaptedExchange } from '../request-check.ts';
+
+/** Express removes the mount path from `url`, and keeps the whole target in `originalUrl`. */
+interface NodeRequest extends IncomingMessage {
+  readonly originalUrl?: string;
+}
+
+/** Describes a request of `node:http` and its future response. */
+export function nodeExchange(request: NodeRequest, response: ServerResponse): AdaptedExchange {
+  const { method = '', url = '', originalUrl = url } = request;
+  const statusIfSent = () => (response.headersSent ? response.statusCode : undefined);
+
+  return {
+    method,
+    target: originalUrl,
+    fields: request.rawHeaders,
+    peer: peerAddressOf(request.socket),
+    ended: finished(response).then(statusIfSent, statusIfSent),
+    setHeader(name, value) {
+      // The CORS headers of the application take precedence.
+      if (name.startsWith('Access-') && response.hasHeader(name)) return;
+
+      // `RateLimit` and `RateLimit-Policy` are lists, to which several limiters add their limits.
+      if (name.startsWith('RateLimit')) response.appendHeader(name, value);
+      else response.setHeader(name, value);
+    },
+  };
+}
+
+/**
+ * Turns what a function of the application has thrown into an argument for the callback of a
+ * framework. With undefined or `'route'`, Express and Fastify would go on with the request. Objects
+ * are passed on unchanged, because error handlers read properties such as `status` from them.
+ */
+export function asError(thrown: unknown): Error {
+  if (typeof thrown === 'object' && thrown !== null) return thrown as Error;
+  return new Error(`key or clientIp threw ${String(thrown)}`);
+}
