@@ -20,7 +20,7 @@ test('a file with warnings is valid, and its warnings are shown', () => {
   assert.equal(exitCode, 0);
   assert.match(
     lines[0] ?? '',
-    /^config\/warnings\/blocked-all\.yaml:3:9: warning: 0\.0\.0\.0\/0 blocks all clients/,
+    /^test\/config\/warnings\/blocked-all\.yaml:3:9: warning: 0\.0\.0\.0\/0 blocks all clients/,
   );
   assert.equal(lines[2], `${file}: ok, 1 route, 0 limits, 1 upstream, 2 warnings`);
 });
@@ -30,7 +30,7 @@ test('an invalid file gets a line for each error, their number, and exit code 1'
   const { lines, exitCode } = checkFile(file, FIXTURE_ENV);
   assert.equal(exitCode, 1);
   assert.equal(lines.length, 4);
-  assert.match(lines[0] ?? '', /^config\/invalid\/bad-cidr\.yaml:4:30: .* \(.*\)$/);
+  assert.match(lines[0] ?? '', /^test\/config\/invalid\/bad-cidr\.yaml:4:30: .* \(.*\)$/);
   assert.equal(lines[3], `${file}: 3 errors`);
 });
 
@@ -81,7 +81,7 @@ describe('sluice check', { concurrency: 3 }, () => {
     assert.deepEqual([code, stdout], [1, '']);
     assert.match(
       stderr,
-      /^config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\nconfig\/invalid\/bad-rate\.yaml: 1 error\n$/,
+      /^test\/config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\ntest\/config\/invalid\/bad-rate\.yaml: 1 error\n$/,
     );
   });
 });

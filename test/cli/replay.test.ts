@@ -424,7 +424,7 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
     ]) {
       const { code, stdout, stderr } = await runSluice(['replay', ...configs, '--log', log]);
       assert.deepEqual([code, stdout], [1, '']);
-      assert.match(stderr, /^config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\n$/);
+      assert.match(stderr, /^test\/config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\n$/);
     }
   });
 });

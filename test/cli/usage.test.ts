@@ -176,7 +176,10 @@ describe('sluice run with an invalid file: exit code 1', { concurrency: 3 }, () 
   it('with an error: prints its position', async () => {
     for (const args of [['run'], ['--config']]) {
       const line = await errorLine([...args, 'test/config/invalid/bad-rate.yaml'], 1);
-      assert.match(line, /^config\/invalid\/bad-rate\.yaml:11:19: "1000 per hour" is not a rate/);
+      assert.match(
+        line,
+        /^test\/config\/invalid\/bad-rate\.yaml:11:19: "1000 per hour" is not a rate/,
+      );
     }
   });
 

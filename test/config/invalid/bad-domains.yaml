@@ -2,4 +2,4 @@
 redis: { url: redis://127.0.0.1:6379 }
 rateLimitService:
   # A folder with other files.
-  config: ../examples
+  config: ../../../config/examples
