@@ -9,7 +9,7 @@ import type { ScriptRunner } from '../sharing/redis/lua-script.ts';
 import { loadScript } from '../sharing/redis/lua-script.ts';
 import type { RedisSharingOptions } from '../sharing/redis/redis-sharing.ts';
 import type { RemoteStrategy } from '../sharing/remote/remote-strategy.ts';
-import { kindOf } from '../sharing/remote/store-node.ts';
+import { kindOf } from '../sharing/remote/store-errors.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
 export interface Hits {

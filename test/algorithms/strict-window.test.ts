@@ -9,8 +9,8 @@ import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
-import type { Group } from '../../src/sharing/redis/check-batch.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
+import type { RequestGroup } from '../../src/sharing/remote/store-node.ts';
 import type { Check, CounterView, Decision, Reservation } from '../../src/sharing/strategy.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { startRedis } from '../support/redis.ts';
@@ -285,7 +285,7 @@ describe('a sliding window', () => {
   });
 });
 
-function groupOf(checks: readonly Check[]): Group {
+function groupOf(checks: readonly Check[]): RequestGroup {
   return { checks, permits: undefined, leases: undefined, deadline: undefined };
 }
 

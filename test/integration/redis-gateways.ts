@@ -17,7 +17,8 @@ import { RedisClusterConnection } from '../../src/sharing/redis/redis-cluster-co
 import type { PrimaryAddress, RedisAccess } from '../../src/sharing/redis/redis-connection.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
-import type { RemoteStrategyOptions } from '../../src/sharing/remote/remote-strategy.ts';
+import type { CounterScripts } from '../../src/sharing/redis/redis-store.ts';
+import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
@@ -62,7 +63,7 @@ export interface GatewayOptions {
   /** Default 50, as in production. */
   readonly timeoutMs?: number;
   readonly access?: RedisAccess;
-  readonly scripts?: RemoteStrategyOptions['scripts'];
+  readonly scripts?: Partial<CounterScripts> | undefined;
 }
 
 export const PREFIX = 'team';
@@ -91,9 +92,8 @@ export async function gatewayOn(
   const batches: number[] = [];
   const strategy = new RemoteStrategy({
     clock,
-    runner: connection,
-    scripts: options.scripts,
-    keys: KEYS,
+    sharing: 'redis',
+    store: new RedisStore(connection, KEYS, options.scripts),
     timeoutMs,
     random: systemRandom,
     instance: 'test',

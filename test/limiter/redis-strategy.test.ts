@@ -11,6 +11,7 @@ import { createLimiter } from '../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
@@ -39,8 +40,8 @@ describe('with a real Redis', () => {
     });
     strategy = new RemoteStrategy({
       clock: systemClock,
-      runner: connection,
-      keys: redisKeys('limiter-test'),
+      sharing: 'redis',
+      store: new RedisStore(connection, redisKeys('limiter-test')),
       random: systemRandom,
       instance: 'test',
       liveInstances: () => 2,

@@ -84,6 +84,17 @@ describe('the layers of src/', () => {
     });
   });
 
+  it('keep the stores apart, and their shared client independent of them', () => {
+    const folderOf = (path: string): string | undefined => /^sharing\/(\w+)\//.exec(path)?.[1];
+    const stores = ['redis', 'leaders'];
+    assertNoImport(({ file, target }) => {
+      const from = folderOf(file);
+      const to = folderOf(target);
+      if (from === undefined || to === undefined || from === to) return false;
+      return [...stores, 'remote'].includes(from) && stores.includes(to);
+    });
+  });
+
   it('keep the algorithms pure, without a clock or I/O', () => {
     assertNoImport(({ file, isFile }) => layerOf(file) === 'algorithms' && !isFile);
   });

@@ -6,6 +6,7 @@ import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
@@ -31,8 +32,8 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
   const strategy = new RemoteStrategy({
     clock: systemClock,
     random: systemRandom,
-    runner: connection,
-    keys: redisKeys('test'),
+    sharing: 'redis',
+    store: new RedisStore(connection, redisKeys('test')),
     timeoutMs: TIMEOUT_MS,
     instance: 'test',
     liveInstances: () => live,

@@ -4,9 +4,9 @@
  */
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
-import type { Group } from '../../src/sharing/redis/check-batch.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../src/sharing/redis/lua-script.ts';
+import type { RequestGroup } from '../../src/sharing/remote/store-node.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';
@@ -28,7 +28,7 @@ const BATCH = 20;
 
 const scripts = { check: loadScript('check'), checkSingle: loadScript('check_single') };
 
-function group(policy: Policy, key: number): Group {
+function group(policy: Policy, key: number): RequestGroup {
   // As long as the name of a limit and an IPv4 address.
   const counter = `per-client:s100/60:192.0.${(key >> 8) & 255}.${key & 255}:${key}`;
   const check: Check = {

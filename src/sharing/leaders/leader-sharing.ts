@@ -1,3 +1,4 @@
+/** Assembles the strategies `leader` and `random-leaders` from the parts in this folder. */
 import type { Channel, Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
@@ -5,19 +6,18 @@ import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
-import { redisKeys } from '../redis/redis-keys.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Holdings } from './holdings.ts';
 import { Ledger } from './ledger.ts';
 import { listOf, PeerLink } from './peer-link.ts';
-import { PeerRunner } from './peer-store.ts';
+import { PeerStore } from './peer-store.ts';
 import type { Candidates } from './types.ts';
 
 export interface LeaderSharingOptions {
   readonly sharing: 'leader' | 'random-leaders';
   readonly channel: Channel;
   readonly membership: Membership;
-  /** undefined: the peers that have announced themselves. */
+  /** The instances that may lead. By default, these are the peers that announce themselves. */
   readonly candidates: Candidates | undefined;
   readonly clock: Clock;
   readonly random: Random;
@@ -32,12 +32,10 @@ export interface LeaderSharingOptions {
   readonly liveInstances: () => number;
 }
 
-/** The names of test counters have no limit, and are spread over all partitions. */
-const probe = (n: number): string => `:probe:${n}`;
-const KEYS = { ...redisKeys(''), counters: '', probe, recovery: probe };
-
 /**
- * The instance that holds the partition of a key decides on it, through the same strategy as Redis.
+ * The leader of a key's partition decides on that key. {@link Holdings} determines the leaders and
+ * moves counters between them, the {@link PeerStore} sends operations to them, and their
+ * {@link Ledger} executes the operations. The strategy in front is the client that Redis has, too.
  */
 export class LeaderSharing {
   readonly strategy: RemoteStrategy;
@@ -51,9 +49,7 @@ export class LeaderSharing {
     this.holdings = new Holdings({ ...options, link, ledger: this.ledger });
     this.strategy = new RemoteStrategy({
       ...options,
-      section: 'peers',
-      runner: new PeerRunner({ ...options, link, holdings: this.holdings, ledger: this.ledger }),
-      keys: KEYS,
+      store: new PeerStore({ ...options, link, holdings: this.holdings, ledger: this.ledger }),
       instance: membership.self.address,
       // The other metrics of the strategy are about Redis.
       telemetry: {
@@ -62,6 +58,7 @@ export class LeaderSharing {
         leaseUnits: (limit, result, units) => telemetry.leaseUnits(limit, result, units),
       },
     });
+
     this.holdings.onTakeover(() => this.strategy.resend());
     link.on('reset', (_, counters) => {
       this.strategy.forget(listOf(counters).map(String));

@@ -1,12 +1,7 @@
-import type {
-  CounterDecision,
-  LuaArguments,
-  Policy,
-  WindowedPolicy,
-  WindowedState,
-} from '../../algorithms/algorithm.ts';
-import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
-import { algorithmOf, policyOf } from '../../algorithms/registry.ts';
+/** The counters in the memory of one instance, when leaders decide. */
+import assert from 'node:assert/strict';
+import type { Policy } from '../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import { hash } from '../../core/hash.ts';
@@ -14,96 +9,92 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
-import type { LeaseRequest } from '../remote/lease.ts';
-import type { Json, SavedCounter } from './types.ts';
+import type {
+  CheckGroup,
+  CounterWithPolicy,
+  GroupReply,
+  LeaseRequest,
+  RestoreReply,
+  RestoreRequest,
+  Settlement,
+  UnitSettlement,
+} from '../remote/counter-store.ts';
+import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
+import type { CounterView } from '../strategy.ts';
+import type { CounterState } from './counter-state.ts';
+import { decide, higherOf, permitsIn, readCounter, saveCounter, unitsIn } from './counter-state.ts';
+import type { SavedCounter } from './types.ts';
 import { PARTITIONS } from './types.ts';
 
 export interface LedgerOptions {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  /** For telemetry. */
+  /** The label of evictions in telemetry. */
   readonly sharing: SharingName;
-  /** Maximum number of counters. The key of an evicted counter gets a new quota. */
+  /** The maximum number of counters. The key of an evicted counter gets a new quota. */
   readonly maxKeys: number;
   readonly memory: CounterMemory | undefined;
 }
 
-/**
- * The end of the lease of each permit, Unix milliseconds. Ascending, because a renewed permit moves
- * to the end.
- */
-type Permits = Map<string, number>;
-
-/** undefined after a reset. */
-type State = WindowedState | Permits | undefined;
-
 interface Partition {
-  readonly entries: Set<Entry>;
-  changed: Set<Entry>;
-  /** How many times this instance has released the partition. */
-  releases: number;
+  readonly counters: Set<StoredCounter>;
+  /** The counters that have changed since {@link Ledger.takeChanged}. */
+  changed: Set<StoredCounter>;
+  /** Increases whenever this instance releases the partition. */
+  term: number;
 }
 
-interface Entry extends CounterEntry {
+interface StoredCounter extends CounterEntry {
   readonly counter: string;
   readonly partition: Partition;
   policy: Policy;
-  state: State;
-  /**
-   * {@link Partition.releases} when this instance last decided on the counter. If it is lower, this
-   * is a copy.
-   */
-  decided: number;
+  state: CounterState;
+  /** The term of this instance's last decision. A counter of an earlier term is only a copy. */
+  decidedInTerm: number;
 }
 
-/** `next` is undefined for permits. */
-type Result = Omit<CounterDecision<WindowedState | undefined>, 'at'>;
-
-/** Added to the remaining units of a new counter, as by `lua/check.lua`. */
-const NEW = 2 ** 52;
-/** Permits that end this much later than a new one were granted by a wrong clock. */
-const WRONG_CLOCK_MS = 3_600_000;
-/** Heap size of a counter without its name, as measured. */
+const NEVER_DECIDED = -1;
+/** The heap size of a counter without its name, as measured. */
 const COUNTER_BYTES = 310;
 const PERMITS_BYTES = 570;
 const SWEEP_MS = 250;
 const SWEEP_STEPS = 5_000;
 
 /**
- * The same for all counters of a key, so that a request with several limits usually needs one call.
+ * Returns the partition of a counter, whose name is `limit:state:key`. It depends only on the key,
+ * so that a request with several limits usually needs one leader.
  */
 export function partitionOf(counter: string): number {
-  // `limit:state:key`
-  return hash(counter.slice(counter.indexOf(':', counter.indexOf(':') + 1) + 1), 0) % PARTITIONS;
+  const limitEnd = counter.indexOf(':');
+  const stateEnd = counter.indexOf(':', limitEnd + 1);
+  return hash(counter.slice(stateEnd + 1), 0) % PARTITIONS;
 }
 
 /**
- * The counters of this instance: those that it decides on, and copies of others. Executes the calls
- * of the Redis strategy like the scripts in `lua/`, whose headers describe arguments and replies.
- * Only a reset differs: it leaves a counter without units, because instances that have not heard of
- * it would take a missing counter for a loss of data.
+ * Has the counters that this instance decides on as a leader, and copies of other leaders'
+ * counters. It executes the operations of a `CounterStore` synchronously. A test with random
+ * histories verifies that it decides exactly as Redis does.
  */
 export class Ledger {
   readonly #clock: Clock;
-  readonly #counters: CounterMap<Entry>;
+  readonly #counters: CounterMap<StoredCounter>;
   readonly #partitions: readonly Partition[];
-  /** By their arguments, so that counters share them. */
-  readonly #policies = new Map<string, Policy>();
   readonly #sweeper: Timer;
 
   constructor({ clock, telemetry, sharing, maxKeys, memory }: LedgerOptions) {
     this.#clock = clock;
     this.#partitions = Array.from({ length: PARTITIONS }, () => ({
-      entries: new Set(),
+      counters: new Set(),
       changed: new Set(),
-      releases: 0,
+      term: 0,
     }));
-    const onEvict = (entry: Entry): void => {
-      if (isDecidedHere(entry)) telemetry.evicted(sharing);
+
+    const onEvict = (stored: StoredCounter): void => {
+      if (isDecidedHere(stored)) telemetry.evicted(sharing);
     };
-    const onGone = (entry: Entry): void => {
-      entry.partition.entries.delete(entry);
-      entry.partition.changed.delete(entry);
+    const onGone = (stored: StoredCounter): void => {
+      stored.partition.counters.delete(stored);
+      stored.partition.changed.delete(stored);
     };
     this.#counters = new CounterMap(maxKeys, onEvict, onGone, memory);
     this.#sweeper = clock.every(SWEEP_MS, () =>
@@ -111,499 +102,272 @@ export class Ledger {
     );
   }
 
-  /** Number of counters in memory. */
+  /** The number of counters in memory. */
   get size(): number {
     return this.#counters.size;
   }
 
+  /** Stops removing expired counters. */
   close(): void {
     this.#sweeper.cancel();
   }
 
-  /**
-   * Executes a call like the Lua script of this name. All keys are in one partition.
-   * @throws WireError if the call is malformed; nothing is charged then
-   */
-  run(script: string, keys: readonly string[], args: readonly (string | number)[]): Json {
+  /** Decides the groups in order, and charges each group whose enforced checks are all allowed. */
+  check(groups: readonly CheckGroup[]): GroupReply[] {
     const now = this.#clock.now();
-    const input = new Reader(args);
-    switch (script) {
-      case 'check':
-        return this.#check(keys, input, now);
-      case 'check_single':
-        return this.#checkSingle(keys, input, now);
-      case 'settle':
-        return this.#settle(keys, input, now);
-      case 'restore':
-        return this.#restore(keys, input, now);
-      case 'recover':
-        // After a crash, the next leader has a copy, so instances need not wait for each other.
-        return [0, 0];
-      case 'peek':
-        return this.#peek(keys[0] ?? '', policyAt(this.#readPolicies(input), 1), now);
-      case 'reset':
-        return this.#reset(keys[0] ?? '', now);
-      default:
-        throw new WireError(`has an unknown script, ${script}`);
-    }
+    return groups.map((group) => this.#checkGroup(group, now));
   }
 
-  #check(keys: readonly string[], input: Reader, now: number): Json {
-    const policies = this.#readPolicies(input);
-    const checks = keys.map((key) => {
-      const head = input.count();
-      const flags = head % 16;
-      const policy = policyAt(policies, (head - flags) / 16);
-      return {
-        key,
-        policy,
-        cost: (flags & 4) > 0 ? input.count() : 1,
-        permit: policy.algorithm === 'concurrency' ? input.text() : '',
-        lease:
-          (flags & 8) > 0
-            ? { units: input.count(), parts: input.count(), share: input.count() }
-            : undefined,
-        isShadow: (flags & 1) > 0,
-        isLast: (flags & 2) > 0,
-      };
+  #checkGroup({ checks, permits, leases }: CheckGroup, now: number): GroupReply {
+    const decided = checks.map((check, index) => {
+      const stored = this.#find(check.counter, now);
+      const verdict = decide(stored, check.policy, check.cost, permits?.[index], now);
+      return { check, verdict, isNew: stored === undefined };
     });
-    const reply = [now];
-    /** Charges the allowed checks of the group. */
-    let charges: (() => void)[] = [];
-    let passes = true;
-    for (const { key, policy, cost, permit, lease, isShadow, isLast } of checks) {
-      const entry = this.#find(key, now);
-      const { allowed, remaining, retryAfterMs, resetMs, next } = decide(
-        entry,
-        policy,
-        cost,
-        permit,
-        now,
-      );
+    const allowed = decided.every(({ check, verdict }) => verdict.allowed || check.shadow);
+
+    const decisions = decided.map(({ check, verdict, isNew }, index) => {
+      const { remaining, retryAfterMs, resetMs } = verdict;
+      const permit = permits?.[index];
+      const lease = leases?.[index];
+      if (!verdict.allowed) return deniedReply(remaining, retryAfterMs, resetMs, now, lease);
+
+      let leased = lease === undefined ? NO_LEASE_REQUESTED : 0;
       if (allowed) {
-        const length = reply.push(entry === undefined ? remaining + NEW : remaining, resetMs);
-        if (lease !== undefined) reply.push(0);
-        charges.push(() => {
-          if (policy.algorithm === 'concurrency') this.#hold(key, policy, permit, now);
-          else this.#store(key, policy, next, now);
-          if (lease !== undefined) reply[length] = this.#lease(key, policy, lease, now);
-        });
-      } else {
-        reply.push(-1 - remaining, resetMs, retryAfterMs);
-        if (!isShadow) passes = false;
+        if (permit !== undefined) this.#holdPermit(check, permit, now);
+        else this.#store(check.counter, check.policy, verdict.next, now);
+        if (lease !== undefined) leased = this.#lease(check, lease, now);
       }
-      if (!isLast) continue;
-      if (passes) for (const charge of charges) charge();
-      charges = [];
-      passes = true;
-    }
-    return reply;
+      return allowedReply(remaining, resetMs, now, permit, isNew, leased);
+    });
+    return { allowed, decisions };
   }
 
-  /** Charges units ahead of demand. Returns their number. */
-  #lease(
-    key: string,
-    policy: Policy,
-    { units: wanted, parts, share }: LeaseRequest,
-    now: number,
-  ): number {
-    const entry = this.#find(key, now);
-    const { remaining } = decide(entry, policy, 0, '', now);
-    const units = Math.min(
-      wanted,
-      Math.max(Math.min(remaining, share), Math.floor(remaining / parts)),
-    );
-    if (units > 0) this.#store(key, policy, decide(entry, policy, units, '', now).next, now);
+  /** Charges units ahead of demand, and returns their number. */
+  #lease({ counter, policy }: CounterWithPolicy, request: LeaseRequest, now: number): number {
+    const stored = this.#find(counter, now);
+    const { remaining } = decide(stored, policy, 0, undefined, now);
+    const guaranteed = Math.min(remaining, request.share);
+    const available = Math.max(guaranteed, Math.floor(remaining / request.parts));
+    const units = Math.min(request.units, available);
+
+    if (units > 0) {
+      const { next } = decide(stored, policy, units, undefined, now);
+      this.#store(counter, policy, next, now);
+    }
     return units;
   }
 
-  #checkSingle(keys: readonly string[], input: Reader, now: number): Json {
-    const policy = this.#policy(['s', input.count(), input.count(), input.count()]);
-    const reply = [now];
-    const resets: number[] = [];
-    for (const key of keys) {
-      const entry = this.#find(key, now);
-      const { allowed, remaining, retryAfterMs, resetMs, next } = decide(entry, policy, 1, '', now);
-      if (allowed) {
-        reply.push(entry === undefined ? remaining + NEW : remaining);
-        this.#store(key, policy, next, now);
-      } else {
-        reply.push(-retryAfterMs);
-        resets.push(resetMs);
+  /** Corrects earlier charges, and releases and renews permits, in order. */
+  settle(settlements: readonly Settlement[]): void {
+    const now = this.#clock.now();
+    for (const settlement of settlements) {
+      switch (settlement.kind) {
+        case 'charge':
+          this.#charge(settlement, now);
+          break;
+        case 'refund':
+          this.#refund(settlement, now);
+          break;
+        case 'renew':
+          this.#holdPermit(settlement, settlement.permit, now);
+          break;
+        case 'release':
+          this.#releasePermit(settlement.counter, settlement.permit, now);
+          break;
       }
     }
-    return reply.concat(resets);
-  }
-
-  #settle(keys: readonly string[], input: Reader, now: number): Json {
-    const policies = this.#readPolicies(input);
-    const operations = keys.map((key): (() => void) => {
-      const name = input.text();
-      if (name === 'r') {
-        const permit = input.text();
-        return () => this.#release(key, permit, now);
-      }
-      const policy = policyAt(policies, input.count());
-      if (policy.algorithm === 'concurrency') {
-        if (name !== 'n') throw new WireError('settles units of a permit');
-        const permit = input.text();
-        return () => this.#hold(key, policy, permit, now);
-      }
-      const units = input.count();
-      const chargedAt = input.count();
-      if (name === 'u') return () => this.#charge(key, policy, units, chargedAt, now);
-      if (name !== 'g') throw new WireError(`has an unknown operation, ${name}`);
-      return () => this.#refund(key, policy, units, chargedAt, now);
-    });
-    for (const operation of operations) operation();
-    // Callers do not use the number of counters that were found.
-    return null;
   }
 
   /** Charges units even above the limit. */
-  #charge(
-    key: string,
-    policy: WindowedPolicy,
-    units: number,
-    chargedAt: number,
-    now: number,
-  ): void {
-    const state = stateIn(this.#find(key, now), policy);
-    this.#store(
-      key,
-      policy,
-      algorithmOf(policy).decide(policy, state, units, now, chargedAt).next,
-      now,
-    );
+  #charge({ counter, policy, units, chargedAt }: UnitSettlement, now: number): void {
+    assert(policy.algorithm !== 'concurrency', 'only windows have units');
+    const state = unitsIn(this.#find(counter, now), policy);
+    const { next } = algorithmOf(policy).decide(policy, state, units, now, chargedAt);
+    this.#store(counter, policy, next, now);
   }
 
-  #refund(
-    key: string,
-    policy: WindowedPolicy,
-    units: number,
-    chargedAt: number,
-    now: number,
-  ): void {
-    const entry = this.#find(key, now);
-    const state = stateIn(entry, policy);
-    if (entry === undefined || state === undefined) return;
-    const { expiresAt } = entry;
-    this.#store(key, policy, algorithmOf(policy).refund(policy, state, units, chargedAt), now);
-    entry.expiresAt = expiresAt;
+  #refund({ counter, policy, units, chargedAt }: UnitSettlement, now: number): void {
+    assert(policy.algorithm !== 'concurrency', 'only windows have units');
+    const stored = this.#find(counter, now);
+    const state = unitsIn(stored, policy);
+    if (stored === undefined || state === undefined) return;
+
+    // A refund does not change when the counter expires.
+    const { expiresAt } = stored;
+    this.#store(counter, policy, algorithmOf(policy).refund(policy, state, units, chargedAt), now);
+    stored.expiresAt = expiresAt;
   }
 
   /**
-   * Grants or renews a permit. Registers a lost one again, even above the limit, because its
+   * Grants or renews a permit. A lost permit is registered again, even above the limit, because its
    * request is still running.
    */
-  #hold(key: string, policy: ConcurrencyPolicy, permit: string, now: number): void {
-    const permits = permitsIn(this.#find(key, now), policy, now) ?? new Map();
+  #holdPermit({ counter, policy }: CounterWithPolicy, permit: string, now: number): void {
+    assert(policy.algorithm === 'concurrency', 'only concurrency limits have permits');
+    const permits = permitsIn(this.#find(counter, now), policy, now);
+    // Deleting first moves the permit to the end of the map, which keeps the ends in order.
     permits.delete(permit);
     permits.set(permit, now + policy.leaseMs);
-    this.#store(key, policy, permits, now);
+    this.#store(counter, policy, permits, now);
   }
 
-  #release(key: string, permit: string, now: number): void {
-    const entry = this.#find(key, now);
-    if (entry?.state instanceof Map && entry.state.delete(permit))
-      this.#store(key, entry.policy, entry.state, now);
+  #releasePermit(counter: string, permit: string, now: number): void {
+    const stored = this.#find(counter, now);
+    if (!(stored?.state instanceof Map)) return;
+
+    const wasHeld = stored.state.delete(permit);
+    if (wasHeld) this.#store(counter, stored.policy, stored.state, now);
   }
 
-  #restore(keys: readonly string[], input: Reader, now: number): Json {
-    const policies = this.#readPolicies(input);
-    const counters = keys.map((key) => {
-      const policy = policyAt(policies, input.count());
-      if (policy.algorithm === 'concurrency') throw new WireError('restores permits');
-      return {
-        key,
-        policy,
-        units: input.count(),
-        known: input.count(),
-        numbers: input.integers(input.count()),
-      };
-    });
-    const reply = [now];
-    for (const { key, policy, units, known, numbers } of counters) {
-      const algorithm = algorithmOf(policy);
-      const state = stateIn(this.#find(key, now), policy);
-      const isLost =
-        state === undefined || algorithm.decide(policy, state, 0, now).remaining > known;
-      const restored = numbers.length > 0 && isLost ? algorithm.stateOf(numbers) : state;
-      const { remaining, resetMs, next } = algorithm.decide(policy, restored, units, now, now);
-      if (restored !== state || units > 0) this.#store(key, policy, next, now);
-      reply.push(remaining, resetMs);
-    }
-    return reply;
-  }
-
-  #peek(
-    key: string,
-    policy: Policy,
-    now: number,
-  ): readonly [present: number, remaining: number, resetMs: number] {
-    const { remaining, resetMs } = decide(this.#find(key, now), policy, 0, '', now);
-    return remaining < algorithmOf(policy).capacity(policy)
-      ? [1, remaining, resetMs]
-      : [0, remaining, 0];
-  }
-
-  #reset(key: string, now: number): Json {
-    const policy = this.#find(key, now)?.policy;
-    if (policy === undefined || this.#peek(key, policy, now)[0] === 0) return 0;
-    this.#store(key, policy, undefined, now);
-    return 1;
-  }
-
-  /** All counters of a partition that have not expired. */
-  *read(partition: number): Iterable<SavedCounter> {
+  /** Restores lost counters, and charges the units that were allowed without a leader. */
+  restore(requests: readonly RestoreRequest[]): RestoreReply {
     const now = this.#clock.now();
-    for (const entry of this.#partition(partition).entries)
-      if (entry.expiresAt > now) yield savedOf(entry);
+    const counters = requests.map(({ counter, policy, state, maxRemaining, units }) => {
+      const algorithm = algorithmOf(policy);
+      const own = unitsIn(this.#find(counter, now), policy);
+      const isLost =
+        own === undefined || algorithm.decide(policy, own, 0, now).remaining > maxRemaining;
+      const isRestored = isLost && state !== undefined;
+
+      const before = isRestored ? state : own;
+      const { remaining, resetMs, next } = algorithm.decide(policy, before, units, now, now);
+      if (isRestored || units > 0) this.#store(counter, policy, next, now);
+      return { remaining, resetMs };
+    });
+    return { at: now, counters };
   }
 
-  /** The counters that have changed since the last call. */
-  takeChanged(partition: number): readonly SavedCounter[] {
-    const of = this.#partition(partition);
-    const { changed } = of;
-    if (changed.size === 0) return [];
-    of.changed = new Set();
-    return Array.from(changed, savedOf);
+  /** Reads a counter without charging it. A counter without units counts as absent. */
+  peek({ counter, policy }: CounterWithPolicy): CounterView {
+    const now = this.#clock.now();
+    const { remaining, resetMs } = decide(this.#find(counter, now), policy, 0, undefined, now);
+    const present = remaining < algorithmOf(policy).capacity(policy);
+    return { present, remaining, resetMs: present ? resetMs : 0 };
   }
 
   /**
-   * Adds counters of a peer or a file. Of two states, the one with more units wins. Exception: if
-   * the sender has decided on the partition until now (`isHolder`), its counters replace copies.
+   * Removes all units of a counter, and returns whether it had any. The empty counter stays,
+   * because instances that have not heard of the reset would take a missing one for a loss of data.
    */
-  merge(partition: number, counters: readonly SavedCounter[], isHolder: boolean): void {
+  reset(counter: string): boolean {
     const now = this.#clock.now();
-    for (const saved of counters) {
-      const input = new Reader(saved);
-      const key = input.text();
-      if (partitionOf(key) !== partition) throw new WireError('has a counter of another partition');
-      const policy = this.#readPolicy(input);
-      const state = input.state(policy);
-      const entry = this.#find(key, now);
-      const isCompared = entry !== undefined && (!isHolder || isDecidedHere(entry));
-      const next = isCompared ? higherOf(entry, policy, state, now) : state;
-      // Counters of a file may have expired.
-      if (this.#put(key, policy, next, now).expiresAt <= now) this.#counters.delete(key);
+    const stored = this.#find(counter, now);
+    if (stored === undefined || !this.peek(stored).present) return false;
+
+    this.#store(counter, stored.policy, undefined, now);
+    return true;
+  }
+
+  /** Yields all counters of a partition that have not expired. */
+  *read(partitionNumber: number): Iterable<SavedCounter> {
+    const now = this.#clock.now();
+    for (const stored of this.#partition(partitionNumber).counters) {
+      if (stored.expiresAt > now) yield saveCounter(stored);
     }
   }
 
-  /** From now on, the counters of the partition are copies. */
-  release(partition: number): void {
-    const of = this.#partition(partition);
-    of.releases += 1;
-    of.changed = new Set();
+  /** Returns the counters of a partition that have changed since the last call. */
+  takeChanged(partitionNumber: number): readonly SavedCounter[] {
+    const partition = this.#partition(partitionNumber);
+    const { changed } = partition;
+    if (changed.size === 0) return [];
+
+    partition.changed = new Set();
+    return Array.from(changed, saveCounter);
   }
 
-  #partition(partition: number): Partition {
-    const found = this.#partitions[partition];
-    if (found === undefined) throw new WireError(`has an unknown partition, ${partition}`);
-    return found;
+  /**
+   * Adds the counters of a peer or a file. Of two states, the state with more units wins, except
+   * that the counters of the partition's leader always replace copies.
+   * @throws WireError if a counter is malformed, or belongs to another partition
+   */
+  merge(partitionNumber: number, counters: readonly SavedCounter[], isFromLeader: boolean): void {
+    const now = this.#clock.now();
+    for (const saved of counters) {
+      const received = readCounter(saved);
+      const { counter, policy } = received;
+      if (partitionOf(counter) !== partitionNumber) {
+        throw new WireError('has a counter of another partition');
+      }
+
+      const own = this.#find(counter, now);
+      const isCompared = own !== undefined && (!isFromLeader || isDecidedHere(own));
+      const state = isCompared ? higherOf(own, received, now) : received.state;
+      const stored = this.#put(counter, policy, state, now);
+      // The counters of a file may have expired.
+      if (stored.expiresAt <= now) this.#counters.delete(counter);
+    }
   }
 
-  #find(key: string, now: number): Entry | undefined {
-    const entry = this.#counters.get(key);
-    return entry !== undefined && entry.expiresAt > now ? entry : undefined;
+  /** Turns the counters of a partition into copies, because another instance leads it now. */
+  release(partitionNumber: number): void {
+    const partition = this.#partition(partitionNumber);
+    partition.term += 1;
+    partition.changed = new Set();
+  }
+
+  #partition(partitionNumber: number): Partition {
+    const partition = this.#partitions[partitionNumber];
+    if (partition !== undefined) return partition;
+    throw new WireError(`has an unknown partition, ${partitionNumber}`);
+  }
+
+  #find(counter: string, now: number): StoredCounter | undefined {
+    const stored = this.#counters.get(counter);
+    return stored !== undefined && stored.expiresAt > now ? stored : undefined;
   }
 
   /** Stores what this instance has decided. */
-  #store(key: string, policy: Policy, state: State, now: number): void {
-    const entry = this.#put(key, policy, state, now);
-    entry.decided = entry.partition.releases;
+  #store(counter: string, policy: Policy, state: CounterState, now: number): void {
+    const stored = this.#put(counter, policy, state, now);
+    stored.decidedInTerm = stored.partition.term;
   }
 
-  #put(key: string, policy: Policy, state: State, now: number): Entry {
-    let expiresAt = now + (policy.algorithm === 'concurrency' ? policy.leaseMs : policy.windowMs);
-    let bytes = policy.algorithm === 'concurrency' ? PERMITS_BYTES : COUNTER_BYTES;
-    if (policy.algorithm !== 'concurrency' && state !== undefined) {
-      const algorithm = algorithmOf(policy);
-      expiresAt = algorithm.expiresAt(policy, state as WindowedState);
-      bytes += algorithm.extraBytes?.(state as WindowedState) ?? 0;
-    }
-    let entry = this.#counters.get(key);
-    if (entry === undefined) {
-      const partition = this.#partition(partitionOf(key));
-      entry = {
-        counter: key,
-        partition,
+  /** Stores a state, whoever has decided it. */
+  #put(counter: string, policy: Policy, state: CounterState, now: number): StoredCounter {
+    const expiresAt = expiryOf(policy, state, now);
+    const bytes = bytesOf(policy, state);
+
+    let stored = this.#counters.get(counter);
+    if (stored === undefined) {
+      stored = {
+        counter,
+        partition: this.#partition(partitionOf(counter)),
         policy,
         state,
-        decided: -1,
+        decidedInTerm: NEVER_DECIDED,
         expiresAt,
         used: false,
         pinned: false,
         bytes,
       };
-      this.#counters.add(key, entry);
-      partition.entries.add(entry);
+      this.#counters.add(counter, stored);
+      stored.partition.counters.add(stored);
     } else {
-      entry.policy = policy;
-      entry.state = state;
-      entry.expiresAt = expiresAt;
-      if (bytes > entry.bytes) this.#counters.resize(key, bytes);
+      stored.policy = policy;
+      stored.state = state;
+      stored.expiresAt = expiresAt;
+      if (bytes > stored.bytes) this.#counters.resize(counter, bytes);
     }
-    entry.partition.changed.add(entry);
-    return entry;
-  }
 
-  #readPolicies(input: Reader): readonly Policy[] {
-    const policies: Policy[] = [];
-    for (let left = input.count(); left > 0; left--) policies.push(this.#readPolicy(input));
-    return policies;
-  }
-
-  #readPolicy(input: Reader): Policy {
-    return this.#policy([input.text(), input.count(), input.count(), input.count()]);
-  }
-
-  #policy(args: LuaArguments): Policy {
-    const name = args.join(' ');
-    const known = this.#policies.get(name);
-    if (known !== undefined) return known;
-    const policy = policyOf(args);
-    if (policy === undefined) throw new WireError(`has an invalid policy, ${name}`);
-    this.#policies.set(name, policy);
-    return policy;
+    stored.partition.changed.add(stored);
+    return stored;
   }
 }
 
-/**
- * Reads the arguments of a call, or a saved counter. All methods throw a WireError if the next
- * value is different.
- */
-class Reader {
-  readonly #values: readonly (string | number)[];
-  #at = 0;
-
-  constructor(values: readonly (string | number)[]) {
-    if (!Array.isArray(values)) throw new WireError('has a value that is not a list');
-    this.#values = values;
-  }
-
-  text(): string {
-    const value = this.#values[this.#at++];
-    if (typeof value !== 'string') throw new WireError(`has ${value} instead of a text`);
-    return value;
-  }
-
-  /** A whole number that is not negative. */
-  count(): number {
-    const value = this.#values[this.#at++];
-    if (typeof value !== 'number' || !Number.isSafeInteger(value) || value < 0) {
-      throw new WireError(`has ${value} instead of a count`);
-    }
-    return value;
-  }
-
-  /** @param count default: all that are left */
-  integers(count = this.#values.length - this.#at): readonly number[] {
-    const values = this.#values.slice(this.#at, this.#at + count);
-    this.#at += count;
-    // Each state consists of pairs.
-    if (count % 2 !== 0 || values.length < count || !values.every(Number.isSafeInteger)) {
-      throw new WireError('has an invalid state of a counter');
-    }
-    return values as number[];
-  }
-
-  /** The rest of the values. */
-  state(policy: Policy): State {
-    if (this.#at === this.#values.length) return undefined;
-    if (policy.algorithm !== 'concurrency') return algorithmOf(policy).stateOf(this.integers());
-    const permits: Permits = new Map();
-    while (this.#at < this.#values.length) permits.set(this.text(), this.count());
-    return permits;
-  }
+function isDecidedHere({ decidedInTerm, partition }: StoredCounter): boolean {
+  return decidedInTerm === partition.term;
 }
 
-/** @param number 1-based, like tables in Lua */
-function policyAt(policies: readonly Policy[], number: number): Policy {
-  const policy = policies[number - 1];
-  if (policy === undefined) throw new WireError(`has no policy ${number}`);
-  return policy;
+function expiryOf(policy: Policy, state: CounterState, now: number): number {
+  if (policy.algorithm === 'concurrency') return now + policy.leaseMs;
+  if (state === undefined || state instanceof Map) return now + policy.windowMs;
+  return algorithmOf(policy).expiresAt(policy, state);
 }
 
-function decide(
-  entry: Entry | undefined,
-  policy: Policy,
-  cost: number,
-  permit: string,
-  now: number,
-): Result {
-  if (policy.algorithm !== 'concurrency') {
-    return algorithmOf(policy).decide(policy, stateIn(entry, policy), cost, now);
-  }
-  const { limit, leaseMs } = policy;
-  const permits = permitsIn(entry, policy, now);
-  const isHeld = permits?.has(permit) === true;
-  const left = limit - (permits?.size ?? 0) - (isHeld ? 0 : cost);
-  if (isHeld || left >= 0) {
-    return {
-      allowed: true,
-      remaining: Math.max(0, left),
-      retryAfterMs: 0,
-      resetMs: leaseMs,
-      next: undefined,
-    };
-  }
-  // When enough leases have ended. After the limit was lowered, that may be more than one.
-  const end = [...(permits?.values() ?? [])].at((permits?.size ?? 0) - limit) ?? now;
-  return {
-    allowed: false,
-    remaining: 0,
-    retryAfterMs: end - now,
-    resetMs: leaseMs,
-    next: undefined,
-  };
-}
-
-/** The state of a counter; undefined if it has another algorithm. */
-function stateIn(entry: Entry | undefined, policy: WindowedPolicy): WindowedState | undefined {
-  return entry?.policy.algorithm === policy.algorithm
-    ? (entry.state as WindowedState | undefined)
-    : undefined;
-}
-
-/** The permits whose lease has not ended. */
-function permitsIn(
-  entry: Entry | undefined,
-  { leaseMs }: ConcurrencyPolicy,
-  now: number,
-): Permits | undefined {
-  if (entry === undefined || !(entry.state instanceof Map)) return undefined;
-  for (const [permit, end] of entry.state) {
-    if (end > now && end <= now + leaseMs + WRONG_CLOCK_MS) break;
-    entry.state.delete(permit);
-  }
-  return entry.state;
-}
-
-function isDecidedHere({ decided, partition }: Entry): boolean {
-  return decided === partition.releases;
-}
-
-/** The state with more units. Of permits, all. */
-function higherOf(entry: Entry, policy: Policy, state: State, now: number): State {
-  if (policy.algorithm !== 'concurrency') {
-    const known = stateIn(entry, policy);
-    if (known === undefined || state === undefined) return known ?? state;
-    const { used } = algorithmOf(policy);
-    return used(policy, known, now) >= used(policy, state as WindowedState, now) ? known : state;
-  }
-  const permits = new Map(state as Permits | undefined);
-  for (const [permit, end] of permitsIn(entry, policy, now) ?? []) {
-    permits.set(permit, Math.max(end, permits.get(permit) ?? 0));
-  }
-  return new Map([...permits].sort(([, a], [, b]) => a - b));
-}
-
-function savedOf({ counter, policy, state }: Entry): SavedCounter {
-  const head = [counter, ...algorithmOf(policy).luaArguments(policy)] as const;
-  if (state === undefined) return head;
-  if (state instanceof Map) return [...head, ...[...state].flat()];
-  return policy.algorithm === 'concurrency'
-    ? head
-    : [...head, ...algorithmOf(policy).luaState(state)];
+function bytesOf(policy: Policy, state: CounterState): number {
+  if (policy.algorithm === 'concurrency') return PERMITS_BYTES;
+  if (state === undefined || state instanceof Map) return COUNTER_BYTES;
+  return COUNTER_BYTES + (algorithmOf(policy).extraBytes?.(state) ?? 0);
 }

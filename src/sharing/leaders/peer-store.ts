@@ -1,72 +1,80 @@
-import type { Membership, Peer } from '../../cluster/cluster.ts';
+/** Keeps counters on the instances themselves: the leader of each partition decides on it. */
+import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
-import { reasonOf, StoreError, WireError } from '../../core/errors.ts';
+import type { StoreError } from '../../core/errors.ts';
+import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { LuaScript, ScriptRunner } from '../redis/lua-script.ts';
-import { RedirectedError } from '../redis/redis-errors.ts';
+import type {
+  CheckGroup,
+  CounterStore,
+  CounterWithPolicy,
+  GroupReply,
+  Recovery,
+  RestoreReply,
+  RestoreRequest,
+  Settlement,
+} from '../remote/counter-store.ts';
+import { NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
+import { RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
+import type { CounterView } from '../strategy.ts';
 import type { Holdings } from './holdings.ts';
 import type { Ledger } from './ledger.ts';
 import { partitionOf } from './ledger.ts';
+import { ListReader } from './list-reader.ts';
+import type { Operation } from './operations.ts';
+import { CHECK, operationNamed, PEEK, RESET, RESTORE, SETTLE } from './operations.ts';
+import type { Answer, Call } from './peer-calls.ts';
+import { PeerCalls } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
-import { listOf } from './peer-link.ts';
-import type { Json } from './types.ts';
 
-export interface PeerRunnerOptions {
+export interface PeerStoreOptions {
   readonly membership: Membership;
   readonly link: PeerLink;
+  /** Knows the leader of each partition, and makes this instance the leader when it should be. */
   readonly holdings: Pick<Holdings, 'holds' | 'claim' | 'holderOf' | 'redirected' | 'verify'>;
+  /** The counters on this instance. */
   readonly ledger: Ledger;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Maximum duration of a check, in milliseconds. */
+  /** The maximum duration of a check. */
   readonly timeoutMs: number;
 }
 
-/** As in {@link ScriptRunner.run}. */
-type Call = readonly [script: string, keys: readonly string[], args: readonly (string | number)[]];
-
-/** The result of a call, the instance that decides instead, or why there is none. */
-type Answer = readonly [typeof DONE, Json] | readonly [typeof MOVED | typeof FAILED, string];
-
-const DONE = 0;
-const MOVED = 1;
-const FAILED = 2;
-
 const MAX_REDIRECTS = 2;
-/** After this time without a reply, the peer has perhaps crashed. */
-const SLOW_MS = 30;
-const FORGET_MS = 1_000;
+/**
+ * An operation waits for a claim for at most this part of the timeout. The rest is for the answer:
+ * after a timeout, the caller would assume that the units were charged.
+ */
+const CLAIM_WAIT_SHARE = 0.5;
 
-const UNDECIDED: Answer = [FAILED, 'no instance decides on this key yet'];
-const STOPPED: Answer = [FAILED, 'the instance that decided on this key has stopped'];
+const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key yet' } as const;
 
 /**
- * Runs the calls of the Redis strategy on the instance that holds their partition. Calls and
- * replies of one turn of the event loop to one peer are one message. No call is executed twice: it
- * is only redirected before anything is charged.
+ * A `CounterStore` whose slots are partitions, and whose nodes are their leaders. An operation runs
+ * on the ledger of this instance if it leads the partition, and is otherwise sent to the leader. No
+ * operation is executed twice: it is only redirected before anything is charged.
+ *
+ * Operations reject with `SLUICE_STORE_CONNECTION` if nothing was charged, and with
+ * `SLUICE_STORE_TIMEOUT` if that is unknown.
  */
-export class PeerRunner implements ScriptRunner {
-  readonly #options: PeerRunnerOptions;
+export class PeerStore implements CounterStore {
+  readonly section = 'peers';
+  readonly #options: PeerStoreOptions;
   readonly #errors: ErrorLog;
-  /** Calls without a reply, by serial number. */
-  readonly #pending = new Map<number, (answer: Answer) => void>();
-  #serial = 0;
-  /** The messages of this turn, by address. */
-  #turn = new Map<string, { readonly to: Peer; readonly entries: Json[] }>();
-  #isTogether = false;
+  readonly #calls: PeerCalls;
 
-  constructor(options: PeerRunnerOptions) {
+  constructor(options: PeerStoreOptions) {
+    const { membership, link, holdings, clock, logger } = options;
     this.#options = options;
-    this.#errors = new ErrorLog(options.clock, options.logger);
-    options.link.on('call', (from, body) => {
-      const [incarnation, entries] = listOf(body);
-      const isForThis = incarnation === options.membership.self.incarnation;
-      this.together(() => {
-        for (const entry of listOf(entries)) this.#receive(from, listOf(entry), isForThis);
-      });
-      return null;
+    this.#errors = new ErrorLog(clock, logger);
+    this.#calls = new PeerCalls({
+      membership,
+      link,
+      clock,
+      answer: (call) => this.#answerPeer(call),
+      verify: (address) => holdings.verify(address),
     });
   }
 
@@ -74,170 +82,154 @@ export class PeerRunner implements ScriptRunner {
     return partitionOf(counter);
   }
 
+  slotOfProbe(probeNumber: number): number {
+    return partitionOf(probeCounter(probeNumber));
+  }
+
   nodeOf(partition: number): string | undefined {
     return this.#options.holdings.holderOf(partition);
   }
 
-  /** Does nothing: leaders hand their counters over. */
+  /** Never calls the listener: leaders hand their counters over instead of losing them. */
   onReconnect(): void {}
 
   together(send: () => void): void {
-    this.#isTogether = true;
-    try {
-      send();
-    } finally {
-      this.#isTogether = false;
-      this.#flush();
-    }
+    this.#calls.together(send);
   }
 
-  /**
-   * @throws StoreError SLUICE_STORE_CONNECTION: nothing was charged; SLUICE_STORE_TIMEOUT: perhaps
-   */
-  async run(
-    { name }: LuaScript,
-    keys: readonly string[],
-    args: readonly (string | number)[],
-  ): Promise<unknown> {
-    const { link, membership, holdings } = this.#options;
-    if (name === 'announce_reset') {
-      for (const { address } of membership.peers) link.send(address, 'reset', args);
-      return 0;
-    }
-    const call: Call = [name, keys, args];
+  check(groups: readonly CheckGroup[]): Promise<readonly GroupReply[]> {
+    return this.#run(CHECK, groups);
+  }
+
+  async probe(probeNumber: number): Promise<void> {
+    const counter = probeCounter(probeNumber);
+    const checks = [{ counter, policy: PROBE_POLICY, cost: 1, shadow: false }];
+    await this.check([{ checks, permits: undefined, leases: undefined }]);
+  }
+
+  peek(request: CounterWithPolicy): Promise<CounterView> {
+    return this.#run(PEEK, request);
+  }
+
+  settle(settlements: readonly Settlement[]): Promise<void> {
+    return this.#run(SETTLE, settlements);
+  }
+
+  restore(requests: readonly RestoreRequest[]): Promise<RestoreReply> {
+    return this.#run(RESTORE, requests);
+  }
+
+  /** Instances need not wait for each other: after a crash, the next leader has a recent copy. */
+  async joinRecovery(): Promise<Recovery> {
+    return NO_RECOVERY;
+  }
+
+  reset(counter: string): Promise<boolean> {
+    return this.#run(RESET, counter);
+  }
+
+  /** Sends one message to each peer, and does not wait for it to arrive. */
+  async announceReset(counter: string): Promise<void> {
+    const { link, membership } = this.#options;
+    for (const { address } of membership.peers) link.send(address, 'reset', [counter]);
+  }
+
+  /** Executes an operation of this instance on the leader, wherever that is. */
+  async #run<Request, Reply>(
+    operation: Operation<Request, Reply>,
+    request: Request,
+  ): Promise<Reply> {
+    const { holdings, ledger } = this.#options;
+    const partition = partitionFor(operation, request);
+    const execute = (): Reply => operation.execute(ledger, request);
+
     for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
-      let answer = this.#answer(call, false);
-      if (answer instanceof Promise) answer = await answer;
-      if (answer[0] === MOVED) {
-        answer = await this.#ask(answer[1], call);
-        if (answer[0] === MOVED) holdings.redirected(partitionOf(keys[0] ?? ''), answer[1]);
+      let here = this.#executeIfLeader(partition, execute, false);
+      if (here instanceof Promise) here = await here;
+      if (here.result === 'done') return here.reply;
+      if (here.result === 'failed') throw notCharged(here.reason);
+
+      const call = { operation: operation.name, request: operation.writeRequest(request) };
+      const answer = await this.#calls.ask(here.leader, call);
+      if (answer.result === 'failed') throw notCharged(answer.reason);
+      if (answer.result === 'moved') {
+        holdings.redirected(partition, answer.leader);
+        continue;
       }
-      if (answer[0] === DONE) return answer[1];
-      if (answer[0] === FAILED) throw failed(answer[1]);
+
+      try {
+        return operation.readReply(new ListReader(answer.reply), request);
+      } catch (error) {
+        throw error instanceof WireError ? unexpectedReply(operation.name) : error;
+      }
     }
-    throw failed('the instances disagree on who decides on this key');
+    throw notCharged('the instances disagree on who decides on this key');
   }
 
-  /**
-   * Executes a call if this instance holds its partition, or can claim it.
-   * @param isAsked by a peer
-   */
-  #answer(call: Call, isAsked: boolean): Answer | Promise<Answer> {
+  /** Validates the whole request of a peer first, so that a malformed request charges nothing. */
+  #answerPeer(call: Call): Answer | Promise<Answer> {
+    try {
+      const operation = operationNamed(call.operation);
+      const request = operation.readRequest(new ListReader(call.request));
+      const answer = this.#executeIfLeader(
+        partitionFor(operation, request),
+        () => operation.writeReply(operation.execute(this.#options.ledger, request)),
+        true,
+      );
+      if (!(answer instanceof Promise)) return answer;
+
+      return answer.catch((error: unknown) => {
+        this.#errors.reportIfBug('leader', error);
+        return { result: 'failed', reason: reasonOf(error) };
+      });
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+      return { result: 'failed', reason: reasonOf(error) };
+    }
+  }
+
+  /** Calls `execute` if this instance leads the partition, or can claim it in time. */
+  #executeIfLeader<Reply>(
+    partition: number,
+    execute: () => Reply,
+    isAskedByPeer: boolean,
+  ): Answer<Reply> | Promise<Answer<Reply>> {
     const { holdings, clock, timeoutMs } = this.#options;
-    const partition = partitionOf(call[1][0] ?? '');
-    const claim = holdings.holds(partition) ? undefined : holdings.claim(partition, isAsked);
-    if (claim === undefined) return this.#answerNow(call, partition);
-    // The rest of the time is for the reply: after a timeout, the caller would assume that the
-    // units were charged.
-    return withDeadline(clock, timeoutMs / 2, claim, () => failed('')).then(
-      () => this.#answerNow(call, partition),
+    const claim = holdings.holds(partition) ? undefined : holdings.claim(partition, isAskedByPeer);
+    if (claim === undefined) return this.#executeOrRedirect(partition, execute);
+
+    const tooSlow = (): StoreError => notCharged(NO_LEADER.reason);
+    return withDeadline(clock, timeoutMs * CLAIM_WAIT_SHARE, claim, tooSlow).then(
+      () => this.#executeOrRedirect(partition, execute),
       (error: unknown) => {
         this.#errors.reportIfBug('leader', error);
-        return UNDECIDED;
+        return NO_LEADER;
       },
     );
   }
 
-  #answerNow([script, keys, args]: Call, partition: number): Answer {
-    const { holdings, ledger, membership } = this.#options;
-    if (!holdings.holds(partition)) {
-      const holder = holdings.holderOf(partition);
-      return holder === undefined || holder === membership.self.address
-        ? UNDECIDED
-        : [MOVED, holder];
-    }
-    try {
-      return [DONE, ledger.run(script, keys, args)];
-    } catch (error) {
-      if (!(error instanceof WireError)) throw error;
-      return [FAILED, reasonOf(error)];
-    }
-  }
+  #executeOrRedirect<Reply>(partition: number, execute: () => Reply): Answer<Reply> {
+    const { holdings, membership } = this.#options;
+    if (holdings.holds(partition)) return { result: 'done', reply: execute() };
 
-  /** Sends a call to a peer. Rejects if the peer may have executed it. */
-  #ask(address: string, call: Call): Promise<Answer> {
-    const { membership, holdings, clock } = this.#options;
-    const find = (): Peer | undefined => membership.peers.find((peer) => peer.address === address);
-    const to = find();
-    if (to === undefined) return Promise.resolve(STOPPED);
-    this.#serial += 1;
-    const serial = this.#serial;
-    return new Promise((resolve, reject) => {
-      const forget = (): void => {
-        if (this.#pending.delete(serial))
-          reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
-      };
-      let timer = clock.after(SLOW_MS, () => {
-        timer = clock.after(FORGET_MS - SLOW_MS, forget);
-        void holdings.verify(address).then(() => {
-          if (find()?.incarnation !== to.incarnation) this.#pending.get(serial)?.(STOPPED);
-        });
-      });
-      this.#pending.set(serial, (answer) => {
-        this.#pending.delete(serial);
-        timer.cancel();
-        resolve(answer);
-      });
-      this.#post(to, [serial, ...call]);
-    });
-  }
-
-  /**
-   * @param entry a call or a reply.
-   * @param isForThis false: the message was sent to a process that has ended
-   */
-  #receive(from: Peer, entry: readonly Json[], isForThis: boolean): void {
-    const [serial, ...rest] = entry;
-    if (typeof serial !== 'number') throw new WireError('has a call without a number');
-    if (typeof rest[0] === 'number') {
-      if (isForThis) this.#pending.get(serial)?.(answerOf(rest));
-      return;
-    }
-    const reply = (answer: Answer): void => this.#post(from, [serial, ...answer]);
-    const answer = isForThis ? this.#answer(callOf(rest), true) : STOPPED;
-    const replyWithError = (error: unknown): void => {
-      this.#errors.reportIfBug('leader', error);
-      reply([FAILED, reasonOf(error)]);
-    };
-    if (answer instanceof Promise) answer.then(reply, replyWithError);
-    else reply(answer);
-  }
-
-  /** Adds an entry to the message of this turn. */
-  #post(to: Peer, entry: readonly Json[]): void {
-    if (!this.#isTogether && this.#turn.size === 0)
-      this.#options.clock.endOfTurn(() => this.#flush());
-    const message = this.#turn.get(to.address);
-    if (message === undefined) this.#turn.set(to.address, { to, entries: [entry] });
-    else message.entries.push(entry);
-  }
-
-  #flush(): void {
-    if (this.#turn.size === 0) return;
-    const turn = this.#turn;
-    this.#turn = new Map();
-    for (const { to, entries } of turn.values()) {
-      this.#options.link.send(to.address, 'call', [to.incarnation, entries]);
-    }
+    const leader = holdings.holderOf(partition);
+    if (leader === undefined || leader === membership.self.address) return NO_LEADER;
+    return { result: 'moved', leader };
   }
 }
 
-/**
- * The instance that was asked first is not the cause, so its circuit breaker ignores this error.
- */
-function failed(reason: string): StoreError {
+/** Test counters belong to no limit, so their names start with a colon. */
+function probeCounter(probeNumber: number): string {
+  return `:probe:${probeNumber}`;
+}
+
+function partitionFor<Request>(operation: Operation<Request, unknown>, request: Request): number {
+  const counter = operation.firstCounter(request);
+  if (counter === undefined) throw new WireError('has an operation without a counter');
+  return partitionOf(counter);
+}
+
+/** The instance that was asked first is not the cause, so its circuit breaker ignores this. */
+function notCharged(reason: string): StoreError {
   return new RedirectedError('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
-}
-
-function callOf([script, keys, args]: readonly Json[]): Call {
-  if (typeof script !== 'string' || !listOf(keys).every((key) => typeof key === 'string')) {
-    throw new WireError('has a malformed call');
-  }
-  return [script, keys as string[], listOf(args) as (string | number)[]];
-}
-
-function answerOf([kind, value = null]: readonly Json[]): Answer {
-  if (kind === DONE) return [DONE, value];
-  if ((kind === MOVED || kind === FAILED) && typeof value === 'string') return [kind, value];
-  throw new WireError('has a malformed reply');
 }

@@ -1,11 +1,13 @@
-import type { Timer } from '../../core/clock.ts';
+import type { Clock, Timer } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
-import type { StoreNodeOptions } from '../remote/store-node.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
 
-export interface HeartbeatOptions extends Pick<StoreNodeOptions, 'clock' | 'runner' | 'keys'> {
+export interface HeartbeatOptions {
+  readonly clock: Clock;
+  readonly runner: ScriptRunner;
+  readonly keys: RedisKeys;
   /** Unique name of this instance. */
   readonly instance: string;
   /** Assumed number of live instances until Redis has replied. */

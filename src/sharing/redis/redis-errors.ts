@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
+import { RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
 
 /** Why a call to Redis failed. */
 export interface RedisFailure {
@@ -115,15 +116,6 @@ function explain(reason: string, explanations: typeof PERMANENT_ERRORS): string 
   }
   return undefined;
 }
-
-/** The call was redirected to another node and failed there. */
-export class RedirectedError extends StoreError {}
-
-/**
- * The keys of a call are migrating between two nodes. Nothing was charged. Calls with a single key
- * succeed.
- */
-export class SlotMovingError extends RedirectedError {}
 
 /** @param known the cause of the missing connection, if known */
 export function storeError(error: unknown, known: RedisFailure | undefined): StoreError {

@@ -13,8 +13,8 @@ import type { HitCounter } from '../../envoy/hit-counters.ts';
 import { HitCounters } from '../../envoy/hit-counters.ts';
 import type { TopSummary } from '../../telemetry/top-keys.ts';
 import type { CounterMemory } from '../counter-map.ts';
+import { PROBE_NUMBERS } from '../remote/counter-store.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
-import { KEY_NUMBERS } from '../remote/repair.ts';
 import { Heartbeat, PeerRegistry } from './heartbeat.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
@@ -22,6 +22,7 @@ import { RedisClusterConnection } from './redis-cluster-connection.ts';
 import { defined, RedisConnection } from './redis-connection.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
+import { RedisStore } from './redis-store.ts';
 import { RedisTopKeys } from './redis-top-keys.ts';
 
 export interface RedisSharingOptions {
@@ -64,8 +65,8 @@ export class RedisSharing {
     const keys = redisKeys(config.keyPrefix);
     const strategy = new RemoteStrategy({
       ...options,
-      runner,
-      keys,
+      sharing: 'redis',
+      store: new RedisStore(runner, keys),
       timeoutMs,
       checkResets: () => this.heartbeat.check(),
     });
@@ -164,7 +165,7 @@ export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promis
  */
 function keyOnEachNode(runner: ScriptRunner, keys: RedisKeys): ReadonlyMap<string, string> {
   const found = new Map<string, string>();
-  for (let n = 0; n < KEY_NUMBERS; n++) {
+  for (let n = 0; n < PROBE_NUMBERS; n++) {
     const key = keys.probe(n);
     const node = runner.nodeOf(runner.slotOf(key));
     if (node !== undefined && !found.has(node)) found.set(node, key);

@@ -1,20 +1,20 @@
+/**
+ * Units that the store has charged ahead of demand, so that a busy key needs few checks.
+ *
+ * A lease ends with the bucket in which it was charged. Longer leases would need longer buckets,
+ * which cost steady clients quota; the setting `buckets` leaves that choice to the user. At the
+ * limit, each instance acquires its share of a new bucket in one check.
+ */
 import type { Policy, WindowedPolicy } from '../../algorithms/algorithm.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
-
-/** Asks Redis for units ahead of demand, see `lua/check.lua`. */
-export interface LeaseRequest {
-  readonly units: number;
-  /** The lease gets at most one of this many parts of the remaining units, or `share`. */
-  readonly parts: number;
-  readonly share: number;
-}
+import type { LeaseRequest } from './counter-store.ts';
 
 /**
  * Maximum lifetime of a lease, from when it was requested. Bounds how long an idle key holds units.
  */
 const LIFETIME_MS = 500;
 /**
- * A lease ends this long before its bucket: 1 ms because the time of Redis is rounded down to
+ * A lease ends this long before its bucket: 1 ms because the time of the store is rounded down to
  * milliseconds, and 1 ms for clock drift, which is four times the maximum slew rate of NTP (500
  * ppm) during `LIFETIME_MS`.
  */
@@ -22,12 +22,16 @@ const MARGIN_MS = 2;
 /** In shorter buckets, a lease would expire almost immediately. */
 const MIN_BUCKET_MS = 10;
 const MAX_UNITS = 10_000;
+/** A smaller lease would not save a check. */
+const MIN_REQUESTS = 2;
+/** More units are requested when this part of a lease is left. */
+const REFILL_SHARE = 0.25;
 /** Demand is measured in periods of this length: the current and the previous one. */
 const PERIOD_MS = 100;
 /** A counter is busy if this many requests arrived in both periods. */
-const BUSY = 4;
-/** All instances together lease at most 1/FRACTION of the remaining units, or one bucket. */
-const FRACTION = 4;
+const BUSY_REQUESTS = 4;
+/** All instances together lease at most 1/LEASABLE_PARTS of the remaining units, or one bucket. */
+const LEASABLE_PARTS = 4;
 
 /** Length of the policy's buckets in milliseconds, or 0 if its units cannot be leased. */
 export function leaseBucketOf(policy: Policy): number {
@@ -36,34 +40,38 @@ export function leaseBucketOf(policy: Policy): number {
 }
 
 /**
- * The demand for one counter on this instance, and the units that Redis has charged ahead of it.
- * They can be used at any time in the bucket of their charge, because the algorithms count a bucket
- * as a whole. Times are monotonic milliseconds unless stated otherwise.
+ * The demand for one counter on this instance, and the units that the store has charged ahead of
+ * it. They can be used at any time in the bucket of their charge, because the algorithms count a
+ * bucket as a whole. Times are monotonic milliseconds unless stated otherwise.
  */
 export class Lease {
   /** Name of the limit, for telemetry. */
   readonly limit: string;
   /** Unused units. */
   units = 0;
-  /** Time of the last charge by the clock of Redis. All units were charged in the same bucket. */
+  /**
+   * Time of the last charge by the clock of the store. All units were charged in the same bucket.
+   */
   chargedAt = 0;
-  /** Units that were left in Redis at the last charge. */
+  /** Units that were left in the store at the last charge. */
   remaining = 0;
   /** When all units are available again. */
   resetAt = 0;
-  /** Until then, a request for more units may get a reply. */
+  /** The time until which the last request for more units may still get a reply. */
   askedUntil = 0;
-  /** Settles with that reply, or when it takes long. undefined: none is pending. */
+  /** While more units are requested, this resolves with their reply, or when it takes long. */
   reply: PromiseWithResolvers<void> | undefined;
   /** More units are requested when no more than these are left. */
   refillAt = 0;
   /**
-   * Units after the last charge. Refunds above it go to Redis, where other instances can use them.
+   * Units after the last charge. Refunds above it go to the store, where other instances can use
+   * them.
    */
   #size = 0;
   #endsAt = 0;
   /** By the wall clock, because the monotonic one stops while a machine is suspended. */
   #wallEndsAt = 0;
+  // The demand in the current period of measurement, and in the period before it.
   #periodStart = 0;
   #requests = 0;
   #units = 0;
@@ -74,6 +82,7 @@ export class Lease {
     this.limit = limit;
   }
 
+  /** Returns whether the lease has not ended by the monotonic clock, nor by the wall clock. */
   isUsable(now: number, wall: number): boolean {
     return now < this.#endsAt && wall < this.#wallEndsAt;
   }
@@ -90,6 +99,7 @@ export class Lease {
     this.#units += cost;
   }
 
+  /** Returns whether the lease has no units, awaits none, and has seen no recent request. */
   isIdle(now: number): boolean {
     this.#roll(now);
     return (
@@ -98,42 +108,47 @@ export class Lease {
   }
 
   /**
-   * The units to request now; undefined if single checks are cheaper.
-   * @param serverTime estimated time of Redis
+   * Returns the units to request now: the recent demand for the rest of the bucket. Returns
+   * undefined if single checks are cheaper.
+   * @param storeTime estimated time of the store
    */
   request(
     policy: WindowedPolicy,
     cost: number,
     now: number,
-    serverTime: number,
-    live: number,
+    storeTime: number,
+    instances: number,
   ): LeaseRequest | undefined {
     const length = leaseBucketOf(policy);
     if (now < this.askedUntil || length === 0) return undefined;
     this.#roll(now);
-    if (this.#requests + this.#requestsBefore < BUSY) return undefined;
-    const leftMs = length - (serverTime % length) - MARGIN_MS;
+    if (this.#requests + this.#requestsBefore < BUSY_REQUESTS) return undefined;
+
+    const leftMs = length - (storeTime % length) - MARGIN_MS;
     const measuredMs = PERIOD_MS + (this.#requestsBefore === 0 ? 0 : now - this.#periodStart);
     const needed = ((this.#units + this.#unitsBefore) * Math.min(leftMs, LIFETIME_MS)) / measuredMs;
     const units = Math.min(Math.ceil(needed), MAX_UNITS) - this.units;
-    if (units < Math.max(2, 2 * cost)) return undefined;
+    if (units < MIN_REQUESTS * Math.max(1, cost)) return undefined;
+
     const buckets = algorithmOf(policy).resetsAtOnce
       ? policy.windowMs / LIFETIME_MS
       : policy.windowMs / length + 1;
-    const share = Math.floor(policy.limit / (Math.max(1, buckets) * live));
+    const share = Math.floor(policy.limit / (Math.max(1, buckets) * instances));
     this.askedUntil = now + LIFETIME_MS;
-    return { units, parts: FRACTION * live, share };
+    return { units, parts: LEASABLE_PARTS * instances, share };
   }
 
   /**
    * Shortly before the end of a bucket, milliseconds until the next one, in which a busy counter
    * can lease units again. Otherwise 0.
    */
-  nextBucketIn(policy: Policy, now: number, serverTime: number): number {
+  nextBucketIn(policy: Policy, now: number, storeTime: number): number {
     const length = leaseBucketOf(policy);
-    const leftMs = length - (serverTime % length);
+    const leftMs = length - (storeTime % length);
     this.#roll(now);
-    return leftMs <= 2 * MARGIN_MS && this.#requests + this.#requestsBefore >= BUSY ? leftMs : 0;
+    return leftMs <= 2 * MARGIN_MS && this.#requests + this.#requestsBefore >= BUSY_REQUESTS
+      ? leftMs
+      : 0;
   }
 
   /** Continues the requests that wait for units. */
@@ -157,19 +172,21 @@ export class Lease {
     const lifetimeMs = Math.min(LIFETIME_MS, length - (chargedAt % length) - MARGIN_MS);
     this.units += units;
     this.#size = this.units;
-    this.refillAt = this.units >> 2;
+    this.refillAt = Math.floor(this.units * REFILL_SHARE);
     this.chargedAt = chargedAt;
     this.#endsAt = sentAt + lifetimeMs;
     this.#wallEndsAt = sentWall + lifetimeMs;
   }
 
+  /** Starts a new period of measurement if the current period has ended. */
   #roll(now: number): void {
     const passed = now - this.#periodStart;
     if (passed < PERIOD_MS) return;
     const isNext = passed < 2 * PERIOD_MS;
     this.#requestsBefore = isNext ? this.#requests : 0;
     this.#unitsBefore = isNext ? this.#units : 0;
-    this.#requests = this.#units = 0;
+    this.#requests = 0;
+    this.#units = 0;
     this.#periodStart = isNext ? this.#periodStart + PERIOD_MS : now;
   }
 }

@@ -1,3 +1,4 @@
+/** Keeps the permits of `concurrency` limits alive in the store while their requests run. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Check, Decision } from '../strategy.ts';
 import type { SettleQueue } from './settle-queue.ts';
@@ -11,7 +12,7 @@ export interface PermitsOptions {
 }
 
 /** A permit of a request in flight. */
-interface Held {
+interface HeldPermit {
   readonly check: Check;
   readonly leaseMs: number;
   /** Time of the next renewal, on the monotonic clock. */
@@ -20,16 +21,18 @@ interface Held {
 
 /** Interval for finding leases to renew: a quarter of the shortest lease that can be configured. */
 const RENEW_MS = 25;
+/** Nobody knows when a permit will be released, so denied clients are told to wait this long. */
+const RETRY_AFTER_MS = 1_000;
 
 /**
  * The permits of this instance's requests in flight. Renews them until the requests have ended, and
- * registers them again after Redis has lost them. While Redis is unavailable, each instance allows
- * an equal share of the permits.
+ * registers them again after the store has lost them. While the store is unavailable, each instance
+ * allows an equal share of the permits.
  */
 export class Permits {
   readonly #options: PermitsOptions;
-  /** By name. */
-  readonly #held = new Map<string, Held>();
+  /** The permits in use, by name. */
+  readonly #held = new Map<string, HeldPermit>();
   /** Number of held permits, by counter. */
   readonly #counts = new Map<string, number>();
   #serial = 0;
@@ -50,26 +53,31 @@ export class Permits {
     );
   }
 
+  #countOf(counter: string): number {
+    return this.#counts.get(counter) ?? 0;
+  }
+
   #nextName(): string {
     this.#serial += 1;
     return this.#options.prefix + this.#serial.toString(36);
   }
 
-  /** Renews a permit that Redis has granted, until {@link release}. */
+  /** Renews a permit that the store has granted, until {@link release}. */
   keep(check: Check, permit: string): void {
     if (check.policy.algorithm !== 'concurrency') return;
     const { clock } = this.#options;
     const { leaseMs } = check.policy;
     const renewAt = clock.monotonic() + renewalInterval(leaseMs);
     this.#held.set(permit, { check, leaseMs, renewAt });
-    this.#counts.set(check.counter, (this.#counts.get(check.counter) ?? 0) + 1);
+    this.#counts.set(check.counter, this.#countOf(check.counter) + 1);
     this.#renewAt = Math.min(this.#renewAt, renewAt);
     this.#timer ??= clock.every(RENEW_MS, () => this.#renewDue());
   }
 
+  /** Stops renewing a permit, and releases it in the store, which may not have granted it. */
   release(check: Check, permit: string): void {
     if (this.#held.delete(permit)) {
-      const left = (this.#counts.get(check.counter) ?? 0) - 1;
+      const left = this.#countOf(check.counter) - 1;
       if (left > 0) this.#counts.set(check.counter, left);
       else this.#counts.delete(check.counter);
     }
@@ -77,27 +85,27 @@ export class Permits {
   }
 
   /**
-   * Decides while Redis is unavailable, or has incomplete permits. It gets the permit as soon as it
-   * is available.
+   * Decides while the store is unavailable, or has incomplete permits. The store gets the permit
+   * when it is available.
    */
-  decideAlone(check: Check): Decision {
+  decideFallback(check: Check): Decision {
     const { policy, onFailure, counter } = check;
-    const held = this.#counts.get(counter) ?? 0;
-    const share = Math.max(
-      1,
-      Math.floor(policy.limit / Math.max(1, this.#options.liveInstances())),
-    );
+    const held = this.#countOf(counter);
+    const instances = Math.max(1, this.#options.liveInstances());
+    const share = Math.max(1, Math.floor(policy.limit / instances));
     const isCounted = onFailure === 'local';
     const allowed = !isCounted || held < share;
+
     const permit = allowed ? this.#nextName() : undefined;
     if (permit !== undefined) {
       this.keep(check, permit);
       this.#options.queue.renew(check, permit);
     }
+
     return {
       allowed,
       remaining: isCounted ? Math.max(0, share - held - 1) : Number.POSITIVE_INFINITY,
-      retryAfterMs: allowed ? 0 : 1_000,
+      retryAfterMs: allowed ? 0 : RETRY_AFTER_MS,
       resetMs: policy.algorithm === 'concurrency' ? policy.leaseMs : 0,
       at: 0,
       by: onFailure,
@@ -105,13 +113,14 @@ export class Permits {
     };
   }
 
-  /** Renews all permits now, because Redis may have lost them, or does not have them yet. */
+  /** Renews all permits now, because the store may have lost them, or does not have them yet. */
   renewAll(): void {
     for (const held of this.#held.values()) held.renewAt = Number.NEGATIVE_INFINITY;
     this.#renewAt = Number.NEGATIVE_INFINITY;
     this.#renewDue();
   }
 
+  /** Stops renewing. The permits that are still held expire in the store. */
   close(): void {
     this.#timer?.cancel();
   }

@@ -1,71 +1,74 @@
-import { algorithmOf } from '../../algorithms/registry.ts';
+/** The strategy for counters that are kept outside this process: in Redis, or by leaders. */
+import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
-import { withDeadline } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { CounterMemory } from '../counter-map.ts';
-import type { Group } from '../redis/check-batch.ts';
-import type { LuaScript } from '../redis/lua-script.ts';
-import { loadScript } from '../redis/lua-script.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters, NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
 import { Accounts } from './accounts.ts';
+import type { CheckGroup, GroupReply, LeaseRequest } from './counter-store.ts';
+import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import { Permits } from './permits.ts';
-import { KEY_NUMBERS, keyOn, RECOVERY_MS, Repair } from './repair.ts';
+import { RECOVERY_MS, Repair } from './repair.ts';
 import { SettleQueue } from './settle-queue.ts';
-import type { StoreNodeOptions } from './store-node.ts';
-import { runInTime, StoreNode, timeoutError } from './store-node.ts';
+import type { TimedStore } from './store-errors.ts';
+import { isTimeout, replyInTime } from './store-errors.ts';
+import type { RequestGroup } from './store-node.ts';
+import { StoreNode } from './store-node.ts';
 
-export interface RemoteStrategyOptions extends Omit<StoreNodeOptions, 'scripts'> {
-  /** The strategy whose leaders decide in place of Redis. Default: redis */
-  readonly sharing?: SharingName | undefined;
+export interface RemoteStrategyOptions extends TimedStore {
+  readonly sharing: SharingName;
+  readonly telemetry: Telemetry;
+  readonly logger: Logger;
   readonly random: Random;
   /** Name of this instance, unique among those that share counters. */
   readonly instance: string;
   /** Number of instances that share counters, including this one. */
   readonly liveInstances: () => number;
+  /** The maximum number of counters of which this instance keeps an account. */
   readonly maxKeys?: number;
   readonly memory?: CounterMemory | undefined;
   /**
    * Checks whether an operator has reset counters, and calls {@link RemoteStrategy.forget} if so.
    */
   readonly checkResets?: () => Promise<void>;
-  /** Replaces scripts that ship with Sluice. */
-  readonly scripts?: Partial<ReturnType<typeof loadScripts>> | undefined;
+}
+
+/** The checks of a request that are in one slot, and their decisions. */
+interface SlotReservation {
+  readonly slot: number;
+  readonly reservation: Reservation;
 }
 
 const DEFAULT_MAX_KEYS = 1_000_000;
 const SWEEP_MS = 50;
-/** Replaces the slot of checks that Redis cannot decide yet. */
+/** Replaces the slot of checks that the store cannot decide yet. */
 const RECOVERING = -1;
+/** The states of a circuit breaker, starting with the worst. */
+const CIRCUIT_STATES = ['open', 'half_open', 'closed'] as const;
 
-// Shared, because creating an error with its stack trace takes longer than a decision.
-const INCOMPLETE = new StoreError(
-  'SLUICE_STORE_CONNECTION',
-  'redis: restoring counters after an outage',
-);
 const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shutting down');
-const NO_NODE = new StoreError(
-  'SLUICE_STORE_CONNECTION',
-  'redis: no known node serves the slot of this key',
-);
 
 /**
- * Counts exactly, in Redis. All checks of one turn of the event loop whose counters share a hash
- * slot are sent in one script call, which decides them atomically by the clock of the node. Only a
- * lone check is sent earlier. {@link Accounts} decide without Redis if they can, and while it is
- * unavailable.
+ * Counts exactly, in a `CounterStore`. Redis and leaders share this client, so that leases, permits
+ * and failure policies are the same code for both stores.
  *
- * A request with counters in several slots is charged in all of them at the same time, and refunded
- * if one of them denies it. This never exceeds a limit, but other requests may be denied until the
+ * All checks of one turn of the event loop whose counters share a slot are sent as one batch, which
+ * the node decides atomically by its own clock. Only a lone check is sent earlier. {@link Accounts}
+ * decide without the store if they can, and while it is unavailable.
+ *
+ * A request with counters in several slots is charged in all slots at the same time, and refunded
+ * if one slot denies it. This never exceeds a limit, but other requests may be denied until the
  * refund arrives.
  */
 export class RemoteStrategy implements Strategy {
   readonly sharing: SharingName;
   readonly #options: RemoteStrategyOptions;
-  readonly #scripts: ReturnType<typeof loadScripts>;
-  /** By name. Failovers and resharding add and remove nodes. */
+  /** The known nodes by name. Failovers and resharding add and remove nodes. */
   readonly #nodes = new Map<string, StoreNode>();
   readonly #queue: SettleQueue;
   readonly #accounts: Accounts;
@@ -73,23 +76,32 @@ export class RemoteStrategy implements Strategy {
   readonly #repair: Repair;
   /** Monotonic time of the last reconnect, by node. */
   readonly #reconnectedAt = new Map<string, number>();
-  /** The wall clock replaces the time of Redis until the first reply. */
-  readonly #aheadMs: number;
+  /** How far the wall clock is ahead of the monotonic clock. */
+  readonly #wallAheadMs: number;
+  // These errors are reused, because creating a stack trace takes longer than a decision.
+  readonly #stillRecovering: StoreError;
+  readonly #noNode: StoreError;
   #sweeper: Timer | undefined;
-  #flushScheduled = false;
-  #closed = false;
+  #isFlushScheduled = false;
+  #isClosed = false;
 
   constructor(options: RemoteStrategyOptions) {
+    const { clock, store, timeoutMs, telemetry, random, liveInstances, instance } = options;
     this.#options = options;
-    this.sharing = options.sharing ?? 'redis';
-    this.#scripts = { ...loadScripts(), ...options.scripts };
-    const { clock, runner, keys, random, liveInstances, instance } = options;
-    this.#aheadMs = clock.now() - clock.monotonic();
-    const isUsable = (slot: number): boolean =>
-      this.#nodeOf(slot)?.state === 'closed' || this.#hasReconnected(slot);
-    const timeIn = (slot: number): number =>
-      this.#nodeOf(slot)?.time ?? Math.floor(clock.monotonic() + this.#aheadMs);
-    this.#queue = new SettleQueue({ ...options, script: this.#scripts.settle, isUsable });
+    this.sharing = options.sharing;
+    this.#wallAheadMs = clock.now() - clock.monotonic();
+    this.#stillRecovering = new StoreError(
+      'SLUICE_STORE_CONNECTION',
+      `${store.section}: restoring counters after an outage`,
+    );
+    this.#noNode = new StoreError(
+      'SLUICE_STORE_CONNECTION',
+      `${store.section}: no known node serves the slot of this key`,
+    );
+
+    const isUsable = (slot: number): boolean => this.#isUsable(slot);
+    const timeIn = (slot: number): number => this.#timeIn(slot);
+    this.#queue = new SettleQueue({ clock, store, timeoutMs, isUsable });
     this.#permits = new Permits({
       clock,
       queue: this.#queue,
@@ -97,85 +109,91 @@ export class RemoteStrategy implements Strategy {
       liveInstances,
     });
     this.#accounts = new Accounts({
-      maxKeys: DEFAULT_MAX_KEYS,
-      memory: undefined,
-      ...options,
+      clock,
+      telemetry,
+      timeoutMs,
+      liveInstances,
+      maxKeys: options.maxKeys ?? DEFAULT_MAX_KEYS,
+      memory: options.memory,
       queue: this.#queue,
       seed: random.below(2 ** 32),
-      slotOf: (counter) => runner.slotOf(keys.counters + counter),
+      slotOf: (counter) => store.slotOf(counter),
       isUsable,
       timeIn,
       onLost: () => void this.#repair.send(),
-      refill: (check, request) => {
-        const refill: Check = { ...check, cost: 0, shadow: true, onFailure: 'allow' };
-        void this.#send(this.#slotOf(check), {
-          checks: [refill],
-          permits: undefined,
-          leases: [request],
-          deadline: undefined,
-        });
-      },
+      refill: (check, request) => this.#refill(check, request),
     });
     this.#repair = new Repair({
-      checkResets: async () => {},
-      ...options,
-      scripts: this.#scripts,
+      clock,
+      store,
+      timeoutMs,
+      telemetry,
       accounts: this.#accounts,
       isUsable,
       timeIn,
-      onLoss: () => this.#queue.forget(),
+      checkResets: options.checkResets ?? (async () => {}),
+      onLoss: () => this.#queue.forgetAll(),
     });
-    runner.onReconnect((node) => {
+
+    store.onReconnect((node) => {
       this.#reconnectedAt.set(node, clock.monotonic());
-      this.#available(node);
+      this.#recover(node);
     });
   }
 
   /** Finds and probes all nodes. Never rejects. */
   async start(): Promise<void> {
-    const { runner, keys, clock } = this.#options;
-    for (let n = 0; n < KEY_NUMBERS; n++) this.#nodeOf(runner.slotOf(keys.probe(n)));
-    // `recover.lua` leaves a key. If it is missing after an outage, the node has lost its data.
-    const started = Array.from(this.#nodes, ([name, node]) => {
-      // As for checks, one late reply does not mean that the node is down: a new process is slow at
-      // first.
-      const retry = (error: StoreError): Promise<void> =>
-        error.code === 'SLUICE_STORE_TIMEOUT' ? node.probe() : Promise.reject(error);
-      const probed = node.probe().catch(retry).catch(retry);
-      return probed.then(
-        () => this.#repair.join(name),
-        () => node.assumeDown(),
-      );
-    });
-    await Promise.all(started);
+    const { store, clock } = this.#options;
+    for (let probeNumber = 0; probeNumber < PROBE_NUMBERS; probeNumber++) {
+      this.#nodeOf(store.slotOfProbe(probeNumber));
+    }
+
+    await Promise.all(Array.from(this.#nodes, ([name, node]) => this.#startNode(name, node)));
     this.#reportState();
     this.#sweeper = clock.every(SWEEP_MS, () => this.#accounts.sweep());
   }
 
+  async #startNode(name: string, node: StoreNode): Promise<void> {
+    // One late reply does not mean that the node is down: a new process is slow at first.
+    const retry = (error: unknown): Promise<void> =>
+      isTimeout(error) ? node.probe() : Promise.reject(error);
+    try {
+      await node.probe().catch(retry).catch(retry);
+    } catch {
+      node.assumeDown();
+      return;
+    }
+    // Joining leaves a mark on the node. If it is missing after an outage, the data was lost.
+    await this.#repair.join(name);
+  }
+
+  /** Waits for pending checks, and returns leased units. Each step takes at most one timeout. */
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#sweeper?.cancel();
-    const { clock, timeoutMs } = this.#options;
-    const inTime = (work: Promise<unknown>): Promise<unknown> =>
-      withDeadline(clock, timeoutMs, work, timeoutError).catch(() => {});
-    await inTime(Promise.all(Array.from(this.#nodes.values(), (node) => node.stop())));
+    const waitFor = (work: readonly Promise<void>[]): Promise<unknown> =>
+      replyInTime(this.#options, Promise.all(work)).catch(() => {});
+
+    await waitFor(Array.from(this.#nodes.values(), (node) => node.stop()));
     this.#accounts.close();
     this.#permits.close();
-    await inTime(Promise.all([this.#queue.close(), this.#repair.close()]));
+    await waitFor([this.#queue.close(), this.#repair.close()]);
   }
 
   /**
-   * @param deadline monotonic time by which the caller needs a decision; default: one timeout from
-   *   now
+   * Decides from the accounts if possible, which is synchronous, and otherwise asks the store.
+   * @param deadline the monotonic time by which the caller needs a decision, if that is earlier
+   *   than one timeout from now
    */
   reserve(checks: readonly Check[], deadline?: number): Reservation | Promise<Reservation> {
-    if (this.#closed) return decideWithoutCounters(checks, CLOSED);
+    if (this.#isClosed) return decideWithoutCounters(checks, CLOSED);
+
     const known = this.#accounts.reserve(checks);
     if (known !== undefined) return known;
+
     const lease = this.#accounts.pendingLease(checks);
-    return lease === undefined
-      ? this.#reserveInRedis(checks, deadline)
-      : this.#reserveAfter(lease, checks);
+    if (lease !== undefined) return this.#reserveAfter(lease, checks);
+    return this.#reserveInStore(checks, deadline);
   }
 
   /**
@@ -186,40 +204,60 @@ export class RemoteStrategy implements Strategy {
     const { clock, timeoutMs } = this.#options;
     const deadline = clock.monotonic() + timeoutMs;
     await lease;
-    return this.#accounts.reserve(checks) ?? this.#reserveInRedis(checks, deadline);
+    return this.#accounts.reserve(checks) ?? this.#reserveInStore(checks, deadline);
   }
 
-  #reserveInRedis(checks: readonly Check[], deadline?: number): Reservation | Promise<Reservation> {
-    const slot = this.#slotOf(checks[0] as Check);
-    for (let i = 1; i < checks.length; i++) {
-      if (this.#slotOf(checks[i] as Check) !== slot) return this.#reserveInSlots(checks, deadline);
+  #reserveInStore(checks: readonly Check[], deadline?: number): Reservation | Promise<Reservation> {
+    let commonSlot: number | undefined;
+    for (const check of checks) {
+      const slot = this.#slotOf(check);
+      commonSlot ??= slot;
+      if (slot !== commonSlot) return this.#reserveInSlots(checks, deadline);
     }
-    return this.#reserveInSlot(slot, checks, deadline);
+    assert(commonSlot !== undefined, 'the accounts allow a request without checks');
+    return this.#reserveInSlot(commonSlot, checks, deadline);
   }
 
-  /**
-   * The hash slot of the counter, or {@link RECOVERING} if units or permits in that slot may be
-   * missing.
-   */
+  /** Returns the slot of the counter, or {@link RECOVERING} if its node may lack charges. */
   #slotOf({ counter, policy, onFailure }: Check): number {
-    const { runner, keys } = this.#options;
-    const slot = runner.slotOf(keys.counters + counter);
+    const slot = this.#options.store.slotOf(counter);
     const isIncomplete =
       policy.algorithm === 'concurrency'
-        ? this.#hasReconnected(slot)
+        ? this.#hasJustReconnected(slot)
         : onFailure === 'local' && this.#repair.isRecovering(slot);
     return isIncomplete ? RECOVERING : slot;
   }
 
-  /**
-   * Whether permits in the slot may be missing, because other instances may not have reconnected
-   * yet.
-   */
-  #hasReconnected(slot: number): boolean {
+  /** Shortly after a reconnect, a node lacks the permits of instances that are still away. */
+  #hasJustReconnected(slot: number): boolean {
     if (this.#reconnectedAt.size === 0) return false;
-    const { clock, runner } = this.#options;
-    const reconnectedAt = this.#reconnectedAt.get(runner.nodeOf(slot) ?? '');
+    const { clock, store } = this.#options;
+    const node = store.nodeOf(slot);
+    if (node === undefined) return false;
+
+    const reconnectedAt = this.#reconnectedAt.get(node);
     return reconnectedAt !== undefined && clock.monotonic() - reconnectedAt < RECOVERY_MS;
+  }
+
+  #isUsable(slot: number): boolean {
+    return this.#nodeOf(slot)?.state === 'closed' || this.#hasJustReconnected(slot);
+  }
+
+  /** Estimates the time of the slot's node. The wall clock stands in until its first reply. */
+  #timeIn(slot: number): number {
+    const nodeTime = this.#nodeOf(slot)?.time;
+    return nodeTime ?? Math.floor(this.#options.clock.monotonic() + this.#wallAheadMs);
+  }
+
+  /** Asks for more leased units, by a check that costs nothing and that no request waits for. */
+  #refill(check: Check, request: LeaseRequest): void {
+    const refill: Check = { ...check, cost: 0, shadow: true, onFailure: 'allow' };
+    void this.#send(this.#slotOf(check), {
+      checks: [refill],
+      permits: undefined,
+      leases: [request],
+      deadline: undefined,
+    });
   }
 
   #reserveInSlot(
@@ -232,15 +270,16 @@ export class RemoteStrategy implements Strategy {
   }
 
   /** Adds a group, whose counters are all in `slot`, to the batch of this turn. */
-  #send(slot: number, group: Group): Reservation | Promise<Reservation> {
-    if (slot === RECOVERING) return this.#decideAlone(group.checks, INCOMPLETE);
+  #send(slot: number, group: RequestGroup): Reservation | Promise<Reservation> {
+    if (slot === RECOVERING) return this.#decideFallback(group.checks, this.#stillRecovering);
     const node = this.#nodeOf(slot);
     if (node === undefined) {
       this.#options.telemetry.storeError('connection');
-      return this.#decideAlone(group.checks, NO_NODE);
+      return this.#decideFallback(group.checks, this.#noNode);
     }
-    if (!this.#flushScheduled) {
-      this.#flushScheduled = true;
+
+    if (!this.#isFlushScheduled) {
+      this.#isFlushScheduled = true;
       // Corrections that wait for the end of this turn may concern the same counter. Fake timers of
       // tests would replace queueMicrotask.
       if (node.isLone && !this.#queue.isScheduled) void Promise.resolve().then(this.#flush);
@@ -250,127 +289,129 @@ export class RemoteStrategy implements Strategy {
   }
 
   readonly #flush = (): void => {
-    this.#flushScheduled = false;
-    this.#options.runner.together(() => {
+    this.#isFlushScheduled = false;
+    this.#options.store.together(() => {
       for (const node of this.#nodes.values()) node.flush();
     });
   };
 
-  /** Reserves in all slots at the same time, and refunds the charges if one denies the request. */
+  /** Reserves in all slots at the same time, and refunds all charges if one slot denies. */
   async #reserveInSlots(checks: readonly Check[], deadline?: number): Promise<Reservation> {
     const slots = checks.map((check) => this.#slotOf(check));
     const parts = await Promise.all(
-      Array.from(new Set(slots), async (slot) => {
-        const isIn = (_: unknown, i: number): boolean => slots[i] === slot;
-        return { isIn, ...(await this.#reserveInSlot(slot, checks.filter(isIn), deadline)) };
+      Array.from(new Set(slots), async (slot): Promise<SlotReservation> => {
+        const checksInSlot = checks.filter((_, index) => slots[index] === slot);
+        return { slot, reservation: await this.#reserveInSlot(slot, checksInSlot, deadline) };
       }),
     );
-    const allowed = parts.every((part) => part.allowed);
-    // A denial by a counter is more accurate than a failure policy.
-    const isDenied = parts.some((part) => !part.allowed && part.failure === undefined);
+
+    const allowed = parts.every(({ reservation }) => reservation.allowed);
+    // A denial by a counter is more accurate than a failure policy, whose decisions it replaces.
+    const isDeniedByCounter = parts.some(
+      ({ reservation }) => !reservation.allowed && reservation.failure === undefined,
+    );
     const decisions: (Decision | undefined)[] = checks.map(() => undefined);
     let failure: unknown;
-    for (const part of parts) {
-      let next = 0;
-      for (const [i, check] of checks.entries()) {
-        if (!part.isIn(check, i)) continue;
-        const decision = part.decisions[next++];
-        if (!allowed && part.allowed && decision?.allowed === true) this.settle(check, decision, 0);
-        if (!isDenied || part.failure === undefined) decisions[i] = decision;
+    for (const { slot, reservation } of parts) {
+      const needsRefund = reservation.allowed && !allowed;
+      const isReported = !isDeniedByCounter || reservation.failure === undefined;
+      const decisionsInSlot = reservation.decisions.values();
+      for (const [index, check] of checks.entries()) {
+        if (slots[index] !== slot) continue;
+        const decision = decisionsInSlot.next().value;
+        if (needsRefund && decision?.allowed === true) this.settle(check, decision, 0);
+        if (isReported) decisions[index] = decision;
       }
-      failure ??= part.failure;
+      failure ??= reservation.failure;
     }
     return { allowed, decisions, failure };
   }
 
-  /** Records the replies to a group. Returns the reservation to use. */
-  #onReplies(
-    { checks, permits }: Group,
-    replies: Reservation,
+  /** Records the reply to a group, and returns the reservation to use. */
+  #onReply(
+    { checks, permits }: RequestGroup,
+    reply: GroupReply,
     sentAt: number,
     sentWall: number,
   ): Reservation {
-    const reservation = this.#accounts.observe(checks, replies, sentAt, sentWall);
-    if (permits === undefined || !replies.allowed) return reservation;
+    const reservation = this.#accounts.observe(checks, reply, sentAt, sentWall);
+    if (permits === undefined || !reply.allowed) return reservation;
+
     for (const [i, check] of checks.entries()) {
       const permit = permits[i];
-      if (permit === undefined || replies.decisions[i]?.allowed !== true) continue;
+      if (permit === undefined || reply.decisions[i]?.allowed !== true) continue;
       if (reservation.allowed) this.#permits.keep(check, permit);
       else this.#permits.release(check, permit);
     }
     return reservation;
   }
 
-  /**
-   * Decides by the `onFailure` of the checks.
-   * @param permits names of permits that Redis may have granted
-   */
-  #decideAlone(
+  /** Decides by the `onFailure` of the checks, and releases the permits that may be granted. */
+  #decideFallback(
     checks: readonly Check[],
     failure: StoreError,
-    permits?: Group['permits'],
+    permits?: CheckGroup['permits'],
   ): Reservation {
-    const isLate = failure.code === 'SLUICE_STORE_TIMEOUT';
-    const decisions = checks.map((check, i): Decision => {
-      const permit = permits?.[i];
+    const isLate = isTimeout(failure);
+    const decisions = checks.map((check, index): Decision => {
+      const permit = permits?.[index];
       if (permit !== undefined) this.#permits.release(check, permit);
+
       if (check.onFailure === 'deny') return UNAVAILABLE;
-      if (!('windowMs' in check.policy)) return this.#permits.decideAlone(check);
+      if (!('windowMs' in check.policy)) return this.#permits.decideFallback(check);
       if (check.onFailure === 'allow') return NOT_COUNTED.allow;
-      return this.#accounts.decideAlone(check, check.policy, isLate);
+      return this.#accounts.decideFallback(check, check.policy, isLate);
     });
+
     const allowed = checks.every((check, i) => check.shadow || decisions[i]?.allowed === true);
     if (!allowed) {
-      for (const [i, decision] of decisions.entries()) {
-        if (decision.allowed) this.settle(checks[i] as Check, decision, 0);
+      for (const [index, check] of checks.entries()) {
+        const decision = decisions[index];
+        if (decision?.allowed === true) this.settle(check, decision, 0);
       }
     }
     return { allowed, decisions, failure };
   }
 
+  /** Releases the permit of a decision, or corrects its charge to `units`. Does not wait. */
   settle(check: Check, decision: Decision, units: number): void {
     if (decision.permit !== undefined) this.#permits.release(check, decision.permit);
     else this.#accounts.settle(check, decision, units);
   }
 
-  /** The denial that a check would get without a call to Redis; undefined: none. */
+  /** Returns the denial that a check would get without asking the store, if there is one. */
   knownDenial(check: Check): Decision | undefined {
     return this.#accounts.knownDenial(check);
   }
 
-  async peek(check: Check): Promise<CounterView> {
-    const key = this.#options.keys.counters + check.counter;
-    const policy = algorithmOf(check.policy).luaArguments(check.policy);
-    const reply = await this.#run(this.#scripts.peek, [key], [1, ...policy]);
-    const [present, remaining, resetMs] = Array.isArray(reply) ? (reply as unknown[]) : [];
-    if (
-      typeof present !== 'number' ||
-      typeof remaining !== 'number' ||
-      typeof resetMs !== 'number'
-    ) {
-      throw new StoreError('SLUICE_STORE_REPLY', 'unexpected reply to a peek');
-    }
-    return { present: present === 1, remaining, resetMs };
-  }
-
-  async reset({ counter }: Check): Promise<boolean> {
-    const { keys } = this.#options;
-    const announce = async (): Promise<void> => {
-      await this.#run(this.#scripts.announceReset, [keys.resets, keys.resetCounters], [counter]);
-      this.#accounts.forget(counter);
-    };
-    // Before, so that no instance restores the counter. After, because they may know new denials in
-    // the meantime.
-    await announce();
-    const existed = await this.#run(this.#scripts.reset, [keys.counters + counter], []);
-    await announce();
-    return existed === 1;
+  /**
+   * Reads a counter in the store without charging it.
+   * @throws StoreError if the store is unavailable
+   */
+  peek(check: Check): Promise<CounterView> {
+    return this.#ask(() => this.#options.store.peek(check));
   }
 
   /**
-   * An operator has reset these counters.
-   * @param counters undefined: unknown ones
+   * Resets a counter in the store and on all instances. Resolves with whether it existed.
+   * @throws StoreError if the store is unavailable
    */
+  async reset({ counter }: Check): Promise<boolean> {
+    const { store } = this.#options;
+    const announce = async (): Promise<void> => {
+      await this.#ask(() => store.announceReset(counter));
+      this.#accounts.forget(counter);
+    };
+
+    // The first announcement keeps instances from restoring the counter. The second one removes
+    // the denials that they have received in the meantime.
+    await announce();
+    const existed = await this.#ask(() => store.reset(counter));
+    await announce();
+    return existed;
+  }
+
+  /** Discards what is known about counters that an operator has reset, or else about all. */
   forget(counters: readonly string[] | undefined): void {
     if (counters === undefined) this.#accounts.forgetAll();
     else for (const counter of counters) this.#accounts.forget(counter);
@@ -378,96 +419,87 @@ export class RemoteStrategy implements Strategy {
     this.#permits.renewAll();
   }
 
-  /** Redis has lost its data without an outage, such as by `FLUSHALL`. */
+  /** Restores the counters after the store has lost them without an outage, as by `FLUSHALL`. */
   restore(): void {
-    this.#available(...this.#nodes.keys());
+    this.#recover(...this.#nodes.keys());
   }
 
   /**
-   * Sends what the successor of a leader may not have: units that were allowed alone, and permits
-   * in use.
+   * Sends what the successor of a leader may not have: the units that were allowed without a
+   * leader, and the permits in use.
    */
   resend(): void {
     this.#permits.renewAll();
     void this.#repair.send();
   }
 
-  #available(...nodes: readonly string[]): void {
+  #recover(...nodes: readonly string[]): void {
     this.#permits.renewAll();
     for (const node of nodes) void this.#repair.recover(node);
   }
 
-  #run(
-    script: LuaScript,
-    keys: readonly string[],
-    args: readonly (string | number)[],
-  ): Promise<unknown> {
-    if (this.#closed) return Promise.reject(CLOSED);
-    return runInTime(this.#options, script, keys, args);
+  /** Runs an operation for an operator. It bypasses batches and circuit breakers. */
+  async #ask<T>(operation: () => Promise<T>): Promise<T> {
+    if (this.#isClosed) throw CLOSED;
+    return replyInTime(this.#options, operation());
   }
 
-  /** The node that serves the slot; undefined if it is unknown. */
+  /** Returns the node that serves the slot, or undefined if none is known. */
   #nodeOf(slot: number): StoreNode | undefined {
-    const name = this.#options.runner.nodeOf(slot);
-    return name === undefined ? undefined : (this.#nodes.get(name) ?? this.#addNode(name));
+    const name = this.#options.store.nodeOf(slot);
+    if (name === undefined) return undefined;
+    return this.#nodes.get(name) ?? this.#addNode(name);
   }
 
   #addNode(name: string): StoreNode {
     const node: StoreNode = new StoreNode(name, {
       ...this.#options,
-      scripts: this.#scripts,
-      onReplies: (group, replies, sentAt, sentWall) =>
-        this.#onReplies(group, replies, sentAt, sentWall),
-      decideAlone: (checks, error, permits) => this.#decideAlone(checks, error, permits),
-      onLate: (checks, alone, replies) => this.#accounts.charged(checks, alone, replies),
-      probeKey: () => this.#probeKeyOn(name),
+      onReply: (group, reply, sentAt, sentWall) => this.#onReply(group, reply, sentAt, sentWall),
+      decideFallback: (checks, error, permits) => this.#decideFallback(checks, error, permits),
+      onLate: (checks, fallback, reply) => this.#accounts.observeLate(checks, fallback, reply),
+      probeNumber: () => {
+        const probeNumber = this.#probeNumberOn(name);
+        if (probeNumber === undefined) this.#removeNode(name);
+        return probeNumber;
+      },
       onState: () => {
         this.#reportState();
-        if (node.state === 'closed' && this.#repair.hasPending(name)) this.#available(name);
+        if (node.state === 'closed' && this.#repair.hasPending(name)) this.#recover(name);
       },
     });
-    // Failovers and rollouts replace nodes. At the start, all are new.
-    if (this.#sweeper !== undefined)
-      for (const known of this.#nodes.keys()) this.#probeKeyOn(known);
+
+    // After the start, a new node has probably replaced another node, in a failover or a rollout.
+    const hasStarted = this.#sweeper !== undefined;
+    if (hasStarted) this.#removeNodesWithoutSlots();
     this.#nodes.set(name, node);
     this.#reportState();
     return node;
   }
 
-  /**
-   * Finds a key on the node. Removes the node if there is none, because it no longer serves any
-   * slot.
-   */
-  #probeKeyOn(name: string): string | undefined {
-    const { runner, keys } = this.#options;
-    const key = keyOn(runner, name, keys.probe);
-    if (key !== undefined) return key;
+  /** Finds a test counter on the node. Returns undefined if the node serves no slot. */
+  #probeNumberOn(name: string): number | undefined {
+    const { store } = this.#options;
+    return firstNumberOn(name, (probeNumber) => store.nodeOf(store.slotOfProbe(probeNumber)));
+  }
+
+  #removeNodesWithoutSlots(): void {
+    for (const name of this.#nodes.keys()) {
+      if (this.#probeNumberOn(name) === undefined) this.#removeNode(name);
+    }
+  }
+
+  #removeNode(name: string): void {
     const node = this.#nodes.get(name);
     this.#nodes.delete(name);
     node?.flush();
     void node?.stop();
     this.#reportState();
-    return undefined;
   }
 
-  /** Reports the worst state of all nodes. Without a known node, Redis is unreachable. */
+  /** Reports the worst state of all nodes. Without a known node, the store is unreachable. */
   #reportState(): void {
     const states = new Set(Array.from(this.#nodes.values(), ({ state }) => state));
-    const worst =
-      (['open', 'half_open', 'closed'] as const).find((state) => states.has(state)) ?? 'open';
-    this.#options.telemetry.circuit(worst);
+    const worst = CIRCUIT_STATES.find((state) => states.has(state));
+    this.#options.telemetry.circuit(worst ?? 'open');
   }
-}
-
-function loadScripts() {
-  return {
-    check: loadScript('check'),
-    checkSingle: loadScript('check_single'),
-    settle: loadScript('settle'),
-    restore: loadScript('restore'),
-    recover: loadScript('recover'),
-    peek: loadScript('peek'),
-    reset: loadScript('reset'),
-    announceReset: loadScript('announce_reset'),
-  };
 }

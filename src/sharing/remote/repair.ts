@@ -1,271 +1,276 @@
+/** Brings the store up to date after an outage or a loss of data. */
+import assert from 'node:assert/strict';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
-import { StoreError } from '../../core/errors.ts';
+import { sleep } from '../../core/clock.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { PolicyTable } from '../redis/check-batch.ts';
-import type { LuaScript, ScriptRunner } from '../redis/lua-script.ts';
-import { SlotMovingError } from '../redis/redis-errors.ts';
-import type { RedisKeys } from '../redis/redis-keys.ts';
-import type { Account, Accounts } from './accounts.ts';
-import { runInTime } from './store-node.ts';
+import type { Account } from './account.ts';
+import type { Accounts } from './accounts.ts';
+import type { Recovery, RestoreReply, RestoreRequest } from './counter-store.ts';
+import { NO_RECOVERY } from './counter-store.ts';
+import type { TimedStore } from './store-errors.ts';
+import { isTimeout, MalformedReplyError, replyInTime, SlotMovingError } from './store-errors.ts';
 
-export interface RepairOptions {
-  readonly clock: Clock;
+export interface RepairOptions extends TimedStore {
   readonly telemetry: Telemetry;
-  readonly runner: ScriptRunner;
-  readonly keys: RedisKeys;
-  readonly timeoutMs: number;
-  readonly scripts: { readonly restore: LuaScript; readonly recover: LuaScript };
   readonly accounts: Accounts;
-  /** Whether the node of the slot is available. */
+  /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;
-  /** The estimated time of the node that serves the slot. */
+  /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
   readonly timeIn: (slot: number) => number;
   /** Checks whether an operator has reset counters, and discards them from the accounts. */
   readonly checkResets: () => Promise<void>;
-  /** Redis has lost all counters of the node. */
+  /** Is called when a node has lost all its counters. */
   readonly onLoss: () => void;
 }
 
 /**
- * Time in which all instances reconnect after an outage: the maximum delay between two attempts,
- * plus half a second.
+ * The time in which all instances reconnect after an outage: the maximum delay between two
+ * attempts, plus half a second.
  */
 export const RECOVERY_MS = 1_500;
 /** The last part of a recovery, in which all instances are connected. */
 const CHARGE_MS = 500;
-const SEND_MS = 1_000;
-/** Together, these block Redis for about 6 ms, and the event loop for less. */
-const MAX_PER_CALL = 64;
-const MAX_CALLS = 8;
-const MARK_STEPS = 5_000;
-/**
- * Number of keys that are tried to find one on a given node. With 100 nodes, the search fails with
- * a probability of 10^−17.
- */
-export const KEY_NUMBERS = 4_000;
+const SEND_INTERVAL_MS = 1_000;
+/** The batches of one turn block Redis for about 6 ms, and the event loop for less. */
+const ACCOUNTS_PER_BATCH = 64;
+const BATCHES_PER_TURN = 8;
+/** The number of accounts that are marked as lost in one turn of the event loop. */
+const MARKS_PER_TURN = 5_000;
 
 /**
- * Brings Redis up to date after an outage or a loss of data: charges the units that this instance
- * has allowed alone, and restores the counters that it knows.
+ * After a loss of data, all instances first restore the counters that they know, and only then
+ * charge the units that they have allowed without the node. Other recoveries only charge.
+ */
+type RecoveryPhase = 'restoring' | 'charging';
+
+/** Accounts of one slot that are sent together. */
+interface Batch {
+  readonly slot: number;
+  readonly accounts: readonly Account[];
+}
+
+/**
+ * Charges the units that this instance has allowed without the store, and restores the counters
+ * that the store has lost.
  *
- * When a node is available again, the instances join a recovery, which the node times. Until it
- * ends, they continue to decide alone with `onFailure: local`, because none knows what the others
- * have allowed.
+ * When a node is available again, the instances join a recovery, which the node times. Until the
+ * recovery ends, limits with `onFailure: local` continue to decide without the node, because no
+ * instance knows what the other instances have allowed.
  */
 export class Repair {
   readonly #options: RepairOptions;
   readonly #timer: Timer;
-  /**
-   * By node: whether it has lost its data. All instances then restore what they know before they
-   * charge units.
-   */
-  readonly #recoveries = new Map<string, { isLoss: boolean }>();
-  #sending = Promise.resolve();
-  #next: Promise<void> | undefined;
+  /** The recoveries in progress, by the name of their node. */
+  readonly #recoveries = new Map<string, RecoveryPhase>();
+  #currentTransfer = Promise.resolve();
+  #nextTransfer: Promise<void> | undefined;
 
   constructor(options: RepairOptions) {
     this.#options = options;
-    this.#timer = options.clock.every(SEND_MS, () => void this.send());
+    this.#timer = options.clock.every(SEND_INTERVAL_MS, () => void this.send());
   }
 
-  /** Sends what Redis does not have yet, and stops. */
+  /** Sends what the store does not have yet, and stops. */
   close(): Promise<void> {
     this.#timer.cancel();
     return this.send();
   }
 
+  /** Returns whether the node of the slot may still lack units of other instances. */
   isRecovering(slot: number): boolean {
-    return (
-      this.#recoveries.size > 0 && this.#recoveries.has(this.#options.runner.nodeOf(slot) ?? '')
-    );
+    return this.#recoveries.size > 0 && this.#phaseOf(slot) !== undefined;
   }
 
-  /** A node is available again, or has lost its data. */
+  /** Takes part in the recovery of a node that is available again, or has lost its data. */
   async recover(node: string): Promise<void> {
     if (this.#recoveries.has(node)) return;
-    const recovery = { isLoss: false };
-    this.#recoveries.set(node, recovery);
-    const [leftMs, isLoss] = await this.join(node);
-    const wait = (ms: number): Promise<void> =>
-      new Promise((resolve) => void this.#options.clock.after(ms, resolve));
+    const { clock } = this.#options;
+    this.#recoveries.set(node, 'charging');
+
+    const { leftMs, isLoss } = await this.join(node);
     if (leftMs > 0) {
-      recovery.isLoss = isLoss === 1;
-      if (isLoss === 1) void this.#restoreAll(node);
-      else void this.send();
-      await wait(Math.max(0, leftMs - CHARGE_MS));
-      recovery.isLoss = false;
+      if (isLoss) {
+        this.#recoveries.set(node, 'restoring');
+        void this.#restoreAll(node);
+      } else {
+        void this.send();
+      }
+      await sleep(clock, Math.max(0, leftMs - CHARGE_MS));
+
+      this.#recoveries.set(node, 'charging');
       void this.send();
-      await wait(Math.min(leftMs, CHARGE_MS));
+      await sleep(clock, Math.min(leftMs, CHARGE_MS));
       await this.send();
     }
+
     this.#recoveries.delete(node);
-    // What was allowed during the call.
+    // More units may have been allowed during the last transfer.
     await this.send();
   }
 
-  /**
-   * Starts or joins the recovery of a node. See `recover.lua`, which leaves a key that reveals a
-   * loss of data.
-   */
-  async join(node: string): Promise<readonly [leftMs: number, isLoss: number]> {
-    const { runner, keys, scripts } = this.#options;
-    const key = keyOn(runner, node, keys.recovery);
-    if (key === undefined) return [0, 0];
-    const args = [RECOVERY_MS, this.hasPending(node) ? 1 : 0];
-    const reply = await runInTime(this.#options, scripts.recover, [key], args).catch(
-      () => undefined,
-    );
-    return Array.isArray(reply) ? (reply as [number, number]) : [0, 0];
+  /** Starts or joins the recovery of a node. A node that does not reply has no recovery. */
+  join(node: string): Promise<Recovery> {
+    const request = { node, durationMs: RECOVERY_MS, hasPending: this.hasPending(node) };
+    const reply = this.#options.store.joinRecovery(request);
+    return replyInTime(this.#options, reply).catch(() => NO_RECOVERY);
   }
 
-  /** Whether the node does not have everything that this instance has allowed. */
+  /** Returns whether the node lacks units or counters that this instance knows. */
   hasPending(node: string): boolean {
-    const { accounts, runner } = this.#options;
+    const { accounts, store } = this.#options;
     for (const [slot, pending] of accounts.pending) {
-      if (runner.nodeOf(slot) !== node) continue;
-      for (const account of pending)
-        if (account.isLost || accounts.unsentOf(account) > 0) return true;
+      if (store.nodeOf(slot) !== node) continue;
+      if (pending.values().some((account) => this.#needsRepair(account))) return true;
     }
     return false;
   }
 
   /**
-   * Restores all counters of a node. Clients may send their next request to an instance that does
-   * not know them.
-   */
-  async #restoreAll(node: string): Promise<void> {
-    const { accounts, clock, runner, onLoss } = this.#options;
-    // The restored counters contain these corrections.
-    onLoss();
-    for (const part of chunks(accounts.values(), MARK_STEPS)) {
-      for (const account of part) {
-        accounts.refresh(account);
-        if (account.state !== undefined && runner.nodeOf(account.slot) === node)
-          accounts.lost(account);
-      }
-      void this.send();
-      await new Promise<void>((resolve) => clock.endOfTurn(resolve));
-    }
-  }
-
-  /**
-   * Charges what was allowed alone, and restores lost counters. Calls during a transfer share the
-   * next one.
+   * Charges what was allowed without the store, and restores lost counters. All calls during a
+   * transfer share the next transfer.
    */
   send(): Promise<void> {
-    this.#next ??= this.#sending.then(() => {
-      this.#next = undefined;
-      this.#sending = this.#sendAll();
-      return this.#sending;
+    this.#nextTransfer ??= this.#currentTransfer.then(() => {
+      this.#nextTransfer = undefined;
+      this.#currentTransfer = this.#transfer();
+      return this.#currentTransfer;
     });
-    return this.#next;
+    return this.#nextTransfer;
   }
 
-  async #sendAll(): Promise<void> {
-    const { accounts, clock, isUsable, checkResets } = this.#options;
-    if (![...accounts.pending.keys()].some(isUsable)) return;
-    await checkResets();
-    for (const batches of chunks(this.#batches(), MAX_CALLS)) {
-      const received = await Promise.all(batches.map((batch) => this.#sendBatch(batch)));
-      if (received.includes(false)) return;
-      if (batches.length === MAX_CALLS)
-        await new Promise<void>((resolve) => clock.endOfTurn(resolve));
-    }
+  #phaseOf(slot: number): RecoveryPhase | undefined {
+    const node = this.#options.store.nodeOf(slot);
+    return node === undefined ? undefined : this.#recoveries.get(node);
   }
 
-  *#batches(): Generator<readonly Account[]> {
-    for (const [slot, pending] of this.#options.accounts.pending) {
-      if (this.#options.isUsable(slot)) yield* chunks(pending, MAX_PER_CALL);
-    }
-  }
-
-  /** @param all accounts of one slot. Returns false if Redis has not received them */
-  async #sendBatch(all: readonly Account[]): Promise<boolean> {
-    const { accounts, runner } = this.#options;
-    const recovery = this.#recoveries.get(runner.nodeOf(all[0]?.slot ?? 0) ?? '');
-    for (const account of all) accounts.refresh(account);
-    const unsent = all.filter((account) => account.isLost || accounts.unsentOf(account) > 0);
-    if (unsent.length > 0 && !(await this.#charge(unsent, recovery?.isLoss === true))) return false;
-    // Until the recovery ends, the instance decides by what it has allowed.
-    if (recovery !== undefined) return true;
-    for (const account of all) {
-      if (account.isLost || accounts.unsentOf(account) > 0) continue;
-      account.alone = undefined;
-      accounts.settled(account);
-    }
-    return true;
+  #needsRepair(account: Account): boolean {
+    return account.isLost || this.#options.accounts.unsentOf(account) > 0;
   }
 
   /**
-   * Returns false if Redis has not received the units.
-   * @param isLoss only restores the counters
+   * Restores all counters of a node, without waiting for their next request. Clients may send that
+   * request to an instance that does not know the counter.
    */
-  async #charge(all: readonly Account[], isLoss: boolean): Promise<boolean> {
-    const { keys, scripts, accounts, timeIn, telemetry } = this.#options;
-    const policies = new PolicyTable();
-    const before = all.map(({ alone }) => alone?.sent);
-    const args = all.flatMap((account) => {
-      const { policy, state, isLost, alone, slot } = account;
-      const algorithm = algorithmOf(policy);
-      const units = isLoss ? 0 : accounts.unsentOf(account);
-      // From now on, Redis has these units, unless the call fails.
-      if (alone !== undefined && !isLoss) alone.sent = alone.state;
-      const { remaining } = algorithm.decide(policy, isLost ? state : undefined, 0, timeIn(slot));
-      const numbers = state === undefined ? [] : algorithm.luaState(state);
-      return [policies.indexOf(policy), units, remaining, numbers.length, ...numbers];
-    });
-    const names = all.map(({ counter }) => keys.counters + counter);
-    let reply: unknown;
-    try {
-      reply = await runInTime(
-        this.#options,
-        scripts.restore,
-        names,
-        policies.arguments.concat(args),
-      );
-    } catch (error) {
-      // After a timeout, Redis may still charge the units.
-      if (error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT') return false;
-      for (const [i, { alone }] of all.entries()) if (alone !== undefined) alone.sent = before[i];
-      if (!(error instanceof SlotMovingError) || all.length === 1) return false;
-      return (await Promise.all(all.map((account) => this.#charge([account], isLoss)))).every(
-        Boolean,
-      );
+  async #restoreAll(node: string): Promise<void> {
+    const { accounts, clock, store, onLoss } = this.#options;
+    // The owner drops its waiting corrections, because the restored counters contain them.
+    onLoss();
+
+    for (const part of chunks(accounts.values(), MARKS_PER_TURN)) {
+      for (const account of part) {
+        accounts.refresh(account);
+        const isOnNode = store.nodeOf(account.slot) === node;
+        if (isOnNode && account.state !== undefined) accounts.markLost(account);
+      }
+      void this.send();
+      await endOfTurn(clock);
     }
-    if (!Array.isArray(reply)) return false;
-    const [at = 0, ...numbers] = reply as number[];
-    for (const [i, account] of all.entries()) {
-      const [remaining = 0, resetMs = 0] = numbers.slice(2 * i, 2 * i + 2);
-      const { policy, state } = account;
-      account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
-      if (account.isLost) telemetry.counterRestored();
-      account.isLost = false;
+  }
+
+  async #transfer(): Promise<void> {
+    const { accounts, clock, isUsable, checkResets } = this.#options;
+    if (!accounts.pending.keys().some(isUsable)) return;
+    await checkResets();
+
+    for (const batches of chunks(this.#batches(), BATCHES_PER_TURN)) {
+      const received = await Promise.all(batches.map((batch) => this.#sendBatch(batch)));
+      if (received.includes(false)) return;
+      if (batches.length === BATCHES_PER_TURN) await endOfTurn(clock);
+    }
+  }
+
+  *#batches(): Generator<Batch> {
+    for (const [slot, pending] of this.#options.accounts.pending) {
+      if (!this.#options.isUsable(slot)) continue;
+      for (const accounts of chunks(pending, ACCOUNTS_PER_BATCH)) yield { slot, accounts };
+    }
+  }
+
+  /** Resolves with whether the store has received the batch. */
+  async #sendBatch(batch: Batch): Promise<boolean> {
+    const { accounts } = this.#options;
+    const phase = this.#phaseOf(batch.slot);
+    for (const account of batch.accounts) accounts.refresh(account);
+
+    const unsent = batch.accounts.filter((account) => this.#needsRepair(account));
+    if (unsent.length > 0) {
+      const isReceived = await this.#restore(unsent, phase !== 'restoring');
+      if (!isReceived) return false;
+    }
+
+    // Until the recovery ends, the instance still decides by its fallback counters.
+    if (phase !== undefined) return true;
+    for (const account of batch.accounts) {
+      if (this.#needsRepair(account)) continue;
+      account.fallback = undefined;
+      accounts.markRepaired(account);
     }
     return true;
   }
-}
 
-/**
- * The first key on the node, so that all instances use the same one. undefined: the node serves no
- * slot.
- */
-export function keyOn(
-  runner: ScriptRunner,
-  node: string,
-  keyOf: (n: number) => string,
-): string | undefined {
-  for (let n = 0; n < KEY_NUMBERS; n++) {
-    const key = keyOf(n);
-    if (runner.nodeOf(runner.slotOf(key)) === node) return key;
+  /** Resolves with whether the store has received the counters, and their units if `charges`. */
+  async #restore(accounts: readonly Account[], charges: boolean): Promise<boolean> {
+    const requests = accounts.map((account) => this.#requestFor(account, charges));
+    const sentBefore = accounts.map(({ fallback }) => fallback?.sent);
+    // From now on, the store has these units, unless the operation fails.
+    for (const { fallback } of accounts) {
+      if (charges && fallback !== undefined) fallback.sent = fallback.state;
+    }
+
+    let reply: RestoreReply;
+    try {
+      reply = await replyInTime(this.#options, this.#options.store.restore(requests));
+    } catch (error) {
+      // Units that the store may have charged count as sent, so that none is charged twice.
+      if (isTimeout(error) || error instanceof MalformedReplyError) return false;
+      for (const [index, { fallback }] of accounts.entries()) {
+        if (fallback !== undefined) fallback.sent = sentBefore[index];
+      }
+
+      if (!(error instanceof SlotMovingError) || accounts.length === 1) return false;
+      const retries = accounts.map((account) => this.#restore([account], charges));
+      const received = await Promise.all(retries);
+      return !received.includes(false);
+    }
+
+    this.#restored(accounts, reply);
+    return true;
   }
-  return undefined;
+
+  #requestFor(account: Account, charges: boolean): RestoreRequest {
+    const { accounts, timeIn } = this.#options;
+    const { counter, policy, state, slot } = account;
+    const units = charges ? accounts.unsentOf(account) : 0;
+    // Unless the counter is known to be lost, only a missing counter is restored.
+    const expected = account.isLost ? state : undefined;
+    const { remaining } = algorithmOf(policy).decide(policy, expected, 0, timeIn(slot));
+    return { counter, policy, state, maxRemaining: remaining, units };
+  }
+
+  #restored(accounts: readonly Account[], { at, counters }: RestoreReply): void {
+    for (const [index, account] of accounts.entries()) {
+      const counter = counters[index];
+      assert(counter !== undefined, 'a store replies for each counter');
+      const { remaining, resetMs } = counter;
+      const { policy, state } = account;
+
+      account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
+      if (account.isLost) this.#options.telemetry.counterRestored();
+      account.isLost = false;
+    }
+  }
 }
 
-function* chunks<T>(all: Iterable<T>, size: number): Generator<readonly T[]> {
+function endOfTurn(clock: Clock): Promise<void> {
+  return new Promise((resolve) => clock.endOfTurn(resolve));
+}
+
+/** Reads the items lazily, so that it also yields items that are added between two chunks. */
+function* chunks<T>(items: Iterable<T>, size: number): Generator<readonly T[]> {
   let chunk: T[] = [];
-  for (const each of all) {
-    chunk.push(each);
+  for (const item of items) {
+    chunk.push(item);
     if (chunk.length < size) continue;
     yield chunk;
     chunk = [];

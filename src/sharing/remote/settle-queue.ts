@@ -1,167 +1,142 @@
-import type { Policy } from '../../algorithms/algorithm.ts';
-import type { Clock, Timer } from '../../core/clock.ts';
-import { StoreError } from '../../core/errors.ts';
-import { PolicyTable } from '../redis/check-batch.ts';
-import type { LuaScript, ScriptRunner } from '../redis/lua-script.ts';
-import { SlotMovingError } from '../redis/redis-errors.ts';
-import type { RedisKeys } from '../redis/redis-keys.ts';
-import { runInTime } from './store-node.ts';
+/** Sends refunds, further charges and changes of permits to the store, behind the requests. */
+import type { Timer } from '../../core/clock.ts';
+import type { CounterWithPolicy, Settlement } from './counter-store.ts';
+import type { TimedStore } from './store-errors.ts';
+import { isTimeout, replyInTime, SlotMovingError } from './store-errors.ts';
 
-/** A counter with the policy of its charges. */
-interface Counter {
-  readonly counter: string;
-  readonly policy: Policy;
-}
-
-type Operation =
-  | (Counter & { readonly name: 'refund' | 'charge'; readonly units: number; readonly at: number })
-  | (Counter & { readonly name: 'release' | 'renew'; readonly permit: string });
-
-export interface SettleQueueOptions {
-  readonly clock: Clock;
-  readonly runner: ScriptRunner;
-  /** `settle.lua` */
-  readonly script: LuaScript;
-  readonly keys: RedisKeys;
-  readonly timeoutMs: number;
-  /** Whether the node of the slot is available. */
+export interface SettleQueueOptions extends TimedStore {
+  /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;
 }
 
 const RETRY_MS = 200;
-/**
- * Maximum number of pending operations. The oldest are dropped; their units and permits remain in
- * use until they expire.
- */
+/** The maximum number of settlements that wait for their node. */
 const MAX_WAITING = 20_000;
-const MAX_PER_CALL = 256;
+/**
+ * A full queue drops its oldest settlements. Their units and permits are used until they expire.
+ */
+const DROPPED_AT_ONCE = MAX_WAITING / 10;
+const MAX_PER_BATCH = 256;
 
 /**
- * Corrects charges in Redis, and releases and renews permits. Sends the operations of one turn of
- * the event loop in batches, separately from checks, and no request waits for them. Operations wait
- * while their node is unavailable. A refund is sent at most once, because a second one would return
- * units that were never charged.
+ * Corrects charges in the store, and releases and renews permits. The settlements of one turn of
+ * the event loop are sent in batches, separately from checks, and no request waits for them. They
+ * wait while their node is unavailable. A refund is sent at most once, because a second refund
+ * would return units that were never charged.
  */
 export class SettleQueue {
   readonly #options: SettleQueueOptions;
   readonly #retryTimer: Timer;
-  #waiting: Operation[] = [];
-  /** Whether operations are sent at the end of this turn. */
-  isScheduled = false;
+  #waiting: Settlement[] = [];
+  #isScheduled = false;
 
   constructor(options: SettleQueueOptions) {
     this.#options = options;
     this.#retryTimer = options.clock.every(RETRY_MS, () => {
-      if (this.#waiting.length > 0 && !this.isScheduled) void this.#sendAll();
+      if (this.#waiting.length > 0 && !this.#isScheduled) void this.#sendAll();
     });
   }
 
-  /** Refunds units that were charged at `at` by the clock of Redis. */
-  refund({ counter, policy }: Counter, units: number, at: number): void {
-    this.#add({ name: 'refund', counter, policy, units, at });
+  /** Whether settlements will be sent at the end of this turn of the event loop. */
+  get isScheduled(): boolean {
+    return this.#isScheduled;
   }
 
-  /** Charges more units for a request of `at`, even above the limit. */
-  charge({ counter, policy }: Counter, units: number, at: number): void {
-    this.#add({ name: 'charge', counter, policy, units, at });
+  /** Refunds units that were charged at `chargedAt` by the clock of the store. */
+  refund({ counter, policy }: CounterWithPolicy, units: number, chargedAt: number): void {
+    this.#add({ kind: 'refund', counter, policy, units, chargedAt });
   }
 
-  release({ counter, policy }: Counter, permit: string): void {
-    this.#add({ name: 'release', counter, policy, permit });
+  /** Adds units to the charge that was made at `chargedAt`, even above the limit. */
+  charge({ counter, policy }: CounterWithPolicy, units: number, chargedAt: number): void {
+    this.#add({ kind: 'charge', counter, policy, units, chargedAt });
   }
 
-  /** Renews a permit, or registers it again if Redis has lost it. */
-  renew({ counter, policy }: Counter, permit: string): void {
-    this.#add({ name: 'renew', counter, policy, permit });
+  /** Releases the permit of a request that has ended. */
+  release({ counter, policy }: CounterWithPolicy, permit: string): void {
+    this.#add({ kind: 'release', counter, policy, permit });
   }
 
-  /**
-   * Drops corrections of charges that Redis no longer has.
-   * @param counter default: all
-   */
-  forget(counter?: string): void {
+  /** Renews a permit, or registers it again if the store has lost it. */
+  renew({ counter, policy }: CounterWithPolicy, permit: string): void {
+    this.#add({ kind: 'renew', counter, policy, permit });
+  }
+
+  /** Drops the refunds and charges of a counter that the store no longer has. */
+  forget(counter: string): void {
     this.#waiting = this.#waiting.filter(
-      (each) =>
-        each.name === 'release' ||
-        each.name === 'renew' ||
-        (counter !== undefined && each.counter !== counter),
+      (settlement) => isAboutPermit(settlement) || settlement.counter !== counter,
     );
   }
 
-  /** Sends all pending operations and stops. */
+  /** Drops the refunds and charges of all counters. */
+  forgetAll(): void {
+    this.#waiting = this.#waiting.filter(isAboutPermit);
+  }
+
+  /** Sends all waiting settlements, and stops. */
   async close(): Promise<void> {
     this.#retryTimer.cancel();
     await this.#sendAll();
   }
 
-  #add(operation: Operation): void {
-    if (this.#waiting.length >= MAX_WAITING) this.#waiting.splice(0, MAX_WAITING / 10);
-    this.#waiting.push(operation);
-    if (this.isScheduled) return;
-    this.isScheduled = true;
+  #add(settlement: Settlement): void {
+    if (this.#waiting.length >= MAX_WAITING) this.#waiting.splice(0, DROPPED_AT_ONCE);
+    this.#waiting.push(settlement);
+    if (this.#isScheduled) return;
+
+    this.#isScheduled = true;
     this.#options.clock.endOfTurn(() => {
-      this.isScheduled = false;
+      this.#isScheduled = false;
       void this.#sendAll();
     });
   }
 
   async #sendAll(): Promise<void> {
-    const all = this.#waiting;
+    const { store, isUsable } = this.#options;
+    const bySlot = Map.groupBy(this.#waiting, ({ counter }) => store.slotOf(counter));
     this.#waiting = [];
-    const { runner, isUsable } = this.#options;
-    const slots = Map.groupBy(all, (operation) => runner.slotOf(this.#keyOf(operation)));
-    const calls: Promise<void>[] = [];
-    runner.together(() => {
-      for (const [slot, operations] of slots) {
+
+    const batches: Promise<void>[] = [];
+    store.together(() => {
+      for (const [slot, settlements] of bySlot) {
         if (!isUsable(slot)) {
-          // Permits are renewed again when their node is available.
-          this.#waiting.push(...operations.filter(({ name }) => name !== 'renew'));
+          // Renewals need not wait: all permits are renewed when their node is available again.
+          this.#waiting.push(...settlements.filter(({ kind }) => kind !== 'renew'));
           continue;
         }
-        for (let from = 0; from < operations.length; from += MAX_PER_CALL) {
-          calls.push(this.#send(operations.slice(from, from + MAX_PER_CALL)));
+        for (let start = 0; start < settlements.length; start += MAX_PER_BATCH) {
+          batches.push(this.#send(settlements.slice(start, start + MAX_PER_BATCH)));
         }
       }
     });
-    await Promise.all(calls);
+    await Promise.all(batches);
   }
 
-  async #send(operations: readonly Operation[]): Promise<void> {
-    const policies = new PolicyTable();
-    const args: (string | number)[] = [];
-    for (const each of operations) {
-      if ('units' in each)
-        args.push(
-          each.name === 'refund' ? 'g' : 'u',
-          policies.indexOf(each.policy),
-          each.units,
-          each.at,
-        );
-      else if (each.name === 'release') args.push('r', each.permit);
-      else args.push('n', policies.indexOf(each.policy), each.permit);
-    }
-    const keys = operations.map((operation) => this.#keyOf(operation));
+  /** Does not report errors, because the checks that go to the same node report them. */
+  async #send(batch: readonly Settlement[]): Promise<void> {
     try {
-      await runInTime(this.#options, this.#options.script, keys, policies.arguments.concat(args));
+      await replyInTime(this.#options, this.#options.store.settle(batch));
     } catch (error) {
-      // Nothing was executed, because the keys are split between two nodes. Calls with a single key
-      // succeed.
       if (error instanceof SlotMovingError) {
-        const byKey = [...Map.groupBy(operations, (operation) => this.#keyOf(operation)).values()];
-        if (byKey.length > 1)
-          return void (await Promise.all(byKey.map((each) => this.#send(each))));
+        const byCounter = Map.groupBy(batch, ({ counter }) => counter);
+        if (byCounter.size > 1) {
+          await Promise.all(Array.from(byCounter.values(), (part) => this.#send(part)));
+          return;
+        }
       }
-      // After a timeout, Redis may still charge the units. Does not report the error, because
-      // checks do so.
-      const isLate = error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
-      const kept = operations.filter(
-        ({ name }) => name === 'release' || (name === 'charge' && !isLate),
-      );
-      this.#waiting = kept.concat(this.#waiting).slice(-MAX_WAITING);
+
+      const retried = batch.filter((settlement) => isRetried(settlement, error));
+      this.#waiting = retried.concat(this.#waiting).slice(-MAX_WAITING);
     }
   }
+}
 
-  #keyOf({ counter }: Operation): string {
-    return this.#options.keys.counters + counter;
-  }
+function isAboutPermit({ kind }: Settlement): boolean {
+  return kind === 'release' || kind === 'renew';
+}
+
+/** A charge is not repeated after a timeout, because the store may still execute the first one. */
+function isRetried({ kind }: Settlement, error: unknown): boolean {
+  return kind === 'release' || (kind === 'charge' && !isTimeout(error));
 }

@@ -1,118 +1,114 @@
-import type { Clock } from '../../core/clock.ts';
-import { Deadlines, withDeadline } from '../../core/clock.ts';
+/** Sends checks to one node of a store, in batches, with a deadline and a circuit breaker. */
+import assert from 'node:assert/strict';
+import { Deadlines } from '../../core/clock.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog, OutageLog } from '../../core/logger.ts';
-import type { StoreErrorKind, Telemetry } from '../../core/telemetry.ts';
-import type { BatchCall, Group } from '../redis/check-batch.ts';
-import { encodeBatch } from '../redis/check-batch.ts';
-import type { LuaScript, ScriptRunner } from '../redis/lua-script.ts';
-import { RedirectedError, SlotMovingError } from '../redis/redis-errors.ts';
-import type { RedisKeys } from '../redis/redis-keys.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
 import type { Check, Reservation } from '../strategy.ts';
 import type { CircuitState } from './circuit-breaker.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
+import type { CheckGroup, GroupReply } from './counter-store.ts';
+import type { TimedStore } from './store-errors.ts';
+import {
+  kindOf,
+  RedirectedError,
+  replyInTime,
+  SlotMovingError,
+  timeoutError,
+} from './store-errors.ts';
 
-export interface StoreNodeOptions {
-  readonly clock: Clock;
-  readonly runner: ScriptRunner;
-  readonly scripts: Readonly<Record<BatchCall['script'], LuaScript>>;
-  readonly keys: RedisKeys;
-  /** Maximum duration of a check, in milliseconds. */
-  readonly timeoutMs: number;
-  /** The section of the configuration, for messages. Default: redis */
-  readonly section?: 'redis' | 'peers' | undefined;
-  readonly telemetry: Telemetry;
-  readonly logger: Logger;
+/** The checks of one request that go to one slot, with what only this instance needs to know. */
+export interface RequestGroup extends CheckGroup {
+  readonly checks: readonly Check[];
+  /** The monotonic time by which the request needs a decision, if earlier than the timeout. */
+  readonly deadline: number | undefined;
 }
 
-interface StoreNodeOwner {
-  /** Records the replies to a group. Returns the reservation to use. */
-  readonly onReplies: (
-    group: Group,
-    replies: Reservation,
+export interface StoreNodeOptions extends TimedStore {
+  readonly telemetry: Telemetry;
+  readonly logger: Logger;
+  /**
+   * Records the reply to a group, and returns the reservation to use. The group was sent at
+   * `sentAt` by the monotonic clock, and at `sentWall` by the wall clock.
+   */
+  readonly onReply: (
+    group: RequestGroup,
+    reply: GroupReply,
     sentAt: number,
     sentWall: number,
   ) => Reservation;
-  /**
-   * Decides without the node.
-   * @param permits names of permits that it may have granted
-   */
-  readonly decideAlone: (
+  /** Decides without the node, which may have granted the `permits`. */
+  readonly decideFallback: (
     checks: readonly Check[],
     error: StoreError,
-    permits?: Group['permits'],
+    permits?: CheckGroup['permits'],
   ) => Reservation;
-  /**
-   * The node has decided after all, but too late.
-   * @param alone what was decided without it
-   */
-  readonly onLate: (checks: readonly Check[], alone: Reservation, replies: Reservation) => void;
-  /** Returns a key on this node for probes; undefined if the node no longer serves any slot. */
-  readonly probeKey: () => string | undefined;
+  /** Is called if the node replies after the request has got the `fallback` decision. */
+  readonly onLate: (checks: readonly Check[], fallback: Reservation, reply: GroupReply) => void;
+  /** Returns the number of a test counter on this node, or undefined if it serves no slot. */
+  readonly probeNumber: () => number | undefined;
+  /** Is called when the state of the circuit breaker has changed. */
   readonly onState: () => void;
 }
 
-/** Maximum number of checks in one script call, which blocks Redis for about 6 µs per check. */
-const MAX_CHECKS_PER_CALL = 256;
-/** Maximum number of groups that wait for one node. Further checks fail immediately. */
+/** A batch blocks its node; Redis needs about 6 µs for each check. */
+const MAX_CHECKS_PER_BATCH = 256;
+/** The maximum number of groups that wait for one node. Further checks fail immediately. */
 const MAX_WAITING = 20_000;
 const FAILURES_TO_OPEN = 3;
 const PROBE_PAUSE_MS = 100;
 const PROBE_PAUSE_MAX_MS = 1_000;
 
-const PROBE: Check = {
-  limit: '',
-  counter: '',
-  policy: { algorithm: 'sliding-window', limit: 1_000_000_000, windowMs: 1_000, buckets: 2 },
-  cost: 1,
-  shadow: false,
-  onFailure: 'allow',
-  lease: false,
-};
-
-// Shared, because creating an error with its stack trace takes longer than a decision.
-const CIRCUIT_OPEN = new StoreError('SLUICE_STORE_CIRCUIT_OPEN', 'redis: circuit breaker open');
-const OVERLOADED = new StoreError(
-  'SLUICE_STORE_OVERLOADED',
-  `redis: more than ${MAX_WAITING} checks pending`,
-);
-
 /** A group that is waiting for its decision. */
-interface Waiting {
-  readonly group: Group;
+interface WaitingGroup {
+  readonly group: RequestGroup;
   readonly resolve: (reservation: Reservation) => void;
   readonly reject: (error: unknown) => void;
-  /** What was decided without the node. */
-  alone?: Reservation;
+  /** What was decided without the node, after a failure or a timeout. */
+  fallback?: Reservation;
 }
 
 /**
- * Sends checks to one Redis node, with a circuit breaker. Batches the checks of one turn of the
- * event loop by slot.
+ * One node of a store, as this instance sees it. It collects the checks of one turn of the event
+ * loop, and sends one batch for each slot. Every group gets exactly one decision: from the node, or
+ * from `decideFallback` if the node fails, is late, is overloaded or has an open circuit breaker.
  */
 export class StoreNode {
-  readonly #options: StoreNodeOptions & StoreNodeOwner;
+  readonly #options: StoreNodeOptions;
   readonly #errors: ErrorLog;
   readonly #circuit: CircuitBreaker;
   readonly #deadlines: Deadlines;
+  // These errors are reused, because creating a stack trace takes longer than a decision.
+  readonly #circuitOpen: StoreError;
+  readonly #overloaded: StoreError;
   /** The groups of this turn of the event loop, by slot. */
-  #turn = new Map<number, Waiting[]>();
-  #waiting = 0;
-  /** The number of groups in the last call. */
-  #sent = 0;
-  /** Settles when no group is waiting anymore, after {@link stop}. */
+  #turn = new Map<number, WaitingGroup[]>();
+  /** The number of groups without a decision, whether they were sent or not. */
+  #waitingCount = 0;
+  #groupsInLastBatch = 0;
+  /** After {@link stop}, this resolves when no group is waiting anymore. */
   #stopped: PromiseWithResolvers<void> | undefined;
   #lastFailure = '';
   /** How far the clock of the node is ahead of the monotonic clock of this instance. */
   #aheadMs: number | undefined;
 
   /** @param name the name of the node in logs */
-  constructor(name: string, options: StoreNodeOptions & StoreNodeOwner) {
+  constructor(name: string, options: StoreNodeOptions) {
+    const { clock, logger, onState } = options;
+    const { section } = options.store;
     this.#options = options;
-    this.#errors = new ErrorLog(options.clock, options.logger);
-    const { clock, logger, onState, section = 'redis' } = options;
+    this.#errors = new ErrorLog(clock, logger);
     this.#deadlines = new Deadlines(clock);
+    this.#circuitOpen = new StoreError(
+      'SLUICE_STORE_CIRCUIT_OPEN',
+      `${section}: circuit breaker open`,
+    );
+    this.#overloaded = new StoreError(
+      'SLUICE_STORE_OVERLOADED',
+      `${section}: more than ${MAX_WAITING} checks pending`,
+    );
+
     const log = new OutageLog({
       clock,
       logger,
@@ -134,103 +130,128 @@ export class StoreNode {
     });
   }
 
+  /** The state of the circuit breaker. Checks are only sent while it is closed. */
   get state(): CircuitState {
     return this.#circuit.state;
   }
 
-  /** The estimated time of the node, in whole milliseconds. undefined: it has not replied yet. */
+  /** The estimated time of the node in whole milliseconds, or undefined before its first reply. */
   get time(): number | undefined {
-    return this.#aheadMs === undefined
-      ? undefined
-      : Math.floor(this.#options.clock.monotonic() + this.#aheadMs);
+    if (this.#aheadMs === undefined) return undefined;
+    return Math.floor(this.#options.clock.monotonic() + this.#aheadMs);
   }
 
   /**
-   * Whether no other check is likely to follow in this turn, so that waiting for its end would only
-   * cost time.
+   * Whether no other check is likely to follow in this turn, so that waiting for the end of the
+   * turn would only cost time.
    */
   get isLone(): boolean {
-    return this.#waiting === 0 && this.#sent === 1;
+    return this.#waitingCount === 0 && this.#groupsInLastBatch === 1;
   }
 
   /**
-   * Adds a group, whose counters are all in `slot`, to the batch of this turn. The caller sends it
-   * with {@link flush}.
+   * Adds a group, whose counters are all in `slot`, to the batch of this turn. The caller sends the
+   * batch with {@link flush}. Returns synchronously if the node cannot be asked.
    */
-  reserve(slot: number, group: Group): Reservation | Promise<Reservation> {
-    const { telemetry, decideAlone } = this.#options;
+  reserve(slot: number, group: RequestGroup): Reservation | Promise<Reservation> {
+    const { telemetry, decideFallback } = this.#options;
     if (this.#circuit.state !== 'closed') {
       telemetry.storeError('circuit_open');
-      return decideAlone(group.checks, CIRCUIT_OPEN);
+      return decideFallback(group.checks, this.#circuitOpen);
     }
-    if (this.#waiting >= MAX_WAITING) {
+    if (this.#waitingCount >= MAX_WAITING) {
       telemetry.storeError('overloaded');
-      return decideAlone(group.checks, OVERLOADED);
+      return decideFallback(group.checks, this.#overloaded);
     }
-    this.#waiting += 1;
+
+    this.#waitingCount += 1;
     return new Promise((resolve, reject) => {
-      const waiting = this.#turn.get(slot);
-      if (waiting === undefined) this.#turn.set(slot, [{ group, resolve, reject }]);
-      else waiting.push({ group, resolve, reject });
+      const batch = this.#turn.get(slot);
+      if (batch === undefined) this.#turn.set(slot, [{ group, resolve, reject }]);
+      else batch.push({ group, resolve, reject });
     });
   }
 
+  /** Sends the groups that {@link reserve} has collected. */
   flush(): void {
     if (this.#turn.size === 0) return;
     const turn = this.#turn;
     this.#turn = new Map();
-    for (const waiting of turn.values()) {
-      let from = 0;
-      let checks = 0;
-      for (let i = 0; i < waiting.length; i++) {
-        checks += waiting[i]?.group.checks.length ?? 0;
-        if (checks < MAX_CHECKS_PER_CALL && i < waiting.length - 1) continue;
-        void this.#send(
-          from === 0 && i === waiting.length - 1 ? waiting : waiting.slice(from, i + 1),
-        );
-        from = i + 1;
-        checks = 0;
-      }
+    for (const groupsOfSlot of turn.values()) this.#sendInBatches(groupsOfSlot);
+  }
+
+  /** A group is never split between two batches, because its checks are decided atomically. */
+  #sendInBatches(groups: readonly WaitingGroup[]): void {
+    let start = 0;
+    let end = 0;
+    let checks = 0;
+    for (const { group } of groups) {
+      end += 1;
+      checks += group.checks.length;
+      if (checks < MAX_CHECKS_PER_BATCH && end < groups.length) continue;
+
+      const isAll = end - start === groups.length;
+      void this.#send(isAll ? groups : groups.slice(start, end));
+      start = end;
+      checks = 0;
     }
   }
 
-  /** @param deadline monotonic time at which the checks fail, even if they need a second call */
-  async #send(waiting: readonly Waiting[], deadline = this.#deadlineOf(waiting)): Promise<void> {
-    const { clock, runner, scripts, keys, telemetry, onReplies, onLate, section } = this.#options;
-    const batch = encodeBatch(
-      waiting.map(({ group }) => group),
-      keys.counters,
-    );
-    this.#sent = waiting.length;
+  /** @param deadline the monotonic time at which the checks fail, even in a second attempt */
+  async #send(batch: readonly WaitingGroup[], deadline = this.#deadlineOf(batch)): Promise<void> {
+    const { clock, store } = this.#options;
+    this.#groupsInLastBatch = batch.length;
     const sentAt = clock.monotonic();
     const sentWall = clock.now();
-    const late = (): void => this.#failed(waiting, timeoutError(section), deadline);
-    this.#deadlines.add(late, deadline);
-    let replies: readonly Reservation[];
+    const onTimeout = (): void => this.#failed(batch, timeoutError(store.section), deadline);
+    this.#deadlines.add(onTimeout, deadline);
+
+    let replies: readonly GroupReply[];
     try {
-      replies = batch.decode(await runner.run(scripts[batch.script], batch.keys, batch.args));
+      replies = await store.check(batch.map(({ group }) => group));
     } catch (error) {
-      this.#errors.reportIfBug(section ?? 'redis', error);
-      if (this.#deadlines.remove(late)) this.#failed(waiting, asStoreError(error), deadline);
+      this.#errors.reportIfBug(store.section, error);
+      const isInTime = this.#deadlines.remove(onTimeout);
+      if (isInTime) this.#failed(batch, asStoreError(error), deadline);
       return;
     }
-    if (!this.#deadlines.remove(late)) {
-      waiting.forEach(
-        ({ group, alone }, i) =>
-          void (alone && onLate(group.checks, alone, replies[i] as Reservation)),
-      );
-      return;
+
+    const isInTime = this.#deadlines.remove(onTimeout);
+    if (isInTime) this.#replied(batch, replies, sentAt, sentWall);
+    else this.#repliedLate(batch, replies);
+  }
+
+  /** Returns the earliest deadline of the groups. */
+  #deadlineOf(batch: readonly WaitingGroup[]): number {
+    let deadline = this.#options.clock.monotonic() + this.#options.timeoutMs;
+    for (const { group } of batch) {
+      if (group.deadline !== undefined && group.deadline < deadline) deadline = group.deadline;
     }
-    this.#ended(waiting.length);
+    return deadline;
+  }
+
+  #replied(
+    batch: readonly WaitingGroup[],
+    replies: readonly GroupReply[],
+    sentAt: number,
+    sentWall: number,
+  ): void {
+    const { clock, telemetry, onReply } = this.#options;
+    this.#ended(batch.length);
     this.#circuit.succeeded();
+
     const now = clock.monotonic();
-    telemetry.storeRoundtrip((now - sentAt) / 1_000, batch.keys.length);
-    this.#aheadMs = (replies[0]?.decisions[0]?.at ?? now) - now;
-    for (let i = 0; i < waiting.length; i++) {
-      const { group, resolve } = waiting[i] as Waiting;
-      const reply = replies[i] as Reservation;
+    telemetry.storeRoundtrip((now - sentAt) / 1_000, countChecks(batch));
+    const firstDecision = replies[0]?.decisions[0];
+    if (firstDecision !== undefined) this.#aheadMs = firstDecision.at - now;
+
+    let index = 0;
+    for (const { group, resolve } of batch) {
+      const reply = replies[index];
+      index += 1;
+      assert(reply !== undefined, 'a store replies to each group');
       try {
-        resolve(onReplies(group, reply, sentAt, sentWall));
+        resolve(onReply(group, reply, sentAt, sentWall));
       } catch (failure) {
         // The node has decided, even if a bug prevents recording it. The other requests of the
         // batch also need a decision.
@@ -239,64 +260,59 @@ export class StoreNode {
     }
   }
 
-  /** The earliest deadline of the groups. */
-  #deadlineOf(waiting: readonly Waiting[]): number {
-    let deadline = this.#options.clock.monotonic() + this.#options.timeoutMs;
-    for (const { group } of waiting) {
-      if (group.deadline !== undefined && group.deadline < deadline) deadline = group.deadline;
+  #repliedLate(batch: readonly WaitingGroup[], replies: readonly GroupReply[]): void {
+    for (const [index, { group, fallback }] of batch.entries()) {
+      const reply = replies[index];
+      if (fallback === undefined || reply === undefined) continue;
+      this.#options.onLate(group.checks, fallback, reply);
     }
-    return deadline;
   }
 
-  #failed(waiting: readonly Waiting[], error: StoreError, deadline: number): void {
+  #failed(batch: readonly WaitingGroup[], error: StoreError, deadline: number): void {
     if (error instanceof SlotMovingError) {
-      // Nothing was charged, because the keys are split between two nodes. Retry each key
-      // separately.
-      const byCounters = Map.groupBy(waiting, ({ group }) =>
-        group.checks.map(({ counter }) => counter).join(' '),
-      );
+      // Nothing was charged, so the groups of each counter can be sent again separately.
+      const byCounters = Map.groupBy(batch, ({ group }) => countersOf(group));
       if (byCounters.size > 1) {
         for (const part of byCounters.values()) void this.#send(part, deadline);
         return;
       }
     }
-    this.#ended(waiting.length);
+
+    this.#ended(batch.length);
     this.#lastFailure = error.message;
-    // The node to which the call was redirected has its own circuit breaker.
+    // The node to which the batch was redirected has its own circuit breaker.
     if (!(error instanceof RedirectedError)) this.#circuit.failed();
     this.#options.telemetry.storeError(kindOf(error));
-    for (const each of waiting) {
-      const { group, resolve, reject } = each;
+
+    for (const waiting of batch) {
+      const { checks, permits } = waiting.group;
       try {
-        each.alone = this.#options.decideAlone(group.checks, error, group.permits);
-        resolve(each.alone);
+        waiting.fallback = this.#options.decideFallback(checks, error, permits);
+        waiting.resolve(waiting.fallback);
       } catch (bug) {
-        reject(bug);
+        waiting.reject(bug);
       }
     }
   }
 
-  #ended(groups: number): void {
-    this.#waiting -= groups;
-    if (this.#waiting === 0) this.#stopped?.resolve();
+  #ended(groupCount: number): void {
+    this.#waitingCount -= groupCount;
+    if (this.#waitingCount === 0) this.#stopped?.resolve();
   }
 
   /**
-   * Charges a test counter, because a node that replies may still reject writes, for example if it
-   * is a replica or out of memory.
+   * Charges a test counter. A harmless read would not do: a node that replies may still reject
+   * writes, for example if it is a replica or out of memory.
+   * @throws StoreError if the node cannot count
    */
   async probe(): Promise<void> {
-    const { scripts, probeKey } = this.#options;
-    const key = probeKey();
-    if (key === undefined) return;
-    const { script, keys, args } = encodeBatch(
-      [{ checks: [PROBE], permits: undefined, leases: undefined, deadline: undefined }],
-      key,
-    );
+    const probeNumber = this.#options.probeNumber();
+    if (probeNumber === undefined) return;
+
     try {
-      await runInTime(this.#options, scripts[script], keys, args);
+      await replyInTime(this.#options, this.#options.store.probe(probeNumber));
     } catch (error) {
-      // The node has replied.
+      // A node that redirects has replied.
       if (error instanceof RedirectedError) return;
       this.#lastFailure = reasonOf(error);
       throw error;
@@ -308,38 +324,25 @@ export class StoreNode {
     for (let i = 0; i < FAILURES_TO_OPEN; i++) this.#circuit.failed();
   }
 
-  /** Waits for the pending replies. */
+  /** Stops probing, and resolves when all waiting groups have a decision. */
   async stop(): Promise<void> {
     this.#circuit.stop();
     this.#stopped = Promise.withResolvers();
-    if (this.#waiting > 0) await this.#stopped.promise;
+    if (this.#waitingCount > 0) await this.#stopped.promise;
   }
 }
 
-/** Runs a script. Rejects after the timeout, but the node may still execute it. */
-export function runInTime(
-  {
-    clock,
-    runner,
-    timeoutMs,
-    section,
-  }: Pick<StoreNodeOptions, 'clock' | 'runner' | 'timeoutMs' | 'section'>,
-  ...call: Parameters<ScriptRunner['run']>
-): Promise<unknown> {
-  return withDeadline(clock, timeoutMs, runner.run(...call), () => timeoutError(section));
+function countChecks(batch: readonly WaitingGroup[]): number {
+  let count = 0;
+  for (const { group } of batch) count += group.checks.length;
+  return count;
 }
 
-export function timeoutError(section = 'redis'): StoreError {
-  return new StoreError('SLUICE_STORE_TIMEOUT', `${section}: no reply within ${section}.timeout`);
+function countersOf(group: RequestGroup): string {
+  return group.checks.map(({ counter }) => counter).join(' ');
 }
 
 function asStoreError(error: unknown): StoreError {
-  return error instanceof StoreError
-    ? error
-    : new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
-}
-
-export function kindOf({ code }: StoreError): StoreErrorKind {
-  if (code === 'SLUICE_STORE_TIMEOUT') return 'timeout';
-  return code === 'SLUICE_STORE_CONNECTION' ? 'connection' : 'reply';
+  if (error instanceof StoreError) return error;
+  return new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
 }

@@ -11,7 +11,7 @@ import { isHigher } from '../../../src/sharing/leaders/ranking.ts';
 import type { SavedCounter } from '../../../src/sharing/leaders/types.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
 import type { Leader } from './leader-fleet.ts';
-import { CHECK, LeaderFleet, LIMIT } from './leader-fleet.ts';
+import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';
 
 /** One for each partition. */
 const COUNTERS = Array.from({ length: PARTITIONS }, (_, partition) => {
@@ -111,7 +111,7 @@ describe('counters move with the partitions', () => {
     const many = Array.from({ length: 200_000 }, (_, i) => `limit:s:${i}`).filter(
       (name) => partitionOf(name) === 0,
     );
-    for (const counter of many) a.ledger?.run('check', [counter], CHECK);
+    for (const counter of many) checkIn(a.ledger, counter);
     await fleet.wait(b.start());
     const stopped = a.stop();
     while (!b.holdings?.holds(0)) await fleet.run(5);
@@ -127,7 +127,7 @@ describe('counters move with the partitions', () => {
     const many = Array.from({ length: 300_000 }, (_, i) => `limit:s:${i}`).filter(
       (it) => partitionOf(it) === partition,
     );
-    for (const counter of many) a.ledger?.run('check', [counter], CHECK);
+    for (const counter of many) checkIn(a.ledger, counter);
     void b.start();
     let free = 0;
     for (; !b.holdings?.holds(partition); await fleet.run(5))
@@ -139,19 +139,12 @@ describe('counters move with the partitions', () => {
   it('also units that were returned, if older copies exist', async () => {
     const { fleet, instances } = await started(2);
     for (let i = 0; i < 2; i++) await fleet.start(fleet.add());
-    const refund = [
-      1,
-      's',
-      LIMIT,
-      3_600_000,
-      10,
-      'g',
-      1,
-      LIMIT,
-      instances[0]?.machine.clock?.now() ?? 0,
-    ];
+    const chargedAt = instances[0]?.machine.clock?.now() ?? 0;
     for (const [partition, [holder]] of fleet.holders().entries()) {
-      holder?.ledger?.run('settle', [COUNTERS[partition] ?? ''], refund);
+      const counter = COUNTERS[partition] ?? '';
+      holder?.ledger?.settle([
+        { kind: 'refund', counter, policy: POLICY, units: LIMIT, chargedAt },
+      ]);
     }
     await fleet.run(200);
     instances[0]?.machine.crash();
@@ -506,8 +499,7 @@ describe('counters of a file', () => {
     const [x, y] = instances as [Leader, Leader];
     const saved = save(y);
     await fleet.run(1_000);
-    for (const { ledger } of instances)
-      for (const counter of COUNTERS) ledger?.run('reset', [counter], []);
+    for (const { ledger } of instances) for (const counter of COUNTERS) ledger?.reset(counter);
     await fleet.wait(y.stop());
     await fleet.start(y);
     await fleet.wait(y.holdings?.offer(...saved) ?? Promise.resolve());

@@ -3,6 +3,7 @@
  * messages.
  */
 import { AssertionError } from 'node:assert';
+import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Swim } from '../../../src/cluster/membership/swim.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';
@@ -10,14 +11,25 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Holdings } from '../../../src/sharing/leaders/holdings.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { listOf, PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
-import type { Candidates, Json, Kind } from '../../../src/sharing/leaders/types.ts';
+import type { Candidates, Kind } from '../../../src/sharing/leaders/types.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
 import type { VirtualInstance } from '../../cluster/membership/virtual-cluster.ts';
 import { VirtualFleet } from '../../cluster/membership/virtual-cluster.ts';
 
 export const LIMIT = 3;
-/** One check of a sliding window of an hour, as for `lua/check.lua`. */
-export const CHECK = [1, 's', LIMIT, 3_600_000, 10, 18];
+export const POLICY: Policy = {
+  algorithm: 'sliding-window',
+  limit: LIMIT,
+  windowMs: 3_600_000,
+  buckets: 10,
+};
+
+/** Checks one unit of a counter, and returns whether it is allowed. */
+export function checkIn(ledger: Ledger | undefined, counter: string): boolean {
+  const checks = [{ counter, policy: POLICY, cost: 1, shadow: false }];
+  const replies = ledger?.check([{ checks, permits: undefined, leases: undefined }]);
+  return replies?.[0]?.allowed === true;
+}
 
 export class LeaderFleet {
   readonly network: VirtualFleet;
@@ -194,8 +206,7 @@ export class Leader {
 
   #decide(counter: string): boolean | undefined {
     if (!this.holdings?.holds(partitionOf(counter))) return undefined;
-    const [, remaining] = listOf(this.ledger?.run('check', [counter], CHECK) as Json);
-    return Number(remaining) >= 0;
+    return checkIn(this.ledger, counter);
   }
 }
 

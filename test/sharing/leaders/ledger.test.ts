@@ -3,15 +3,21 @@ import { describe, it } from 'node:test';
 import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
-import { WireError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
+import { ListReader } from '../../../src/sharing/leaders/list-reader.ts';
+import type { Operation } from '../../../src/sharing/leaders/operations.ts';
+import { CHECK, PEEK, RESET, RESTORE, SETTLE } from '../../../src/sharing/leaders/operations.ts';
 import type { Json } from '../../../src/sharing/leaders/types.ts';
-import type { Group, Reply } from '../../../src/sharing/redis/check-batch.ts';
-import { encodeBatch, PolicyTable } from '../../../src/sharing/redis/check-batch.ts';
-import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
-import type { Check } from '../../../src/sharing/strategy.ts';
+import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
+import type {
+  CheckGroup,
+  CheckReply,
+  Settlement,
+  StoreCheck,
+} from '../../../src/sharing/remote/counter-store.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
@@ -40,13 +46,23 @@ const OPTIONS = {
 class Calls {
   now = 1_700_000_000_000;
   readonly #random;
-  readonly #redis = new RedisData(() => this.now);
+  readonly #data = new RedisData(() => this.now);
+  readonly #redis = new RedisStore(
+    {
+      slotOf: () => 0,
+      nodeOf: () => 'redis',
+      onReconnect: () => {},
+      together: (send) => send(),
+      run: async (script, keys, args) => this.#data.run(script, keys, args),
+    },
+    redisKeys('test'),
+  );
   readonly #ledger = new Ledger({
     ...OPTIONS,
     clock: { ...systemClock, now: () => this.now, every: () => ({ cancel() {} }) },
   });
   readonly #permits: string[] = [];
-  readonly #charges: { readonly check: Check; readonly at: number }[] = [];
+  readonly #charges: { readonly check: StoreCheck; readonly at: number }[] = [];
   readonly log: unknown[] = [];
   /** Changed by a reload. */
   #factor = 1;
@@ -55,15 +71,15 @@ class Calls {
     this.#random = seededRandom(seed);
   }
 
-  next(): void {
+  async next(): Promise<void> {
     this.#move();
     const kind = this.#below(20);
     if (kind === 0) this.#factor = [1, 0.5, 2][this.#below(3)] ?? 1;
-    if (kind === 1) this.#peek(this.#counter());
-    else if (kind === 2) this.#reset(this.#counter());
-    else if (kind === 3) this.#restore();
-    else if (kind < 8) this.#settle();
-    else this.#check();
+    if (kind === 1) await this.#peek(this.#counter());
+    else if (kind === 2) await this.#reset(this.#counter());
+    else if (kind === 3) await this.#restore();
+    else if (kind < 8) await this.#settle();
+    else await this.#check();
   }
 
   #below(end: number): number {
@@ -84,58 +100,49 @@ class Calls {
     this.now += this.#below((steps[this.#below(steps.length)] ?? 0) + 1);
   }
 
-  /** Runs a call in both, and returns the replies. */
-  #run(script: string, keys: readonly string[], args: readonly (string | number)[]) {
-    this.log.push([this.now, script, keys, args]);
-    const expected = this.#redis.run(loadScript(script), keys, args);
-    const reply = this.#ledger.run(script, keys, args);
-    return { expected, reply };
+  /** Executes an operation in the ledger as for a peer: request and reply pass through JSON. */
+  #askLedger<Request, Reply>(operation: Operation<Request, Reply>, request: Request): Reply {
+    this.log.push([this.now, operation.name, request]);
+    const transmit = (body: Json) => new ListReader(JSON.parse(JSON.stringify(body)));
+    const received = operation.readRequest(transmit(operation.writeRequest(request)));
+    const reply = operation.execute(this.#ledger, received);
+    return operation.readReply(transmit(operation.writeReply(reply)), request);
   }
 
-  #check(): void {
+  async #check(): Promise<void> {
     const isSingle = this.#below(3) === 0;
     const single = this.#policyOf('a:s:k');
-    const groups = Array.from({ length: 1 + this.#below(4) }, (): Group => {
+    const groups = Array.from({ length: 1 + this.#below(4) }, (): CheckGroup => {
       const counters = isSingle ? ['a:s:k'] : COUNTERS.filter(() => this.#below(3) === 0);
       if (counters.length === 0) counters.push(this.#counter());
-      const checks = counters.map((counter): Check => {
+      const checks = counters.map((counter): StoreCheck => {
         const policy = isSingle ? single : this.#policyOf(counter);
         const cost = isSingle || policy.algorithm === 'concurrency' ? 1 : this.#below(5);
-        return {
-          limit: '',
-          counter,
-          policy,
-          cost,
-          shadow: this.#below(4) === 0,
-          onFailure: 'local',
-          lease: false,
-        };
+        return { counter, policy, cost, shadow: this.#below(4) === 0 };
       });
       const permits = checks.map(({ policy }) =>
         policy.algorithm === 'concurrency' ? this.#permit() : undefined,
       );
       const leases = checks.map(({ policy }) =>
-        !isSingle && least(policy) === 0 && this.#below(3) === 0
+        !isSingle && lowestCost(policy) === 0 && this.#below(3) === 0
           ? { units: 2 + this.#below(10), parts: 1 + this.#below(8), share: this.#below(3) }
           : undefined,
       );
-      return { checks, permits, leases: isSingle ? undefined : leases, deadline: undefined };
+      return { checks, permits, leases: isSingle ? undefined : leases };
     });
-    const batch = encodeBatch(groups, '');
-    const { expected, reply } = this.#run(
-      batch.script === 'check' ? 'check' : 'check_single',
-      batch.keys,
-      batch.args,
-    );
-    const replies = batch.decode(reply);
-    for (const [i, { allowed, decisions }] of batch.decode(expected).entries()) {
+
+    const replies = this.#askLedger(CHECK, groups);
+    const expected = await this.#redis.check(groups);
+    for (const [i, { allowed, decisions }] of expected.entries()) {
       const group = replies[i];
       assert.equal(group?.allowed, allowed);
       for (const [j, decision] of decisions.entries()) {
-        const { isNew, ...rest } = decision as Reply;
-        const { isNew: isNewHere, ...here } = group.decisions[j] as Reply;
+        const { isNew, ...rest } = decision;
+        const ledgerDecision: CheckReply | undefined = group.decisions[j];
+        assert.ok(ledgerDecision !== undefined);
+        const { isNew: isNewHere, ...here }: CheckReply = ledgerDecision;
         assert.deepEqual(here, rest);
-        const check = groups[i]?.checks[j] as Check;
+        const check = groups[i]?.checks[j] as StoreCheck;
         // Redis keeps counters a little longer, and deletes them at a reset.
         const hadUnits =
           rest.remaining + check.cost < algorithmOf(check.policy).capacity(check.policy);
@@ -153,30 +160,36 @@ class Calls {
     );
   }
 
-  #settle(): void {
-    const policies = new PolicyTable();
-    const keys: string[] = [];
-    const args: (string | number)[] = [];
+  async #settle(): Promise<void> {
+    const settlements: Settlement[] = [];
     for (let i = this.#below(4); i >= 0; i--) {
       const charge = this.#charges[this.#charges.length - 1 - this.#below(20)];
       const kind = this.#below(4);
       if (kind < 2) {
-        keys.push(PERMITS);
-        if (kind === 0) args.push('r', this.#permit());
-        else args.push('n', policies.indexOf(this.#policyOf(PERMITS)), this.#permit());
+        settlements.push({
+          kind: kind === 0 ? 'release' : 'renew',
+          counter: PERMITS,
+          policy: this.#policyOf(PERMITS),
+          permit: this.#permit(),
+        });
       } else if (charge !== undefined && charge.check.policy.algorithm !== 'concurrency') {
         const { counter } = charge.check;
-        keys.push(counter);
-        const policy = policies.indexOf(this.#policyOf(counter));
-        if (kind === 2) args.push('g', policy, 1 + this.#below(5), charge.at);
-        else args.push('u', policy, 1 + this.#below(5), charge.at);
+        settlements.push({
+          kind: kind === 2 ? 'refund' : 'charge',
+          counter,
+          policy: this.#policyOf(counter),
+          units: 1 + this.#below(5),
+          chargedAt: charge.at,
+        });
       }
     }
-    if (keys.length === 0) return;
-    this.#run('settle', keys, [...policies.arguments, ...args]);
+    if (settlements.length === 0) return;
+
+    this.#askLedger(SETTLE, settlements);
+    await this.#redis.settle(settlements);
   }
 
-  #restore(): void {
+  async #restore(): Promise<void> {
     const counter = COUNTERS[this.#below(4)] ?? '';
     const policy = this.#policyOf(counter) as WindowedPolicy;
     const algorithm = algorithmOf(policy);
@@ -189,50 +202,43 @@ class Calls {
     const later = algorithm.decide(policy, state, this.#below(10), this.now);
     if (later.allowed) state = later.next;
     const { remaining } = algorithm.decide(policy, state, 0, this.now);
-    const numbers = this.#below(4) === 0 ? [] : algorithm.luaState(state);
-    const args = [
-      1,
-      ...algorithm.luaArguments(policy),
-      1,
-      this.#below(6),
-      remaining,
-      numbers.length,
-      ...numbers,
-    ];
-    const { expected, reply } = this.#run('restore', [counter], args);
-    assert.deepEqual(reply, expected);
+    const request = {
+      counter,
+      policy,
+      state: this.#below(4) === 0 ? undefined : state,
+      maxRemaining: remaining,
+      units: this.#below(6),
+    };
+
+    assert.deepEqual(this.#askLedger(RESTORE, [request]), await this.#redis.restore([request]));
   }
 
-  #peek(counter: string): void {
-    const policy = this.#policyOf(counter);
-    const { expected, reply } = this.#run(
-      'peek',
-      [counter],
-      [1, ...algorithmOf(policy).luaArguments(policy)],
-    );
-    const [present, ...rest] = expected as number[];
-    const [presentHere, ...here] = reply as number[];
-    assert.deepEqual(here, rest);
-    if (Number(rest[1]) > 0) assert.equal(presentHere, present);
+  async #peek(counter: string): Promise<void> {
+    const request = { counter, policy: this.#policyOf(counter) };
+    const { present: isPresentHere, ...here } = this.#askLedger(PEEK, request);
+    const { present, ...expected } = await this.#redis.peek(request);
+    assert.deepEqual(here, expected);
+    if (expected.resetMs > 0) assert.equal(isPresentHere, present);
   }
 
-  #reset(counter: string): void {
-    this.#run('reset', [counter], []);
-    this.#peek(counter);
+  async #reset(counter: string): Promise<void> {
+    this.#askLedger(RESET, counter);
+    await this.#redis.reset(counter);
+    await this.#peek(counter);
   }
 }
 
 /** The lowest cost of a check. */
-function least(policy: Policy): number {
+function lowestCost(policy: Policy): number {
   return policy.algorithm.endsWith('window') ? 0 : 1;
 }
 
 describe('Ledger', () => {
-  it(`replies like the Lua scripts to random calls (${SEEDS.length} histories)`, () => {
+  it(`replies like the Lua scripts to random calls (${SEEDS.length} histories)`, async () => {
     for (const seed of SEEDS) {
       const calls = new Calls(seed);
       try {
-        for (let i = 0; i < CALLS; i++) calls.next();
+        for (let i = 0; i < CALLS; i++) await calls.next();
       } catch (cause) {
         const last = calls.log.slice(-20).map((call) => JSON.stringify(call));
         throw new Error(`history ${seed} ends with\n${last.join('\n')}`, { cause });
@@ -243,30 +249,10 @@ describe('Ledger', () => {
   it('has all counters of a key in one partition', () => {
     assert.equal(partitionOf('a:w36.1m:ip=1::2'), partitionOf('b:t.1h:ip=1::2'));
   });
-
-  it('charges nothing if a call is malformed', () => {
-    const ledger = new TestLedger();
-    const valid = [2, 's', 10, 60_000, 36, 's', 10, 60_000, 36, 18, 34];
-    for (const args of [
-      valid.with(2, 0),
-      valid.with(3, 0),
-      valid.with(4, 1),
-      valid.with(1, 'x'),
-      valid.with(10, 50),
-      valid.with(10, -34),
-      valid.with(10, '34'),
-      valid.slice(0, -1),
-      valid.slice(0, 3),
-    ]) {
-      assert.throws(() => ledger.run('check', [KEY, KEY], args), WireError, JSON.stringify(args));
-    }
-    assert.equal(ledger.size, 0);
-    assert.throws(() => ledger.run('check_single', [KEY], [10, 60_000]), WireError);
-    assert.throws(() => ledger.run('unknown', [KEY], []), WireError);
-  });
 });
 
 const KEY = 'a:s:k';
+const policy: Policy = { algorithm: 'sliding-window', limit: 10, windowMs: 60_000, buckets: 36 };
 const PARTITION = partitionOf(KEY);
 
 /** Decides on one counter with 10 units per minute. */
@@ -277,15 +263,15 @@ class TestLedger extends Ledger {
   }
 
   charge(units: number): void {
-    this.run('settle', [KEY], [1, 's', 10, 60_000, 36, 'u', 1, units, Date.now()]);
+    this.settle([{ kind: 'charge', counter: KEY, policy, units, chargedAt: Date.now() }]);
   }
 
   refund(units: number): void {
-    this.run('settle', [KEY], [1, 's', 10, 60_000, 36, 'g', 1, units, Date.now()]);
+    this.settle([{ kind: 'refund', counter: KEY, policy, units, chargedAt: Date.now() }]);
   }
 
-  get remaining(): unknown {
-    return (this.run('peek', [KEY], [1, 's', 10, 60_000, 36]) as readonly Json[])[1];
+  get remaining(): number {
+    return this.peek({ counter: KEY, policy }).remaining;
   }
 
   /** Gives the partition to another instance. */
@@ -300,10 +286,14 @@ describe('counters of a ledger that move to another instance', () => {
   it('keep their units', () => {
     const [a, b] = [new TestLedger(), new TestLedger()];
     a.charge(7);
-    a.run('settle', [PERMITS], [1, 'c', 3, 10_000, 0, 'n', 1, 'permit']);
+    const permits = {
+      counter: PERMITS,
+      policy: { algorithm: 'concurrency', limit: 3, leaseMs: 10_000 },
+    } as const;
+    a.settle([{ kind: 'renew', ...permits, permit: 'permit' }]);
     a.moveTo(b);
     assert.equal(b.remaining, 3);
-    assert.deepEqual(b.run('peek', [PERMITS], [1, 'c', 3, 10_000, 0]), [1, 2, 10_000]);
+    assert.deepEqual(b.peek(permits), { present: true, remaining: 2, resetMs: 10_000 });
   });
 
   it('replace an older copy, also with fewer units', () => {
@@ -330,11 +320,18 @@ describe('counters of a ledger that move to another instance', () => {
   it('stay reset, and are not new', () => {
     const [a, b] = [new TestLedger(), new TestLedger()];
     a.charge(10);
-    assert.equal(a.run('reset', [KEY], []), 1);
-    assert.equal(a.run('reset', [KEY], []), 0);
-    assert.deepEqual(a.run('peek', [KEY], [1, 's', 10, 60_000, 36]), [0, 10, 0]);
+    assert.equal(a.reset(KEY), true);
+    assert.equal(a.reset(KEY), false);
+    assert.deepEqual(a.peek({ counter: KEY, policy }), {
+      present: false,
+      remaining: 10,
+      resetMs: 0,
+    });
     a.moveTo(b);
-    assert.deepEqual((b.run('check_single', [KEY], [10, 60_000, 36]) as readonly Json[])[1], 9);
+    const checks = [{ counter: KEY, policy, cost: 1, shadow: false }];
+    const [reply] = b.check([{ checks, permits: undefined, leases: undefined }]);
+    assert.equal(reply?.decisions[0]?.remaining, 9);
+    assert.equal(reply.decisions[0].isNew, false);
   });
 
   it('are reported as changed once', () => {

@@ -1,26 +1,28 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Member, Membership } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
-import type { PeerRunnerOptions } from '../../../src/sharing/leaders/peer-store.ts';
-import { PeerRunner } from '../../../src/sharing/leaders/peer-store.ts';
+import { listOf, PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
+import type { PeerStoreOptions } from '../../../src/sharing/leaders/peer-store.ts';
+import { PeerStore } from '../../../src/sharing/leaders/peer-store.ts';
 import type { Json } from '../../../src/sharing/leaders/types.ts';
-import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
-import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
-import { RedirectedError } from '../../../src/sharing/redis/redis-errors.ts';
+import { RedirectedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { Instance } from '../../cluster/wire/instances.ts';
 import { startInstance } from '../../cluster/wire/instances.ts';
 
-const SINGLE = loadScript('check_single');
-const PEEK = loadScript('peek');
-const TEN_A_DAY = [10, 86_400_000, 2];
+const TEN_A_DAY: Policy = {
+  algorithm: 'sliding-window',
+  limit: 10,
+  windowMs: 86_400_000,
+  buckets: 2,
+};
 
-type Holdings = PeerRunnerOptions['holdings'];
+type Holdings = PeerStoreOptions['holdings'];
 
 /**
  * Decides on the partitions that a test assigns to it, and believes what the test says about the
@@ -66,19 +68,18 @@ class TestMembership implements Membership {
   async verify(): Promise<void> {}
 }
 
-interface Runner {
+interface TestPeer {
   readonly instance: Instance;
   readonly address: string;
   readonly membership: TestMembership;
   readonly holdings: AssignedHoldings;
   readonly link: PeerLink;
-  run(script: LuaScript, keys: string[], args: (string | number)[]): Promise<unknown>;
-  readonly runner: PeerRunner;
+  readonly store: PeerStore;
 }
 
-async function startRunner(
+async function startPeer(
   options: { address?: string; incarnation?: number } = {},
-): Promise<Runner> {
+): Promise<TestPeer> {
   const instance = await startInstance('tcp', options);
   const membership = new TestMembership(instance.self);
   const holdings = new AssignedHoldings();
@@ -90,7 +91,7 @@ async function startRunner(
     maxKeys: 1_000,
     memory: undefined,
   });
-  const runner = new PeerRunner({
+  const store = new PeerStore({
     logger: silentLogger,
     membership,
     link,
@@ -100,12 +101,12 @@ async function startRunner(
     timeoutMs: 50,
   });
   const { address } = instance.self;
-  return { instance, address, membership, holdings, link, runner, run: runner.run.bind(runner) };
+  return { instance, address, membership, holdings, link, store };
 }
 
-function meet(...runners: readonly Runner[]): void {
-  for (const { membership } of runners) {
-    const others = runners.filter((each) => each.membership !== membership);
+function meet(...peers: readonly TestPeer[]): void {
+  for (const { membership } of peers) {
+    const others = peers.filter((each) => each.membership !== membership);
     membership.peers = others.map(({ instance }) => ({
       ...instance.self,
       state: 'alive',
@@ -114,9 +115,19 @@ function meet(...runners: readonly Runner[]): void {
   }
 }
 
-/** The first number of the reply to a check is the time. */
-function remainingIn(reply: unknown): unknown {
-  return (reply as number[]).slice(1).map((number) => number % 2 ** 52);
+/** Checks one unit of each counter, and resolves with the units that remain after each check. */
+async function charge(
+  { store }: TestPeer,
+  keys: readonly string[],
+  policy = TEN_A_DAY,
+): Promise<number[]> {
+  const groups = keys.map((counter) => ({
+    checks: [{ counter, policy, cost: 1, shadow: false }],
+    permits: undefined,
+    leases: undefined,
+  }));
+  const replies = await store.check(groups);
+  return replies.flatMap(({ decisions }) => decisions.map(({ remaining }) => remaining));
 }
 
 /** All `names` as counters of one limit. */
@@ -136,100 +147,101 @@ describe('calls of the strategy to the instance that decides', () => {
   const partition = partitionOf(key);
 
   it('are executed here, or sent to the holder, all of one turn in one message', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     for (const each of counters('a', 'b', 'c')) {
       a.holdings.holders.set(partitionOf(each), b.address);
       b.holdings.held.add(partitionOf(each));
     }
     const calls: Promise<unknown>[] = [];
-    a.runner.together(() => {
-      for (const each of counters('a', 'b', 'c')) calls.push(a.run(SINGLE, [each], TEN_A_DAY));
+    a.store.together(() => {
+      for (const each of counters('a', 'b', 'c')) calls.push(charge(a, [each]));
     });
-    assert.deepEqual((await Promise.all(calls)).map(remainingIn), [[9], [9], [9]]);
+    assert.deepEqual(await Promise.all(calls), [[9], [9], [9]]);
     assert.deepEqual([a.instance.sent.length, b.instance.sent.length], [1, 1]);
-    assert.deepEqual(remainingIn(await b.run(SINGLE, [key], TEN_A_DAY)), [8]);
+    assert.deepEqual(await charge(b, [key]), [8]);
     assert.equal(b.instance.sent.length, 1);
   });
 
   it('follow redirects, and remember them', async () => {
-    const [a, b, c] = [await startRunner(), await startRunner(), await startRunner()];
+    const [a, b, c] = [await startPeer(), await startPeer(), await startPeer()];
     meet(a, b, c);
     a.holdings.holders.set(partition, b.address);
     b.holdings.holders.set(partition, c.address);
     c.holdings.held.add(partition);
-    assert.deepEqual(remainingIn(await a.run(SINGLE, [key], TEN_A_DAY)), [9]);
-    assert.equal(a.runner.nodeOf(partition), c.address);
+    assert.deepEqual(await charge(a, [key]), [9]);
+    assert.equal(a.store.nodeOf(partition), c.address);
   });
 
   it('end after two redirects if instances name each other', async () => {
-    const [a, b, c] = [await startRunner(), await startRunner(), await startRunner()];
+    const [a, b, c] = [await startPeer(), await startPeer(), await startPeer()];
     meet(a, b, c);
     a.holdings.holders.set(partition, b.address);
     b.holdings.holders.set(partition, c.address);
     c.holdings.holders.set(partition, b.address);
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_CONNECTION', true));
+    await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
     assert.equal(a.instance.sent.length, 3);
   });
 
   it('wait for the claim of the asked instance, but not for long', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.claims = async () => void b.holdings.held.add(partition);
-    assert.deepEqual(remainingIn(await a.run(SINGLE, [key], TEN_A_DAY)), [9]);
+    assert.deepEqual(await charge(a, [key]), [9]);
     b.holdings.held.clear();
     b.holdings.claims = () => new Promise(() => {});
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_CONNECTION', true));
-    await assert.rejects(b.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_CONNECTION', true));
+    await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
+    await assert.rejects(charge(b, [key]), isError('SLUICE_STORE_CONNECTION', true));
   });
 
   it('get a reply after an unexpected error', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.claims = async () => {};
     b.holdings.holderOf = () => {
       throw new TypeError('unexpected');
     };
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), /unexpected/);
+    await assert.rejects(charge(a, [key]), /unexpected/);
   });
 
   it('are not executed by the next process at the same address', async () => {
-    const [a, b] = [await startRunner(), await startRunner({ incarnation: 2 })];
+    const [a, b] = [await startPeer(), await startPeer({ incarnation: 2 })];
     meet(a, b);
     a.membership.peers = [{ address: b.address, incarnation: 1, state: 'alive', since: 0 }];
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_CONNECTION', true));
-    assert.deepEqual(await b.run(PEEK, [key], [1, 's', ...TEN_A_DAY]), [0, 10, 0]);
+    await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
+    const view = await b.store.peek({ counter: key, policy: TEN_A_DAY });
+    assert.deepEqual(view, { present: false, remaining: 10, resetMs: 0 });
   });
 
   it('may exceed the size of a message', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);
     const many = Array<string>(10_000).fill(key);
-    const remaining = remainingIn(await a.run(SINGLE, many, [20_000, 86_400_000, 2])) as number[];
+    const remaining = await charge(a, many, { ...TEN_A_DAY, limit: 20_000 });
     assert.deepEqual([remaining.length, remaining.at(-1)], [10_000, 10_000]);
   });
 
   it('fail as not charged if the holder has stopped, and otherwise after a second', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.link.on('call', () => null);
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_TIMEOUT', false));
+    await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_TIMEOUT', false));
     a.holdings.onVerify = () => {
       a.membership.peers = [];
     };
-    await assert.rejects(a.run(SINGLE, [key], TEN_A_DAY), isError('SLUICE_STORE_CONNECTION', true));
+    await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
     assert.deepEqual(a.holdings.verified, [b.address, b.address]);
   });
 
   it('announce a reset to all peers', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     const received = new Promise<Json>((resolve) => {
       b.link.on('reset', (_, body) => {
@@ -237,12 +249,50 @@ describe('calls of the strategy to the instance that decides', () => {
         return null;
       });
     });
-    await a.run(loadScript('announce_reset'), ['resets', 'counters'], [key]);
+    await a.store.announceReset(key);
     assert.deepEqual(await received, [key]);
   });
 
+  it('charge nothing if a part of their request is malformed', async () => {
+    const [a, b] = [await startPeer(), await startPeer()];
+    meet(a, b);
+    b.holdings.held.add(partition);
+    const valid: Json[] = [key, 's', 10, 86_400_000, 2, 1, false];
+    const malformedChecks = [
+      valid.with(0, 1),
+      valid.with(1, 'x'),
+      valid.with(2, 0),
+      valid.with(3, 0),
+      valid.with(4, 1),
+      valid.with(5, -1),
+      valid.with(5, '1'),
+      valid.with(6, 0),
+      valid.slice(0, -1),
+      [...valid, 5, 0, 1],
+    ];
+    const calls: Json[] = [
+      ...malformedChecks.map((check, serial) => [serial, 'check', [[valid], [check]]]),
+      [100, 'check', []],
+      [101, 'unknown', [key]],
+      [102, 'settle', [['renew', key, 's', 10, 86_400_000, 2, 'permit']]],
+      [103, 'restore', [[key, 's', 10, 86_400_000, 2, 1, 10, 7]]],
+    ];
+    const answered = Promise.withResolvers<Json>();
+    a.link.on('call', (_, body) => {
+      answered.resolve(body);
+      return null;
+    });
+
+    a.link.send(b.address, 'call', [b.instance.self.incarnation, calls, []]);
+
+    const [, , answers] = listOf(await answered.promise);
+    const results = listOf(answers).map((answer) => listOf(answer)[1]);
+    assert.deepEqual(results, Array(calls.length).fill('failed'));
+    assert.deepEqual(await charge(b, [key]), [9]);
+  });
+
   it('ignore malformed messages', async () => {
-    const [a, b] = [await startRunner(), await startRunner()];
+    const [a, b] = [await startPeer(), await startPeer()];
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);
@@ -250,16 +300,18 @@ describe('calls of the strategy to the instance that decides', () => {
     const malformed: Json[] = [
       null,
       [incarnation],
-      [incarnation, [1]],
-      [incarnation, [['1', 'peek', [key], []]]],
+      [incarnation, [1], []],
+      [incarnation, [['1', 'peek', [key]]], []],
+      [incarnation, [[1, 2, [key]]], []],
+      [incarnation, [[1, 'peek']], []],
+      [incarnation, [], [[1, 'unknown', 0]]],
+      [incarnation, [], [[1, 'moved', 0]]],
     ];
-    malformed.push([incarnation, [[1, 'peek', [1], []]]], [incarnation, [[1, 'peek', 'keys', []]]]);
-    malformed.push([incarnation, [[1, 3, 0]]], [incarnation, [[1, 1, 0]]]);
     for (const body of malformed) a.link.send(b.address, 'call', body);
-    assert.deepEqual(remainingIn(await a.run(SINGLE, [key], TEN_A_DAY)), [9]);
+    assert.deepEqual(await charge(a, [key]), [9]);
     assert.deepEqual(new Set(b.instance.rejected), new Set(['malformed']));
     await assert.rejects(
-      a.run(SINGLE, [key], [10, 0, 0]),
+      charge(a, [key], { ...TEN_A_DAY, limit: 0 }),
       isError('SLUICE_STORE_CONNECTION', true),
     );
   });

@@ -9,6 +9,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
@@ -45,8 +46,8 @@ class Scene {
     const strategy = new RemoteStrategy({
       clock: this.clock,
       random: seededRandom(live),
-      runner,
-      keys: redisKeys('test'),
+      sharing: 'redis',
+      store: new RedisStore(runner, redisKeys('test')),
       instance: `i${live}`,
       liveInstances: () => live,
       timeoutMs: 50,

@@ -9,6 +9,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { LuaScript, ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type { CircuitState } from '../../../src/sharing/remote/circuit-breaker.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import { StoreNode } from '../../../src/sharing/remote/store-node.ts';
@@ -72,8 +73,8 @@ async function setup({
   const states: CircuitState[] = [];
   const strategy = new RemoteStrategy({
     clock,
-    runner: cluster,
-    keys: redisKeys('test'),
+    sharing: 'redis',
+    store: new RedisStore(cluster, redisKeys('test')),
     random: systemRandom,
     instance: 'test',
     liveInstances: () => 1,
@@ -183,25 +184,22 @@ describe('an unexpected error while a reply is processed', () => {
   it('affects neither the process nor the decisions of the batch', async () => {
     const clock = new VirtualClock();
     const runner = new FakeCluster();
-    const script = (name: string): LuaScript => ({ name, source: '', sha: '' });
     const bug = new TypeError('a bug');
     const node = new StoreNode('a', {
       clock,
-      runner,
-      scripts: { check: script('check'), checkSingle: script('check') },
-      keys: redisKeys('test'),
+      store: new RedisStore(runner, redisKeys('test')),
       timeoutMs: TIMEOUT_MS,
       telemetry: silentTelemetry,
       logger: silentLogger,
-      onReplies: ({ checks }, replies) => {
+      onReply: ({ checks }, replies) => {
         if (checks[0]?.counter === 'key2') throw bug;
         return replies;
       },
-      decideAlone: () => {
+      decideFallback: () => {
         throw bug;
       },
       onLate: () => {},
-      probeKey: () => undefined,
+      probeNumber: () => undefined,
       onState: () => {},
     });
     const reserve = (n: number): Reservation | Promise<Reservation> =>

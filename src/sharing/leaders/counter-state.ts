@@ -1,0 +1,134 @@
+/**
+ * The state of one counter in a ledger: the units of a window, or the permits of a `concurrency`
+ * limit. These functions decide on it, compare it with another state, and save and read it.
+ */
+import type {
+  CounterDecision,
+  Policy,
+  WindowedPolicy,
+  WindowedState,
+} from '../../algorithms/algorithm.ts';
+import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
+import { algorithmOf } from '../../algorithms/registry.ts';
+import { ListReader } from './list-reader.ts';
+import { policyFields, readPolicy, readState, stateFields } from './policy-codec.ts';
+import type { SavedCounter } from './types.ts';
+
+/**
+ * The end of the lease of each permit, in Unix milliseconds. The ends ascend, because a renewed
+ * permit moves to the end of the map.
+ */
+export type PermitEnds = Map<string, number>;
+
+/** A counter has no state after a reset. */
+export type CounterState = WindowedState | PermitEnds | undefined;
+
+/** A counter, with the policy that has written its state. */
+export interface CounterSnapshot {
+  readonly counter: string;
+  readonly policy: Policy;
+  readonly state: CounterState;
+}
+
+/** A decision that is not charged yet. Decisions on permits have no `next` state. */
+export type Verdict = Omit<CounterDecision<WindowedState | undefined>, 'at'>;
+
+/** Permits that end this much later than a new permit were granted by a wrong clock. */
+const WRONG_CLOCK_MS = 3_600_000;
+
+/** Decides a check without charging it. A `permit` that is already held is always allowed. */
+export function decide(
+  stored: CounterSnapshot | undefined,
+  policy: Policy,
+  cost: number,
+  permit: string | undefined,
+  now: number,
+): Verdict {
+  if (policy.algorithm !== 'concurrency') {
+    return algorithmOf(policy).decide(policy, unitsIn(stored, policy), cost, now);
+  }
+
+  const { limit, leaseMs: resetMs } = policy;
+  const permits = permitsIn(stored, policy, now);
+  const isHeld = permit !== undefined && permits.has(permit);
+  const remaining = Math.max(0, limit - permits.size - (isHeld ? 0 : cost));
+  if (isHeld || permits.size + cost <= limit) {
+    return { allowed: true, remaining, retryAfterMs: 0, resetMs, next: undefined };
+  }
+
+  // After the limit was lowered, more than one lease has to end before a permit is free.
+  const freeAt = [...permits.values()].at(permits.size - limit) ?? now;
+  return { allowed: false, remaining: 0, retryAfterMs: freeAt - now, resetMs, next: undefined };
+}
+
+/** Returns the state of a window, or undefined if it has none or belongs to another algorithm. */
+export function unitsIn(
+  stored: CounterSnapshot | undefined,
+  policy: WindowedPolicy,
+): WindowedState | undefined {
+  if (stored?.policy.algorithm !== policy.algorithm || stored.state instanceof Map) {
+    return undefined;
+  }
+  return stored.state;
+}
+
+/** Removes the permits whose lease has ended, and returns the others. The map is not a copy. */
+export function permitsIn(
+  stored: CounterSnapshot | undefined,
+  { leaseMs }: ConcurrencyPolicy,
+  now: number,
+): PermitEnds {
+  if (!(stored?.state instanceof Map)) return new Map();
+
+  for (const [permit, end] of stored.state) {
+    if (end > now && end <= now + leaseMs + WRONG_CLOCK_MS) break;
+    stored.state.delete(permit);
+  }
+  return stored.state;
+}
+
+/** Returns the state with more units, or the permits of both states. */
+export function higherOf(own: CounterSnapshot, other: CounterSnapshot, now: number): CounterState {
+  const { policy } = other;
+  if (policy.algorithm === 'concurrency') {
+    const permits: PermitEnds = new Map(other.state instanceof Map ? other.state : []);
+    for (const [permit, end] of permitsIn(own, policy, now)) {
+      permits.set(permit, Math.max(end, permits.get(permit) ?? end));
+    }
+    return new Map([...permits].sort(([, firstEnd], [, secondEnd]) => firstEnd - secondEnd));
+  }
+
+  const ownUnits = unitsIn(own, policy);
+  const otherUnits = unitsIn(other, policy);
+  if (ownUnits === undefined || otherUnits === undefined) return ownUnits ?? otherUnits;
+  const { used } = algorithmOf(policy);
+  return used(policy, ownUnits, now) >= used(policy, otherUnits, now) ? ownUnits : otherUnits;
+}
+
+/** Writes a counter in the format of copies and data files. */
+export function saveCounter({ counter, policy, state }: CounterSnapshot): SavedCounter {
+  const head = [counter, ...policyFields(policy)] as const;
+  if (state instanceof Map) return [...head, ...[...state].flat()];
+  if (policy.algorithm === 'concurrency') return head;
+  return [...head, ...stateFields(policy, state)];
+}
+
+/**
+ * Reads a counter of a peer or a data file.
+ * @throws WireError if it is malformed
+ */
+export function readCounter(saved: SavedCounter): CounterSnapshot {
+  const input = new ListReader(saved);
+  const counter = input.text();
+  const policy = readPolicy(input);
+  const state = policy.algorithm === 'concurrency' ? readPermits(input) : readState(input, policy);
+  return { counter, policy, state };
+}
+
+function readPermits(input: ListReader): PermitEnds | undefined {
+  if (!input.hasMore) return undefined;
+
+  const permits: PermitEnds = new Map();
+  while (input.hasMore) permits.set(input.text(), input.count());
+  return permits;
+}

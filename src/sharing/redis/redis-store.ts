@@ -1,0 +1,171 @@
+/** Keeps counters in Redis: each operation of a `CounterStore` is one call of a Lua script. */
+import { algorithmOf } from '../../algorithms/registry.ts';
+import type {
+  CheckGroup,
+  CounterStore,
+  CounterWithPolicy,
+  GroupReply,
+  Recovery,
+  RecoveryRequest,
+  RestoreReply,
+  RestoreRequest,
+  Settlement,
+} from '../remote/counter-store.ts';
+import { firstNumberOn, NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
+import type { CounterView } from '../strategy.ts';
+import { encodeBatch } from './check-batch.ts';
+import type { ScriptRunner } from './lua-script.ts';
+import { loadScript } from './lua-script.ts';
+import { PolicyTable } from './policy-table.ts';
+import type { RedisKeys } from './redis-keys.ts';
+import { ScriptReply } from './script-reply.ts';
+
+// The operations of `lua/settle.lua`, which uses the same constants.
+const REFUND = 'g';
+const CHARGE = 'u';
+const RELEASE = 'r';
+const RENEW = 'n';
+
+/** The scripts in `lua/` that keep counters. Their headers describe KEYS, ARGV and the reply. */
+export type CounterScripts = Readonly<ReturnType<typeof loadScripts>>;
+
+/**
+ * Translates typed operations to KEYS and ARGV, and validates the replies. `CounterStore` documents
+ * the operations. Slots are the hash slots of Redis Cluster; a single server has only slot 0.
+ */
+export class RedisStore implements CounterStore {
+  readonly section = 'redis';
+  readonly #runner: ScriptRunner;
+  readonly #keys: RedisKeys;
+  readonly #scripts: CounterScripts;
+
+  /** @param scripts replacements for the scripts that ship with Sluice, for tests */
+  constructor(runner: ScriptRunner, keys: RedisKeys, scripts?: Partial<CounterScripts>) {
+    this.#runner = runner;
+    this.#keys = keys;
+    this.#scripts = { ...loadScripts(), ...scripts };
+  }
+
+  slotOf(counter: string): number {
+    return this.#runner.slotOf(this.#keyOf(counter));
+  }
+
+  slotOfProbe(probeNumber: number): number {
+    return this.#runner.slotOf(this.#keys.probe(probeNumber));
+  }
+
+  nodeOf(slot: number): string | undefined {
+    return this.#runner.nodeOf(slot);
+  }
+
+  onReconnect(listener: (node: string) => void): void {
+    this.#runner.onReconnect(listener);
+  }
+
+  together(send: () => void): void {
+    this.#runner.together(send);
+  }
+
+  check(groups: readonly CheckGroup[]): Promise<readonly GroupReply[]> {
+    const { script, keys, args, decode } = encodeBatch(groups, this.#keys.counters);
+    return this.#runner.run(this.#scripts[script], keys, args).then(decode);
+  }
+
+  async probe(probeNumber: number): Promise<void> {
+    // Test counters have their own prefix, so the whole key is passed as the counter.
+    const counter = this.#keys.probe(probeNumber);
+    const checks = [{ counter, policy: PROBE_POLICY, cost: 1, shadow: false }];
+    const call = encodeBatch([{ checks, permits: undefined, leases: undefined }], '');
+    await this.#runner.run(this.#scripts[call.script], call.keys, call.args);
+  }
+
+  async peek({ counter, policy }: CounterWithPolicy): Promise<CounterView> {
+    const policies = new PolicyTable();
+    policies.indexOf(policy);
+    const keys = [this.#keyOf(counter)];
+    const values = await this.#runner.run(this.#scripts.peek, keys, policies.arguments);
+
+    const reply = new ScriptReply('peek', values);
+    return { present: reply.flag(), remaining: reply.integer(), resetMs: reply.integer() };
+  }
+
+  async settle(settlements: readonly Settlement[]): Promise<void> {
+    const policies = new PolicyTable();
+    const args: (string | number)[] = [];
+    for (const settlement of settlements) args.push(...encodeSettlement(settlement, policies));
+
+    const keys = settlements.map(({ counter }) => this.#keyOf(counter));
+    await this.#runner.run(this.#scripts.settle, keys, policies.arguments.concat(args));
+  }
+
+  async restore(requests: readonly RestoreRequest[]): Promise<RestoreReply> {
+    const policies = new PolicyTable();
+    const operands = requests.flatMap(({ policy, state, maxRemaining, units }) => {
+      const integers = state === undefined ? [] : algorithmOf(policy).luaState(state);
+      return [policies.indexOf(policy), units, maxRemaining, integers.length, ...integers];
+    });
+    const keys = requests.map(({ counter }) => this.#keyOf(counter));
+    const args = policies.arguments.concat(operands);
+    const values = await this.#runner.run(this.#scripts.restore, keys, args);
+
+    const reply = new ScriptReply('restore', values);
+    const at = reply.count();
+    const counters = requests.map(() => ({ remaining: reply.integer(), resetMs: reply.integer() }));
+    return { at, counters };
+  }
+
+  /** The script leaves a key on the node. If that key is missing later, the data was lost. */
+  async joinRecovery({ node, durationMs, hasPending }: RecoveryRequest): Promise<Recovery> {
+    const runner = this.#runner;
+    const { recovery } = this.#keys;
+    const keyNumber = firstNumberOn(node, (n) => runner.nodeOf(runner.slotOf(recovery(n))));
+    if (keyNumber === undefined) return NO_RECOVERY;
+
+    const args = [durationMs, Number(hasPending)];
+    const values = await runner.run(this.#scripts.recover, [recovery(keyNumber)], args);
+
+    const reply = new ScriptReply('recovery', values);
+    return { leftMs: reply.integer(), isLoss: reply.flag() };
+  }
+
+  async reset(counter: string): Promise<boolean> {
+    const deletedKeys = await this.#runner.run(this.#scripts.reset, [this.#keyOf(counter)], []);
+    return deletedKeys === 1;
+  }
+
+  /** The other instances find the announcement with their next heartbeat. */
+  async announceReset(counter: string): Promise<void> {
+    const { resets, resetCounters } = this.#keys;
+    await this.#runner.run(this.#scripts.announceReset, [resets, resetCounters], [counter]);
+  }
+
+  #keyOf(counter: string): string {
+    return this.#keys.counters + counter;
+  }
+}
+
+function encodeSettlement(settlement: Settlement, policies: PolicyTable): (string | number)[] {
+  switch (settlement.kind) {
+    case 'refund':
+      return [REFUND, policies.indexOf(settlement.policy), settlement.units, settlement.chargedAt];
+    case 'charge':
+      return [CHARGE, policies.indexOf(settlement.policy), settlement.units, settlement.chargedAt];
+    case 'release':
+      return [RELEASE, settlement.permit];
+    case 'renew':
+      return [RENEW, policies.indexOf(settlement.policy), settlement.permit];
+  }
+}
+
+function loadScripts() {
+  return {
+    check: loadScript('check'),
+    checkSingle: loadScript('check_single'),
+    settle: loadScript('settle'),
+    restore: loadScript('restore'),
+    recover: loadScript('recover'),
+    peek: loadScript('peek'),
+    reset: loadScript('reset'),
+    announceReset: loadScript('announce_reset'),
+  };
+}

@@ -1,0 +1,72 @@
+/** All that an instance knows about one counter of a store. `accounts.ts` decides by it. */
+import type { WindowedPolicy, WindowedState } from '../../algorithms/algorithm.ts';
+import type { CounterEntry } from '../counter-map.ts';
+import type { Denial } from './denial.ts';
+import type { Lease } from './lease.ts';
+
+/** The heap size of an account without its key, as measured. */
+export const ACCOUNT_BYTES = 400;
+
+/** When an operator has reset a counter. Charges from before the reset have no effect. */
+export interface Reset {
+  /** When this instance learned of the reset, by the monotonic clock. */
+  readonly at: number;
+  /**
+   * That moment by the clock of the store. It is estimated only once: after a slow reply, a new
+   * estimate would seem to precede the charges.
+   */
+  readonly time: number;
+}
+
+/** Most counters are never reset, and share this object. */
+export const NEVER_RESET: Reset = { at: Number.NEGATIVE_INFINITY, time: Number.NEGATIVE_INFINITY };
+
+/**
+ * The counter as this instance imagines it while the store is unavailable. It has states instead of
+ * sums, so that their units expire at the right time.
+ */
+export interface Fallback {
+  /** Each unit is charged this many times, because the other instances probably allow as much. */
+  readonly instances: number;
+  state: WindowedState | undefined;
+  /** The `state` when the store last had all units. The difference is still to be sent. */
+  sent: WindowedState | undefined;
+}
+
+/**
+ * The denial, the lease and the fallback of a counter are kept in one place, because separate
+ * records would disagree in rare moments. Times are monotonic milliseconds, except in states, which
+ * use the clock of the store.
+ */
+export class Account implements CounterEntry {
+  expiresAt = 0;
+  used = false;
+  pinned = false;
+  bytes = ACCOUNT_BYTES;
+  readonly counter: string;
+  readonly slot: number;
+  /** The policy of the last reply. */
+  policy: WindowedPolicy;
+  /** The counter after the last reply, with later corrections that the store probably has. */
+  state: WindowedState | undefined = undefined;
+  /** The last denial by the store, which is repeated for a short time. */
+  denial: Denial | undefined = undefined;
+  /** The units that the store has charged ahead of demand. */
+  lease: Lease | undefined = undefined;
+  /** Exists from the first decision without the store until the store has all units. */
+  fallback: Fallback | undefined = undefined;
+  /** Whether the store has lost the counter, and it is not restored yet. */
+  isLost = false;
+  reset = NEVER_RESET;
+
+  constructor(counter: string, slot: number, policy: WindowedPolicy) {
+    this.counter = counter;
+    this.slot = slot;
+    this.policy = policy;
+  }
+
+  /** Keeps the account in memory at least until this monotonic time. */
+  keepUntil(time: number): void {
+    if (time > this.expiresAt) this.expiresAt = time;
+  }
+}

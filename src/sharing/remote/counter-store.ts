@@ -1,0 +1,235 @@
+/**
+ * The contract between `RemoteStrategy` and the place where its counters are kept. `redis/`
+ * implements it by Lua scripts, and `leaders/` by messages to peers. The model is the trait
+ * `AsyncCounterStorage` in Limitador's `storage/mod.rs`.
+ */
+import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/algorithm.ts';
+import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
+
+/**
+ * Keeps counters on one or more nodes, and decides on them by the clocks of these nodes.
+ *
+ * Each counter belongs to a slot, and each slot to one node at a time. An operation is atomic, and
+ * all its counters must be in one slot. A store never executes an operation twice.
+ *
+ * Operations reject with a `StoreError`. After the code `SLUICE_STORE_TIMEOUT`, the node may still
+ * execute the operation. Callers set their own deadlines.
+ */
+export interface CounterStore {
+  /** The section of the configuration that describes the store. Messages start with it. */
+  readonly section: StoreSection;
+
+  /** Returns the slot of a counter, which never changes. */
+  slotOf(counter: string): number;
+
+  /** Returns the slot of the test counter with this number. Test counters cover all slots. */
+  slotOfProbe(probeNumber: number): number;
+
+  /** Returns the name of the node that serves the slot now, or undefined if none is known. */
+  nodeOf(slot: number): string | undefined;
+
+  /** Calls `listener` after each reconnect to a node, which may have lost its data. */
+  onReconnect(listener: (node: string) => void): void;
+
+  /** Calls `send`, and combines the operations that it starts into one write for each node. */
+  together(send: () => void): void;
+
+  /** Decides the groups in order, charges the allowed groups, and returns one reply for each. */
+  check(groups: readonly CheckGroup[]): Promise<readonly GroupReply[]>;
+
+  /** Charges one unit of {@link PROBE_POLICY} to the test counter with this number. */
+  probe(probeNumber: number): Promise<void>;
+
+  /** Reads a counter without charging it. */
+  peek(request: CounterWithPolicy): Promise<CounterView>;
+
+  /** Corrects earlier charges, and releases and renews permits, in order. */
+  settle(settlements: readonly Settlement[]): Promise<void>;
+
+  /** Restores lost counters, and charges the units that were allowed without the store. */
+  restore(requests: readonly RestoreRequest[]): Promise<RestoreReply>;
+
+  /** Starts or joins the recovery of a node after an outage. */
+  joinRecovery(request: RecoveryRequest): Promise<Recovery>;
+
+  /** Removes all units of a counter. Resolves with whether the counter existed. */
+  reset(counter: string): Promise<boolean>;
+
+  /** Tells the other instances to discard what they know about a counter. */
+  announceReset(counter: string): Promise<void>;
+}
+
+export type StoreSection = 'redis' | 'peers';
+
+/** Names a counter, and says how it counts. A store keeps no configuration of its own. */
+export interface CounterWithPolicy {
+  readonly counter: string;
+  readonly policy: Policy;
+}
+
+/** The part of a {@link Check} that a store needs to decide it. */
+export type StoreCheck = Pick<Check, 'counter' | 'policy' | 'cost' | 'shadow'>;
+
+/**
+ * The checks of one request whose counters are in the same slot. If all enforced checks are
+ * allowed, each allowed check is charged. Otherwise, nothing is charged.
+ */
+export interface CheckGroup {
+  readonly checks: readonly StoreCheck[];
+  /** The permit to acquire for each check. Groups without a `concurrency` limit have no list. */
+  readonly permits: readonly (string | undefined)[] | undefined;
+  /** The units to lease with each check. Groups that lease nothing need no list. */
+  readonly leases: readonly (LeaseRequest | undefined)[] | undefined;
+}
+
+/** Asks the store to charge units ahead of demand, in addition to the cost of a check. */
+export interface LeaseRequest {
+  /** The number of units that the instance wants. */
+  readonly units: number;
+  /** The lease gets at most one of this many parts of the remaining units, or `share` if more. */
+  readonly parts: number;
+  /** The units that the instance may always lease, if the counter has that many left. */
+  readonly share: number;
+}
+
+/** The decisions of a store on one {@link CheckGroup}. */
+export interface GroupReply extends Reservation {
+  readonly decisions: readonly CheckReply[];
+}
+
+/** The decision of a store on one check. `remaining` includes the units that were leased. */
+export interface CheckReply extends Decision {
+  /** Whether the store did not have the counter. It is always false for a denial. */
+  readonly isNew: boolean;
+  /** The number of leased units, or {@link NO_LEASE_REQUESTED}. */
+  readonly leased: number;
+}
+
+/** Differs from 0 leased units, which means that the counter has no units to spare. */
+export const NO_LEASE_REQUESTED = -1;
+
+/** The policy of test counters. Its limit is so high that probes are always charged. */
+export const PROBE_POLICY: Policy = {
+  algorithm: 'sliding-window',
+  limit: 1_000_000_000,
+  windowMs: 1_000,
+  buckets: 2,
+};
+
+/** A change to a counter after its check. */
+export type Settlement = UnitSettlement | PermitSettlement;
+
+/** Refunds units of an earlier charge, or adds units to that charge, even above the limit. */
+export interface UnitSettlement extends CounterWithPolicy {
+  readonly kind: 'refund' | 'charge';
+  readonly units: number;
+  /** The time of the earlier charge by the clock of the store, in Unix milliseconds. */
+  readonly chargedAt: number;
+}
+
+/** Releases or renews a permit. A renewal registers a lost permit again, even above the limit. */
+export interface PermitSettlement extends CounterWithPolicy {
+  readonly kind: 'release' | 'renew';
+  readonly permit: string;
+}
+
+/** What an instance knows about a counter that the store may lack. */
+export interface RestoreRequest {
+  readonly counter: string;
+  readonly policy: WindowedPolicy;
+  /** The last state that the instance has seen, if any. Restoring it twice has no effect. */
+  readonly state: WindowedState | undefined;
+  /** The state is restored if the counter is missing, or has more remaining units than this. */
+  readonly maxRemaining: number;
+  /** The units to charge afterwards, even above the limit. */
+  readonly units: number;
+}
+
+/** The counters after a restore, in the order of the requests. */
+export interface RestoreReply {
+  /** The time of the store, in Unix milliseconds. */
+  readonly at: number;
+  readonly counters: readonly { readonly remaining: number; readonly resetMs: number }[];
+}
+
+/** Asks a node whether the instances are still sending what they have allowed in its outage. */
+export interface RecoveryRequest {
+  readonly node: string;
+  /** The duration of a recovery that this request starts. */
+  readonly durationMs: number;
+  /** Whether this instance has units or counters that the node lacks. */
+  readonly hasPending: boolean;
+}
+
+/** The period in which instances bring a node up to date. */
+export interface Recovery {
+  /** The time until the recovery ends. It is 0 if no recovery is in progress. */
+  readonly leftMs: number;
+  /** Whether the node has lost its data. */
+  readonly isLoss: boolean;
+}
+
+export const NO_RECOVERY: Recovery = { leftMs: 0, isLoss: false };
+
+/**
+ * The number of test counters that are tried to find one on a given node. With 100 nodes, the
+ * search fails with a probability of 10^−17.
+ */
+export const PROBE_NUMBERS = 4_000;
+
+/**
+ * Finds the lowest number whose slot is on a node, so that all instances use the same number.
+ * Returns undefined if the node serves no slot.
+ */
+export function firstNumberOn(
+  node: string,
+  nodeOfNumber: (candidate: number) => string | undefined,
+): number | undefined {
+  for (let candidate = 0; candidate < PROBE_NUMBERS; candidate++) {
+    if (nodeOfNumber(candidate) === node) return candidate;
+  }
+  return undefined;
+}
+
+/** Creates the reply to an allowed check. All replies have one shape, which keeps V8 fast. */
+export function allowedReply(
+  remaining: number,
+  resetMs: number,
+  at: number,
+  permit: string | undefined,
+  isNew: boolean,
+  leased: number,
+): CheckReply {
+  return {
+    allowed: true,
+    remaining,
+    retryAfterMs: 0,
+    resetMs,
+    at,
+    by: undefined,
+    permit,
+    isNew,
+    leased,
+  };
+}
+
+/** Creates the reply to a denied check, which gets neither a permit nor leased units. */
+export function deniedReply(
+  remaining: number,
+  retryAfterMs: number,
+  resetMs: number,
+  at: number,
+  lease: LeaseRequest | undefined,
+): CheckReply {
+  return {
+    allowed: false,
+    remaining,
+    retryAfterMs,
+    resetMs,
+    at,
+    by: undefined,
+    permit: undefined,
+    isNew: false,
+    leased: lease === undefined ? NO_LEASE_REQUESTED : 0,
+  };
+}

@@ -1,0 +1,59 @@
+/** The failures of a `CounterStore` that its callers tell apart, and the deadline of operations. */
+import type { Clock } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import { StoreError } from '../../core/errors.ts';
+import type { StoreErrorKind } from '../../core/telemetry.ts';
+import type { CounterStore, StoreSection } from './counter-store.ts';
+
+/**
+ * The operation was passed on to another node, and failed there. The node that was asked first is
+ * not the cause, so its circuit breaker ignores this error.
+ */
+export class RedirectedError extends StoreError {}
+
+/**
+ * The counters of an operation are split between two nodes, because their slot is moving. Nothing
+ * was charged. Operations on a single counter succeed.
+ */
+export class SlotMovingError extends RedirectedError {}
+
+/** The node has executed the operation, but its reply is malformed. */
+export class MalformedReplyError extends StoreError {}
+
+/** A store, and how long its callers wait for it. */
+export interface TimedStore {
+  readonly clock: Clock;
+  readonly store: CounterStore;
+  /** The maximum duration of an operation. */
+  readonly timeoutMs: number;
+}
+
+/**
+ * Waits for the reply to an operation.
+ * @throws StoreError SLUICE_STORE_TIMEOUT after the timeout; the node may still execute it
+ */
+export function replyInTime<T>(options: TimedStore, reply: Promise<T>): Promise<T> {
+  const { clock, store, timeoutMs } = options;
+  return withDeadline(clock, timeoutMs, reply, () => timeoutError(store.section));
+}
+
+/** Creates the error for an operation without a reply in time. */
+export function timeoutError(section: StoreSection): StoreError {
+  return new StoreError('SLUICE_STORE_TIMEOUT', `${section}: no reply within ${section}.timeout`);
+}
+
+/** Creates the error for a malformed reply to an operation, such as `check`. */
+export function unexpectedReply(operation: string): StoreError {
+  return new MalformedReplyError('SLUICE_STORE_REPLY', `unexpected reply to a ${operation}`);
+}
+
+/** Returns whether the node may have executed the operation that failed with this error. */
+export function isTimeout(error: unknown): boolean {
+  return error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
+}
+
+/** Returns the label under which metrics count the error. */
+export function kindOf({ code }: StoreError): StoreErrorKind {
+  if (code === 'SLUICE_STORE_TIMEOUT') return 'timeout';
+  return code === 'SLUICE_STORE_CONNECTION' ? 'connection' : 'reply';
+}
