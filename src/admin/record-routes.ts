@@ -5,7 +5,7 @@
 import type { TObject } from 'typebox';
 import { Type } from 'typebox';
 import type { Config } from '../config/config.ts';
-import { loadConfig } from '../config/load-config.ts';
+import { validateConfig } from '../config/load-config.ts';
 import { formatSource } from '../config/value-types.ts';
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import { pagesInTurns } from '../core/pages.ts';
@@ -228,7 +228,7 @@ function checkOverride(
     overrides: [{ ...numbers, key: '/' }],
   };
   const file = { routes: [{ respond: {}, limits: ['limit'] }], limits: { limit } };
-  const result = loadConfig(JSON.stringify(file), '', {});
+  const result = validateConfig(file, '');
   // Redis and peers are configured elsewhere.
   const error =
     'errors' in result && result.errors.find(({ path }) => path !== 'limits/limit/sharing');

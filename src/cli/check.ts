@@ -1,7 +1,7 @@
 /** `sluice check`: validates a configuration file without running it. */
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
+import type { Env } from '../config/env-references.ts';
 import { loadConfigFile } from '../config/load-config.ts';
-import type { Env } from '../config/yaml-source.ts';
 import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';
 

@@ -2,8 +2,8 @@
 import { canonicalIp } from '../core/ip-address.ts';
 import { canonicalHost, isLoopback, isWildcard } from './addresses.ts';
 import type { Address } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 /** The routes of the admin listener that never need a token. */
 const PUBLIC_PATHS: ReadonlySet<string | undefined> = new Set(['/healthz', '/readyz', '/metrics']);

@@ -16,9 +16,9 @@ import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from '.
 import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from './check-tls.ts';
 import type { Address } from './config.ts';
 import { routeName } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import type { LimitShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 export function checkSemantics(subject: Subject): void {
   const { file } = subject;

@@ -2,8 +2,8 @@
 import { ALGORITHMS } from '../algorithms/registry.ts';
 import { formatRate } from '../core/units.ts';
 import type { ConfigErrorList } from './config-errors.ts';
-import type { Subject } from './config-reader.ts';
 import type { LimitShape } from './schema.ts';
+import type { Subject } from './subject.ts';
 
 export function checkCosts({ file, places, errors, warnings }: Subject): void {
   const { limits, routes, trustedProxies, forwardAuth } = file;

@@ -6,9 +6,9 @@ import { isLoopback } from './addresses.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ClientPattern } from './config.ts';
 import { customersOf } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import type { LimitShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 export function checkCustomers(subject: Subject): void {
   const { limits, customers = [], block, exempt } = subject.file;

@@ -3,8 +3,8 @@ import { isReplicated } from '../core/sharings.ts';
 import type { Rate, SharingName } from '../core/types.ts';
 import { DAY_MS, formatRate } from '../core/units.ts';
 import { sharingOf } from './config.ts';
-import type { Subject } from './config-reader.ts';
 import type { LimitShape } from './schema.ts';
+import type { Subject } from './subject.ts';
 
 /** Deployments restart instances about this often, so longer quotas would rarely be enforced. */
 const MIN_DURABLE_WINDOW_MS = DAY_MS;

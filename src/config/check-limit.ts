@@ -8,9 +8,9 @@ import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
 import { readCidr } from './addresses.ts';
 import type { KeySource } from './config.ts';
 import { datedRate, sharingOf } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import type { LimitShape, OverrideShape, PlanShape, ResponseShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 import { formatPart, formatSource, mayBeMissing } from './value-types.ts';
 
 export function checkLimit(limit: LimitShape, path: string, subject: Subject): void {

@@ -1,8 +1,8 @@
 /** Checks what a route does with its requests: forwards them, or responds itself. */
 import { checkBody } from './check-limit.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import type { RouteShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 /** Headers that frame messages or manage the connection, in lower case. */
 const FRAMING =

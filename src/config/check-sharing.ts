@@ -7,9 +7,9 @@ import { formatRate } from '../core/units.ts';
 import { isLoopback, isWildcard, socketPath } from './addresses.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import { sharingOf } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import type { LimitShape, PeersShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 export function checkRedis(subject: Subject): void {
   const { redis } = subject.file;

@@ -3,10 +3,10 @@ import { X509Certificate } from 'node:crypto';
 import { systemClock } from '../core/clock.ts';
 import { socketPath } from './addresses.ts';
 import type { Address, KeySource } from './config.ts';
-import type { Subject } from './config-reader.ts';
-import { reporter } from './config-reader.ts';
 import { belongTogether } from './pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from './schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
 
 interface Credentials {
   readonly username: string | undefined;

@@ -1,3 +1,6 @@
+/** The errors and warnings of a configuration, with their positions, and their text for users. */
+import assert from 'node:assert/strict';
+
 /** An error or a warning. */
 export interface ConfigError {
   /**
@@ -7,27 +10,16 @@ export interface ConfigError {
   readonly code: string;
   /** The file, or the flag that overrides the setting. */
   readonly file: string;
-  /** From 1; 0 for a flag, or if the file cannot be read. */
+  /** Counts from 1. It is 0 for a flag, or if the file cannot be read. */
   readonly line: number;
-  /** From 1, in UTF-16 code units; 0 if the line is 0. */
+  /** Counts UTF-16 code units from 1. It is 0 if the line is 0. */
   readonly column: number;
-  /** One line, without the position. Never contains secrets. */
+  /** One line, without the position. It never contains secrets. */
   readonly message: string;
   /** How to fix it. */
   readonly hint: string | undefined;
-  /** Path of the setting, such as `limits/per-client/rate`. */
+  /** The path of the setting, such as `limits/per-client/rate`. */
   readonly path: string;
-}
-
-/** `file:line:column: warning: message (hint)` */
-export function formatWarning(warning: ConfigError): string {
-  return formatConfigError({ ...warning, message: `warning: ${warning.message}` });
-}
-
-/** `file:line:column: message (hint)` */
-export function formatConfigError(error: ConfigError): string {
-  const place = error.line === 0 ? error.file : `${error.file}:${error.line}:${error.column}`;
-  return `${place}: ${error.message}${error.hint === undefined ? '' : ` (${error.hint})`}`;
 }
 
 /** The part of an error that does not depend on its position. */
@@ -37,65 +29,92 @@ export interface ErrorDescription {
   readonly hint?: string | undefined;
 }
 
+/** Formats a warning as `file:line:column: warning: message (hint)`. */
+export function formatWarning(warning: ConfigError): string {
+  return formatConfigError({ ...warning, message: `warning: ${warning.message}` });
+}
+
+/** Formats an error as `file:line:column: message (hint)`. */
+export function formatConfigError(error: ConfigError): string {
+  const place = error.line === 0 ? error.file : `${error.file}:${error.line}:${error.column}`;
+  return `${place}: ${withHint(error.message, error.hint)}`;
+}
+
+/** Appends a hint in parentheses, if there is one. */
+export function withHint(message: string, hint: string | undefined): string {
+  return hint === undefined ? message : `${message} (${hint})`;
+}
+
 /** Escapes line breaks and control characters, because messages quote the file. */
 function printable(text: string): string {
   return text.replace(
     /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,
-    (c) => `\\u${(c.codePointAt(0) ?? 0).toString(16).padStart(4, '0')}`,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 }
 
-/** Collects the errors of a text, and converts offsets to lines and columns. */
+/** Collects the errors of a configuration, and converts their offsets to lines and columns. */
 export class ConfigErrorList {
   readonly #file: string;
-  readonly #length: number;
+  readonly #maxOffset: number;
   readonly #lineStarts: number[] = [0];
   readonly #errors = new Map<string, { readonly offset: number; readonly error: ConfigError }>();
 
-  constructor(file: string, text: string) {
+  /** Settings from an object have no `text`. Their offsets only determine the order of errors. */
+  constructor(file: string, text?: string) {
     this.#file = file;
-    this.#length = text.length;
-    for (let i = text.indexOf('\n'); i >= 0; i = text.indexOf('\n', i + 1))
-      this.#lineStarts.push(i + 1);
+    this.#maxOffset = text?.length ?? Number.POSITIVE_INFINITY;
+    for (const { index } of text?.matchAll(/\n/g) ?? []) this.#lineStarts.push(index + 1);
   }
 
+  /** Whether no error has been added. */
   get empty(): boolean {
     return this.#errors.size === 0;
   }
 
   /**
-   * Adds an error at `offset`, unless the same error at the same position was already found through
+   * Adds an error at `offset`, unless an equal error at this position was already found through
    * another alias.
    */
-  add(offset: number, path: string, error: ErrorDescription): void {
-    const at = Math.min(Math.max(0, offset), this.#length);
-    const id = `${at} ${error.code} ${error.message}`;
+  add(offset: number, path: string, description: ErrorDescription): void {
+    const at = Math.min(Math.max(0, offset), this.#maxOffset);
+    const id = `${at} ${description.code} ${description.message}`;
     if (this.#errors.has(id)) return;
+
     const { line, column } = this.position(at);
-    const { code } = error;
-    const message = printable(error.message);
-    const hint = error.hint && printable(error.hint);
-    this.#errors.set(id, {
-      offset: at,
-      error: { code, file: this.#file, line, column, message, hint, path },
-    });
+    const error = {
+      code: description.code,
+      file: this.#file,
+      line,
+      column,
+      message: printable(description.message),
+      hint: description.hint && printable(description.hint),
+      path,
+    };
+    this.#errors.set(id, { offset: at, error });
   }
 
+  /** Finds the line and the column of an offset by binary search. They count from 1. */
   position(offset: number): { readonly line: number; readonly column: number } {
     let low = 0;
     let high = this.#lineStarts.length - 1;
     while (low < high) {
-      const middle = (low + high + 1) >> 1;
-      if ((this.#lineStarts[middle] ?? 0) <= offset) low = middle;
+      const middle = Math.ceil((low + high) / 2);
+      if (this.#startOfLine(middle) <= offset) low = middle;
       else high = middle - 1;
     }
-    return { line: low + 1, column: offset - (this.#lineStarts[low] ?? 0) + 1 };
+    return { line: low + 1, column: offset - this.#startOfLine(low) + 1 };
   }
 
-  /** All errors, in the order of the file. */
+  /** Returns all errors, in the order of their positions. */
   sorted(): ConfigError[] {
-    return [...this.#errors.values()]
-      .sort((a, b) => a.offset - b.offset)
-      .map((entry) => entry.error);
+    const found = [...this.#errors.values()];
+    return found.sort((a, b) => a.offset - b.offset).map(({ error }) => error);
+  }
+
+  #startOfLine(index: number): number {
+    const start = this.#lineStarts[index];
+    assert(start !== undefined, 'the search stays within the lines');
+    return start;
   }
 }

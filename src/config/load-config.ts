@@ -11,10 +11,13 @@ import type { Address, Config } from './config.ts';
 import { buildConfig } from './config.ts';
 import type { ConfigError, ErrorDescription } from './config-errors.ts';
 import { ConfigErrorList } from './config-errors.ts';
-import { readYaml } from './config-reader.ts';
+import { readSettings } from './config-reader.ts';
+import type { Env } from './env-references.ts';
+import { objectSource } from './object-source.ts';
 import { PemFiles, unreadableReason } from './pem-files.ts';
 import { fileSettings } from './schema.ts';
-import type { Env } from './yaml-source.ts';
+import type { SettingsSource } from './settings-source.ts';
+import { yamlSource } from './yaml-source.ts';
 
 /**
  * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set
@@ -31,6 +34,19 @@ export const MAX_CONFIG_BYTES = 8 * 1024 * 1024;
 export interface ListenerFlags {
   readonly listen?: Address | undefined;
   readonly admin?: Address | undefined;
+}
+
+interface ObjectOptions {
+  /** The variables that `${NAME}` refers to. Without them, all texts are literal. */
+  readonly env?: Env | undefined;
+}
+
+/** Where settings come from, and the lists that collect what is wrong with them. */
+interface Findings {
+  /** Paths in the settings are relative to the directory of this name. */
+  readonly fileName: string;
+  readonly errors: ConfigErrorList;
+  readonly warnings: ConfigErrorList;
 }
 
 /** Includes the text of the file, for `FileWatcher`. */
@@ -95,8 +111,38 @@ export function loadConfig(
     return { errors: errors.sorted() };
   }
 
+  const source = yamlSource(plain, env, errors);
+  const warnings = new ConfigErrorList(fileName, plain);
+  return loadSource(source, { fileName, errors, warnings }, flags);
+}
+
+/**
+ * Validates settings that are given as an object, with the names, defaults and errors of a file.
+ * Errors are in the order of the properties, and only their `path` tells where they are.
+ * Synchronous, and reads the files that the settings refer to.
+ *
+ * @param origin for error messages; paths in the settings are relative to its directory
+ */
+export function validateConfig(
+  settings: object,
+  origin: string,
+  options: ObjectOptions = {},
+): LoadResult {
+  const errors = new ConfigErrorList(origin);
+  const warnings = new ConfigErrorList(origin);
+  const source = objectSource(settings, options.env, errors);
+  return loadSource(source, { fileName: origin, errors, warnings }, {});
+}
+
+/** Reads each setting by the schema, checks the settings against each other, and builds them. */
+function loadSource(source: SettingsSource, findings: Findings, flags: ListenerFlags): LoadResult {
+  const { fileName, errors, warnings } = findings;
+
+  // A syntax error is reported alone, because it can make everything else look wrong.
+  const valueErrors = errors.empty ? errors : new ConfigErrorList(fileName);
   const flagsByPath = flagNamesByPath(flags);
-  const { value, places } = readYaml(plain, fileSettings, env, errors, [...flagsByPath.keys()]);
+  const ignoredPaths = [...flagsByPath.keys()];
+  const { value, places } = readSettings(source, fileSettings, valueErrors, ignoredPaths);
   if (!errors.empty || value === undefined) {
     return { errors: errors.sorted(), adminListen: value?.admin?.listen };
   }
@@ -107,7 +153,6 @@ export function loadConfig(
   // The checks need a position for each value. `locate` replaces it with the name of the flag.
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
-  const warnings = new ConfigErrorList(fileName, plain);
   const pem = new PemFiles(dirname(fileName));
   checkSemantics({ file, places, errors, warnings, pem });
 

@@ -7,8 +7,8 @@ import { readRateLimitEnv } from '../envoy/ratelimit-env.ts';
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
 import { formatConfigError } from './config-errors.ts';
-import { loadConfig, loadConfigFile } from './load-config.ts';
-import type { Env } from './yaml-source.ts';
+import type { Env } from './env-references.ts';
+import { loadConfigFile, validateConfig } from './load-config.ts';
 
 /** Flags of the command line. Several values are a list, or separated by commas. */
 export interface QuickFlags {
@@ -116,12 +116,8 @@ export function quickConfig(flags: QuickFlags): QuickResult {
       limits: { [QUICK_NAMES.limit]: { key: entries(flags.key ?? 'ip'), rate: rates } },
     }),
   };
-  // JSON is valid YAML, and omits undefined values. References are escaped, because the shell has
-  // already inserted variables.
-  const text = JSON.stringify(file, (_key, value: unknown) =>
-    typeof value === 'string' ? value.replaceAll('${', () => '$${') : value,
-  );
-  const result = loadConfig(text, 'flags', env);
+  // The texts are literal, because the shell has already inserted variables.
+  const result = validateConfig(file, 'flags');
   const lines = (found: readonly ConfigError[]): string[] =>
     found.map((error) => line(error, flags));
   if ('errors' in result) return { errors: lines(result.errors) };
@@ -132,7 +128,7 @@ export function quickConfig(flags: QuickFlags): QuickResult {
 function configFromEnv(given: Env): QuickResult {
   const { file, env, errors, warnings } = readRateLimitEnv(given);
   if (errors.length > 0) return { errors };
-  const result = loadConfig(JSON.stringify(file), 'environment', env);
+  const result = validateConfig(file, 'environment', { env });
   const text = ({ message, hint }: ConfigError): string =>
     hint === undefined ? message : `${message} (${hint})`;
   if ('errors' in result) return { errors: result.errors.map(text) };

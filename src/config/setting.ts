@@ -53,6 +53,14 @@ type Shape =
   /** `orOne`: a single entry may be written without a list. */
   | { readonly kind: 'list'; readonly entry: Setting; readonly orOne: boolean };
 
+/** A setting that is a single value, such as a duration. */
+export type ValueSetting = Setting & { readonly kind: 'value' };
+/** A setting that is a group of other settings. */
+export type SectionSetting = Setting & { readonly kind: 'section' };
+/** A setting that is a list. */
+export type ListSetting = Setting & { readonly kind: 'list' };
+
+/** The settings of a section, by key. */
 export type Settings = Readonly<Record<string, Setting>>;
 
 /**
@@ -197,6 +205,7 @@ export function named<T extends object>(
   return declare({ kind: 'map', entry }, options, description, mapSchema(entry));
 }
 
+/** Returns whether a list of such entries rejects duplicates. Numbers may be repeated. */
 export function hasUniqueEntries(entry: Setting): boolean {
   return entry.kind === 'value'
     ? entry.type !== 'integer'
@@ -237,6 +246,14 @@ export function section<
   };
 }
 
+/** Returns the setting whose value may be written in the place of the whole section, if any. */
+export function shortSettingOf({ settings, short }: SectionSetting) {
+  if (short === undefined) return undefined;
+  const setting = settings[short];
+  return setting && { key: short, setting };
+}
+
+/** Returns whether a setting must be written, because it has neither `default` nor `unset`. */
 export function isRequired(setting: Setting | undefined): boolean {
   return setting !== undefined && setting.default === undefined && setting.unset === undefined;
 }

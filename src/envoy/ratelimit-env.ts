@@ -3,7 +3,7 @@
  * reads them, so that its deployments only need another image.
  */
 import { resolve } from 'node:path';
-import type { Env } from '../config/yaml-source.ts';
+import type { Env } from '../config/env-references.ts';
 
 /** Without their effect, limits or access would differ. */
 const UNSUPPORTED =

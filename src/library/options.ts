@@ -1,61 +1,100 @@
 /**
- * Reads the options of a limiter, or a configuration file, with the checks and defaults of the
- * gateway.
+ * Reads the options of a limiter, or a configuration file. Both pass the validation of the
+ * gateway, so that settings, defaults and error messages cannot differ from the gateway's.
  */
-
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import type { Config } from '../config/config.ts';
-import { loadConfig } from '../config/load-config.ts';
-import type { Env } from '../config/yaml-source.ts';
-import { EnvMask } from '../config/yaml-source.ts';
+import type { ConfigError } from '../config/config-errors.ts';
+import { withHint } from '../config/config-errors.ts';
+import type { Env } from '../config/env-references.ts';
+import { EnvMask } from '../config/env-references.ts';
+import { validateConfig } from '../config/load-config.ts';
 import type { Logger } from '../core/logger.ts';
 import { accessOfClient } from './redis-client.ts';
-import type { LimiterOptions } from './types/index.d.ts';
+import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
 
+/** The validated settings of one limiter. */
 export interface LibraryConfig {
   readonly config: Config;
-  /** The limits that apply if a call names none. Empty: calls must name theirs. */
+  /** The limits that apply if a call names none. If the list is empty, calls must name theirs. */
   readonly names: readonly string[];
   /**
-   * Limiters with the same text share connections and counters; undefined: this one counts in
-   * memory, on its own.
+   * Identifies the Redis or the peers. Limiters with equal texts share connections and counters.
+   * It is undefined if the limiter counts on its own, in memory.
    */
   readonly shared: string | undefined;
   readonly logger: Logger;
 }
 
-/** The settings of a configuration file that applications use. The others belong to the gateway. */
-const FILE_SETTINGS =
-  'limits redis peers etcd trustedProxies clientIpHeader ipv6Prefix headers jwt customers block exempt'.split(
-    ' ',
-  );
+/** Settings with the names of a configuration file, before their validation. */
+interface WrittenSettings {
+  readonly limits?: object;
+  readonly redis?: object | undefined;
+}
 
-/** Stands in for a client of Redis while the options are checked. The client's address follows. */
+/** The settings of a configuration file that applications use. The others belong to the gateway. */
+const FILE_SETTINGS: ReadonlySet<string> = new Set([
+  'limits',
+  'redis',
+  'peers',
+  'etcd',
+  'trustedProxies',
+  'clientIpHeader',
+  'ipv6Prefix',
+  'headers',
+  'jwt',
+  'customers',
+  'block',
+  'exempt',
+]);
+
+/** The gateway's default of 50 ms is too short for an event loop that is busy with other work. */
+const DEFAULT_REDIS_TIMEOUT = '500ms';
+
+/** Stands in for a client of Redis during validation. The client's address replaces it later. */
 const CLIENT_PLACEHOLDER = { url: 'redis://client' };
 
-const warn = (fields: object, message: string): void =>
-  process.emitWarning(`${message} ${JSON.stringify(fields)}`, 'SluiceWarning');
-const processWarnings: Logger = { debug() {}, info() {}, warn, error: warn };
+/** The default logger turns warnings and errors into warnings of the process. */
+const PROCESS_WARNINGS: Logger = { debug() {}, info() {}, warn: emitWarning, error: emitWarning };
 
-/** @throws TypeError with all errors, one per line */
+function emitWarning(fields: object, message: string): void {
+  process.emitWarning(`${message} ${JSON.stringify(fields)}`, 'SluiceWarning');
+}
+
+/**
+ * Validates the options of `createLimiter`, or reads the configuration file at a path. Only a file
+ * can refer to the variables of `env`; in options, `${NAME}` is literal text.
+ *
+ * @throws TypeError with all errors, one per line
+ */
 export function readOptions(options: LimiterOptions | string, env: Env): LibraryConfig {
-  if (typeof options === 'string') return readFile(options, env);
-  const { name = 'default', limits, redis, peers, logger = processWarnings, ...others } = options;
-  const { trustedProxies, ipv6Prefix, headers, ...common } = others;
+  return typeof options === 'string' ? readFile(options, env) : readObject(options);
+}
+
+function readObject(options: LimiterOptions): LibraryConfig {
+  const {
+    name = 'default',
+    limits,
+    redis,
+    peers,
+    trustedProxies,
+    ipv6Prefix,
+    headers,
+    logger = PROCESS_WARNINGS,
+    ...common
+  } = options;
   checkCombinations(options);
 
-  const written = limits ?? { [name]: {} };
-  const isAlone = (redis ?? peers) === undefined;
-  if (isAlone && ('redis' in options || cluster.isWorker)) {
-    logger.warn({ limits: Object.keys(written) }, 'redis is not set: this process counts alone');
+  // `redis: process.env.REDIS_URL` with an unset variable would otherwise go unnoticed.
+  const ownSettings = limits ?? { [name]: {} };
+  const shouldShare = 'redis' in options || cluster.isWorker;
+  if (shouldShare && !isShared(options)) {
+    const fields = { limits: Object.keys(ownSettings) };
+    logger.warn(fields, 'redis is not set: this process counts alone');
   }
 
-  const withCommon = Object.entries(written).map(([limit, own]) => [
-    limit,
-    { key: 'ip', ...common, ...own },
-  ]);
   const access = accessOfClient(redis);
   const settings = {
     redis: access === undefined ? redisBlockOf(redis) : CLIENT_PLACEHOLDER,
@@ -63,17 +102,22 @@ export function readOptions(options: LimiterOptions | string, env: Env): Library
     trustedProxies,
     ipv6Prefix,
     headers,
-    limits: Object.fromEntries(withCommon),
+    limits: withCommonSettings(ownSettings, common),
   };
-  const config = load(settings, escapeVariables, 'options', env);
+  const config = validate(settings, 'options');
+
   if (access === undefined || config.redis?.url === undefined) return complete(config, logger);
   return complete({ ...config, redis: { ...config.redis, ...access } }, logger);
 }
 
+function isShared({ redis, peers }: LimiterOptions): boolean {
+  return (redis ?? peers) !== undefined;
+}
+
 /** @throws TypeError if options contradict each other or this process */
-function checkCombinations({ name, limits, redis, peers }: LimiterOptions): void {
-  const isShared = (redis ?? peers) !== undefined;
-  if (isShared && (limits ?? name) === undefined) {
+function checkCombinations(options: LimiterOptions): void {
+  const { name, limits, peers } = options;
+  if (isShared(options) && (limits ?? name) === undefined) {
     const hint = 'everything with this name counts together, for example name: "api"';
     throw new TypeError(`name: missing (${hint})`);
   }
@@ -91,52 +135,55 @@ function redisBlockOf(redis: LimiterOptions['redis']): object | undefined {
   return typeof redis === 'string' ? { url: redis } : redis;
 }
 
-/** Options are values, so `${NAME}` in them does not refer to a variable, as it would in a file. */
-function escapeVariables(text: string): string {
-  return text.replaceAll('${', () => '$${');
-}
-
-function readFile(path: string, env: Env): LibraryConfig {
-  const mask = new EnvMask(readFileSync(path, 'utf8'));
-  const settings = Object.entries(
-    parse(mask.masked, { merge: true, prettyErrors: false }) as object,
-  );
-  const used = Object.fromEntries(settings.filter(([name]) => FILE_SETTINGS.includes(name)));
-  const config = load(used, (value) => mask.unmask(value), path, env);
-  const read = complete(config, processWarnings);
-  return read.names.length === 1 ? read : { ...read, names: [] };
+/** Gives each limit the settings from the top level of the options, unless it has its own. */
+function withCommonSettings(limits: Record<string, LimitOptions>, common: LimitOptions): object {
+  const entries = Object.entries(limits);
+  return Object.fromEntries(entries.map(([name, own]) => [name, { key: 'ip', ...common, ...own }]));
 }
 
 /**
- * Reads settings like a file, with one route that has all limits.
- * @param textOf writes a text as in a file
+ * Variables are inserted only after the settings of the gateway have been dropped, because an
+ * application need not have the variables that those settings refer to.
  */
-function load(
-  settings: { limits?: object; redis?: object | undefined },
-  textOf: (value: string) => string,
-  path: string,
-  env: Env,
-): Config {
+function readFile(path: string, env: Env): LibraryConfig {
+  const mask = new EnvMask(readFileSync(path, 'utf8'));
+  const unmask = (_key: unknown, value: unknown): unknown =>
+    typeof value === 'string' ? mask.unmask(value) : value;
+  const file: object = parse(mask.masked, unmask, { merge: true, prettyErrors: false });
+
+  const used = Object.entries(file).filter(([name]) => FILE_SETTINGS.has(name));
+  const settings = complete(validate(Object.fromEntries(used), path, env), PROCESS_WARNINGS);
+
+  // The limits of a file belong to different routes, so they do not all apply by default.
+  return settings.names.length === 1 ? settings : { ...settings, names: [] };
+}
+
+/**
+ * Validates settings as those of a gateway with one route that has all limits.
+ *
+ * @param origin paths in the settings are relative to its directory
+ * @throws TypeError with all errors, one per line
+ */
+function validate(settings: WrittenSettings, origin: string, env?: Env): Config {
   const names = Object.keys(settings.limits ?? {});
-  // The default of gateways, 50 ms, is too short for processes whose event loop is also busy with
-  // other work.
-  const redis = settings.redis && { timeout: '500ms', ...settings.redis };
-  const text = JSON.stringify(
-    { ...settings, redis, routes: [{ respond: {}, limits: names }] },
-    (_, value: unknown) =>
-      // Functions are written, so that they are reported as unknown settings.
-      typeof value === 'string' ? textOf(value) : typeof value === 'function' ? 'function' : value,
-  );
-  const result = loadConfig(text, path, env);
+  const gateway = {
+    ...settings,
+    redis: settings.redis && { timeout: DEFAULT_REDIS_TIMEOUT, ...settings.redis },
+    routes: [{ respond: {}, limits: names }],
+  };
+
+  const result = validateConfig(gateway, origin, { env });
   if ('config' in result) return result.config;
-  const lines = result.errors.map(({ path, message, hint }) => {
-    const place = (names.length === 1 ? path.replace(/^limits\/[^/]+\/?/, '') : path).replaceAll(
-      '/',
-      '.',
-    );
-    return `${place && `${place}: `}${message}${hint === undefined ? '' : ` (${hint})`}`;
-  });
+
+  const lines = result.errors.map((error) => describeError(error, names.length === 1));
   throw new TypeError(lines.join('\n'));
+}
+
+/** Names the option as a property path. The settings of a single limit are top-level options. */
+function describeError(error: ConfigError, hasSingleLimit: boolean): string {
+  const path = hasSingleLimit ? error.path.replace(/^limits\/[^/]+\/?/, '') : error.path;
+  const text = withHint(error.message, error.hint);
+  return path === '' ? text : `${path.replaceAll('/', '.')}: ${text}`;
 }
 
 function complete(config: Config, logger: Logger): LibraryConfig {

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
+import { EnvMask } from '../../src/config/env-references.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { configJsonSchema, printedSchema } from '../../src/config/schema.ts';
-import { EnvMask } from '../../src/config/yaml-source.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const schema = configJsonSchema();

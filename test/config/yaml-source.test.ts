@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { parse } from 'yaml';
 import { formatConfigError } from '../../src/config/config-errors.ts';
+import { EnvMask } from '../../src/config/env-references.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { EnvMask } from '../../src/config/yaml-source.ts';
 import { SMALL } from './fixtures.ts';
 
 const load = (head: string, env: Record<string, string>) => {
