@@ -6,7 +6,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { Records } from '../../customers/records/records.ts';
-import { syncWithRedis } from '../../customers/records/sync-with-redis.ts';
+import { syncWithRedis } from '../../customers/records/redis-record-store.ts';
 import { RedisUsage } from '../../customers/usage/redis-usage.ts';
 import { ExactCounters } from '../../envoy/exact-counters.ts';
 import type { HitCounter } from '../../envoy/hit-counters.ts';

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { WireError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
+import { syncWithPeers } from '../../../src/customers/records/peer-record-store.ts';
 import { Records } from '../../../src/customers/records/records.ts';
-import { syncWithPeers } from '../../../src/customers/records/sync-with-peers.ts';
 import type { NetHost } from '../../support/peer-net.ts';
 import { PeerNet } from '../../support/peer-net.ts';
 

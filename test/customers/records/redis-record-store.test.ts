@@ -9,7 +9,7 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Records } from '../../../src/customers/records/records.ts';
-import { syncWithRedis } from '../../../src/customers/records/sync-with-redis.ts';
+import { syncWithRedis } from '../../../src/customers/records/redis-record-store.ts';
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
