@@ -2,6 +2,7 @@ import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { UpstreamState } from '../core/telemetry.ts';
+import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
@@ -27,7 +28,7 @@ export interface AdminDeps {
   /** What operators change at run time. */
   readonly records: Records;
   /** The ID of the record that overrides the numbers of a key; undefined: unknown limit. */
-  recordId(limit: string, key: string): string | undefined;
+  recordId(limit: string, key: string): OverrideId | undefined;
   /** The active configuration. */
   config(): Config;
   /** @returns `reasons` why the instance is not ready, one line each */

@@ -11,7 +11,15 @@ import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import { pagesInTurns } from '../core/pages.ts';
 import { formatRate } from '../core/units.ts';
 import { clientId, parseClient } from '../customers/client-id.ts';
-import type { Change, Value } from '../customers/records/records.ts';
+import type {
+  ClientRecordId,
+  ClientRecordKind,
+  Customer as CustomerValue,
+  RecordChange,
+  RecordId,
+  RecordValue,
+} from '../customers/records/record.ts';
+import { formatRecordId } from '../customers/records/record-format.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import { countedAddress } from '../request/key.ts';
@@ -64,10 +72,12 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
       ...more,
     },
   });
-  const write = async (by: string | undefined, changes: readonly Change[]) => {
+  const write = async (by: string | undefined, changes: readonly RecordChange[]) => {
     await orUnavailable(records.put(changes));
     for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
-      for (const [record, value] of page) logger.info({ by, record, value }, 'record changed');
+      for (const change of page) {
+        logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
+      }
     }
   };
 
@@ -76,10 +86,10 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     url: string,
     name: string,
     body: TObject,
-    idOf: (params: Params, value?: Value) => string,
+    idOf: (params: Params, value?: RecordValue) => RecordId,
   ) => {
-    const existing = (id: string): Value => {
-      const value = records.read<Value>(id);
+    const existing = (id: RecordId): RecordValue => {
+      const value = records.read(id);
       const hint = 'entries of the configuration file can only be changed there';
       if (value === undefined)
         throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
@@ -87,13 +97,13 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     };
     app.get(url, route(`get ${name}`, body, {}), ({ params }) => existing(idOf(params as Params)));
     app.put(url, route(`set ${name}`, body, { body }), async ({ params, body: value, by }) => {
-      await write(by, [[idOf(params as Params, value), value]]);
+      await write(by, [{ ...idOf(params as Params, value), value }]);
       return value;
     });
     app.delete(url, route(`delete ${name}`, body, {}), async ({ params, by }) => {
       const id = idOf(params as Params);
       const value = existing(id);
-      await write(by, [[id, null]]);
+      await write(by, [{ ...id, value: null }]);
       return value;
     });
   };
@@ -109,13 +119,13 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
       return id;
     },
   );
-  for (const [prefix, path, name, body] of [
-    ['c:', 'customers', 'customer', Customer],
-    ['b:', 'blocked', 'block', Listed],
-    ['e:', 'exempt', 'exemption', Listed],
+  for (const [kind, path, body] of [
+    ['customer', 'customers', Customer],
+    ['block', 'blocked', Listed],
+    ['exemption', 'exempt', Listed],
   ] as const) {
-    addRecord(`/v1/${path}/:client`, name, body, ({ client = '' }, value) =>
-      idOfClient(prefix, client, value, deps),
+    addRecord(`/v1/${path}/:client`, kind, body, ({ client = '' }, value) =>
+      idOfClient(kind, client, value, deps),
     );
     const Client = Type.Object({
       client: Type.String(),
@@ -128,15 +138,15 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
       `/v1/${path}`,
       route(`list ${path}`, Page, { querystring }),
       async ({ query: { after = '' } }) => {
-        const page = await records.list(prefix, after && prefix + after, PAGE_SIZE);
+        const page = await records.list(kind, after, PAGE_SIZE);
         const { block, exempt } = deps.config();
-        const inFile = after !== '' || prefix === 'c:' ? [] : prefix === 'b:' ? block : exempt;
+        const inFile = after === '' ? { customer: [], block, exemption: exempt }[kind] : [];
         return {
           clients: [
             ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
-            ...page.map(([id, , value]) => ({ client: id.slice(2), ...value })),
+            ...page.map(({ client, value }) => ({ client, ...value })),
           ],
-          ...(page.length === PAGE_SIZE && { next: page.at(-1)?.[0].slice(2) }),
+          ...(page.length === PAGE_SIZE && { next: page.at(-1)?.client }),
         };
       },
     );
@@ -151,10 +161,10 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     route('import customers', Imported, { body }),
     async ({ body: { customers }, by }) => {
       // All customers are checked before the first is stored.
-      const changes: Change[] = [];
+      const changes: RecordChange[] = [];
       for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
         for (const [client, value] of page) {
-          changes.push([idOfClient('c:', client, value, deps), value]);
+          changes.push({ ...idOfClient('customer', client, value, deps), value });
         }
       }
       await write(by, changes);
@@ -168,13 +178,13 @@ function invalid(detail: string, hint?: string): ProblemError {
 }
 
 function idOfClient(
-  prefix: string,
+  kind: ClientRecordKind,
   text: string,
-  value: Value | undefined,
+  value: CustomerValue | undefined,
   deps: AdminDeps,
-): string {
+): ClientRecordId {
   const { customers: [first] = [], trustedProxies, limits } = deps.config();
-  const isBare = prefix === 'c:' && first !== undefined && !text.includes('=');
+  const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
   const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
   const { plan } = value ?? {};
@@ -185,20 +195,20 @@ function idOfClient(
     );
   }
   const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
-  if (value && prefix === 'b:' && address && new CidrSet(trustedProxies).contains(address)) {
+  if (value && kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
     throw invalid(
       'this is a trusted proxy, whose health checks would fail',
       'block the address of the client instead',
     );
   }
-  return prefix + client.value;
+  return { kind, client: client.value };
 }
 
 /** Checks an override like those of the configuration file. */
 function checkOverride(
   name: string,
   key: string,
-  { expires: _, ...numbers }: Value,
+  { expires: _, ...numbers }: RecordValue,
   { limits }: Config,
 ): void {
   if (key.includes('*'))

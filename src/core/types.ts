@@ -1,11 +1,4 @@
-/** Sharing strategies in which every instance decides by a replica of the counters. */
-export type ReplicatedSharing = 'mesh' | 'gossip';
-
-/** Sharing strategies in which the leader of a key decides. */
-export type LeaderSharingName = 'leader' | 'random-leaders';
-
-/** Sharing strategies: how instances share the counters of a limit. */
-export type SharingName = 'local' | 'redis' | ReplicatedSharing | LeaderSharingName;
+export type { LeaderSharingName, ReplicatedSharing, SharingName } from './sharings.ts';
 
 /** What applies to requests while the shared counters are unreachable. */
 export type FailurePolicy = 'allow' | 'deny' | 'local';

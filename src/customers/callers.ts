@@ -7,8 +7,9 @@ import { AmbiguousField, checkCredential, isAuthorization } from '../request/key
 import type { ClientReader } from './client-id.ts';
 import { clientId, clientReader, parseClient } from './client-id.ts';
 import type { Token, Tokens } from './jwt-verifier.ts';
-import type { ListedKinds, ListReaders } from './list-readers.ts';
+import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
+import type { Customer } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
@@ -39,16 +40,6 @@ export interface CallerNeeds {
   readonly enforcesCustomer: boolean;
 }
 
-/** The record of a customer. */
-export interface Customer {
-  readonly plan?: string;
-  readonly label?: string;
-  readonly team?: string;
-  /** Day on which the months of calendar rates begin. */
-  readonly firstDay?: number;
-  readonly expires?: string;
-}
-
 export interface CallersDeps {
   readonly records: Records;
   readonly listedKinds: ListedKinds;
@@ -68,17 +59,20 @@ export class Callers {
   readonly #hasCustomersInAuthorization: boolean;
   /** Whether a claim of the token can identify a customer. */
   readonly #hasCustomersInToken: boolean;
-  /** The records of clients in the configuration. */
-  readonly #listed: ReadonlyMap<string, Customer>;
-  /** The readers, and the IDs of the records for which they were created. */
-  #cached: { readonly examples: readonly string[]; readonly readers: ListReaders } | undefined;
+  /** The clients that the configuration blocks and exempts. */
+  readonly #listed: readonly ListedClient[];
+  readonly #listedIds: Readonly<Record<ListedClient['kind'], ReadonlySet<string>>>;
+  /** The readers, and the examples of listed clients for which they were created. */
+  #cached:
+    | { readonly examples: readonly ListedClient[]; readonly readers: ListReaders }
+    | undefined;
 
   constructor(
     { block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>,
     deps: CallersDeps,
   ) {
     this.#deps = deps;
-    const readers = customers.map((source) => clientReader('c:', source));
+    const readers = customers.map((source) => clientReader(source));
     this.#hasCustomersInAuthorization = customers.some(
       (source) => source.kind === 'jwt' || isAuthorization(source),
     );
@@ -89,11 +83,13 @@ export class Callers {
       }
       return [];
     };
-    const ids = [
-      ...block.map((client) => `b:${clientId(client)}`),
-      ...exempt.map((client) => `e:${clientId(client)}`),
-    ];
-    this.#listed = new Map(ids.map((id) => [id, {}]));
+    this.#listedIds = {
+      block: new Set(block.map(clientId)),
+      exemption: new Set(exempt.map(clientId)),
+    };
+    this.#listed = (['block', 'exemption'] as const).flatMap((kind) =>
+      Array.from(this.#listedIds[kind], (client) => ({ kind, client })),
+    );
     this.#hasCustomersInToken = customers.some(({ kind }) => kind === 'jwt');
   }
 
@@ -103,7 +99,7 @@ export class Callers {
   get #readers(): ListReaders {
     const examples = this.#deps.listedKinds.examples();
     if (this.#cached?.examples !== examples) {
-      this.#cached = { examples, readers: listReadersOf([...this.#listed.keys(), ...examples]) };
+      this.#cached = { examples, readers: listReadersOf([...this.#listed, ...examples]) };
     }
     return this.#cached.readers;
   }
@@ -111,7 +107,7 @@ export class Callers {
   /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
   isNeeded(needs: CallerNeeds): boolean {
     const { records, tokens } = this.#deps;
-    const listed = records.size + this.#listed.size;
+    const listed = records.size + this.#listed.length;
     return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
   }
 
@@ -173,13 +169,13 @@ export class Callers {
 
     const { records } = this.#deps;
     const { blocked, exempt } = this.#readers;
-    if (records.size > 0) caller.customer = this.#find([this.#customer], request);
-    if (this.#find(blocked, request)) {
+    if (records.size > 0) caller.customer = this.#findCustomer(request);
+    if (this.#isListed('block', blocked, request)) {
       caller.denial = { response: keyBlocked(), headers: [] };
       return caller;
     }
 
-    caller.isExempt = this.#find(exempt, request) !== undefined;
+    caller.isExempt = this.#isListed('exemption', exempt, request);
     // A misspelled token could be that of a blocked user, and the application could accept it.
     const isEnforced = invalid?.isMisspelled
       ? this.#dependsOnAuthorization(needs)
@@ -193,15 +189,28 @@ export class Callers {
     return caller;
   }
 
-  /** The first record of the request. */
-  #find(readers: Iterable<ClientReader>, request: LimitedRequest): Customer | undefined {
-    for (const read of readers) {
-      for (const id of read(request)) {
-        const record = this.#listed.get(id) ?? this.#deps.records.read<Customer>(id);
-        if (record !== undefined) return record;
-      }
+  /** Returns the first record of a customer that one of the request's IDs has. */
+  #findCustomer(request: LimitedRequest): Customer | undefined {
+    for (const client of this.#customer(request)) {
+      const customer = this.#deps.records.ofClient('customer', client);
+      if (customer !== undefined) return customer;
     }
     return undefined;
+  }
+
+  /** Returns whether the configuration or a record has the client of a request in this list. */
+  #isListed(
+    list: ListedClient['kind'],
+    readers: readonly ClientReader[],
+    request: LimitedRequest,
+  ): boolean {
+    for (const read of readers) {
+      for (const client of read(request)) {
+        if (this.#listedIds[list].has(client)) return true;
+        if (this.#deps.records.ofClient(list, client) !== undefined) return true;
+      }
+    }
+    return false;
   }
 }
 
@@ -213,7 +222,7 @@ export function customerWith(
 ): Customer | undefined {
   if (records.size === 0) return undefined;
   const client = parseClient(`${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
-  return 'value' in client ? records.read<Customer>(`c:${client.value}`) : undefined;
+  return 'value' in client ? records.ofClient('customer', client.value) : undefined;
 }
 
 function denyAmbiguous(request: LimitedRequest, error: unknown): Caller {

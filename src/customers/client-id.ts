@@ -22,6 +22,7 @@ import {
   remembered,
   withoutBearer,
 } from '../request/key.ts';
+import type { ClientRecordId } from './records/record.ts';
 
 /** Reads a client as written in `block`, or its ID. */
 export function parseClient(text: string): Reading<string> {
@@ -44,21 +45,17 @@ function kindOf(source: KeySource): string {
   return isCredential(source) ? 'credential=' : `${formatSource(source)}=`;
 }
 
-/** Returns the IDs of the records that a request could have by its sources. */
+/** Returns the IDs that the client of a request could have. */
 export type ClientReader = (request: LimitedRequest) => readonly string[];
 
 /** The prefix length that keeps all bits of an IPv6 address. */
 const WHOLE_IPV6_ADDRESS = 128;
 
-/**
- * Reads the IDs of a client from one source.
- *
- * @param list what the IDs of records begin with
- */
-export function clientReader(list: string, source: KeySource): ClientReader {
+/** Creates a reader for the IDs of a client in one source. */
+export function clientReader(source: KeySource): ClientReader {
   const read = readerOf(source, WHOLE_IPV6_ADDRESS);
   const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
-  const kind = list + kindOf(source);
+  const kind = kindOf(source);
   const idsOf = remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
     const bare = isCredential(source) ? withoutBearer(text) : text;
@@ -101,11 +98,11 @@ const KEY_PARAMETERS = ['api_key', 'access_token', 'key'];
  * Reads the IDs under which any key in a request could be blocked. Unlike exemptions and customers,
  * blocks apply to all that an application could take as a key.
  */
-function blockedKeyReader(list: string): ClientReader {
+function blockedKeyReader(): ClientReader {
   const idsOf = remembered((value) => {
     const asSent = [value, canonicalAuthorization(value)];
     const texts = new Set([...asSent, ...possibleKeys(value).flatMap(countedSpellings)]);
-    return Array.from(texts, (text) => `${list}credential=${hashText(escapeValue(text))}`);
+    return Array.from(texts, (text) => `credential=${hashText(escapeValue(text))}`);
   });
 
   const headers = MORE_KEY_HEADERS.map((name) => ({ kind: 'header' as const, name }));
@@ -137,20 +134,20 @@ export function kindOfClient(id: string): string {
   return `ip/${length}`;
 }
 
-/** Reads those IDs of requests that `id` could be equal to. */
-export function readerLike(list: string, id: string): ClientReader {
+/** Creates a reader for the IDs that are of the same kind as the client of this record. */
+export function readerLike({ kind: list, client: id }: ClientRecordId): ClientReader {
   if (id.startsWith('ip=')) {
     const [, length] = id.split('/');
-    const idsOf = remembered((ip) => [`${list}ip=${length ? networkOf(ip, Number(length)) : ip}`]);
+    const idsOf = remembered((ip) => [`ip=${length ? networkOf(ip, Number(length)) : ip}`]);
     return ({ clientIp }) => idsOf(clientIp);
   }
   const kind = kindOfClient(id);
-  if (kind === 'credential' && list === 'b:') return blockedKeyReader(list);
+  if (kind === 'credential' && list === 'block') return blockedKeyReader();
 
   const part = readKeyPart(kind);
   const named = 'value' in part ? part.value : [];
   const sources = kind === 'credential' ? CREDENTIALS : named;
-  return combined(sources.map((source) => clientReader(list, source)));
+  return combined(sources.map((source) => clientReader(source)));
 }
 
 /** The address block of this length that contains the address. */

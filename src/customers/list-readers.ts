@@ -2,16 +2,15 @@
  * Requests are only searched for what some blocked or exempt client is known by. A search costs
  * time and rejects ambiguous credentials, so it ends when the last such client leaves its list.
  */
-
 import type { ClientReader } from './client-id.ts';
 import { kindOfClient, readerLike } from './client-id.ts';
+import type { ClientRecordId, RecordId } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
-/** What the IDs of blocked and exempt clients begin with. */
-const BLOCKED = 'b:';
-const EXEMPT = 'e:';
+/** A client that is blocked or exempt. */
+export type ListedClient = ClientRecordId<'block' | 'exemption'>;
 
-/** How to find the clients of both lists in a request. */
+/** How to find the blocked and the exempt clients in a request. */
 export interface ListReaders {
   readonly blocked: readonly ClientReader[];
   readonly exempt: readonly ClientReader[];
@@ -23,12 +22,13 @@ export interface ListReaders {
   readonly hasCredentials: boolean;
 }
 
-/** Creates one reader for each kind of client among these IDs of records. */
-export function listReadersOf(ids: readonly string[]): ListReaders {
-  const blocked = readersByKind(BLOCKED, ids);
-  const exempt = readersByKind(EXEMPT, ids);
+/** Creates one reader for each kind of client, such as `credential` or `ip/24`, in each list. */
+export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
+  const blocked = readersByKind(listed.filter(({ kind }) => kind === 'block'));
+  const exempt = readersByKind(listed.filter(({ kind }) => kind === 'exemption'));
   const kinds = [...blocked.keys(), ...exempt.keys()];
   const isClaim = (kind: string): boolean => kind.startsWith('jwt:');
+
   return {
     blocked: [...blocked.values()],
     exempt: Array.from(exempt, ([kind, read]) => exemptionReader(kind, read)),
@@ -38,13 +38,11 @@ export function listReadersOf(ids: readonly string[]): ListReaders {
   };
 }
 
-function readersByKind(list: string, ids: readonly string[]): Map<string, ClientReader> {
+function readersByKind(listed: readonly ListedClient[]): Map<string, ClientReader> {
   const readers = new Map<string, ClientReader>();
-  for (const id of ids) {
-    if (!id.startsWith(list)) continue;
-    const client = id.slice(list.length);
-    const kind = kindOfClient(client);
-    if (!readers.has(kind)) readers.set(kind, readerLike(list, client));
+  for (const example of listed) {
+    const kind = kindOfClient(example.client);
+    if (!readers.has(kind)) readers.set(kind, readerLike(example));
   }
   return readers;
 }
@@ -64,32 +62,36 @@ function exemptionReader(kind: string, read: ClientReader): ClientReader {
   return (request) => (request.isPeerTrusted ? read(request) : []);
 }
 
-/**
- * Tracks the kinds of clients that are blocked or exempt at run time. All configurations share it.
- */
+/** The clients of one kind in one list. Expired clients stay until they are noticed. */
+interface Group {
+  readonly list: ListedClient['kind'];
+  readonly clients: Set<string>;
+}
+
+/** Tracks the kinds of clients that records block or exempt. All configurations share it. */
 export class ListedKinds {
   readonly #records: Records;
-  /** The IDs of records by list and kind. Those of expired records stay until they are noticed. */
-  readonly #ids = new Map<string, Set<string>>();
-  #examples: readonly string[] = [];
+  /** By list and kind of client. */
+  readonly #groups = new Map<string, Group>();
+  #examples: readonly ListedClient[] = [];
   #hasNewKind = false;
 
   constructor(records: Records) {
     this.#records = records;
-    for (const [id] of records.entries()) this.#update(id);
-    records.onChange((changed) => {
-      for (const [id] of changed) this.#update(id);
-    });
+    for (const kind of ['block', 'exemption'] as const) {
+      for (const client of records.clientsWith(kind)) this.#update({ kind, client });
+    }
+    records.onChange((changed) => this.#update(changed));
   }
 
-  /** The ID of one valid record of each kind. It is the same array each time until it changes. */
-  examples(): readonly string[] {
+  /** Returns one listed client of each kind. It is the same array each time until it changes. */
+  examples(): readonly ListedClient[] {
     if (!this.#hasNewKind && this.#examples.every(this.#isValid)) return this.#examples;
 
-    const examples: string[] = [];
-    for (const [kind, ids] of this.#ids) {
-      const example = this.#firstValid(ids);
-      if (example === undefined) this.#ids.delete(kind);
+    const examples: ListedClient[] = [];
+    for (const [name, group] of this.#groups) {
+      const example = this.#firstValid(group);
+      if (example === undefined) this.#groups.delete(name);
       else examples.push(example);
     }
     this.#hasNewKind = false;
@@ -97,32 +99,30 @@ export class ListedKinds {
     return examples;
   }
 
-  readonly #isValid = (id: string): boolean => this.#records.read(id) !== undefined;
+  readonly #isValid = (id: RecordId): boolean => this.#records.read(id) !== undefined;
 
-  /**
-   * Removes the expired IDs that precede the first valid ID, so that each is examined only once.
-   */
-  #firstValid(ids: Set<string>): string | undefined {
-    for (const id of ids) {
-      if (this.#isValid(id)) return id;
-      ids.delete(id);
+  /** Also removes the expired clients before the result, so that each is examined only once. */
+  #firstValid({ list, clients }: Group): ListedClient | undefined {
+    for (const client of clients) {
+      const listed = { kind: list, client };
+      if (this.#isValid(listed)) return listed;
+      clients.delete(client);
     }
     return undefined;
   }
 
-  #update(id: string): void {
-    const list = id.slice(0, BLOCKED.length);
-    if (list !== BLOCKED && list !== EXEMPT) return;
+  #update(id: RecordId): void {
+    if (id.kind !== 'block' && id.kind !== 'exemption') return;
 
-    const kind = list + kindOfClient(id.slice(list.length));
-    const ids = this.#ids.get(kind);
+    const name = `${id.kind} ${kindOfClient(id.client)}`;
+    const group = this.#groups.get(name);
     if (!this.#isValid(id)) {
-      ids?.delete(id);
-    } else if (ids === undefined) {
-      this.#ids.set(kind, new Set([id]));
+      group?.clients.delete(id.client);
+    } else if (group === undefined) {
+      this.#groups.set(name, { list: id.kind, clients: new Set([id.client]) });
       this.#hasNewKind = true;
     } else {
-      ids.add(id);
+      group.clients.add(id.client);
     }
   }
 }

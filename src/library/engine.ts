@@ -48,9 +48,9 @@ function createInstance({ config, logger }: LibraryConfig) {
     await created.start(config.customers !== undefined).catch((error: unknown) => {
       new ErrorLog(systemClock, logger).reportIfBug('start', error);
       logger.error({ reason: reasonOf(error) }, 'limits are not shared, applying onFailure');
-      return created.redis?.strategy.start();
+      return created.sharing.redis?.strategy.start();
     });
-    await created.redis?.heartbeat.start();
+    await created.sharing.redis?.heartbeat.start();
     return created;
   };
   const started = limiter.then(start);

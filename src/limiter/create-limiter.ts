@@ -1,92 +1,74 @@
 /**
- * Creates limiters: for an instance, with all sharing strategies, and for commands that work
- * offline.
+ * Composes limiters from their parts: for an instance, with all sharing strategies, and for
+ * commands that work offline.
  */
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
-import { reasonOf, StoreError } from '../core/errors.ts';
+import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, silentLogger } from '../core/logger.ts';
-import type { Random } from '../core/random.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
-import type { Telemetry } from '../core/telemetry.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
 import { Callers } from '../customers/callers.ts';
 import type { Tokens } from '../customers/jwt-verifier.ts';
 import { ListedKinds } from '../customers/list-readers.ts';
-import type { Entry } from '../customers/records/records.ts';
+import { createRecordStore } from '../customers/records/create-record-store.ts';
+import type { RecordVersion } from '../customers/records/record-format.ts';
+import { MemoryRecordStore } from '../customers/records/record-store.ts';
 import { Records } from '../customers/records/records.ts';
-import { CounterMemory } from '../sharing/counter-map.ts';
-import { DataFile } from '../sharing/data-file.ts';
-import type { SavedCounter } from '../sharing/leaders/types.ts';
-import { LocalStrategy } from '../sharing/local/local-strategy.ts';
-import type { PeerSharing } from '../sharing/peers/peer-sharing.ts';
-import type { RedisSharing, RedisSharingOptions } from '../sharing/redis/redis-sharing.ts';
+import { recordsFile } from '../customers/records/records-file.ts';
+import { RedisUsage } from '../customers/usage/redis-usage.ts';
+import type { DataFile } from '../sharing/data-file.ts';
+import type { InstanceSharingOptions } from '../sharing/instance-sharing.ts';
+import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
+import type { TopSummary } from '../telemetry/top-keys.ts';
 import { mergeTops } from '../telemetry/top-keys.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
 
-export interface InstanceLimiterOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
-  readonly logger: Logger;
-  /** Name of this instance, unique among those that share limits. */
-  readonly instance: string;
-  /** Memory limit for counters. */
-  readonly counterBytes: number;
+/** What an {@link InstanceLimiter} depends on. */
+export interface InstanceLimiterOptions
+  extends Omit<InstanceSharingOptions, 'dataDirectory' | 'topOfProcess' | 'topOfInstance'> {
   /**
-   * In a worker: the sharing strategies whose counters are in the supervisor. They replace `local`
-   * and those of peers.
+   * Only a worker has these: the sharing strategies whose counters are in its supervisor. They
+   * replace the worker's own strategies of the same names.
    */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
-  /** Replaces the connection to Redis, for simulations. */
-  readonly connect?: RedisSharingOptions['connect'];
 }
 
-/**
- * Loads only the modules that the configuration uses. Those for Redis, peers and etcd double the
- * start time.
- */
+/** Loads the modules that the configuration uses, for the constructor of the limiter. */
 export async function loadSharing(config: Config, isWorker: boolean, clock: Clock) {
-  const { redis, etcd, jwt } = config;
-  const peers = isWorker ? undefined : config.peers;
+  const { jwt } = config;
   return {
-    redis: redis && { config: redis, ...(await import('../sharing/redis/redis-sharing.ts')) },
-    peers: peers && {
-      config: peers,
-      address: await (await import('../cluster/discovery/own-address.ts')).ownAddress(peers, clock),
-      ...(await import('../sharing/peers/peer-sharing.ts')),
-    },
-    etcd: peers && etcd && { config: etcd, ...(await import('../cluster/etcd/etcd-client.ts')) },
+    ...(await loadSharingModules(config, isWorker, clock)),
     jwt: jwt && { config: jwt, ...(await import('../customers/jwt-verifier.ts')) },
   };
 }
 
-/** The limiter of an instance, with its sharing strategies. */
+/** The limiter of an instance, with its sharing strategies, records, usage and JWT keys. */
 export class InstanceLimiter {
-  /** Includes those that workers use through their supervisor. */
+  /** The strategies of this process, and its connections to Redis and peers. */
+  readonly sharing: InstanceSharing;
+  /** The strategies that decide. In a worker, they include the strategies of the supervisor. */
   readonly strategies: ReadonlyMap<SharingName, Strategy>;
-  readonly redis: RedisSharing | undefined;
-  readonly peers: PeerSharing | undefined;
   /** What operators change at run time. */
   readonly records: Records;
-  /** The busiest keys of a limit on each worker. */
-  topsOfWorkers: (limit: string) => readonly TopSummary[] = () => [];
-  readonly #local: LocalStrategy;
-  readonly #localFile: DataFile<SavedCounter> | undefined;
-  readonly #recordsFile: DataFile<Entry> | undefined;
-  readonly #listedKinds: ListedKinds;
+  /** Counts units for invoices, if the configuration has Redis. */
+  readonly usage: RedisUsage | undefined;
+  /** Verifies JWTs, if the configuration has `jwt`. */
   readonly tokens: Tokens | undefined;
+  readonly #recordsFile: DataFile<RecordVersion> | undefined;
+  readonly #listedKinds: ListedKinds;
   readonly #limiter: Limiter;
   readonly #logger: Logger;
   readonly #errors: ErrorLog;
+  readonly #topSources: ((limit: string) => readonly TopSummary[])[] = [];
   #config: Config;
   #limits: CompiledLimits;
 
+  /** Loads the required modules and creates the limiter, without starting it. */
   static async create(config: Config, options: InstanceLimiterOptions): Promise<InstanceLimiter> {
     const isWorker = options.supervisorStrategies !== undefined;
     return new InstanceLimiter(config, options, await loadSharing(config, isWorker, options.clock));
@@ -95,76 +77,43 @@ export class InstanceLimiter {
   constructor(
     config: Config,
     options: InstanceLimiterOptions,
-    { redis, peers, etcd, jwt }: Awaited<ReturnType<typeof loadSharing>>,
+    modules: Awaited<ReturnType<typeof loadSharing>>,
   ) {
-    const { clock, telemetry, logger, supervisorStrategies = [] } = options;
-    const { maxKeys } = config.memory;
-    const memory = new CounterMemory(options.counterBytes);
-    this.#local = new LocalStrategy({ clock, telemetry, maxKeys, memory });
-    const records = new Records(clock);
-    this.records = records;
-    // The counters of workers are in their supervisor.
-    const directory = options.supervisorStrategies === undefined ? config.data : undefined;
+    const { clock, random, logger, supervisorStrategies } = options;
+    // The supervisor saves the counters of its workers, and sends them the records.
+    const isWorker = supervisorStrategies !== undefined;
+    const directory = isWorker ? undefined : config.data;
+
+    const sharingOptions: InstanceSharingOptions = {
+      ...options,
+      dataDirectory: directory,
+      topOfProcess: (limit) => this.#limits.top(limit),
+      topOfInstance: (limit) => this.top(limit),
+    };
+    this.sharing = new InstanceSharing(config, sharingOptions, modules);
+    this.strategies = new Map([...this.sharing.strategies, ...(supervisorStrategies ?? [])]);
+
+    const store = isWorker
+      ? new MemoryRecordStore(clock)
+      : createRecordStore(this.sharing, clock, random);
+    this.records = new Records(clock, store);
+    this.#listedKinds = new ListedKinds(this.records);
     if (directory !== undefined) {
-      const { port } = config.listen;
-      const common = { directory, clock, logger };
-      const read = (): Iterable<SavedCounter> => this.#local.read();
-      this.#localFile = new DataFile({
-        ...common,
-        content: 'counters',
-        name: `local-${port}`,
-        read,
-      });
-      this.#recordsFile = new DataFile({
-        ...common,
-        content: 'records',
-        name: `records-${port}`,
-        read: () => records.entries(),
-        digest: () => records.digest,
-      });
+      const name = `records-${config.listen.port}`;
+      this.#recordsFile = recordsFile(store.replica, { directory, name, clock, logger });
     }
-    const strategies = new Map<SharingName, Strategy>([['local', this.#local]]);
-    if (redis !== undefined) {
-      this.redis = new redis.RedisSharing(redis.config, {
-        ...options,
-        // The supervisor updates those of its workers.
-        records: options.supervisorStrategies === undefined ? records : undefined,
-        liveInstances: () => this.liveInstances,
-        maxKeys,
-        memory,
-        // Without the keys of workers, because each worker publishes its own keys to Redis.
-        top: (limit) => this.#limits.top(limit),
-      });
-      strategies.set('redis', this.redis.strategy);
-    }
-    if (peers !== undefined) {
-      this.peers = new peers.PeerSharing(peers.config, {
-        ...options,
-        address: peers.address,
-        data: directory,
-        records: redis === undefined ? records : undefined,
-        etcd: etcd && {
-          client: new etcd.EtcdClient({ access: etcd.config, clock }),
-          prefix: etcd.config.prefix,
-        },
-        redisRegistry: this.redis?.registry,
-        maxKeys,
-        memory,
-        startedAt: clock.now(),
-        top: (limit) => this.top(limit),
-      });
-      for (const [sharing, strategy] of this.peers.strategies) strategies.set(sharing, strategy);
-    }
-    for (const [sharing, strategy] of supervisorStrategies) strategies.set(sharing, strategy);
-    this.strategies = strategies;
-    this.#listedKinds = new ListedKinds(records);
+
+    const { redis } = this.sharing;
+    const { jwt } = modules;
+    this.usage = redis && new RedisUsage({ ...options, runner: redis.runner, keys: redis.keys });
     this.tokens = jwt && new jwt.Tokens(jwt.config, clock, logger);
+
     this.#limiter = createLimiter({
       ...options,
-      strategies,
+      strategies: this.strategies,
       headers: config.headers,
       records: this.records,
-      usage: this.redis?.usage,
+      usage: this.usage,
     });
     this.#logger = logger;
     this.#errors = new ErrorLog(clock, logger);
@@ -177,61 +126,39 @@ export class InstanceLimiter {
     return this.#limits;
   }
 
-  /** The busiest keys of a limit on this instance; undefined: unknown limit. */
+  /** Returns the busiest keys of a limit on this instance, or undefined for an unknown limit. */
   top(limit: string): TopSummary | undefined {
     const own = this.#limits.top(limit);
-    return own && mergeTops([own, ...this.topsOfWorkers(limit)]);
+    return own && mergeTops([own, ...this.#topSources.flatMap((topsOf) => topsOf(limit))]);
+  }
+
+  /** Includes the busiest keys of other processes, such as workers, in {@link top}. */
+  addTopSource(topsOf: (limit: string) => readonly TopSummary[]): void {
+    this.#topSources.push(topsOf);
   }
 
   /**
-   * Collects the busiest keys of all instances through Redis, or from the peers if there is no
-   * Redis or it fails. It is undefined if this instance has neither Redis nor peers.
-   */
-  get fleetTop(): { collect(limit: string): Promise<FleetTop> } | undefined {
-    const { redis, peers } = this;
-    if (redis === undefined || peers === undefined) return redis?.fleetTop ?? peers?.topKeys;
-    return {
-      collect: (limit) =>
-        redis.fleetTop.collect(limit).catch((error: unknown) => {
-          if (!(error instanceof StoreError)) throw error;
-          return peers.topKeys.collect(limit);
-        }),
-    };
-  }
-
-  /** Number of known instances that share limits, including this one. */
-  get liveInstances(): number {
-    return Math.max(this.redis?.heartbeat.live ?? 1, this.peers?.instances ?? 1);
-  }
-
-  /** Number of counters in memory. */
-  get size(): number {
-    return this.#local.size + (this.peers?.size ?? 0);
-  }
-
-  /**
-   * Connects to Redis and peers. Resolves even if they are unreachable.
-   * @param needsRecords whether to wait for what operators have changed, and keep it up to date
-   * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands;
-   *   SluiceError SLUICE_LISTEN
+   * Loads saved data, and connects to Redis and peers. Resolves even if they are unreachable.
+   *
+   * @param needsRecords whether to wait for the records, and to keep them up to date
+   * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands
+   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance
    */
   async start(needsRecords = true): Promise<void> {
-    await Promise.all([this.#local.start(), this.tokens?.start()]);
-    await this.#localFile?.start(async (_, counters) => this.#local.restore(counters));
-    await this.#recordsFile?.start(async (_, entries) => this.records.merge(entries));
-    await this.redis?.start();
-    // Receives the counters of peers before this instance accepts requests.
-    await this.peers?.start(sharingsOf(this.#config));
+    await this.tokens?.start();
+    await this.#recordsFile?.start();
+    await this.sharing.start(sharingsOf(this.#config));
     if (needsRecords) await this.records.start(this.#logger);
   }
 
+  /** Sends and saves what is left, and closes all connections. */
   async close(): Promise<void> {
     this.tokens?.close();
     this.records.stop();
-    await this.peers?.stop();
-    await this.redis?.stop();
-    await Promise.all([this.#localFile?.close(), this.#recordsFile?.close()]);
-    await this.#local.close();
+    await this.sharing.close();
+    await this.usage?.stop();
+    this.sharing.redis?.disconnect();
+    await this.#recordsFile?.close();
   }
 
   /** Prepares the limits of a configuration for {@link apply}. */
@@ -240,15 +167,15 @@ export class InstanceLimiter {
     return this.#limiter.compile(config.limits.values(), config.headers, new Callers(config, deps));
   }
 
-  /** Activates compiled limits. */
+  /**
+   * Activates compiled limits, and starts the strategies that they newly use. Until such a strategy
+   * has synced, it decides by the counts of this instance.
+   */
   apply(config: Config, limits: CompiledLimits): void {
-    // Until the full sync of a newly used strategy ends, it decides by the counts of this instance.
-    void this.peers?.use(sharingsOf(config)).catch((error: unknown) => {
+    void this.sharing.use(sharingsOf(config)).catch((error: unknown) => {
       this.#errors.reportIfBug('peers', error);
-      this.#logger.error(
-        { reason: reasonOf(error) },
-        'peers: a sharing strategy could not be started',
-      );
+      const fields = { reason: reasonOf(error) };
+      this.#logger.error(fields, 'peers: a sharing strategy could not be started');
     });
     this.#config = config;
     this.#limits = limits;
@@ -256,10 +183,10 @@ export class InstanceLimiter {
 }
 
 function sharingsOf(config: Config): readonly SharingName[] {
-  return [...config.limits.values()].map((limit) => limit.sharing);
+  return Array.from(config.limits.values(), (limit) => limit.sharing);
 }
 
-/** Creates a limiter for offline use. `strategy` replaces all sharing strategies. */
+/** Creates a limiter for offline use, in which `strategy` replaces all sharing strategies. */
 export function createOfflineLimiter(strategy: Strategy, clock: Clock): Limiter {
   return createLimiter({
     clock,

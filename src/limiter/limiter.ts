@@ -7,6 +7,7 @@ import { ErrorLog } from '../core/logger.ts';
 import type { DecisionTrace, DeniedKey, Telemetry } from '../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 import type { Caller, CallerNeeds, Callers } from '../customers/callers.ts';
+import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
@@ -70,7 +71,7 @@ export interface CompiledLimits {
   set(limits: readonly RouteLimit[], usage?: readonly string[]): LimitSet;
   readonly keys: KeyAdmin;
   /** The ID of the record that overrides the numbers of a key; undefined: unknown limit. */
-  recordId(limit: string, key: string): string | undefined;
+  recordId(limit: string, key: string): OverrideId | undefined;
   /**
    * The busiest keys of a limit on this instance. Kept across reloads. undefined: unknown limit.
    */

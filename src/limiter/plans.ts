@@ -12,8 +12,8 @@ import { compileGlob } from '../core/patterns.ts';
 import { isReplicated } from '../core/sharings.ts';
 import type { CalendarUnit } from '../core/types.ts';
 import { parseRate } from '../core/units.ts';
-import type { Customer } from '../customers/callers.ts';
 import { customerWith } from '../customers/callers.ts';
+import type { Customer, OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { KeyReader, LimitedRequest } from '../request/key.ts';
 import { escapeValue, hasHash, hashLong, readerOf } from '../request/key.ts';
@@ -81,8 +81,8 @@ export class Plans {
   }
 
   /** The ID of the record that overrides the numbers of a key. */
-  recordId(key: string): string {
-    return `o:${this.#config.name}:${this.#key.idOf(key)}`;
+  recordId(key: string): OverrideId {
+    return { kind: 'override', limit: this.#config.name, key: this.#key.idOf(key) };
   }
 
   #planOf(customer: Customer | undefined, request: LimitedRequest | undefined): PlanAt {
@@ -98,8 +98,10 @@ export class Plans {
   /** The override that an operator has made at run time. */
   #recordOf(key: string): PlanAt | undefined {
     const { records, clock } = this.#deps;
-    const hasRecords = records?.limits.has(this.#config.name) === true;
-    const record = hasRecords ? records.read<OverrideRecord>(this.recordId(key)) : undefined;
+    const hasRecords = records?.hasOverrides(this.#config.name) === true;
+    const record = hasRecords
+      ? records.overrideOf(this.#config.name, this.#key.idOf(key))
+      : undefined;
     const known = record && this.#recorded.get(record);
     if (record === undefined || known !== undefined) return known;
     const rates = [record.rate ?? []].flat().flatMap((text) => parseRate(text) ?? []);
@@ -109,12 +111,6 @@ export class Plans {
     this.#recorded.set(record, plan);
     return plan;
   }
-}
-
-/** An override made at run time, as JSON. */
-export interface OverrideRecord extends Omit<Numbers, 'rates'> {
-  readonly rate?: string | readonly string[];
-  readonly expires?: string;
 }
 
 type Numbers = Partial<PlanShape>;

@@ -95,7 +95,7 @@ export class App {
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
     await this.#reloader.start();
     // Start the heartbeat last, because every live instance gets a share of each limit.
-    await this.#dataPlane.limiter.redis?.heartbeat.start({
+    await this.#dataPlane.limiter.sharing.redis?.heartbeat.start({
       isCounted: this.#workers === undefined,
     });
     this.#state = 'ready';
@@ -151,11 +151,11 @@ export class App {
           return explainRequest(gateway.router, request);
         },
         top: (limit) => limiter.top(limit),
-        fleetTop: limiter.fleetTop,
-        usage: limiter.redis?.usage,
+        fleetTop: limiter.sharing.fleetTop,
+        usage: limiter.usage,
         reload: () => this.reload(),
         upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),
-        peers: () => limiter.peers?.report(),
+        peers: () => limiter.sharing.reportPeers(),
         lastReload: () => this.#reloader.last,
         untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
         store: () => this.#store(),
@@ -172,7 +172,7 @@ export class App {
     if (redis === undefined) return undefined;
     return {
       kind: redis.url ? 'single' : redis.cluster ? 'cluster' : 'sentinel',
-      instances: this.#dataPlane.limiter.redis?.heartbeat.live ?? 1,
+      instances: this.#dataPlane.limiter.sharing.redis?.heartbeat.live ?? 1,
     };
   }
 

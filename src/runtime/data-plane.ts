@@ -125,9 +125,9 @@ export class DataPlane {
     this.#declare(config);
     metrics.watch({
       requestsInFlight: () => gateway.inFlight,
-      liveInstances: () => limiter.liveInstances,
-      countersHeld: () => limiter.size,
-      peers: () => limiter.peers?.states(),
+      liveInstances: () => limiter.sharing.liveInstances,
+      countersHeld: () => limiter.sharing.size,
+      peers: () => limiter.sharing.peers?.states(),
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,
       upstreams: () => gateway.upstreams(),
@@ -177,7 +177,7 @@ export class DataPlane {
     const { rateLimitService: settings } = this.#config;
     const { limiter, gateway, metrics } = this;
     if (settings === undefined) return undefined;
-    const counters = limiter.redis?.hitCounter(settings) ?? UNCOUNTED;
+    const counters = limiter.sharing.redis?.hitCounter(settings) ?? UNCOUNTED;
     const { RateLimitService } = await import('../envoy/rate-limit-service.ts');
     const service = new RateLimitService(counters, {
       clock: this.#clock,

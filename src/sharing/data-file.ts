@@ -1,49 +1,63 @@
+/** A file in the `data` directory, in which counters or records survive a restart. */
 import { constants, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, Timer } from '../core/clock.ts';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, OutageLog } from '../core/logger.ts';
-import { isEntry } from '../customers/records/records.ts';
 
-export interface DataFileOptions<T> {
-  readonly content: 'counters' | 'records';
+/** Where a file is, and where it reports problems. */
+export interface DataFileLocation {
   readonly directory: string;
-  /** Of the file. Different for each sharing strategy, and for each instance on this machine. */
+  /** The name of the file. It differs between strategies, and between instances on a machine. */
   readonly name: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly read: () => Iterable<T>;
-  /** Changes with the data. Without it, the data is always saved. */
-  readonly digest?: () => number;
 }
 
-const INTERVAL_MS = 5_000;
+/** What a file contains: a list of items that can be written as JSON. */
+export interface DataFileContent<Item> {
+  /** What the items are called in the header of the file and in the log, such as `counters`. */
+  readonly name: string;
+  /** Returns whether JSON from the file has the shape of an item. */
+  isWellFormed(json: unknown): json is Item;
+  /** Returns all current items. */
+  read(): Iterable<Item>;
+  /** Returns whether an item is worth saving. Without this method, all items are saved. */
+  isLasting?(item: Item): boolean;
+  /** Receives a page of loaded items, and the time of their save in Unix milliseconds. */
+  restore(items: readonly Item[], savedAt: number): Promise<void>;
+  /** Returns a number that changes with the items. Without this method, they are always saved. */
+  digest?(): number;
+}
+
+const SAVE_EVERY_MS = 5_000;
 /**
  * The pause between two saves is at least this many times as long as a save, because requests wait
  * for its steps.
  */
 const PAUSE_FACTOR = 20;
-/** Entries per line. Requests are served between two lines. */
-const PAGE = 1_000;
-/** Counters with shorter windows would expire before an instance has restarted. */
-const MIN_WINDOW_MS = 10_000;
+/** Requests are served between two lines. */
+const ITEMS_PER_LINE = 1_000;
 /** An instance starts after this time, even if it has not yet loaded everything. */
-const LOAD_MS = 10_000;
-const END = 'end';
+const LOAD_WAIT_MS = 10_000;
+const LAST_LINE = 'end';
 /**
- * Others may be able to write to the directory. A link there is not followed, and a pipe does not
- * block.
+ * Other users may be able to write to the directory. With these flags, a link there is not
+ * followed, and a pipe does not block.
  */
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+/** Only the owner may read the file, because names of counters contain addresses of clients. */
+const OWNER_ONLY = 0o600;
 
 /**
- * Saves the counters of a sharing strategy, or the records, every 5 seconds, so that they survive a
- * restart. The file is replaced as a whole. Each line is JSON: the format with the time of the
- * save, pages of entries, and the end.
+ * Saves its content every 5 seconds, by replacing the file as a whole. Each line is JSON. The first
+ * line has the format and the time of the save, the following lines have pages of items, and the
+ * last line marks the end.
  */
-export class DataFile<T extends readonly unknown[]> {
-  readonly #options: DataFileOptions<T>;
+export class DataFile<Item> {
+  readonly #location: DataFileLocation;
+  readonly #content: DataFileContent<Item>;
   readonly #format: string;
   readonly #path: string;
   readonly #log: OutageLog;
@@ -52,98 +66,103 @@ export class DataFile<T extends readonly unknown[]> {
   #state: 'loading' | 'saving' | 'closed' = 'loading';
   #savedDigest: number | undefined;
 
-  constructor(options: DataFileOptions<T>) {
-    const { directory, name, content } = options;
-    this.#options = options;
-    this.#path = join(directory, name);
-    this.#format = `sluice ${content} 1`;
-    const [failing, working] = [
-      `data: ${content} cannot be saved`,
-      `data: ${content} are saved again`,
-    ];
-    this.#log = new OutageLog({ ...options, fields: { file: this.#path }, failing, working });
+  constructor(location: DataFileLocation, content: DataFileContent<Item>) {
+    this.#location = location;
+    this.#content = content;
+    this.#path = join(location.directory, location.name);
+    this.#format = `sluice ${content.name} 1`;
+    this.#log = new OutageLog({
+      ...location,
+      fields: { file: this.#path },
+      failing: `data: ${content.name} cannot be saved`,
+      working: `data: ${content.name} are saved again`,
+    });
   }
 
   /**
-   * Passes the saved entries to `restore`, page by page, and then starts to save. Errors only cause
-   * a warning.
-   *
-   * @param restore gets the time of the save, in Unix milliseconds
+   * Restores the saved items, and then starts to save. Resolves after 10 seconds at the latest.
+   * Errors only cause a warning.
    */
-  async start(restore: (savedAt: number, entries: readonly T[]) => Promise<void>): Promise<void> {
-    const loaded = this.#load(restore).then(() => {
-      if (this.#state !== 'loading') return;
-      this.#state = 'saving';
-      this.#saveAfter(INTERVAL_MS);
+  async start(): Promise<void> {
+    const loaded = this.#load()
+      .catch((error: unknown) => this.#warnOfFailedLoad(error))
+      .then(() => this.#startSaving());
+    const waited = new Promise<void>((resolve) => {
+      this.#location.clock.after(LOAD_WAIT_MS, resolve);
     });
-    await Promise.race([
-      loaded,
-      new Promise<void>((resolve) => void this.#options.clock.after(LOAD_MS, resolve)),
-    ]);
+    await Promise.race([loaded, waited]);
   }
 
-  /** Saves once more. */
+  /** Saves a last time, unless the file still has items that were not loaded. */
   async close(): Promise<void> {
-    const wasSaving = this.#state === 'saving';
+    const wasLoaded = this.#state === 'saving';
     this.#state = 'closed';
     this.#timer?.cancel();
+
     await this.#saving;
-    // Otherwise, the file still has entries that were not loaded.
-    if (wasSaving) await this.#save();
+    if (wasLoaded) await this.#save();
   }
 
-  async #load(restore: (savedAt: number, entries: readonly T[]) => Promise<void>): Promise<void> {
-    const { content, clock, logger } = this.#options;
-    const isWellFormed = content === 'records' ? isEntry : isCounter;
-    try {
-      await using file = await open(this.#path, READ_FLAGS);
-      if (!(await file.stat()).isFile()) throw damaged('not a regular file');
-      let savedAt: number | undefined;
-      let last: unknown;
-      for await (const line of file.readLines()) {
-        last = parseLine(line);
-        if (savedAt !== undefined) {
-          if (!Array.isArray(last)) continue;
-          if (!last.every(isWellFormed)) throw damaged('an entry is malformed');
-          await restore(savedAt, last);
-        } else if (Array.isArray(last) && last[0] === this.#format && typeof last[1] === 'number') {
-          savedAt = last[1];
-        } else {
-          throw damaged('unknown format');
-        }
-      }
-      if (last !== END) throw damaged('the end is missing');
-    } catch (error) {
-      if (codeOf(error) === 'ENOENT') return;
-      new ErrorLog(clock, logger).reportIfBug('data file', error);
+  /** @throws SluiceError SLUICE_DATA_INVALID, or an error of the file system */
+  async #load(): Promise<void> {
+    await using file = await open(this.#path, READ_FLAGS);
+    const stats = await file.stat();
+    if (!stats.isFile()) throw damaged('not a regular file');
 
-      const reason =
-        codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
-      const fields = { file: this.#path, reason };
-      logger.warn(fields, `data: some ${content} cannot be loaded`);
+    let savedAt: number | undefined;
+    let json: unknown;
+    for await (const line of file.readLines()) {
+      json = parseLine(line);
+      if (savedAt === undefined) savedAt = this.#readHeader(json);
+      else if (Array.isArray(json)) await this.#restorePage(json, savedAt);
     }
+    if (json !== LAST_LINE) throw damaged('the end is missing');
   }
 
-  #saveAfter(ms: number): void {
-    const { clock } = this.#options;
-    this.#timer = clock.after(ms, () => {
+  /** Returns the time of the save, in Unix milliseconds. */
+  #readHeader(json: unknown): number {
+    const [format, savedAt]: readonly unknown[] = Array.isArray(json) ? json : [];
+    if (format !== this.#format || typeof savedAt !== 'number') throw damaged('unknown format');
+    return savedAt;
+  }
+
+  #restorePage(page: readonly unknown[], savedAt: number): Promise<void> {
+    if (!page.every(this.#content.isWellFormed)) throw damaged('an entry is malformed');
+    return this.#content.restore(page, savedAt);
+  }
+
+  #warnOfFailedLoad(error: unknown): void {
+    if (codeOf(error) === 'ENOENT') return;
+
+    const { clock, logger } = this.#location;
+    new ErrorLog(clock, logger).reportIfBug('data file', error);
+    const reason = codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
+    logger.warn({ file: this.#path, reason }, `data: some ${this.#content.name} cannot be loaded`);
+  }
+
+  #startSaving(): void {
+    if (this.#state !== 'loading') return;
+    this.#state = 'saving';
+    this.#saveAfter(SAVE_EVERY_MS);
+  }
+
+  #saveAfter(delayMs: number): void {
+    const { clock } = this.#location;
+    this.#timer = clock.after(delayMs, () => {
       const startedAt = clock.monotonic();
       this.#saving = this.#save().then(() => {
         const pauseMs = PAUSE_FACTOR * (clock.monotonic() - startedAt);
-        if (this.#state === 'saving') this.#saveAfter(Math.max(INTERVAL_MS, pauseMs));
+        if (this.#state === 'saving') this.#saveAfter(Math.max(SAVE_EVERY_MS, pauseMs));
       });
     });
   }
 
   async #save(): Promise<void> {
-    const digest = this.#options.digest?.();
+    const digest = this.#content.digest?.();
     if (digest !== undefined && digest === this.#savedDigest) return;
+
     try {
-      // Not its parents: with `recursive`, Node.js never returns if the parent rejects new entries
-      // with ENOENT, as /proc does.
-      await mkdir(this.#options.directory).catch((error: unknown) => {
-        if (codeOf(error) !== 'EEXIST') throw error;
-      });
+      await createDirectory(this.#location.directory);
       await this.#write(`${this.#path}.new`);
       await rename(`${this.#path}.new`, this.#path);
       this.#savedDigest = digest;
@@ -154,23 +173,35 @@ export class DataFile<T extends readonly unknown[]> {
   }
 
   async #write(path: string): Promise<void> {
-    const { clock, read } = this.#options;
     // The file is always new, because what a crash or another user has left there may be a link.
     await rm(path, { force: true });
-    // Only the owner may read it, because names of counters contain addresses of clients.
-    await using file = await open(path, 'wx', 0o600);
-    const write = (line: unknown): Promise<void> => file.appendFile(`${JSON.stringify(line)}\n`);
-    await write([this.#format, clock.now()]);
-    let page: T[] = [];
-    for (const entry of read()) {
-      page.push(entry);
-      if (page.length < PAGE) continue;
-      await write(page.filter(isLasting));
+    await using file = await open(path, 'wx', OWNER_ONLY);
+    const writeLine = (json: unknown) => file.appendFile(`${JSON.stringify(json)}\n`);
+    const isLasting = (item: Item): boolean => this.#content.isLasting?.(item) ?? true;
+
+    await writeLine([this.#format, this.#location.clock.now()]);
+    let page: Item[] = [];
+    for (const item of this.#content.read()) {
+      page.push(item);
+      if (page.length < ITEMS_PER_LINE) continue;
+      await writeLine(page.filter(isLasting));
       page = [];
     }
-    await write(page.filter(isLasting));
-    await write(END);
+    await writeLine(page.filter(isLasting));
+    await writeLine(LAST_LINE);
     await file.sync();
+  }
+}
+
+/**
+ * Creates a directory, but not its parents. With `recursive`, Node.js never returns if the parent
+ * rejects new entries with ENOENT, as /proc does.
+ */
+async function createDirectory(directory: string): Promise<void> {
+  try {
+    await mkdir(directory);
+  } catch (error) {
+    if (codeOf(error) !== 'EEXIST') throw error;
   }
 }
 
@@ -184,15 +215,4 @@ function parseLine(line: string): unknown {
   } catch {
     throw damaged('a line is not valid JSON');
   }
-}
-
-/** Whether an entry has the shape of a counter. Its sharing strategy checks the values. */
-function isCounter(entry: unknown): boolean {
-  if (!Array.isArray(entry) || typeof entry[0] !== 'string') return false;
-  return entry.every((part) => typeof part !== 'object' || part === null);
-}
-
-/** Permits (`c`) end with the process. Records have no window. */
-function isLasting([, code, , windowMs]: readonly unknown[]): boolean {
-  return typeof windowMs !== 'number' || (code !== 'c' && windowMs > MIN_WINDOW_MS);
 }

@@ -110,7 +110,7 @@ export async function startAdmin({
     },
     keys: { peek: async () => [], reset: async () => false },
     records: new Records(systemClock),
-    recordId: (limit, key) => (limit === LIMIT.name ? `o:${limit}:${key}` : undefined),
+    recordId: (limit, key) => (limit === LIMIT.name ? { kind: 'override', limit, key } : undefined),
     config: () => CONFIG,
     readiness: () => ({ ready: true, reasons: [] }),
     limits: () => [LIMIT],

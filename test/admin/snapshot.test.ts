@@ -125,7 +125,7 @@ describe('a snapshot', () => {
     const clock = new VirtualClock();
     const top = new TopKeys(clock);
     const records = new Records(clock);
-    await records.put([['c:ip=192.0.2.7', { label: 'Acme' }]]);
+    await records.put([{ kind: 'customer', client: 'ip=192.0.2.7', value: { label: 'Acme' } }]);
     await using instance = await watched({
       clock,
       records,

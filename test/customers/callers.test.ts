@@ -112,9 +112,9 @@ describe('blocked clients', () => {
     const ip = '198.51.100.7';
     const expires = new Date(clock.now() + 3_600_000).toISOString();
     await records.put([
-      [`b:${idOf('198.51.100.0/24')}`, { expires }],
-      [`b:${idOf('jwt:sub=42')}`, {}],
-      [`b:${idOf(`header:authorization=${hashText('Bearer%20K')}`)}`, {}],
+      { kind: 'block', client: idOf('198.51.100.0/24'), value: { expires } },
+      { kind: 'block', client: idOf('jwt:sub=42'), value: {} },
+      { kind: 'block', client: idOf(`header:authorization=${hashText('Bearer%20K')}`), value: {} },
     ]);
     assert.equal(await status({ ip }), 403);
     assert.equal(
@@ -124,9 +124,9 @@ describe('blocked clients', () => {
     );
     clock.advance(3_600_000);
     assert.equal(await status({ ip }), undefined);
-    await records.put([[`b:${idOf(ip)}`, {}]]);
+    await records.put([{ kind: 'block', client: idOf(ip), value: {} }]);
     assert.equal(await status({ ip }), 403);
-    await records.put([[`b:${idOf(ip)}`, null]]);
+    await records.put([{ kind: 'block', client: idOf(ip), value: null }]);
     assert.equal(await status({ ip }), undefined);
   });
 
@@ -178,13 +178,13 @@ describe('tokens', () => {
   it('identify customers and blocked clients', async () => {
     const { records, find, status } = setup({ tokens, customers: [SUB, API_KEY] });
     await records.put([
-      ['c:jwt:sub=42', { plan: 'pro' }],
-      [`c:${idOf('header:x-api-key=K')}`, { team: 'acme' }],
+      { kind: 'customer', client: 'jwt:sub=42', value: { plan: 'pro' } },
+      { kind: 'customer', client: idOf('header:x-api-key=K'), value: { team: 'acme' } },
     ]);
     assert.equal((await find(by('Bearer good'))).customer?.plan, 'pro');
     assert.equal((await find({ headers: { 'x-api-key': 'K' } })).customer?.team, 'acme');
     assert.equal((await find({ headers: { 'x-api-key': 'other' } })).customer, undefined);
-    await records.put([['b:jwt:sub=42', {}]]);
+    await records.put([{ kind: 'block', client: 'jwt:sub=42', value: {} }]);
     assert.equal(await status(by('Bearer good')), 403);
   });
 
@@ -195,7 +195,7 @@ describe('tokens', () => {
       { claims: new Map([['sub', sub]]) },
     ]);
     const { records, find } = setup({ tokens: Object.fromEntries(named), customers: [SUB] });
-    await records.put([['c:jwt:sub=%uD800', { plan: 'pro' }]]);
+    await records.put([{ kind: 'customer', client: 'jwt:sub=%uD800', value: { plan: 'pro' } }]);
     assert.equal((await find(by('broken'))).customer?.plan, 'pro');
     assert.equal((await find(by('other'))).customer, undefined);
   });

@@ -12,14 +12,14 @@ test('requests are not searched for a kind of client after its last record has e
   const expiringIn = (ms: number) => ({ expires: new Date(clock.now() + ms).toISOString() });
 
   await records.put([
-    ['b:jwt:sub=1', expiringIn(1_000)],
-    ['b:jwt:sub=2', expiringIn(2_000)],
-    ['b:ip=192.0.2.1', {}],
+    { kind: 'block', client: 'jwt:sub=1', value: expiringIn(1_000) },
+    { kind: 'block', client: 'jwt:sub=2', value: expiringIn(2_000) },
+    { kind: 'block', client: 'ip=192.0.2.1', value: {} },
   ]);
   await clock.advance(1_000);
   assert.equal(blocksTokens(), true);
 
   await clock.advance(1_000);
   assert.equal(blocksTokens(), false);
-  assert.deepEqual(kinds.examples(), ['b:ip=192.0.2.1']);
+  assert.deepEqual(kinds.examples(), [{ kind: 'block', client: 'ip=192.0.2.1' }]);
 });

@@ -6,7 +6,9 @@ import { parseRate } from '../../src/core/units.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller, Callers } from '../../src/customers/callers.ts';
 import { parseClient } from '../../src/customers/client-id.ts';
+import type { OverrideId } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import type { CompiledLimits } from '../../src/limiter/limiter.ts';
 import type { LimitedRequest } from '../../src/request/key.ts';
 import { eventually } from '../support/eventually.ts';
 import type { FactParts } from './setup.ts';
@@ -90,7 +92,7 @@ describe('the plan of a customer', () => {
     assert.equal(await quota('a', 'other'), 10);
     assert.equal(await quota('a', 'pro', { customer: { plan: 'enterprise' } }), undefined);
     assert.equal(await quota('partner', 'enterprise'), 200);
-    await records.put([[compiled.recordId('per-client', 'partner') ?? '', { rate: '300/1m' }]]);
+    await records.put([{ ...overrideId(compiled, 'partner'), value: { rate: '300/1m' } }]);
     assert.equal(await quota('partner', 'enterprise'), 300);
     assert.equal(await quota('a', 'pro'), 100);
   });
@@ -99,7 +101,9 @@ describe('the plan of a customer', () => {
     const { records, compiled } = plans();
     assert.equal((await compiled.keys.peek('per-client', 'a'))?.[0]?.limit, 10);
     const client = parseClient('header:x-api-key=a');
-    await records.put([[`c:${'value' in client && client.value}`, { plan: 'pro' }]]);
+    await records.put([
+      { kind: 'customer', client: 'value' in client ? client.value : '', value: { plan: 'pro' } },
+    ]);
     assert.equal((await compiled.keys.peek('per-client', 'a'))?.[0]?.limit, 100);
   });
 
@@ -139,7 +143,7 @@ describe('an override made at run time', () => {
   it('ends', async () => {
     const { quota, records, clock, compiled } = plans();
     const expires = new Date(clock.now() + 60_000).toISOString();
-    await records.put([[compiled.recordId('per-client', 'a') ?? '', { deny: true, expires }]]);
+    await records.put([{ ...overrideId(compiled, 'a'), value: { deny: true, expires } }]);
     assert.equal(await quota('a'), -403);
     clock.advance(60_000);
     assert.equal(await quota('a'), 10);
@@ -147,7 +151,7 @@ describe('an override made at run time', () => {
 
   it('has counters that a reset finds', async () => {
     const { quota, records, compiled, redis, local } = plans();
-    await records.put([[compiled.recordId('per-client', 'a') ?? '', { rate: ['5/1s', '50/1h'] }]]);
+    await records.put([{ ...overrideId(compiled, 'a'), value: { rate: ['5/1s', '50/1h'] } }]);
     assert.equal(await quota('a'), 5);
     assert.equal([...local.used.values()].length, 2);
     assert.equal(await compiled.keys.reset('per-client', 'a'), true);
@@ -216,7 +220,7 @@ describe('a monthly quota', () => {
     };
     (await set.decide(facts({ method: 'OPTIONS', headers: preflight }))).charges?.settle();
     const add = (key: string) =>
-      `per-client:${period} ${compiled.recordId('per-client', key)?.split(':').at(-1)} 1`;
+      `per-client:${period} ${compiled.recordId('per-client', key)?.key} 1`;
     assert.deepEqual(used, [add('a'), add('a'), add('b'), add('c')]);
   });
 
@@ -245,3 +249,9 @@ describe('a caller', () => {
     assert.equal(local.groups.length, 0);
   });
 });
+
+function overrideId(compiled: CompiledLimits, key: string): OverrideId {
+  const id = compiled.recordId('per-client', key);
+  assert.ok(id);
+  return id;
+}

@@ -17,7 +17,7 @@ import type { Policy } from '../../src/algorithms/algorithm.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import { DataFile } from '../../src/sharing/data-file.ts';
+import { countersFile } from '../../src/sharing/counters-file.ts';
 import type { SavedCounter } from '../../src/sharing/leaders/types.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
@@ -38,17 +38,12 @@ async function start(directory: string) {
     maxKeys: 100_000,
     telemetry: silentTelemetry,
   });
-  const file = new DataFile({
-    ...{
-      content: 'counters',
-      directory,
-      name: 'local-8080',
-      clock: systemClock,
-      read: () => strategy.read(),
-    },
-    logger: { ...silentLogger, warn: log, error: log },
-  });
-  await file.start(async (_, counters) => strategy.restore(counters));
+  const logger = { ...silentLogger, warn: log, error: log };
+  const file = countersFile(
+    { directory, name: 'local-8080', clock: systemClock, logger },
+    { read: () => strategy.read(), restore: async (counters) => strategy.restore(counters) },
+  );
+  await file.start();
   return { strategy, file, warnings };
 }
 
@@ -162,16 +157,12 @@ test('a file whose counters are still loading is not replaced', async (t) => {
   const path = join(directory, 'local-8080');
   const before = readFileSync(path, 'utf8');
   const read = (): SavedCounter[] => [];
-  const file = new DataFile({
-    content: 'counters',
-    directory,
-    name: 'local-8080',
-    clock: systemClock,
-    logger: silentLogger,
-    read,
-  });
   const { promise: restoring, resolve } = Promise.withResolvers<void>();
-  void file.start(() => new Promise(() => resolve()));
+  const file = countersFile(
+    { directory, name: 'local-8080', clock: systemClock, logger: silentLogger },
+    { read, restore: () => new Promise(() => resolve()) },
+  );
+  void file.start();
   await restoring;
   await file.close();
   assert.equal(readFileSync(path, 'utf8'), before);

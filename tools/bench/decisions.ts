@@ -239,12 +239,13 @@ function identifying(): void {
         { block: [], exempt: [], customers: count === 0 ? [] : customers },
         deps,
       );
-      records.merge(
-        keys
-          .slice(0, count)
-          .map((key) => [`c:${idOf(`header:x-api-key=${key}`)}`, 1, { plan: 'pro' }]),
+      const clients = keys.slice(0, count).map((key) => idOf(`header:x-api-key=${key}`));
+      void records.put(
+        clients.map((client) => ({ kind: 'customer', client, value: { plan: 'pro' } })),
       );
-      if (blocked !== undefined) records.merge([[`b:${idOf(blocked)}`, 1, {}]]);
+      if (blocked !== undefined) {
+        void records.put([{ kind: 'block', client: idOf(blocked), value: {} }]);
+      }
       const times = ['x-api-key', 'authorization'].map((name) => {
         const value = (key: string): string => (name === 'authorization' ? `Bearer ${key}` : key);
         const requests = keys

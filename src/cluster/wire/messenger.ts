@@ -8,30 +8,7 @@ import type { Transport } from '../transport/transport.ts';
 import type { Kind, Opened, Rejected } from './envelope.ts';
 import { Envelope, envelopeBytes } from './envelope.ts';
 import { PeerClocks } from './peer-clocks.ts';
-
-interface Subject {
-  readonly traffic: PeerTraffic;
-  /**
-   * The kinds that are signed for their receiver, so they cannot be replayed to another member.
-   * Other kinds are signed once for all receivers.
-   */
-  readonly addressed: readonly Kind[];
-}
-
-/** By their byte on the wire. Never reorder them. */
-const SUBJECTS: readonly (Subject | undefined)[] = [
-  undefined,
-  // An instance joins through any address of a member, before it knows the advertised one.
-  { traffic: 'membership', addressed: [] },
-  { traffic: 'mesh', addressed: ['request'] },
-  { traffic: 'gossip', addressed: ['request'] },
-  undefined,
-  undefined,
-  { traffic: 'top', addressed: ['message', 'request'] },
-  { traffic: 'leader', addressed: ['message', 'request'] },
-  { traffic: 'random-leaders', addressed: ['message', 'request'] },
-  { traffic: 'records', addressed: ['message', 'request'] },
-];
+import { SUBJECTS } from './subjects.ts';
 
 function needsAddress(subject: number, kind: Kind): boolean {
   return SUBJECTS[subject]?.addressed.includes(kind) === true;

@@ -1,76 +1,111 @@
+/** Shares records between peers, for instances without Redis. */
 import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
+import type { Clock } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
-import type { Entry, Records } from './records.ts';
-import { isEntry } from './records.ts';
+import type { RecordVersion, StoredChange } from './record-format.ts';
+import { isRecordVersion } from './record-format.ts';
+import { RecordReplica } from './record-replica.ts';
+import type { RecordStore } from './record-store.ts';
 
-/** The sender's changes and digest, and the ID after which the response continues. */
-type Request = readonly [changes: readonly Entry[], digest: number, after: string];
+/** What a {@link PeerRecordStore} depends on. */
+export interface PeerRecordStoreOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly channel: Channel;
+  readonly membership: Membership;
+}
 
-/** Records per response, which is far below the maximum size. */
-const PAGE = 1_000;
+/** Asks a peer to merge changes, and to respond with a page of its records if they differ. */
+interface SyncRequest {
+  readonly changes: readonly RecordVersion[];
+  /** The digest of the sender's replica. */
+  readonly digest: number;
+  /** The stored ID after which the page begins. It is empty for the first page. */
+  readonly after: string;
+}
+
+/** A page of this many records is far below the maximum size of a response. */
+const RECORDS_PER_RESPONSE = 1_000;
 
 /**
- * Shares records without Redis: each change is sent to all peers, and a sync gets what a random
- * peer has.
+ * Sends each change to all peers, without waiting for them. A peer that misses a change gets it
+ * later, because each sync fetches the records of a random peer.
  */
-export function syncWithPeers(
-  records: Records,
-  channel: Channel,
-  membership: Membership,
-  random: Random,
-): void {
-  async function exchange({ address }: Peer, changes: readonly Entry[]): Promise<void> {
-    let page: readonly Entry[] = [];
-    do {
-      const request: Request = [changes, records.digest, page.at(-1)?.[0] ?? ''];
-      const response = await channel.request(address, Buffer.from(JSON.stringify(request)));
-      page = readEntries(parse(response));
-      records.merge(page);
-    } while (page.length === PAGE);
+export class PeerRecordStore implements RecordStore {
+  readonly replica: RecordReplica;
+  readonly #options: PeerRecordStoreOptions;
+
+  constructor(options: PeerRecordStoreOptions) {
+    this.#options = options;
+    this.replica = new RecordReplica(options.clock);
+    options.channel.receive({
+      message() {},
+      request: (_from, payload) => encodeJson(this.#respond(decodeRequest(payload))),
+    });
   }
 
-  channel.receive({
-    message() {},
-    request(_from, payload) {
-      const [changes, digest, after] = readRequest(parse(payload));
-      records.merge(changes);
-      const page = digest === records.digest ? [] : records.entries(after).take(PAGE).toArray();
-      return Buffer.from(JSON.stringify(page));
-    },
-  });
-  records.put = async (changes) => {
-    const entries = records.versioned(changes);
-    records.merge(entries);
-    // Peers that do not receive it get it with a sync.
-    for (const peer of membership.peers) exchange(peer, entries).catch(() => {});
-  };
-  records.sync = async () => {
+  async put(changes: readonly StoredChange[]): Promise<void> {
+    const written = this.replica.write(changes);
+    for (const peer of this.#options.membership.peers) {
+      this.#exchange(peer, written).catch(() => {});
+    }
+  }
+
+  async sync(): Promise<void> {
+    const { membership, random } = this.#options;
     const peer = membership.peers[random.below(membership.peers.length)];
-    if (peer !== undefined) await exchange(peer, []);
-  };
+    if (peer !== undefined) await this.#exchange(peer, []);
+  }
+
+  /** Sends changes to a peer, and merges its records page by page. */
+  async #exchange({ address }: Peer, changes: readonly RecordVersion[]): Promise<void> {
+    let page: readonly RecordVersion[] = [];
+    do {
+      const [after = ''] = page.at(-1) ?? [];
+      const request = encodeRequest({ changes, digest: this.replica.digest, after });
+      const response = await this.#options.channel.request(address, request);
+      page = readVersions(decodeJson(response));
+      this.replica.merge(page);
+    } while (page.length === RECORDS_PER_RESPONSE);
+  }
+
+  #respond({ changes, digest, after }: SyncRequest): readonly RecordVersion[] {
+    this.replica.merge(changes);
+    if (digest === this.replica.digest) return [];
+    return this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray();
+  }
+}
+
+function encodeRequest({ changes, digest, after }: SyncRequest): Buffer {
+  return encodeJson([changes, digest, after]);
+}
+
+/** @throws WireError if the request is malformed */
+function decodeRequest(payload: Uint8Array): SyncRequest {
+  const json = decodeJson(payload);
+  const [changes, digest, after]: readonly unknown[] = Array.isArray(json) ? json : [];
+  if (typeof digest !== 'number' || typeof after !== 'string') {
+    throw new WireError('a request for records is malformed');
+  }
+  return { changes: readVersions(changes), digest, after };
+}
+
+/** @throws WireError if the list or one of its records is malformed */
+function readVersions(json: unknown): readonly RecordVersion[] {
+  if (Array.isArray(json) && json.every(isRecordVersion)) return json;
+  throw new WireError('a list of records is malformed');
+}
+
+function encodeJson(json: unknown): Buffer {
+  return Buffer.from(JSON.stringify(json));
 }
 
 /** @throws WireError if the payload is not JSON */
-function parse(payload: Uint8Array): unknown {
+function decodeJson(payload: Uint8Array): unknown {
   try {
     return JSON.parse(Buffer.from(payload).toString());
   } catch {
     throw new WireError('a message with records is not valid JSON');
   }
-}
-
-/** @throws WireError if the request is malformed */
-function readRequest(request: unknown): Request {
-  const [changes, digest, after]: readonly unknown[] = Array.isArray(request) ? request : [];
-  if (typeof digest !== 'number' || typeof after !== 'string') {
-    throw new WireError('a request for records is malformed');
-  }
-  return [readEntries(changes), digest, after];
-}
-
-/** @throws WireError if the list or one of its entries is malformed */
-function readEntries(entries: unknown): readonly Entry[] {
-  if (Array.isArray(entries) && entries.every(isEntry)) return entries;
-  throw new WireError('a list of records is malformed');
 }

@@ -1,199 +1,201 @@
+/** Reads and changes records: customers, blocked and exempt clients, and overrides. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import { pagesInTurns } from '../../core/pages.ts';
+import type {
+  ClientRecordId,
+  ClientRecordKind,
+  ClientRecordValues,
+  OverrideRecord,
+  RecordChange,
+  RecordId,
+  RecordValue,
+} from './record.ts';
+import { formatRecordId, parseRecordId } from './record-format.ts';
+import type { RecordReplica } from './record-replica.ts';
+import { hasExpired, RECORDS_PER_TURN } from './record-replica.ts';
+import type { RecordStore } from './record-store.ts';
+import { MemoryRecordStore } from './record-store.ts';
 
-/** What operators can set about a client or key, as JSON. */
-export interface Value {
-  readonly expires?: string;
-  readonly [name: string]: unknown;
+const SYNC_EVERY_MS = 500;
+/** Obsolete records are removed only daily, because all instances then sync completely. */
+const CLEAN_EVERY_MS = 86_400_000;
+/** The maximum wait for the first sync. */
+const START_WAIT_MS = 2_000;
+
+/** A record about a client, as {@link Records.list} returns it. */
+export interface ClientRecord extends ClientRecordId {
+  readonly value: RecordValue;
 }
-/** A record, or null for a deleted one. */
-export type Change = readonly [id: string, value: Value | null];
-/**
- * Of two entries with the same ID, the one with the higher version is valid. Versions are Unix
- * milliseconds, but always higher than all before.
- */
-export type Entry = readonly [id: string, version: number, value: Value | null];
-
-/** Whether what a file or a peer has provided has the shape of an entry. */
-export function isEntry(entry: unknown): entry is Entry {
-  if (!Array.isArray(entry)) return false;
-  const [id, version, value]: readonly unknown[] = entry;
-  return typeof id === 'string' && typeof version === 'number' && typeof value === 'object';
-}
 
 /**
- * Records are removed this long after `expires`. Until then, an instance could have an older copy
- * without it.
- */
-const KEEP_MS = 30 * 86_400_000;
-const SYNC_MS = 500;
-/** All instances sync completely after one has removed records. */
-const CLEAN_MS = 86_400_000;
-/** Maximum wait for the first sync. */
-const START_MS = 2_000;
-/** Records that a search examines in one turn of the event loop. */
-const SEARCH_PAGE = 5_000;
-
-/**
- * What operators change at run time: customers (`c:`), blocked and exempt clients (`b:`, `e:`) and
- * overrides (`o:`). Each instance has all of them in memory. IDs contain no spaces.
+ * What operators change at run time. Each instance has all records in memory, because a lookup in
+ * Redis for each request would cost as much as a check. Instances compare a digest of their
+ * records twice a second, and only transfer records if it differs, so any loss is found and
+ * repaired in the same way.
+ *
+ * Reads return the same object until the record changes, and undefined once it has expired.
  */
 export class Records {
+  /** The records in their stored format, for the data file and for workers. */
+  readonly replica: RecordReplica;
   readonly #clock: Clock;
-  /** In the order in which the IDs became known. */
-  readonly #entries = new Map<string, Entry>();
-  /** The limits with overrides, so that the keys of others need no search. */
-  readonly limits = new Set<string | undefined>();
-  readonly #listeners: ((changed: readonly Entry[]) => void)[] = [];
-  #highest = 0;
-  #digest = 0;
+  readonly #store: RecordStore;
+  /** The values by kind and client, so that a request does not have to build stored IDs. */
+  readonly #clients: { [Kind in ClientRecordKind]: Map<string, ClientRecordValues[Kind]> } = {
+    customer: new Map(),
+    block: new Map(),
+    exemption: new Map(),
+  };
+  /** The values of overrides by limit and key. */
+  readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
+  readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
+    this.#store = store;
+    this.replica = store.replica;
+
+    for (const [storedId, , value] of this.replica.versions()) this.#index(storedId, value);
+    this.replica.onChange((changed) => {
+      for (const [storedId, , value] of changed) this.#index(storedId, value);
+    });
+    this.replica.onRemoval((storedId) => this.#index(storedId, null));
   }
 
-  /**
-   * Resolves when the changes are stored, and apply on this instance. Replaced if Redis or peers
-   * have the records, too.
-   * @throws StoreError
-   */
-  put = async (changes: readonly Change[]): Promise<void> => {
-    this.merge(this.versioned(changes));
-  };
-
-  /** Gets what Redis or a peer has. Replaced like {@link put}. */
-  sync = async (): Promise<void> => {};
-
-  /** Syncs now, and then twice a second. Resolves after the first sync that succeeds, or 2 s. */
-  async start(logger: Logger): Promise<void> {
-    const synced = Promise.withResolvers<void>();
-    const errors = new ErrorLog(this.#clock, logger);
-    let reason = 'no reply';
-    // Later, checks report that Redis is unreachable.
-    const sync = (): Promise<void> =>
-      this.sync().then(synced.resolve, (error: unknown) => {
-        errors.reportIfBug('records', error);
-        reason = reasonOf(error);
-      });
-    this.#timers = [
-      this.#clock.every(SYNC_MS, () => void sync()),
-      this.#clock.every(CLEAN_MS, () => void this.#removeObsolete()),
-    ];
-    void sync();
-    await withDeadline(this.#clock, START_MS, synced.promise, () => new Error(reason)).catch(() =>
-      logger.warn({ reason }, 'records: not received yet, so blocked clients may be allowed'),
-    );
-  }
-
-  stop(): void {
-    for (const timer of this.#timers) timer.cancel();
-  }
-
-  /** Includes deleted records. 0 until the first one exists. */
+  /** The number of records, including deleted ones. It is 0 until the first record exists. */
   get size(): number {
-    return this.#entries.size;
+    return this.replica.size;
   }
 
   /** Two instances with the same records have the same digest. */
   get digest(): number {
-    return this.#digest;
-  }
-
-  /** Whether the ID is known, also of a deleted record. */
-  has(id: string): boolean {
-    return this.#entries.has(id);
+    return this.replica.digest;
   }
 
   /**
-   * A record: the same object each time until it changes. undefined: there is none, or it has
-   * expired.
+   * Syncs now, and then twice a second. Resolves after the first sync that succeeds, or after two
+   * seconds with a warning.
    */
-  read<T extends object>(id: string): T | undefined {
-    const value = this.#entries.get(id)?.[2];
-    return value && !this.#hasExpired(value) ? (value as T) : undefined;
+  async start(logger: Logger): Promise<void> {
+    const clock = this.#clock;
+    const synced = Promise.withResolvers<void>();
+    const errors = new ErrorLog(clock, logger);
+    let reason = 'no reply';
+    // Failed syncs are not logged, because the checks of limits report an unreachable store.
+    const sync = (): Promise<void> =>
+      this.#store.sync().then(synced.resolve, (error: unknown) => {
+        errors.reportIfBug('records', error);
+        reason = reasonOf(error);
+      });
+
+    this.#timers = [
+      clock.every(SYNC_EVERY_MS, () => void sync()),
+      clock.every(CLEAN_EVERY_MS, () => void this.replica.removeObsolete()),
+    ];
+    void sync();
+
+    await withDeadline(clock, START_WAIT_MS, synced.promise, () => new Error(reason)).catch(() =>
+      logger.warn({ reason }, 'records: not received yet, so blocked clients may be allowed'),
+    );
   }
 
-  /** All entries after the one with this ID, including deleted ones. */
-  *entries(after = ''): Generator<Entry, undefined> {
-    let isFound = after === '';
-    for (const entry of this.#entries.values()) {
-      if (!isFound) isFound = entry[0] === after;
-      else if (!this.#removeIfObsolete(entry)) yield entry;
-    }
+  /** Stops syncing. The records can still be read. */
+  stop(): void {
+    for (const timer of this.#timers) timer.cancel();
   }
 
   /**
-   * A page of the records whose IDs start with `prefix`. `after`: the last ID of the previous page,
-   * or ''
+   * Sets or deletes records. Resolves when the changes are stored and apply on this instance.
+   *
+   * @throws StoreError if the store is unavailable
    */
-  async list(prefix: string, after: string, count: number): Promise<readonly Entry[]> {
-    const isListed = ([id, , value]: Entry): boolean =>
-      id.startsWith(prefix) && value !== null && !this.#hasExpired(value);
-    const listed: Entry[] = [];
-    for await (const page of pagesInTurns(this.#clock, this.entries(after), SEARCH_PAGE)) {
-      listed.push(...page.filter(isListed));
+  put(changes: readonly RecordChange[]): Promise<void> {
+    const stored = changes.map((each) => ({ storedId: formatRecordId(each), value: each.value }));
+    return this.#store.put(stored);
+  }
+
+  /** Returns the value of a record of any kind. */
+  read(id: RecordId): RecordValue | undefined {
+    if (id.kind === 'override') return this.overrideOf(id.limit, id.key);
+    return this.ofClient(id.kind, id.client);
+  }
+
+  /** Returns the value of a client's record of this kind. */
+  ofClient<Kind extends ClientRecordKind>(
+    kind: Kind,
+    client: string,
+  ): ClientRecordValues[Kind] | undefined {
+    return this.#unlessExpired(this.#clients[kind].get(client));
+  }
+
+  /** Returns the override of a limit for the key with this ID. */
+  overrideOf(limit: string, key: string): OverrideRecord | undefined {
+    return this.#unlessExpired(this.#overrides.get(limit)?.get(key));
+  }
+
+  /** Returns whether a limit has ever had an override. If not, its keys need no search. */
+  hasOverrides(limit: string): boolean {
+    return this.#overrides.has(limit);
+  }
+
+  /** Returns the clients that have a record of this kind, even if it has expired. */
+  clientsWith(kind: ClientRecordKind): Iterable<string> {
+    return this.#clients[kind].keys();
+  }
+
+  /**
+   * Returns a page of up to `count` valid records of a kind. Requests are served in between.
+   *
+   * @param after the last client of the previous page, or an empty text for the first page
+   */
+  async list(kind: ClientRecordKind, after: string, count: number): Promise<ClientRecord[]> {
+    const cursor = after === '' ? '' : formatRecordId({ kind, client: after });
+    const pages = pagesInTurns(this.#clock, this.replica.versions(cursor), RECORDS_PER_TURN);
+
+    const listed: ClientRecord[] = [];
+    for await (const page of pages) {
+      for (const [storedId, , value] of page) {
+        const id = parseRecordId(storedId);
+        const isValid = value !== null && !hasExpired(value, this.#clock);
+        if (isValid && id?.kind === kind) listed.push({ kind, client: id.client, value });
+      }
       if (listed.length >= count) break;
     }
     return listed.slice(0, count);
   }
 
-  /** Calls `listener` after each change, wherever it was made. */
-  onChange(listener: (changed: readonly Entry[]) => void): void {
+  /** Calls `listener` after a record was set or deleted, on whichever instance. */
+  onChange(listener: (changed: RecordId) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** The entries that result from changes on this instance. */
-  versioned(changes: readonly Change[]): readonly Entry[] {
-    const version = Math.max(this.#clock.now(), this.#highest + 1);
-    return changes.map(([id, value], i) => [id, version + i, value]);
+  #index(storedId: string, value: RecordValue | null): void {
+    const id = parseRecordId(storedId);
+    if (id === undefined) return;
+
+    if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
+    else setOrDelete(this.#clients[id.kind], id.client, value);
+
+    for (const listener of this.#listeners) listener(id);
   }
 
-  /** Keeps the newer entry of each ID. */
-  merge(entries: readonly Entry[]): void {
-    const changed = entries.filter((entry) => {
-      const [id, version, value] = entry;
-      const known = this.#entries.get(id);
-      if (known === undefined ? this.#hasExpired(value, KEEP_MS) : known[1] >= version)
-        return false;
-      this.#entries.set(id, entry);
-      if (id.startsWith('o:')) this.limits.add(id.split(':', 2)[1]);
-      this.#digest += digestOf(entry) - (known ? digestOf(known) : 0);
-      this.#highest = Math.max(this.#highest, version);
-      return true;
-    });
-    if (changed.length > 0) for (const listener of this.#listeners) listener(changed);
+  #overridesOf(limit: string): Map<string, OverrideRecord> {
+    const overrides = this.#overrides.get(limit) ?? new Map<string, OverrideRecord>();
+    this.#overrides.set(limit, overrides);
+    return overrides;
   }
 
-  async #removeObsolete(): Promise<void> {
-    for await (const ids of pagesInTurns(this.#clock, this.#entries.keys(), SEARCH_PAGE)) {
-      for (const id of ids) {
-        const entry = this.#entries.get(id);
-        if (entry !== undefined) this.#removeIfObsolete(entry);
-      }
-    }
-  }
-
-  /** Removes the entry if it has expired long ago. Returns whether it was removed. */
-  #removeIfObsolete(entry: Entry): boolean {
-    const [id, , value] = entry;
-    if (!this.#hasExpired(value, KEEP_MS)) return false;
-    this.#entries.delete(id);
-    this.#digest -= digestOf(entry);
-    return true;
-  }
-
-  /** Whether a record has expired at least `ms` milliseconds ago. */
-  #hasExpired(value: Value | null, ms = 0): boolean {
-    return value?.expires !== undefined && Date.parse(value.expires) + ms <= this.#clock.now();
+  #unlessExpired<Value extends RecordValue>(value: Value | undefined): Value | undefined {
+    return value === undefined || hasExpired(value, this.#clock) ? undefined : value;
   }
 }
 
-/** The same as in `records.lua`. */
-function digestOf([, version]: Entry): number {
-  return version % 1_000_000_000;
+function setOrDelete(map: Map<string, RecordValue>, key: string, value: RecordValue | null): void {
+  if (value === null) map.delete(key);
+  else map.set(key, value);
 }

@@ -1,76 +1,120 @@
+/** Shares records through Redis, by the script `lua/records.lua`. */
 import type { Clock } from '../../core/clock.ts';
 import { pagesOf } from '../../core/pages.ts';
 import type { Random } from '../../core/random.ts';
 import type { ScriptRunner } from '../../sharing/redis/lua-script.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisKeys } from '../../sharing/redis/redis-keys.ts';
-import type { Entry, Records } from './records.ts';
+import type { RecordVersion, StoredChange } from './record-format.ts';
+import { RecordReplica } from './record-replica.ts';
+import type { RecordStore } from './record-store.ts';
+
+/** What a {@link RedisRecordStore} depends on. */
+export interface RedisRecordStoreOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly runner: ScriptRunner;
+  readonly keys: RedisKeys;
+}
+
+/** The arguments with which the script writes one record. */
+type Write = readonly [storedId: string, version: number, json: string];
+
+/** The maximum number of records in a reply. `records.lua` uses the same number. */
+const READ_PAGE = 500;
+/** Fewer records are written per call, because writes take longer and checks wait for them. */
+const WRITE_PAGE = 100;
+/** A record that is written with this version gets the next version from Redis. */
+const NEXT_VERSION = 0;
+/** A record that is written with this text instead of JSON is removed from Redis. */
+const REMOVE = '';
+/**
+ * If Redis has lost records, an instance writes its own records back at a random moment within
+ * this time, so that not all instances do so at once.
+ */
+const RESTORE_WITHIN_MS = 5_000;
+const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * Records per call. Writes take longer, and checks of limits wait for them. The first is the same
- * as in `records.lua`.
+ * Redis assigns the versions, so a change applies only after Redis has stored it. A sync reads the
+ * versions above the last one that was read. If the digests still differ afterwards, Redis has lost
+ * records, and the instances write them back.
  */
-const READ = 500;
-const WRITTEN = 100;
-/**
- * If Redis has lost records, an instance writes its own back within this time, but not all
- * instances at once.
- */
-const RESTORE_MS = 5_000;
+export class RedisRecordStore implements RecordStore {
+  readonly replica: RecordReplica;
+  readonly #options: RedisRecordStoreOptions;
+  readonly #script = loadScript('records');
+  #lastReadVersion = 0;
+  /** The digest of the records in Redis at the last sync. */
+  #redisDigest: number | undefined;
+  /** When this instance writes its records back, in monotonic milliseconds. */
+  #restoreAt = NEVER;
 
-/** Shares records through Redis. */
-export function syncWithRedis(
-  records: Records,
-  { clock, random }: { readonly clock: Clock; readonly random: Random },
-  runner: ScriptRunner,
-  keys: RedisKeys,
-): void {
-  const script = loadScript('records');
-  /** The highest version that was read. */
-  let last = 0;
-  /** Of the records in Redis, at the last sync. */
-  let digest: number | undefined;
-  /** Monotonic time. */
-  let restoreAt = Number.POSITIVE_INFINITY;
+  constructor(options: RedisRecordStoreOptions) {
+    this.#options = options;
+    this.replica = new RecordReplica(options.clock);
+  }
 
-  /**
-   * Writes entries, and merges all that are new. Resolves with the digest of the records in Redis.
-   */
-  async function exchange(entries: readonly Entry[]): Promise<number> {
-    const written = entries.flatMap(([id, version, value]) => [id, version, JSON.stringify(value)]);
+  put(changes: readonly StoredChange[]): Promise<void> {
+    return this.#write(changes.map(({ storedId, value }) => [storedId, NEXT_VERSION, value]));
+  }
+
+  async sync(): Promise<void> {
+    const { clock, random } = this.#options;
+    const previousDigest = this.#redisDigest;
+    this.#redisDigest = await this.#exchange([]);
+
+    const now = clock.monotonic();
+    if (this.#redisDigest === this.replica.digest) {
+      this.#restoreAt = NEVER;
+    } else if (this.#redisDigest !== previousDigest) {
+      // The digest keeps changing while another instance restores records, which postpones this.
+      this.#restoreAt = now + random.next() * RESTORE_WITHIN_MS;
+    }
+    if (now < this.#restoreAt) return;
+
+    this.#restoreAt = now + RESTORE_WITHIN_MS;
+    this.#lastReadVersion = 0;
+    await this.#write(this.replica.versions());
+  }
+
+  async #write(records: Iterable<RecordVersion>): Promise<void> {
+    for (const page of pagesOf(records, WRITE_PAGE)) await this.#exchange(page);
+  }
+
+  /** Writes records, and merges all new records. Resolves with the digest of Redis's records. */
+  async #exchange(records: readonly RecordVersion[]): Promise<number> {
+    let writes = records.map(([id, version, value]): Write => [id, version, JSON.stringify(value)]);
     for (;;) {
-      const args = [last, ...written.splice(0)];
-      const run = (): Promise<unknown> => runner.run(script, [keys.recordIds, keys.records], args);
-      // Unlike a check, it can be repeated, and one of a hundred pages may take too long.
-      const [current, ...members] = (await run().catch(run)) as [number, ...string[]];
-      const found: Entry[] = [];
-      for (let i = 0; i < members.length; i += 2) {
-        const [id = '', value = 'null'] = (members[i] ?? '').split(/ (.*)/s, 2);
-        found.push([id, Number(members[i + 1]), JSON.parse(value)]);
-      }
-      records.merge(found);
-      last = found.at(-1)?.[1] ?? last;
-      // Obsolete records were not merged.
-      for (const [id, version] of found) if (!records.has(id)) written.push(id, version, '');
-      if (found.length < READ && written.length === 0) return current;
+      const [digest, ...membersAndScores] = await this.#run(writes);
+      const found = parseRecords(membersAndScores);
+      this.replica.merge(found);
+      const [, lastVersion = this.#lastReadVersion] = found.at(-1) ?? [];
+      this.#lastReadVersion = lastVersion;
+
+      // The replica refuses only obsolete records. The next call removes them from Redis.
+      const obsolete = found.filter(([storedId]) => !this.replica.has(storedId));
+      writes = obsolete.map(([storedId, version]): Write => [storedId, version, REMOVE]);
+      if (found.length < READ_PAGE && writes.length === 0) return digest;
     }
   }
 
-  async function write(entries: Iterable<Entry>): Promise<void> {
-    for (const page of pagesOf(entries, WRITTEN)) await exchange(page);
+  /** Retries once: unlike a check, a call can be repeated, and one of many pages may time out. */
+  async #run(writes: readonly Write[]): Promise<[digest: number, ...membersAndScores: string[]]> {
+    const { runner, keys } = this.#options;
+    const args = [this.#lastReadVersion, ...writes.flat()];
+    const run = () => runner.run(this.#script, [keys.recordIds, keys.records], args);
+    return (await run().catch(run)) as [number, ...string[]];
   }
+}
 
-  records.put = (changes) => write(changes.map(([id, value]) => [id, 0, value]));
-  records.sync = async () => {
-    const before = digest;
-    digest = await exchange([]);
-    const now = clock.monotonic();
-    if (digest === records.digest) restoreAt = Number.POSITIVE_INFINITY;
-    // While another instance restores them, the digest changes.
-    else if (digest !== before) restoreAt = now + random.next() * RESTORE_MS;
-    if (now < restoreAt) return;
-    restoreAt = now + RESTORE_MS;
-    last = 0;
-    await write(records.entries());
-  };
+/** Parses pairs of a member and a score. A member is an ID and JSON, and a score is a version. */
+function parseRecords(membersAndScores: readonly string[]): RecordVersion[] {
+  const records: RecordVersion[] = [];
+  for (const [member, score] of pagesOf(membersAndScores, 2)) {
+    // IDs contain no spaces, but JSON can.
+    const [storedId = '', json = 'null'] = String(member).split(/ (.*)/s, 2);
+    records.push([storedId, Number(score), JSON.parse(json)]);
+  }
+  return records;
 }

@@ -101,10 +101,10 @@ export class WorkerPool {
     this.#errors = new ErrorLog(options.clock, options.logs.logger);
     const { metrics, limiter } = options.dataPlane;
     this.#strategies = new Map([...limiter.strategies].filter(([sharing]) => sharing !== 'redis'));
-    limiter.records.onChange((changed) => {
+    limiter.records.replica.onChange((changed) => {
       for (const { link } of this.#workers.values()) link.notify('records', changed);
     });
-    limiter.topsOfWorkers = (limit) => this.#topsOf(limit);
+    limiter.addTopSource((limit) => this.#topsOf(limit));
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
       logLinesDropped: () =>
@@ -370,7 +370,7 @@ export class WorkerPool {
       processes: count + 1,
       ticketKeys: this.#ticketKeys,
       sharings: [...this.#strategies.keys()],
-      records: [...this.#options.dataPlane.limiter.records.entries()],
+      records: [...this.#options.dataPlane.limiter.records.replica.versions()],
     };
   }
 

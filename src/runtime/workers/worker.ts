@@ -15,7 +15,7 @@ import { ErrorLog } from '../../core/logger.ts';
 import { systemRandom } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
-import type { Entry } from '../../customers/records/records.ts';
+import type { RecordVersion } from '../../customers/records/record-format.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import { createLogger } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics.ts';
@@ -39,7 +39,7 @@ export interface WorkerSettings {
   readonly ticketKeys: string;
   /** Sharing strategies whose counters the supervisor has. */
   readonly sharings: readonly SharingName[];
-  readonly records: readonly Entry[];
+  readonly records: readonly RecordVersion[];
 }
 
 /** A configuration as text. */
@@ -92,17 +92,17 @@ function run(): void {
       };
       await warmUp(options);
       const dataPlane = await DataPlane.create(options);
-      dataPlane.limiter.records.merge(settings.records);
+      dataPlane.limiter.records.replica.merge(settings.records);
       await dataPlane.start();
       const address = await dataPlane.listen();
-      await dataPlane.limiter.redis?.heartbeat.start();
+      await dataPlane.limiter.sharing.redis?.heartbeat.start();
       const createReport = reporter(dataPlane);
       systemClock.every(REPORT_MS, () => link.notify('report', createReport()));
       running.resolve({ dataPlane, logs });
       return address;
     },
-    records: async (changed: readonly Entry[]) =>
-      (await running.promise).dataPlane.limiter.records.merge(changed),
+    records: async (changed: readonly RecordVersion[]) =>
+      (await running.promise).dataPlane.limiter.records.replica.merge(changed),
     apply: async (config: SentConfig) =>
       (await running.promise).dataPlane.apply(receivedConfig(config)),
     processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),

@@ -1,3 +1,4 @@
+/** The connection of an instance to Redis, and the parts that share limits through it. */
 import { hostname } from 'node:os';
 import type { RateLimitSettings, RedisConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
@@ -5,9 +6,6 @@ import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import type { Records } from '../../customers/records/records.ts';
-import { syncWithRedis } from '../../customers/records/redis-record-store.ts';
-import { RedisUsage } from '../../customers/usage/redis-usage.ts';
 import { ExactCounters } from '../../envoy/exact-counters.ts';
 import type { HitCounter } from '../../envoy/hit-counters.ts';
 import { HitCounters } from '../../envoy/hit-counters.ts';
@@ -38,8 +36,6 @@ export interface RedisSharingOptions {
   readonly memory: CounterMemory;
   /** The busiest keys of a limit on this instance; undefined if the limit does not exist. */
   readonly top: (limit: string) => TopSummary | undefined;
-  /** undefined: this process gets them from its supervisor. */
-  readonly records: Records | undefined;
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: ((config: RedisConfig) => Connection) | undefined;
 }
@@ -51,15 +47,16 @@ export class RedisSharing {
   readonly heartbeat: Heartbeat;
   readonly registry: PeerRegistry;
   readonly fleetTop: RedisTopKeys;
-  readonly usage: RedisUsage;
+  /** Runs scripts for the other users of Redis, such as records and usage. */
+  readonly runner: ScriptRunner;
+  readonly keys: RedisKeys;
   /** Creates what counts requests of Envoy's rate limit protocol, until {@link stop}. */
   readonly hitCounter: (settings: RateLimitSettings) => HitCounter;
   readonly #connection: Connection;
-  readonly #keys: RedisKeys;
   #hits: HitCounters | undefined;
 
   constructor(config: RedisConfig, options: RedisSharingOptions) {
-    const { clock, instance, top, records } = options;
+    const { clock, instance, top } = options;
     const { timeoutMs } = config;
     const runner = options.connect?.(config) ?? connect(config, options);
     const keys = redisKeys(config.keyPrefix);
@@ -71,15 +68,14 @@ export class RedisSharing {
       checkResets: () => this.heartbeat.check(),
     });
     this.#connection = runner;
-    this.#keys = keys;
+    this.runner = runner;
+    this.keys = keys;
     this.strategy = strategy;
     this.hitCounter = (settings) => {
       const Counters = settings.counting === 'exact' ? ExactCounters : HitCounters;
       this.#hits = new Counters(settings, { ...options, runner, strategy, timeoutMs });
       return this.#hits;
     };
-    if (records !== undefined) syncWithRedis(records, options, runner, keys);
-    this.usage = new RedisUsage({ ...options, runner, keys });
     this.registry = new PeerRegistry(runner, keys);
     this.fleetTop = new RedisTopKeys({ clock, runner, keys, instance, host: hostname(), own: top });
     this.heartbeat = new Heartbeat({
@@ -100,15 +96,19 @@ export class RedisSharing {
    */
   async start(): Promise<void> {
     await this.#connection.start();
-    await checkAccess(this.#connection, this.#keys);
+    await checkAccess(this.#connection, this.keys);
     await this.strategy.start();
   }
 
+  /** Sends what is left, and closes the strategy. The connection stays open. */
   async stop(): Promise<void> {
     await this.heartbeat.stop();
     this.#hits?.close();
     await this.strategy.close();
-    await this.usage.stop();
+  }
+
+  /** Closes the connection. Call it after {@link stop}, when its other users have finished. */
+  disconnect(): void {
     this.#connection.close();
   }
 }

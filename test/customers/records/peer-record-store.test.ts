@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { WireError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { syncWithPeers } from '../../../src/customers/records/peer-record-store.ts';
+import { PeerRecordStore } from '../../../src/customers/records/peer-record-store.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 import type { NetHost } from '../../support/peer-net.ts';
 import { PeerNet } from '../../support/peer-net.ts';
@@ -12,8 +12,8 @@ const PRO = { plan: 'pro' };
 
 async function join(net: PeerNet, host: NetHost): Promise<Records> {
   const { clock, random } = net;
-  const records = new Records(clock);
-  syncWithPeers(records, host.channel, host.membership, random);
+  const { channel, membership } = host;
+  const records = new Records(clock, new PeerRecordStore({ clock, random, channel, membership }));
   void records.start(silentLogger);
   await net.advance(20);
   return records;
@@ -25,8 +25,8 @@ test('a change reaches all peers at once, and others later', async () => {
   const [first, second, third] = hosts as [NetHost, NetHost, NetHost];
   net.meet(first, second);
   const [a, b] = [await join(net, first), await join(net, second)];
-  const ids = Array.from({ length: 2_500 }, (_, i) => `c:jwt:sub=${i}`);
-  await a.put(ids.map((id) => [id, PRO]));
+  const ids = Array.from({ length: 2_500 }, (_, i) => `jwt:sub=${i}`);
+  await a.put(ids.map((client) => ({ kind: 'customer', client, value: PRO })));
   await net.advance(10);
   assert.equal(b.size, 2_500);
   net.meet(first, second, third);
@@ -34,15 +34,18 @@ test('a change reaches all peers at once, and others later', async () => {
   assert.equal(c.size, 2_500, 'a new instance has all records when it has started');
 
   net.partition([first], [second, third]);
-  await a.put([['c:jwt:sub=1', null]]);
-  await c.put([['c:jwt:sub=2', null]]);
+  await a.put([{ kind: 'customer', client: 'jwt:sub=1', value: null }]);
+  await c.put([{ kind: 'customer', client: 'jwt:sub=2', value: null }]);
   await net.advance(10);
-  assert.deepEqual([b.read('c:jwt:sub=1'), b.read('c:jwt:sub=2')], [PRO, undefined]);
+  assert.deepEqual(
+    [b.ofClient('customer', 'jwt:sub=1'), b.ofClient('customer', 'jwt:sub=2')],
+    [PRO, undefined],
+  );
   net.heal();
   await net.advance(30_000, 50);
   for (const each of [a, b, c]) {
     assert.deepEqual(
-      [each.read('c:jwt:sub=1'), each.read('c:jwt:sub=2'), each.size],
+      [each.ofClient('customer', 'jwt:sub=1'), each.ofClient('customer', 'jwt:sub=2'), each.size],
       [undefined, undefined, 2_500],
     );
   }

@@ -6,79 +6,83 @@ import { runInNewContext } from 'node:vm';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { RecordChange } from '../../../src/customers/records/record.ts';
+import { formatRecordId } from '../../../src/customers/records/record-format.ts';
+import { RecordReplica } from '../../../src/customers/records/record-replica.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 
 const DAY = 86_400_000;
+
+const customer = (client: string): RecordChange => ({ kind: 'customer', client, value: {} });
 
 test('the highest version wins in any order, and only changes are reported', async () => {
   const clock = new VirtualClock();
   const records = new Records(clock);
   const changed: string[] = [];
-  records.onChange((entries) =>
+  records.replica.onChange((entries) =>
     changed.push(entries.map(([id, , value]) => `${id} ${JSON.stringify(value)}`).join()),
   );
-  await records.put([['c:1', {}]]);
-  const [entry] = records.entries();
+  await records.put([{ kind: 'customer', client: '1', value: {} }]);
+  const [entry] = records.replica.versions();
   assert.ok(entry);
   clock.advance(-1_000);
-  await records.put([['c:1', null]]);
-  records.merge([entry]);
-  assert.deepEqual([records.read('c:1'), records.size], [undefined, 1]);
+  await records.put([{ kind: 'customer', client: '1', value: null }]);
+  records.replica.merge([entry]);
+  assert.deepEqual([records.ofClient('customer', '1'), records.size], [undefined, 1]);
   assert.deepEqual(changed, ['c:1 {}', 'c:1 null']);
 });
 
-test('pages have only existing records with the prefix', async () => {
+test('pages have only existing records of the kind', async () => {
   const records = new Records(new VirtualClock());
   await records.put([
-    ...['c:1', 'b:1', 'c:2', 'c:3', 'c:4'].map((id) => [id, {}] as const),
-    ['c:2', null],
+    customer('1'),
+    { kind: 'block', client: '1', value: {} },
+    ...['2', '3', '4'].map(customer),
+    { kind: 'customer', client: '2', value: null },
   ]);
-  const idsAfter = async (id: string) => (await records.list('c:', id, 2)).map(([each]) => each);
-  assert.deepEqual(await Promise.all(['', 'c:3', 'c:4'].map(idsAfter)), [
-    ['c:1', 'c:3'],
-    ['c:4'],
-    [],
-  ]);
+  const idsAfter = async (after: string) =>
+    (await records.list('customer', after, 2)).map(formatRecordId);
+  assert.deepEqual(await Promise.all(['', '3', '4'].map(idsAfter)), [['c:1', 'c:3'], ['c:4'], []]);
 });
 
 test('a search through many records lets other work run', async () => {
   const records = new Records(systemClock);
   await records.put([
-    ...Array.from({ length: 20_000 }, (_, i) => [`c:${i}`, {}] as const),
-    ['b:1', {}],
+    ...Array.from({ length: 20_000 }, (_, i) => customer(String(i))),
+    { kind: 'block', client: '1', value: {} },
   ]);
-  const listed = records.list('b:', '', 10);
+  const listed = records.list('block', '', 10);
   assert.equal(await Promise.race([listed, turn('other work')]), 'other work');
-  assert.deepEqual(
-    (await listed).map(([id]) => id),
-    ['b:1'],
-  );
+  assert.deepEqual((await listed).map(formatRecordId), ['b:1']);
 });
 
 test('expired records are removed after 30 days', async () => {
   const clock = new VirtualClock(Date.parse('2026-01-01'));
   const records = new Records(clock);
   await records.put([
-    ['c:1', {}],
-    ['b:1', { expires: '2026-01-01T01:00:00Z' }],
+    { kind: 'customer', client: '1', value: {} },
+    { kind: 'block', client: '1', value: { expires: '2026-01-01T01:00:00Z' } },
   ]);
-  const copy = [...records.entries()];
+  const copy = [...records.replica.versions()];
   clock.advance(29 * DAY);
-  assert.deepEqual([records.read('b:1'), [...records.entries()].length], [undefined, 2]);
+  assert.deepEqual(
+    [records.ofClient('block', '1'), [...records.replica.versions()].length],
+    [undefined, 2],
+  );
   clock.advance(2 * DAY);
   assert.deepEqual(
-    Array.from(records.entries(), ([id]) => id),
+    Array.from(records.replica.versions(), ([id]) => id),
     ['c:1'],
   );
   const other = new Records(clock);
-  other.merge(copy);
+  other.replica.merge(copy);
   assert.equal(other.digest, records.digest);
 });
 
 test('expired records do not fill the memory if nobody lists them', async (t) => {
   const clock = new VirtualClock(Date.parse('2026-01-31'));
   const records = new Records(clock);
-  await records.put([['b:1', { expires: '2026-01-01T00:30:00Z' }]]);
+  await records.put([{ kind: 'block', client: '1', value: { expires: '2026-01-01T00:30:00Z' } }]);
   await records.start(silentLogger);
   t.after(() => records.stop());
   assert.equal(records.size, 1);
@@ -87,18 +91,21 @@ test('expired records do not fill the memory if nobody lists them', async (t) =>
   assert.equal(records.size, 0);
 });
 
-test('an instance is ready after the first sync that succeeds, or after 2 s with a warning in the log', async (t) => {
+test('an instance is ready after its first sync, or after 2 s with a warning', async (t) => {
   for (const [failures, readyAfter, warnings] of [
     [0, 0, []],
     [2, 1_000, []],
     [99, 2_000, [{ reason: 'redis: not connected' }]],
   ] as const) {
     const clock = new VirtualClock();
-    const records = new Records(clock);
     let syncs = 0;
-    records.sync = async () => {
-      if (syncs++ < failures) throw new Error('redis: not connected');
-    };
+    const records = new Records(clock, {
+      replica: new RecordReplica(clock),
+      async put() {},
+      async sync() {
+        if (syncs++ < failures) throw new Error('redis: not connected');
+      },
+    });
     const logged: object[] = [];
     let isReady = false;
     const logger = { ...silentLogger, warn: (fields: object) => void logged.push(fields) };
@@ -129,9 +136,24 @@ test('100,000 customers need at most 50 MB', () => {
       team: `team-${i}`,
       expires: '2030-01-31T00:00:00Z',
     };
-    records.merge([[`c:jwt:sub=auth0|${i}`, 1.8e12 + i, JSON.parse(JSON.stringify(value))]]);
+    records.replica.merge([
+      [`c:jwt:sub=auth0|${i}`, 1.8e12 + i, JSON.parse(JSON.stringify(value))],
+    ]);
   }
   collect();
   const used = (process.memoryUsage().heapUsed - before) / 1e6;
   assert.ok(records.size === 100_000 && used < 50, `${used} MB`);
+});
+
+test('stored IDs keep their format, and records of unknown kinds are passed on', async () => {
+  const records = new Records(new VirtualClock());
+  await records.put([
+    { kind: 'exemption', client: 'ip=::1', value: {} },
+    { kind: 'override', limit: 'api', key: 'a:b', value: { deny: true } },
+  ]);
+  records.replica.merge([['x:new', 1, {}]]);
+
+  const storedIds = Array.from(records.replica.versions(), ([storedId]) => storedId);
+  assert.deepEqual(storedIds, ['e:ip=::1', 'o:api:a:b', 'x:new']);
+  assert.deepEqual(records.overrideOf('api', 'a:b'), { deny: true });
 });

@@ -3,13 +3,16 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { RecordVersion } from '../../../src/customers/records/record-format.ts';
+import { formatRecordId } from '../../../src/customers/records/record-format.ts';
 import { Records } from '../../../src/customers/records/records.ts';
-import { syncWithRedis } from '../../../src/customers/records/redis-record-store.ts';
+import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -20,19 +23,23 @@ import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 async function join(
   t: TestContext,
   { port }: Redis,
-  records = new Records(systemClock),
+  clock: Clock = systemClock,
+  saved: readonly RecordVersion[] = [],
 ): Promise<Records> {
   const connection = new RedisConnection({
-    ...{
-      address: { host: '127.0.0.1', port, database: 0 },
-      access: NO_CREDENTIALS,
-      timeoutMs: 1_000,
-    },
-    ...{ clientName: 'test', clock: systemClock, logger: silentLogger },
+    address: { host: '127.0.0.1', port, database: 0 },
+    access: NO_CREDENTIALS,
+    timeoutMs: 1_000,
+    clientName: 'test',
+    clock: systemClock,
+    logger: silentLogger,
   });
   await connection.start();
   const random = { ...systemRandom, next: () => 0.1 };
-  syncWithRedis(records, { clock: systemClock, random }, connection, redisKeys('team'));
+  const keys = redisKeys('team');
+  const store = new RedisRecordStore({ clock: systemClock, random, runner: connection, keys });
+  store.replica.merge(saved);
+  const records = new Records(clock, store);
   await records.start(silentLogger);
   t.after(() => {
     records.stop();
@@ -47,23 +54,26 @@ const membersIn = (redis: Redis): Promise<string> =>
 test('a change applies on all instances after half a second', async (t) => {
   await using redis = await startRedis();
   const clock = new VirtualClock();
-  const start = (): Promise<Records> => join(t, redis, new Records(clock));
+  const start = (): Promise<Records> => join(t, redis, clock);
   const [a, b, c] = await Promise.all([start(), start(), start()]);
   for (const [plan, by] of [
     ['pro', a],
     ['free', b],
   ] as const) {
     const value = { plan, label: 'ACME - the café' };
-    await by.put([['c:jwt:sub=42', value]]);
-    assert.deepEqual(by.read('c:jwt:sub=42'), value);
+    await by.put([{ kind: 'customer', client: 'jwt:sub=42', value }]);
+    assert.deepEqual(by.ofClient('customer', 'jwt:sub=42'), value);
     clock.advance(500);
     const haveIt = (): boolean =>
-      [a, b, c].every((each) => isDeepStrictEqual(each.read('c:jwt:sub=42'), value));
+      [a, b, c].every((each) => isDeepStrictEqual(each.ofClient('customer', 'jwt:sub=42'), value));
     await eventually('all instances have the change', haveIt);
   }
-  await c.put([['c:jwt:sub=42', null]]);
+  await c.put([{ kind: 'customer', client: 'jwt:sub=42', value: null }]);
   clock.advance(500);
-  await eventually('the record is deleted', () => a.read('c:jwt:sub=42') === undefined);
+  await eventually(
+    'the record is deleted',
+    () => a.ofClient('customer', 'jwt:sub=42') === undefined,
+  );
   assert.match(await membersIn(redis), /^c:jwt:sub=42 null$/);
 });
 
@@ -72,48 +82,52 @@ test('of concurrent changes, one wins everywhere, and Redis has each record once
   const all = await Promise.all([join(t, redis), join(t, redis), join(t, redis)]);
   await Promise.all(
     all.flatMap((records, i) =>
-      Array.from({ length: 4 }, (_, n) => records.put([['b:ip=1.1.1.1', { reason: `${i} ${n}` }]])),
+      Array.from({ length: 4 }, (_, n) =>
+        records.put([{ kind: 'block', client: 'ip=1.1.1.1', value: { reason: `${i} ${n}` } }]),
+      ),
     ),
   );
   const last = (await membersIn(redis)).split(' ').slice(1).join(' ');
   await eventually('all agree', () =>
-    all.every((each) => JSON.stringify(each.read('b:ip=1.1.1.1')) === last),
+    all.every((each) => JSON.stringify(each.ofClient('block', 'ip=1.1.1.1')) === last),
   );
 });
 
 test('instances write back what Redis has lost, and deleted records stay deleted', async (t) => {
   await using redis = await startRedis();
   const a = await join(t, redis);
-  const ids = Array.from({ length: 1_200 }, (_, i) => `c:jwt:sub=${i}`);
-  await a.put(ids.map((id) => [id, { plan: 'pro' }]));
+  const ids = Array.from({ length: 1_200 }, (_, i) => `jwt:sub=${i}`);
+  await a.put(ids.map((client) => ({ kind: 'customer', client, value: { plan: 'pro' } })));
   const b = await join(t, redis);
   assert.equal(b.size, 1_200);
-  const backup = new Records(systemClock);
-  backup.merge([...a.entries()]);
-  await a.put([['c:jwt:sub=7', null]]);
+  const backup = [...a.replica.versions()];
+  await a.put([{ kind: 'customer', client: 'jwt:sub=7', value: null }]);
   await redis.cli('FLUSHALL');
-  await b.put([['c:jwt:sub=8', { plan: 'free' }]]);
+  await b.put([{ kind: 'customer', client: 'jwt:sub=8', value: { plan: 'free' } }]);
   // It starts with an old copy.
-  const c = await join(t, redis, backup);
+  const c = await join(t, redis, systemClock, backup);
   await eventually(
     'Redis has all records again',
     async () => (await redis.cli('ZCARD', 'team:{fleet}:records')) === '1200',
   );
   await eventually('all have the same', () => a.digest === b.digest && b.digest === c.digest);
-  assert.deepEqual([c.read('c:jwt:sub=7'), c.read('c:jwt:sub=8')], [undefined, { plan: 'free' }]);
+  assert.deepEqual(
+    [c.ofClient('customer', 'jwt:sub=7'), c.ofClient('customer', 'jwt:sub=8')],
+    [undefined, { plan: 'free' }],
+  );
 });
 
 test('an old backup of Redis neither brings deleted records back nor loses new ones', async (t) => {
   await using redis = await startRedis();
   const a = await join(t, redis);
   await a.put([
-    ['b:ip=1.1.1.1', {}],
-    ['b:ip=2.2.2.2', {}],
+    { kind: 'block', client: 'ip=1.1.1.1', value: {} },
+    { kind: 'block', client: 'ip=2.2.2.2', value: {} },
   ]);
   await redis.cli('SAVE');
   await a.put([
-    ['b:ip=1.1.1.1', null],
-    ['b:ip=3.3.3.3', {}],
+    { kind: 'block', client: 'ip=1.1.1.1', value: null },
+    { kind: 'block', client: 'ip=3.3.3.3', value: {} },
   ]);
   await redis.restart();
   await eventually(
@@ -121,15 +135,15 @@ test('an old backup of Redis neither brings deleted records back nor loses new o
     async () => (await redis.cli('ZCARD', 'team:{fleet}:records')) === '3',
   );
   const b = await join(t, redis);
-  const ids = (await b.list('', '', 10)).map(([id]) => id);
+  const ids = (await b.list('block', '', 10)).map(formatRecordId);
   assert.deepEqual(ids.sort(), ['b:ip=2.2.2.2', 'b:ip=3.3.3.3']);
 });
 
 test('a change without Redis is rejected, and changes nothing', async (t) => {
   await using redis = await startRedis();
   const a = await join(t, redis);
-  await a.put([['b:ip=1.1.1.1', {}]]);
+  await a.put([{ kind: 'block', client: 'ip=1.1.1.1', value: {} }]);
   await redis.stop();
-  await assert.rejects(a.put([['b:ip=1.1.1.1', null]]), StoreError);
-  assert.deepEqual(a.read('b:ip=1.1.1.1'), {});
+  await assert.rejects(a.put([{ kind: 'block', client: 'ip=1.1.1.1', value: null }]), StoreError);
+  assert.deepEqual(a.ofClient('block', 'ip=1.1.1.1'), {});
 });

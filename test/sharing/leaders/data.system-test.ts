@@ -5,16 +5,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
-import { loadConfig } from '../../../src/config/load-config.ts';
-import { systemClock } from '../../../src/core/clock.ts';
-import { silentLogger } from '../../../src/core/logger.ts';
-import { systemRandom } from '../../../src/core/random.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { CounterMemory } from '../../../src/sharing/counter-map.ts';
-import { PeerSharing } from '../../../src/sharing/peers/peer-sharing.ts';
+import type { InstanceSharing } from '../../../src/sharing/instance-sharing.ts';
 import { check } from '../../conformance/strategy.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
+import { createSharing } from '../peers/create-sharing.ts';
 
 const DAILY: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: 86_400_000 };
 
@@ -22,36 +17,18 @@ test('a daily quota survives a restart of all instances, and a later one of a si
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const ports = [await freePort(), await freePort()];
-  const start = async (port: number): Promise<PeerSharing> => {
+  const start = async (port: number): Promise<InstanceSharing> => {
     const address = { host: '127.0.0.1', port };
     const peers = {
       listen: `127.0.0.1:${port}`,
       timeout: '500ms',
       discovery: { hosts: ports.map((p) => `127.0.0.1:${p}`) },
     };
-    const loaded = loadConfig(JSON.stringify({ peers, routes: [{ respond: {} }] }), 'f', {});
-    assert.ok('config' in loaded && loaded.config.peers);
-    const sharing = new PeerSharing(loaded.config.peers, {
-      ...{
-        address,
-        clock: systemClock,
-        random: systemRandom,
-        telemetry: silentTelemetry,
-        logger: silentLogger,
-      },
-      ...{
-        data: directory,
-        etcd: undefined,
-        redisRegistry: undefined,
-        records: undefined,
-        top: () => undefined,
-      },
-      ...{ maxKeys: 10_000, memory: new CounterMemory(1e8), startedAt: systemClock.now() },
-    });
+    const sharing = await createSharing(peers, address, { dataDirectory: directory });
     await sharing.start(['random-leaders']);
     return sharing;
   };
-  const strategyOf = (sharing: PeerSharing) => {
+  const strategyOf = (sharing: InstanceSharing) => {
     const strategy = sharing.strategies.get('random-leaders');
     assert.ok(strategy);
     return strategy;
@@ -59,7 +36,7 @@ test('a daily quota survives a restart of all instances, and a later one of a si
   const checks = Array.from({ length: 50 }, (_, i) =>
     check(DAILY, { counter: `daily:f:${i}`, cost: 300 }),
   );
-  const shows = async (sharing: PeerSharing, expected: readonly number[]): Promise<void> => {
+  const shows = async (sharing: InstanceSharing, expected: readonly number[]): Promise<void> => {
     let remaining: readonly number[] = [];
     const peek = async (): Promise<boolean> => {
       remaining = await Promise.all(
@@ -75,18 +52,18 @@ test('a daily quota survives a restart of all instances, and a later one of a si
 
   let instances = await Promise.all(ports.map(start));
   for (const c of checks)
-    assert.equal((await strategyOf(instances[0] as PeerSharing).reserve([c])).allowed, true);
+    assert.equal((await strategyOf(instances[0] as InstanceSharing).reserve([c])).allowed, true);
   // Some were charged while instances still claimed their partitions.
-  await shows(instances[1] as PeerSharing, expected);
-  await Promise.all(instances.map((instance) => instance.stop()));
+  await shows(instances[1] as InstanceSharing, expected);
+  await Promise.all(instances.map((instance) => instance.close()));
   instances = await Promise.all(ports.map(start));
   for (const instance of instances) await shows(instance, expected);
 
-  const [first, second] = instances as [PeerSharing, PeerSharing];
-  await first.stop();
+  const [first, second] = instances as [InstanceSharing, InstanceSharing];
+  await first.close();
   await strategyOf(second).reset(checks[0] as never);
   instances = [await start(ports[0] as number), second];
   // The file of the first instance is older than the reset.
   await shows(second, [1_000, ...expected.slice(1)]);
-  await Promise.all(instances.map((instance) => instance.stop()));
+  await Promise.all(instances.map((instance) => instance.close()));
 });

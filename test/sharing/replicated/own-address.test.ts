@@ -14,15 +14,14 @@ import { loadConfig } from '../../../src/config/load-config.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { systemRandom } from '../../../src/core/random.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { CounterMemory } from '../../../src/sharing/counter-map.ts';
-import { PeerSharing } from '../../../src/sharing/peers/peer-sharing.ts';
 import { freePort } from '../../support/free-port.ts';
+import { createSharing } from '../peers/create-sharing.ts';
+
+const SECRET = 'a secret of these tests';
 
 function peersOf(peers: object): PeersConfig {
   const text = {
-    peers: { secret: 'a secret of these tests', ...peers },
+    peers: { secret: SECRET, ...peers },
     upstreams: {},
     routes: [{ respond: {} }],
   };
@@ -61,8 +60,6 @@ test('otherwise, it is an address that peers may reach, even if discovery does n
   }
 });
 
-let incarnation = 1;
-
 /**
  * Starts an instance that listens on a port, but has found another address. Returns the errors that
  * it has logged.
@@ -87,24 +84,12 @@ async function start(
     every: (ms, run) => systemClock.every(ms, run),
     endOfTurn: (run) => systemClock.endOfTurn(run),
   };
-  const sharing = new PeerSharing(peersOf({ listen: `0.0.0.0:${port}`, ...settings }), {
-    ...{
-      address,
-      clock,
-      random: systemRandom,
-      telemetry: silentTelemetry,
-      maxKeys: 100,
-      top: () => undefined,
-    },
+  const peers = { secret: SECRET, listen: `0.0.0.0:${port}`, ...settings };
+  const sharing = await createSharing(peers, address, {
+    clock,
     logger: { ...silentLogger, info: joined, error: (_, message) => void errors.push(message) },
-    memory: new CounterMemory(1e6),
-    startedAt: incarnation++,
-    data: undefined,
-    etcd: undefined,
-    redisRegistry: undefined,
-    records: undefined,
   });
-  t.after(() => sharing.stop());
+  t.after(() => sharing.close());
   await sharing.start(['random-leaders']);
   return errors;
 }

@@ -62,6 +62,9 @@ export class Instance {
     const error: Logger['error'] = (fields, message) => {
       world.problems.add(`logged error: ${message} ${JSON.stringify(fields)}`);
     };
+    // The modules are loaded once for all histories, including those without Redis.
+    const strategies = new Map(sharing.strategies);
+    if (sharing.redis === undefined) strategies.delete('redis');
     this.limiter = new InstanceLimiter(
       config,
       {
@@ -74,7 +77,7 @@ export class Instance {
         connect: () => this.#connect(world),
         supervisorStrategies: this.#peers?.strategies,
       },
-      sharing,
+      { ...sharing, strategies },
     );
     this.#limits = this.limiter.limits.set([...config.limits.values()]);
   }
@@ -111,7 +114,7 @@ export class Instance {
   async start(): Promise<void> {
     await this.#peers?.start();
     await this.limiter.start();
-    await this.limiter.redis?.heartbeat.start();
+    await this.limiter.sharing.redis?.heartbeat.start();
     this.isReady = true;
   }
 

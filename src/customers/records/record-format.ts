@@ -1,0 +1,54 @@
+/**
+ * The format of records in Redis, in the data file, in the log, and in messages to peers and
+ * workers. Instances of different versions read each other's records, so the format must not
+ * change.
+ */
+import type { ClientRecordKind, RecordId, RecordValue } from './record.ts';
+
+/**
+ * One version of a record. Of two versions with the same ID, the higher one is valid. Versions are
+ * Unix milliseconds, but always higher than all earlier versions. A deleted record has the value
+ * `null`, so that an older version cannot bring it back.
+ */
+export type RecordVersion = readonly [storedId: string, version: number, value: RecordValue | null];
+
+/** The new value of a record, before a store has given it a version. */
+export interface StoredChange {
+  readonly storedId: string;
+  readonly value: RecordValue | null;
+}
+
+const PREFIXES: Readonly<Record<RecordId['kind'], string>> = {
+  customer: 'c:',
+  block: 'b:',
+  exemption: 'e:',
+  override: 'o:',
+};
+const CLIENT_KINDS: readonly ClientRecordKind[] = ['customer', 'block', 'exemption'];
+
+/** Returns the stored ID of a record, such as `b:ip=203.0.113.7` or `o:per-client:partner`. */
+export function formatRecordId(id: RecordId): string {
+  const subject = id.kind === 'override' ? `${id.limit}:${id.key}` : id.client;
+  return PREFIXES[id.kind] + subject;
+}
+
+/** Parses a stored ID. Returns undefined for a kind of record that this version does not know. */
+export function parseRecordId(storedId: string): RecordId | undefined {
+  const kind = CLIENT_KINDS.find((each) => storedId.startsWith(PREFIXES[each]));
+  if (kind !== undefined) return { kind, client: storedId.slice(PREFIXES[kind].length) };
+  if (!storedId.startsWith(PREFIXES.override)) return undefined;
+
+  // Keys can contain colons, but the names of limits cannot.
+  const subject = storedId.slice(PREFIXES.override.length);
+  const colon = subject.indexOf(':');
+  if (colon === -1) return undefined;
+  return { kind: 'override', limit: subject.slice(0, colon), key: subject.slice(colon + 1) };
+}
+
+/** Returns whether JSON from a file or a peer has the shape of a {@link RecordVersion}. */
+export function isRecordVersion(json: unknown): json is RecordVersion {
+  if (!Array.isArray(json)) return false;
+
+  const [storedId, version, value]: readonly unknown[] = json;
+  return typeof storedId === 'string' && typeof version === 'number' && typeof value === 'object';
+}

@@ -1,0 +1,33 @@
+/** The contract of the stores through which instances share records, and its simplest store. */
+import type { Clock } from '../../core/clock.ts';
+import type { StoredChange } from './record-format.ts';
+import { RecordReplica } from './record-replica.ts';
+
+/** Keeps the records of this process equal to the records of all other instances. */
+export interface RecordStore {
+  /** The records that this process knows. The store merges what it receives into the replica. */
+  readonly replica: RecordReplica;
+  /**
+   * Resolves when the changes are stored and are in the replica.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  put(changes: readonly StoredChange[]): Promise<void>;
+  /** Fetches the changes of other instances. Rejects if the store is unavailable. */
+  sync(): Promise<void>;
+}
+
+/** The store of a single instance, and of a worker, whose supervisor sends it all changes. */
+export class MemoryRecordStore implements RecordStore {
+  readonly replica: RecordReplica;
+
+  constructor(clock: Clock) {
+    this.replica = new RecordReplica(clock);
+  }
+
+  async put(changes: readonly StoredChange[]): Promise<void> {
+    this.replica.write(changes);
+  }
+
+  async sync(): Promise<void> {}
+}

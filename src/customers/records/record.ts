@@ -1,0 +1,67 @@
+/**
+ * The types of records. A record is something that operators change at run time, through the admin
+ * API: a customer, a blocked client, an exempt client, or an override of a limit for one key.
+ */
+
+/** What the values of all records have in common. Values are JSON. */
+export interface RecordValue {
+  /** When the record stops applying, as a date and time in ISO 8601. */
+  readonly expires?: string;
+}
+
+/** The value of a customer's record. */
+export interface Customer extends RecordValue {
+  readonly plan?: string;
+  readonly label?: string;
+  readonly team?: string;
+  /** The day on which the months of calendar rates begin. */
+  readonly firstDay?: number;
+}
+
+/** The value of a block or an exemption. */
+export interface Listing extends RecordValue {
+  readonly reason?: string;
+}
+
+/** The value of an override. Its fields mean what they mean in the configuration file. */
+export interface OverrideRecord extends RecordValue {
+  readonly rate?: string | readonly string[];
+  readonly burst?: number;
+  readonly max?: number;
+  readonly unlimited?: boolean;
+  readonly deny?: boolean;
+}
+
+/** The type of the value for each kind of record that is about a client. */
+export interface ClientRecordValues {
+  readonly customer: Customer;
+  readonly block: Listing;
+  readonly exemption: Listing;
+}
+
+/** The kinds of records that are about a client. */
+export type ClientRecordKind = keyof ClientRecordValues;
+
+/** Identifies a record about a client. */
+export interface ClientRecordId<Kind extends ClientRecordKind = ClientRecordKind> {
+  readonly kind: Kind;
+  /** The ID of the client, such as `ip=203.0.113.0/24`. It contains no spaces. */
+  readonly client: string;
+}
+
+/** Identifies the override of a limit for one key. */
+export interface OverrideId {
+  readonly kind: 'override';
+  readonly limit: string;
+  /** The ID of the key, in which credentials are hashed. It contains no spaces. */
+  readonly key: string;
+}
+
+/** Identifies a record of any kind. */
+export type RecordId = ClientRecordId | OverrideId;
+
+/** A record with its new value. The value `null` deletes the record. */
+export type RecordChange =
+  | (ClientRecordId<'customer'> & { readonly value: Customer | null })
+  | (ClientRecordId<'block' | 'exemption'> & { readonly value: Listing | null })
+  | (OverrideId & { readonly value: OverrideRecord | null });

@@ -1,0 +1,201 @@
+/** Creates, starts and closes the sharing strategies of an instance, and their connections. */
+import type { Config } from '../config/config.ts';
+import type { Clock } from '../core/clock.ts';
+import { StoreError } from '../core/errors.ts';
+import { SHARINGS, usesPeers } from '../core/sharings.ts';
+import type { SharingName } from '../core/types.ts';
+import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
+import { CounterMemory } from './counter-map.ts';
+import type { HostedStrategy, StrategyDeps } from './hosting.ts';
+import type { PeerSharing, PeersReport } from './peers/peer-sharing.ts';
+import type { RedisSharing, RedisSharingOptions } from './redis/redis-sharing.ts';
+import { loadStrategies } from './registry.ts';
+import type { Strategy } from './strategy.ts';
+
+/** What {@link InstanceSharing} depends on. */
+export interface InstanceSharingOptions
+  extends Pick<StrategyDeps, 'clock' | 'random' | 'telemetry' | 'logger' | 'dataDirectory'> {
+  /** The name of this instance, unique among the instances that share limits. */
+  readonly instance: string;
+  /** The memory limit for counters, in bytes. */
+  readonly counterBytes: number;
+  /** Returns the busiest keys of a limit in this process. Each process publishes them to Redis. */
+  readonly topOfProcess: (limit: string) => TopSummary | undefined;
+  /** Returns the busiest keys of a limit in this process and its workers, for peers. */
+  readonly topOfInstance: (limit: string) => TopSummary | undefined;
+  /** Replaces the connection to Redis, for simulations. */
+  readonly connect?: RedisSharingOptions['connect'];
+}
+
+/** The result of {@link loadSharingModules}. */
+export type SharingModules = Awaited<ReturnType<typeof loadSharingModules>>;
+
+/**
+ * Loads only the modules that the configuration uses, each with its block of the configuration.
+ * A worker has no peers, because its supervisor talks to them.
+ */
+export async function loadSharingModules(config: Config, isWorker: boolean, clock: Clock) {
+  const { redis } = config;
+  const peers = isWorker ? undefined : config.peers;
+  const etcd = peers && config.etcd;
+  const blocks = { redis, peers, etcd };
+
+  return {
+    redis: redis && { config: redis, ...(await import('./redis/redis-sharing.ts')) },
+    peers: peers && (await loadPeers(peers, clock)),
+    etcd: etcd && { config: etcd, ...(await import('../cluster/etcd/etcd-client.ts')) },
+    strategies: await loadStrategies((block) => blocks[block] !== undefined),
+  };
+}
+
+async function loadPeers(config: NonNullable<Config['peers']>, clock: Clock) {
+  const { ownAddress } = await import('../cluster/discovery/own-address.ts');
+  const address = await ownAddress(config, clock);
+  const { PeerSharing } = await import('./peers/peer-sharing.ts');
+  return { config, address, PeerSharing };
+}
+
+/**
+ * All strategies that the configuration permits. They start in the order of what they need:
+ * nothing, Redis, peers. They close in the opposite order. A strategy that needs peers is not
+ * started and sends nothing until a limit uses it.
+ */
+export class InstanceSharing {
+  readonly strategies: ReadonlyMap<SharingName, Strategy>;
+  readonly redis: RedisSharing | undefined;
+  readonly peers: PeerSharing | undefined;
+  readonly #hosted: ReadonlyMap<SharingName, HostedStrategy>;
+  /** The strategies that need no peers, in the order of their start. */
+  readonly #withoutPeers: readonly HostedStrategy[];
+  /** The strategies with peers that limits have used, each with the promise of its start. */
+  readonly #started = new Map<HostedStrategy, Promise<void>>();
+
+  constructor(config: Config, options: InstanceSharingOptions, modules: SharingModules) {
+    const { clock } = options;
+    const { redis, peers, etcd } = modules;
+    const { maxKeys } = config.memory;
+    const memory = new CounterMemory(options.counterBytes);
+
+    if (redis !== undefined) {
+      this.redis = new redis.RedisSharing(redis.config, {
+        ...options,
+        maxKeys,
+        memory,
+        liveInstances: () => this.liveInstances,
+        top: options.topOfProcess,
+      });
+    }
+    if (peers !== undefined) {
+      this.peers = new peers.PeerSharing(peers.config, {
+        ...options,
+        address: peers.address,
+        etcd: etcd && {
+          client: new etcd.EtcdClient({ access: etcd.config, clock }),
+          prefix: etcd.config.prefix,
+        },
+        redisRegistry: this.redis?.registry,
+        startedAt: clock.now(),
+        top: options.topOfInstance,
+      });
+    }
+
+    const { port } = config.listen;
+    const deps = { ...options, maxKeys, memory, port, redis: this.redis, peers: this.peers };
+    const created = Array.from(modules.strategies, ([name, create]) => ({
+      name,
+      hosted: create(deps),
+    }));
+    this.#hosted = new Map(created.map(({ name, hosted }) => [name, hosted]));
+    this.strategies = new Map(created.map(({ name, hosted }) => [name, hosted.strategy]));
+    this.#withoutPeers = created
+      .filter(({ name }) => !usesPeers(name))
+      .sort((a, b) => SHARINGS[a.name].needs.length - SHARINGS[b.name].needs.length)
+      .map(({ hosted }) => hosted);
+  }
+
+  /** The number of known instances that share limits, including this one. */
+  get liveInstances(): number {
+    return Math.max(this.redis?.heartbeat.live ?? 1, this.peers?.instances ?? 1);
+  }
+
+  /** The number of counters in memory. */
+  get size(): number {
+    let size = 0;
+    for (const hosted of this.#hosted.values()) size += hosted.size?.() ?? 0;
+    return size;
+  }
+
+  /**
+   * Collects the busiest keys of all instances through Redis, or from the peers if there is no
+   * Redis or it fails. It is undefined if this instance has neither Redis nor peers.
+   */
+  get fleetTop(): { collect(limit: string): Promise<FleetTop> } | undefined {
+    const { redis, peers } = this;
+    if (redis === undefined) return peers?.topKeys;
+    if (peers === undefined) return redis.fleetTop;
+
+    return {
+      collect: (limit) =>
+        redis.fleetTop.collect(limit).catch((error: unknown) => {
+          if (!(error instanceof StoreError)) throw error;
+          return peers.topKeys.collect(limit);
+        }),
+    };
+  }
+
+  /** Describes the peers and leaders, if the configuration has peers. */
+  reportPeers(): PeersReport | undefined {
+    const leaders = [...this.#hosted.values()].flatMap((hosted) => hosted.leaders?.() ?? []);
+    return this.peers?.report(leaders);
+  }
+
+  /**
+   * Connects to Redis and peers, and receives the counters of peers. Resolves even if they are
+   * unreachable.
+   *
+   * @param used the strategies of all limits
+   * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands
+   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance
+   */
+  async start(used: readonly SharingName[]): Promise<void> {
+    for (const hosted of this.#withoutPeers) await hosted.start();
+    if (this.peers === undefined) return;
+
+    for (const name of used) this.#hosted.get(name)?.listen?.();
+    await this.peers.join();
+    try {
+      await this.peers.checkAddress();
+    } catch (error) {
+      await this.#leavePeers();
+      throw error;
+    }
+    await this.use(used);
+  }
+
+  /** Starts the used strategies with peers, unless they run. Resolves when they have synced. */
+  async use(used: readonly SharingName[]): Promise<void> {
+    for (const name of used.filter(usesPeers)) {
+      const hosted = this.#hosted.get(name);
+      if (hosted === undefined || this.#started.has(hosted)) continue;
+      this.#started.set(hosted, hosted.start());
+    }
+    await Promise.all(this.#started.values());
+  }
+
+  /**
+   * Sends the last changes, leaves the peers, and closes all strategies. The connection to Redis
+   * stays open for its other users, until `redis.disconnect()`.
+   */
+  async close(): Promise<void> {
+    await this.#leavePeers();
+    for (const hosted of this.#withoutPeers.toReversed()) await hosted.close();
+  }
+
+  async #leavePeers(): Promise<void> {
+    await Promise.allSettled(this.#started.values());
+    for (const hosted of this.#started.keys()) await hosted.close();
+
+    const all = [...this.#hosted.values()];
+    await this.peers?.leave(() => Promise.all(all.map((hosted) => hosted.handOver?.())));
+  }
+}

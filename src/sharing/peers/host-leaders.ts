@@ -1,0 +1,112 @@
+/** Creates the strategies `leader` and `random-leaders`, and connects them to the peers. */
+import assert from 'node:assert/strict';
+import { EtcdRegistryStore } from '../../cluster/discovery/registry-discovery.ts';
+import type { LeaderSharingName } from '../../core/types.ts';
+import { countersFile } from '../counters-file.ts';
+import type { DataFile } from '../data-file.ts';
+import type { HostedStrategy, LeaderReport, StrategyDeps } from '../hosting.ts';
+import { LeaderSharing } from '../leaders/leader-sharing.ts';
+import { RegisteredCandidates } from '../leaders/registered-candidates.ts';
+import type { SavedCounter } from '../leaders/types.ts';
+import { PARTITIONS } from '../leaders/types.ts';
+import type { Strategy } from '../strategy.ts';
+
+/** Creates the strategy `random-leaders`, in which every peer may lead. */
+export function hostRandomLeaders(deps: StrategyDeps): HostedStrategy {
+  return new HostedLeaders('random-leaders', deps, undefined);
+}
+
+/** Creates the strategy `leader`, in which only instances that are registered in etcd may lead. */
+export function hostRegisteredLeaders(deps: StrategyDeps): HostedStrategy {
+  const { peers, clock, logger } = deps;
+  assert(peers?.etcd, 'the strategy leader is created without etcd');
+
+  const { client, prefix } = peers.etcd;
+  const store = new EtcdRegistryStore({ client, prefix: `${prefix}/leaders` });
+  const { membership } = peers;
+  const candidates = new RegisteredCandidates({ store, membership, clock, logger });
+  return new HostedLeaders('leader', deps, candidates);
+}
+
+/** A strategy with leaders, its registration in etcd, and the file with the counters it leads. */
+class HostedLeaders implements HostedStrategy {
+  readonly strategy: Strategy;
+  readonly #sharing: LeaderSharingName;
+  readonly #leaders: LeaderSharing;
+  readonly #candidates: RegisteredCandidates | undefined;
+  readonly #file: DataFile<SavedCounter> | undefined;
+  #isStarted = false;
+
+  constructor(
+    sharing: LeaderSharingName,
+    deps: StrategyDeps,
+    candidates: RegisteredCandidates | undefined,
+  ) {
+    const { peers, dataDirectory: directory, clock, logger } = deps;
+    assert(peers, `the strategy ${sharing} is created without peers`);
+
+    this.#sharing = sharing;
+    this.#candidates = candidates;
+    this.#leaders = new LeaderSharing({
+      ...deps,
+      sharing,
+      candidates,
+      membership: peers.membership,
+      channel: peers.channel(sharing),
+      timeoutMs: peers.config.timeoutMs,
+      // Registered instances behind a network partition still use their shares of a limit.
+      liveInstances: () => Math.max(peers.instances, candidates?.addresses.length ?? 0),
+    });
+    this.strategy = this.#leaders.strategy;
+
+    if (directory === undefined) return;
+    this.#file = countersFile(
+      { directory, name: `${sharing}-${peers.address.port}`, clock, logger },
+      {
+        read: () => this.#counters(),
+        restore: (counters, savedAt) => this.#leaders.holdings.offer(savedAt, counters),
+      },
+    );
+  }
+
+  async start(): Promise<void> {
+    this.#isStarted = true;
+    await this.#candidates?.start();
+    await this.#leaders.holdings.start();
+    await this.#file?.start();
+    await this.strategy.start();
+  }
+
+  async close(): Promise<void> {
+    await this.strategy.close();
+    await this.#file?.close();
+  }
+
+  async handOver(): Promise<void> {
+    await this.#leaders.close();
+    if (this.#isStarted) await this.#candidates?.stop();
+  }
+
+  size(): number {
+    return this.#leaders.ledger.size;
+  }
+
+  leaders(): readonly LeaderReport[] {
+    if (!this.#isStarted) return [];
+
+    const counts = new Map<string, number>();
+    for (let partition = 0; partition < PARTITIONS; partition++) {
+      const address = this.#leaders.holdings.holderOf(partition);
+      if (address !== undefined) counts.set(address, (counts.get(address) ?? 0) + 1);
+    }
+
+    const sharing = this.#sharing;
+    return Array.from(counts, ([address, partitions]) => ({ sharing, address, partitions }));
+  }
+
+  *#counters(): Iterable<SavedCounter> {
+    for (let partition = 0; partition < PARTITIONS; partition++) {
+      yield* this.#leaders.ledger.read(partition);
+    }
+  }
+}
