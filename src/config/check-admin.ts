@@ -8,6 +8,7 @@ import { reporter } from './subject.ts';
 /** The routes of the admin listener that never need a token. */
 const PUBLIC_PATHS: ReadonlySet<string | undefined> = new Set(['/healthz', '/readyz', '/metrics']);
 
+/** Reports listeners without a token that other machines, routes or peers could reach. */
 export function checkAdmin(subject: Subject): void {
   const { admin, forwardAuth } = subject.file;
   if (admin.token !== undefined || Object.keys(admin.tokens).length > 0) {
@@ -55,7 +56,8 @@ function checkPeerSecret(subject: Subject): void {
   if (peers === undefined || peers.secret !== undefined || !isLoopback(peers.listen.host)) return;
   reporter(subject, 'unsigned-peers').atKey(
     'peers',
-    'without peers.secret, any program on this machine can write exemptions without the admin token',
+    'without peers.secret, any program on this machine ' +
+      'can write exemptions without the admin token',
     `add secret: \${SLUICE_PEER_SECRET} to peers, the same on all instances`,
   );
 }
@@ -73,7 +75,9 @@ function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
     warnings.add(places.valueAt(path), path, {
       code: 'route-to-admin',
       message: 'this route leads to the admin listener, which has no token',
-      hint: 'set admin.token; without it, forwarded requests get a 403, except for probes, metrics and forward auth',
+      hint:
+        'set admin.token; without it, forwarded requests get a 403, ' +
+        'except for probes, metrics and forward auth',
     });
   }
 }

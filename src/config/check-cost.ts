@@ -1,73 +1,104 @@
 /** Checks what requests cost, by the limits and by the routes that charge them differently. */
 import { ALGORITHMS } from '../algorithms/registry.ts';
 import { formatRate } from '../core/units.ts';
-import type { ConfigErrorList } from './config-errors.ts';
 import type { LimitShape } from './schema.ts';
 import type { Subject } from './subject.ts';
+import { reporter, warner } from './subject.ts';
 
-export function checkCosts({ file, places, errors, warnings }: Subject): void {
-  const { limits, routes, trustedProxies, forwardAuth } = file;
-  const add = (
-    list: ConfigErrorList,
-    at: string,
-    code: string,
-    message: string,
-    hint: string,
-  ): void => list.add(places.valueAt(at), at, { code, message, hint });
-  /** For each limit with a cost of the response, where that is written. */
-  const late = new Map<string, string>();
-  const check = (
-    name: string,
-    at: string,
-    { request, response, llmTokens }: LimitShape['cost'],
-  ): void => {
-    const { algorithm, reserve } = limits.get(name) ?? {};
-    if ((response ?? llmTokens) !== undefined) late.set(name, at);
-    if (algorithm === 'concurrency' && (request ?? 1) !== 1) {
-      const hint = 'every request holds one permit; remove cost';
-      add(errors, at, 'concurrency-cost', 'a concurrency limit cannot have a cost', hint);
-    } else if (llmTokens !== undefined && (request ?? response) !== undefined) {
-      add(
-        errors,
-        at,
-        'one-of',
-        'llm-tokens cannot be combined with other costs',
-        'remove one of them',
-      );
-    } else if (reserve === 'max' && response !== undefined) {
-      const hint = 'remove reserve: max; only llm-tokens have a maximum';
-      add(errors, at, 'idle-reserve', 'the maximum of this cost is unknown', hint);
-    } else if (typeof request === 'object' && 'header' in request && trustedProxies.length === 0) {
-      const message = `${request.header} is ignored and the cost is 1, because clients could choose it`;
-      const hint = `add the proxy that sets it to trustedProxies, or let the upstream set it: cost: { response: header:${request.header} }`;
-      add(warnings, at, 'untrusted-cost', message, hint);
-    }
-  };
-  for (const [i, route] of routes.entries()) {
-    for (const [k, { name, cost }] of route.limits.entries()) {
+type Cost = LimitShape['cost'];
+
+/** Reports costs that a limit cannot charge, and warns of costs that have no effect. */
+export function checkCosts(subject: Subject): void {
+  const { limits, routes } = subject.file;
+  /** For each limit with a cost that depends on the response, the path of that cost. */
+  const lateCostPaths = new Map<string, string>();
+
+  for (const [routeIndex, route] of routes.entries()) {
+    for (const [limitIndex, { name, cost }] of route.limits.entries()) {
       if (cost === undefined) continue;
-      const at = `routes/${i}/limits/${k}/cost`;
-      check(name, at, cost);
-      const { rates, burst } = limits.get(name) ?? {};
-      const low = rates?.find(({ count }) => Number(cost.request) > (burst ?? count));
-      if (low === undefined) continue;
-      const message = `every request would be denied: its cost exceeds ${formatRate(low)}`;
-      add(errors, at, 'cost-too-high', message, 'lower it, or raise the limit');
+
+      const path = `routes/${routeIndex}/limits/${limitIndex}/cost`;
+      if (dependsOnResponse(cost)) lateCostPaths.set(name, path);
+      checkCost(cost, limits.get(name), path, subject);
+      checkCostOfRoute(cost, limits.get(name), path, subject);
     }
   }
-  for (const [name, { algorithm, charge, cost, key }] of limits) {
+
+  for (const [name, limit] of limits) {
     const path = `limits/${name}`;
-    check(name, `${path}/cost`, cost);
-    const lateAt = late.get(name) ?? (charge && `${path}/charge`);
-    if (lateAt !== undefined && !('bucketMs' in ALGORITHMS[algorithm])) {
-      const message = `${algorithm} cannot correct a charge after the response`;
-      add(errors, lateAt, 'other-algorithm', message, 'use algorithm: sliding-window');
+    if (dependsOnResponse(limit.cost)) lateCostPaths.set(name, `${path}/cost`);
+    checkCost(limit.cost, limit, `${path}/cost`, subject);
+
+    const correctionPath = lateCostPaths.get(name) ?? (limit.charge && `${path}/charge`);
+    if (correctionPath !== undefined) {
+      checkCorrection(limit, correctionPath, subject);
+      warnIfForwardAuthIgnores(correctionPath, subject);
+    } else if (limit.key.flat().some(({ kind }) => kind === 'body')) {
+      warnIfForwardAuthIgnores(`${path}/key`, subject);
     }
-    const unseenAt =
-      lateAt ?? (key.flat().some(({ kind }) => kind === 'body') ? `${path}/key` : undefined);
-    if (forwardAuth === undefined || unseenAt === undefined) continue;
-    const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
-    const hint = 'send these requests through Sluice, or add a limit that it can apply';
-    add(warnings, unseenAt, 'idle-check', message, hint);
   }
+}
+
+function dependsOnResponse({ response, llmTokens }: Cost): boolean {
+  return response !== undefined || llmTokens !== undefined;
+}
+
+/** Reports the first problem of a cost. `limit` is undefined if a route names an unknown limit. */
+function checkCost(
+  cost: Cost,
+  limit: LimitShape | undefined,
+  path: string,
+  subject: Subject,
+): void {
+  const { request, response, llmTokens } = cost;
+  const header = typeof request === 'object' && 'header' in request ? request.header : undefined;
+
+  if (limit?.algorithm === 'concurrency' && request !== undefined && request !== 1) {
+    const message = 'a concurrency limit cannot have a cost';
+    const hint = 'every request holds one permit; remove cost';
+    reporter(subject, 'concurrency-cost').atValue(path, message, hint);
+  } else if (llmTokens !== undefined && (request !== undefined || response !== undefined)) {
+    const message = 'llm-tokens cannot be combined with other costs';
+    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+  } else if (limit?.reserve === 'max' && response !== undefined) {
+    const hint = 'remove reserve: max; only llm-tokens have a maximum';
+    reporter(subject, 'idle-reserve').atValue(path, 'the maximum of this cost is unknown', hint);
+  } else if (header !== undefined && subject.file.trustedProxies.length === 0) {
+    const message = `${header} is ignored and the cost is 1, because clients could choose it`;
+    const hint =
+      'add the proxy that sets it to trustedProxies, ' +
+      `or let the upstream set it: cost: { response: header:${header} }`;
+    warner(subject, 'untrusted-cost').atValue(path, message, hint);
+  }
+}
+
+/** Reports a fixed cost of a route that its limit can never allow. */
+function checkCostOfRoute(
+  { request }: Cost,
+  limit: LimitShape | undefined,
+  path: string,
+  subject: Subject,
+): void {
+  if (limit === undefined || typeof request !== 'number') return;
+  const exceeded = limit.rates?.find(({ count }) => request > (limit.burst ?? count));
+  if (exceeded === undefined) return;
+
+  const message = `every request would be denied: its cost exceeds ${formatRate(exceeded)}`;
+  reporter(subject, 'cost-too-high').atValue(path, message, 'lower it, or raise the limit');
+}
+
+/** A charge can be corrected only if the algorithm keeps it in a bucket of time. */
+function checkCorrection({ algorithm }: LimitShape, path: string, subject: Subject): void {
+  if ('bucketMs' in ALGORITHMS[algorithm]) return;
+
+  const message = `${algorithm} cannot correct a charge after the response`;
+  reporter(subject, 'other-algorithm').atValue(path, message, 'use algorithm: sliding-window');
+}
+
+function warnIfForwardAuthIgnores(path: string, subject: Subject): void {
+  if (subject.file.forwardAuth === undefined) return;
+
+  const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
+  const hint = 'send these requests through Sluice, or add a limit that it can apply';
+  warner(subject, 'idle-check').atValue(path, message, hint);
 }

@@ -1,18 +1,17 @@
 /** Finds settings of a limit that contradict each other or have no effect. */
 import type { AlgorithmName, Policy, WindowedPolicy } from '../algorithms/algorithm.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
-import { compileGlob, globCovers } from '../core/patterns.ts';
 import { isReplicated, SHARINGS } from '../core/sharings.ts';
 import type { Rate } from '../core/types.ts';
 import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
-import { readCidr } from './addresses.ts';
-import type { KeySource } from './config.ts';
+import { checkOverrideKeys } from './check-override-keys.ts';
+import { checkResponse } from './check-response.ts';
 import { datedRate, sharingOf } from './config.ts';
-import type { LimitShape, OverrideShape, PlanShape, ResponseShape } from './schema.ts';
+import type { LimitShape, OverrideShape, PlanShape } from './schema.ts';
 import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
 import { formatPart, formatSource, mayBeMissing } from './value-types.ts';
 
+/** Checks one limit with its plans and overrides. `path` is that of its block. */
 export function checkLimit(limit: LimitShape, path: string, subject: Subject): void {
   new LimitCheck(limit, path, subject).run();
 }
@@ -40,8 +39,7 @@ class LimitCheck {
     for (const [name, plan] of plans) this.#checkOverride(plan, `plans/${name}`);
     for (const [i, override] of overrides.entries())
       this.#checkOverride(override, `overrides/${i}`);
-    this.#checkReach();
-    this.#checkAddresses();
+    checkOverrideKeys(this.#limit, this.#path, this.#subject);
     if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
   }
 
@@ -83,7 +81,8 @@ class LimitCheck {
     }
     if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
       const hint =
-        'only headers, cookies, query parameters, fields of the body and certificates can be missing';
+        'only headers, cookies, query parameters, ' +
+        'fields of the body and certificates can be missing';
       const message = 'whenMissing: deny has no effect: this key is always present';
       this.#report('whenMissing', 'never-missing', message, hint);
     }
@@ -274,147 +273,63 @@ class LimitCheck {
     }
   }
 
-  /** @param at path of the override: `overrides/0` */
+  /** Reports the first problem of a plan or an override. `at` is its path, as in `overrides/0`. */
   #checkOverride(override: PlanShape | OverrideShape, at: string): void {
-    const { algorithm, rates: ownRates = [], burst: ownBurst } = this.#limit;
-    const { rates, burst, max, unlimited, deny } = override;
-    const number = rates
-      ? 'rate'
-      : burst !== undefined
-        ? 'burst'
-        : max !== undefined
-          ? 'max'
-          : undefined;
-    const foreign =
-      [number, burst !== undefined && 'burst'].find((key) => key && !this.#takes(key)) || undefined;
-    const whole = deny ? 'deny' : unlimited ? 'unlimited' : undefined;
+    const { deny, unlimited } = override;
     if (deny && unlimited) {
-      this.#report(
-        `${at}/deny`,
-        'unlimited-numbers',
-        'deny and unlimited contradict each other',
-        'remove one',
-      );
-    } else if (number === undefined && whole === undefined) {
-      // The plan has the numbers of the limit.
-      if ('name' in override) return;
+      const message = 'deny and unlimited contradict each other';
+      this.#report(`${at}/deny`, 'unlimited-numbers', message, 'remove one');
+      return;
+    }
+
+    const number = firstNumberOf(override);
+    if (deny || unlimited) {
+      if (number === undefined) return;
+      const flag = deny ? 'deny' : 'unlimited';
+      const message = `${number} has no effect in an override with ${flag}: true`;
+      this.#report(`${at}/${number}`, 'unlimited-numbers', message, `remove ${number} or ${flag}`);
+      return;
+    }
+
+    // A plan without numbers is useful: it has the numbers of the limit.
+    const isPlan = 'name' in override;
+    if (number !== undefined) {
+      this.#checkNumbersOfOverride(override, number, at);
+    } else if (!isPlan) {
       const hint = 'set rate, burst, max, unlimited: true or deny: true';
       this.#report(at, 'empty-override', 'this override has no effect', hint);
-    } else if (number !== undefined && whole !== undefined) {
-      const message = `${number} has no effect in an override with ${whole}: true`;
-      this.#report(`${at}/${number}`, 'unlimited-numbers', message, `remove ${number} or ${whole}`);
-    } else if (foreign !== undefined) {
+    }
+  }
+
+  /** Checks the numbers of a plan or an override, completed by the numbers of the limit. */
+  #checkNumbersOfOverride(override: PlanShape | OverrideShape, first: string, at: string): void {
+    const { algorithm } = this.#limit;
+    const hasBurst = override.burst !== undefined;
+    const settings = hasBurst ? [first, 'burst'] : [first];
+    const foreign = settings.find((setting) => !this.#takes(setting));
+    if (foreign !== undefined) {
       const owner = ALGORITHM_NAMES.find((name) => ALGORITHMS[name].settings.includes(foreign));
+      const message = `${foreign} is not supported by ${algorithm}`;
       const hint = `${foreign} belongs to ${owner ?? 'the other algorithms'}`;
-      this.#report(
-        `${at}/${foreign}`,
-        'other-algorithm',
-        `${foreign} is not supported by ${algorithm}`,
-        hint,
-      );
-    } else if (burst !== undefined && (rates ?? ownRates).length > 1) {
+      this.#report(`${at}/${foreign}`, 'other-algorithm', message, hint);
+      return;
+    }
+
+    const rates = override.rates ?? this.#limit.rates ?? [];
+    if (hasBurst && rates.length > 1) {
       this.#burstWithRates(`${at}/burst`);
-    } else if (number !== undefined && this.#takes('rate')) {
-      this.#checkNumbers(at, rates ?? ownRates, burst ?? ownBurst);
+    } else if (this.#takes('rate')) {
+      this.#checkNumbers(at, rates, override.burst ?? this.#limit.burst);
     }
   }
+}
 
-  /**
-   * Finds overrides that are hidden by earlier ones, and patterns that match every key. Messages do
-   * not contain the keys, which may be credentials.
-   */
-  #checkReach(): void {
-    const { places, errors } = this.#subject;
-    const exact = new Map<string, number>();
-    const patterns: { readonly key: string; readonly index: number }[] = [];
-    for (const [index, { key, unlimited }] of this.#limit.overrides.entries()) {
-      const at = `overrides/${index}/key`;
-      const hiding =
-        exact.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
-      if (hiding !== undefined) {
-        const { line } = errors.position(places.valueAt(this.#pathOf(`overrides/${hiding}/key`)));
-        const hint = 'the first matching pattern applies; put the more specific one first';
-        this.#report(
-          at,
-          'hidden-override',
-          `the override in line ${line} matches these keys first`,
-          hint,
-        );
-      } else if (/^\*+$/.test(key)) {
-        const message = unlimited
-          ? 'this limit has no effect: the override * exempts every key'
-          : 'the numbers of the limit have no effect: the override * matches every key';
-        this.#report(
-          at,
-          'never-denies',
-          message,
-          'set the numbers in the limit, or narrow the pattern',
-        );
-      }
-      // Only patterns are compared one by one, because a file may have thousands of keys.
-      if (key.includes('*')) patterns.push({ key, index });
-      else if (!exact.has(key)) exact.set(key, index);
-    }
-  }
-
-  /**
-   * Finds overrides that no key can match, because only one of the two has an address in a part.
-   */
-  #checkAddresses(): void {
-    const { key, overrides } = this.#limit;
-    for (const [index, override] of overrides.entries()) {
-      const report = (why: string, hint: string): void =>
-        this.#report(
-          `overrides/${index}/key`,
-          'idle-override',
-          `no key matches this override: ${why}`,
-          hint,
-        );
-      const parts = key.length === 1 ? [override.key] : override.key.split(',');
-      if (parts.length !== key.length) {
-        if (override.key.includes('*') || override.key.startsWith('sha256=')) continue;
-        const why = `it has ${parts.length} ${parts.length === 1 ? 'part' : 'parts'}, and keys have ${key.length}`;
-        report(why, 'separate the parts with commas, and use * for any value');
-        continue;
-      }
-      for (const [i, part] of parts.entries()) {
-        const ipAt = key[i]?.findIndex(({ kind }) => kind === 'ip') ?? -1;
-        if (
-          key[i]?.length === 1 &&
-          key[i]?.[0]?.kind === 'global' &&
-          !compileGlob(part)('global')
-        ) {
-          report(
-            'all requests have the key global',
-            'to block or exempt a client on all limits, use block or exempt',
-          );
-        }
-        if (ipAt === -1) continue;
-        const tagged = part.startsWith('ip=');
-        if (ipAt > 0 && !tagged) {
-          if (!('value' in readCidr(part))) continue;
-          report(
-            'the address needs the prefix ip=, because ip is not the first alternative',
-            'add ip=',
-          );
-        } else if (ipAt === 0 && tagged) {
-          report('keys of the first alternative have no prefix ip=', 'remove ip=');
-        } else if (!isAddressPattern(tagged ? part.slice(3) : part)) {
-          report(
-            'it is not an address',
-            'write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*',
-          );
-        } else if (ipAt > 0 && override.deny) {
-          const path = this.#pathOf(`overrides/${index}`);
-          this.#subject.warnings.add(this.#subject.places.valueAt(path), path, {
-            code: 'evadable-block',
-            message: `these clients are only blocked without ${formatSource(key[i]?.[0] as KeySource)}`,
-            hint: 'to block them on all routes, whatever they send, use the setting block',
-          });
-        }
-      }
-    }
-  }
+/** Returns the first of the settings `rate`, `burst` and `max` that a plan or an override has. */
+function firstNumberOf({ rates, burst, max }: PlanShape | OverrideShape): string | undefined {
+  if (rates !== undefined) return 'rate';
+  if (burst !== undefined) return 'burst';
+  if (max !== undefined) return 'max';
+  return undefined;
 }
 
 const hasCounter = (algorithm: AlgorithmName): boolean => 'decide' in ALGORITHMS[algorithm];
@@ -425,87 +340,3 @@ const rateOf = ({ algorithm, limit, windowMs }: WindowedPolicy): string =>
     windowMs,
     ...(algorithm === 'calendar-window' && { calendar: calendarUnitOf(windowMs) }),
   });
-
-function isAddressPattern(text: string): boolean {
-  return text.includes('*') ? /^[0-9a-f.:/*]+$/.test(text) : 'value' in readCidr(text);
-}
-
-/** Headers that Sluice sets itself, in lower case. */
-const RESERVED =
-  /^(?:connection|content-length|date|keep-alive|ratelimit.*|retry-after|trailer|transfer-encoding|upgrade|vary|via)$/;
-
-const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: *; *[\w-]+=(?:[\w.+-]+|"[^"]*"))*$/;
-
-/** @param path of the block */
-function checkResponse(response: ResponseShape, path: string, subject: Subject): void {
-  const { atKey } = reporter(subject, 'response-header');
-  for (const name of Object.keys(response.headers)) {
-    const lower = name.toLowerCase();
-    const at = `${path}/headers/${name}`;
-    if (lower === 'content-type')
-      atKey(at, `${name} cannot be set here`, 'set contentType instead');
-    else if (RESERVED.test(lower))
-      atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
-  }
-  checkBody(response, path, subject);
-  if (response.body !== undefined || subject.places.written(`${path}/contentType`)) return;
-  if (Object.keys(response.headers).length > 0) return;
-  reporter(subject, 'idle-response').atValue(
-    path,
-    'this response has no effect',
-    'add body or headers, or remove it',
-  );
-}
-
-/**
- * Checks a configured body and its type.
- * @param path of the block
- */
-export function checkBody(
-  { contentType, body }: Pick<ResponseShape, 'contentType' | 'body'>,
-  path: string,
-  subject: Subject,
-): void {
-  const { places } = subject;
-  const at = `${path}/contentType`;
-  if (body === undefined) {
-    if (!places.written(at)) return;
-    reporter(subject, 'idle-response').atValue(
-      at,
-      'contentType has no effect without a body',
-      'add body, or remove it',
-    );
-  } else if (!MEDIA_TYPE.test(contentType)) {
-    const message = `${places.show(at, contentType)} is not a media type`;
-    reporter(subject, 'bad-media-type').atValue(
-      at,
-      message,
-      'write application/json or text/plain, for example',
-    );
-  } else if (/[/+]json\b/i.test(contentType)) {
-    const error = jsonError(body);
-    const hint = 'fix it, or set contentType: text/plain';
-    if (error === undefined) return;
-    reporter(subject, 'bad-json').atValue(
-      `${path}/body`,
-      `the body is not valid JSON${error}`,
-      hint,
-    );
-  }
-}
-
-/**
- * The position of the first JSON error: ` from character 17`, or '' if it is unknown. undefined:
- * valid JSON.
- */
-function jsonError(body: string): string | undefined {
-  try {
-    // As long as the placeholder, so that the position is correct.
-    JSON.parse(body.replaceAll('{retryAfter}', '1'.padEnd(12)));
-    return undefined;
-  } catch (error) {
-    // The rest of the message may contain a secret from the environment.
-    const position = /at position (\d+)/.exec(String(error))?.[1];
-    return position === undefined ? '' : ` from character ${Number(position) + 1}`;
-  }
-}

@@ -1,5 +1,5 @@
 /** Checks what a route does with its requests: forwards them, or responds itself. */
-import { checkBody } from './check-limit.ts';
+import { checkBody } from './check-response.ts';
 import type { RouteShape } from './schema.ts';
 import type { Subject } from './subject.ts';
 import { reporter } from './subject.ts';

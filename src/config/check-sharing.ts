@@ -7,57 +7,77 @@ import { formatRate } from '../core/units.ts';
 import { isLoopback, isWildcard, socketPath } from './addresses.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import { sharingOf } from './config.ts';
-import type { LimitShape, PeersShape } from './schema.ts';
+import type { FileShape, LimitShape, PeersShape } from './schema.ts';
 import type { Subject } from './subject.ts';
 import { reporter } from './subject.ts';
 
+type RedisShape = NonNullable<FileShape['redis']>;
+
+/** Checks the nodes, the credentials and the TLS settings of the `redis` block. */
 export function checkRedis(subject: Subject): void {
   const { redis } = subject.file;
   if (redis === undefined) return;
-  const cluster = redis.cluster ?? [];
-  const isTls = cluster[0]?.tls;
-  const named = cluster.find(({ password }) => password !== undefined);
+
+  checkClusterNodes(redis, subject);
+  checkRedisCredentials(redis, subject);
+  checkRedisTls(redis, subject);
+}
+
+/** All nodes of a cluster are reached in the same way, because they redirect to each other. */
+function checkClusterNodes({ cluster = [] }: RedisShape, subject: Subject): void {
+  const usesTls = cluster[0]?.tls;
+  const login = cluster.find(({ password }) => password !== undefined);
   const { atValue } = reporter(subject, 'redis-cluster');
-  for (const [i, url] of cluster.entries()) {
-    const path = `redis/cluster/${i}`;
+
+  for (const [index, url] of cluster.entries()) {
+    const path = `redis/cluster/${index}`;
     if (socketPath(url.address.host) !== undefined) {
       atValue(path, 'Redis Cluster does not support Unix sockets', 'use redis://host:6379');
     }
-    if (url.database)
+    if (url.database) {
       atValue(path, 'Redis Cluster does not support databases', 'remove the database number');
-    if (url.tls !== isTls) {
+    }
+    if (url.tls !== usesTls) {
       const hint = 'use rediss:// for all nodes, or for none';
       atValue(path, 'some nodes use TLS and others do not', hint);
     }
-    if (
-      url.password !== undefined &&
-      (url.username !== named?.username || url.password !== named?.password)
-    ) {
+
+    const isSameLogin = url.username === login?.username && url.password === login?.password;
+    if (url.password !== undefined && !isSameLogin) {
       const hint = 'use the same credentials for all nodes';
       atValue(path, 'the credentials differ from those of another node', hint);
     }
   }
+}
+
+function checkRedisCredentials(redis: RedisShape, subject: Subject): void {
   checkUser('redis', redis, 'redis-credentials', subject);
   checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', subject);
-  for (const key of (redis.url?.password ?? named) === undefined
-    ? []
-    : (['username', 'password'] as const)) {
+
+  const urls = [redis.url, ...(redis.cluster ?? [])];
+  if (urls.every((url) => url?.password === undefined)) return;
+
+  for (const key of ['username', 'password'] as const) {
     if (redis[key] === undefined) continue;
     const message = `the URL has credentials, but redis.${key} is set, too`;
-    reporter(subject, 'redis-credentials').atKey(
-      `redis/${key}`,
-      message,
-      'set the credentials in one place',
-    );
+    const hint = 'set the credentials in one place';
+    reporter(subject, 'redis-credentials').atKey(`redis/${key}`, message, hint);
   }
-  if (redis.tls === undefined) return;
-  if ((redis.url?.tls ?? isTls) === false) {
+}
+
+function checkRedisTls({ tls, url, cluster }: RedisShape, subject: Subject): void {
+  if (tls === undefined) return;
+
+  // Sentinels have no URLs, so only the block decides whether they use TLS.
+  const firstUrl = url ?? cluster?.[0];
+  if (firstUrl !== undefined && !firstUrl.tls) {
     const message = 'the tls block has no effect: the URL does not use TLS';
     reporter(subject, 'redis-tls').atKey('redis/tls', message, 'use rediss://');
   }
-  checkTlsFiles('redis', redis.tls, 'redis-tls', subject);
+  checkTlsFiles('redis', tls, 'redis-tls', subject);
 }
 
+/** Checks the credentials and the TLS settings of the `etcd` block. */
 export function checkEtcd(subject: Subject): void {
   const { etcd } = subject.file;
   if (etcd === undefined) return;
@@ -83,6 +103,7 @@ export function checkEtcd(subject: Subject): void {
   checkTlsFiles('etcd', etcd.tls, 'etcd-tls', subject);
 }
 
+/** Checks that peers can find and reach this instance, and that strangers cannot. */
 export function checkPeers(subject: Subject): void {
   const { peers } = subject.file;
   if (peers === undefined) return;
@@ -166,7 +187,9 @@ export function requireBlock(
   subject: Subject,
 ): void {
   if (subject.file[block] !== undefined) return;
-  const message = `${what} requires ${block === 'etcd' ? 'an' : 'a'} ${block} block, which is missing`;
+
+  const article = block === 'etcd' ? 'an' : 'a';
+  const message = `${what} requires ${article} ${block} block, which is missing`;
   const hint = what.startsWith('sharing') ? `${ADD[block]}, or set sharing: local` : ADD[block];
   reporter(subject, `no-${block}`).atValue(path, message, hint);
 }
@@ -187,7 +210,7 @@ export function checkSharing(limit: LimitShape, path: string, subject: Subject):
     checkWindows(limit, path, subject);
     checkShares(limit, path, subject);
   } else if (usesPeers(sharing) && subject.file.peers?.transport === 'udp') {
-    const message = `${path.replace('limits/', 'limit ')} uses sharing: ${sharing}, which requires TCP`;
+    const message = `limit ${limit.name} uses sharing: ${sharing}, which requires TCP`;
     reporter(subject, 'udp-leaders').atValue(
       'peers/transport',
       message,
@@ -206,7 +229,10 @@ function checkWindows(limit: LimitShape, path: string, { file, places, errors }:
     errors.add(places.valueAt(where), where, {
       code: 'slow-interval',
       message: `the window of ${formatRate(rate)} is too short for peers.interval`,
-      hint: `peers send counters every ${intervalMs}ms: use a window of at least ${2 * intervalMs}ms, a shorter peers.interval, or sharing: redis`,
+      hint:
+        `peers send counters every ${intervalMs}ms: ` +
+        `use a window of at least ${2 * intervalMs}ms, ` +
+        'a shorter peers.interval, or sharing: redis',
     });
   }
 }
@@ -227,7 +253,10 @@ function checkShares(
   if (small === undefined) return;
   warnings.add(places.valueAt(`${path}/sharing`), `${path}/sharing`, {
     code: 'small-share',
-    message: `${formatRate(small)} is too small for sharing: ${sharing} on ${instances} instances`,
-    hint: `clients within the limit would be denied; use random-leaders, or at least ${MIN_SHARE * instances}`,
+    message:
+      `${formatRate(small)} is too small ` + `for sharing: ${sharing} on ${instances} instances`,
+    hint:
+      'clients within the limit would be denied; ' +
+      `use random-leaders, or at least ${MIN_SHARE * instances}`,
   });
 }

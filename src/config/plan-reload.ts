@@ -128,9 +128,8 @@ function* changesOf(
 ): Generator<ConfigChange> {
   if (old === now) return;
   if (setting.secret) {
-    const what = old === undefined ? 'set' : now === undefined ? 'removed' : 'changed';
-    if (JSON.stringify(old) !== JSON.stringify(now))
-      yield { text: `${name} ${what}`, needsRestart };
+    const hasChanged = JSON.stringify(old) !== JSON.stringify(now);
+    if (hasChanged) yield { text: `${name} ${verbOfChange(old, now)}`, needsRestart };
   } else if (setting.kind === 'section' && old !== undefined && now !== undefined) {
     yield* changesIn(setting.settings, old as object, now as object, `${name}.`, needsRestart);
   } else if ('entry' in setting && setting.entry.kind === 'section') {
@@ -139,6 +138,12 @@ function* changesOf(
     const [before, after] = [format(setting, old), format(setting, now)];
     if (before !== after) yield { text: `${name} ${before} → ${after}`, needsRestart };
   }
+}
+
+/** Describes the change of a secret without its values. */
+function verbOfChange(old: unknown, now: unknown): string {
+  if (old === undefined) return 'set';
+  return now === undefined ? 'removed' : 'changed';
 }
 
 type Named = ReadonlyMap<string, { readonly name: string }>;

@@ -169,12 +169,7 @@ const TYPES = {
       return min === 0 ? { anyOf: [text, { const: 0 }] } : text;
     },
     read: ({ value, shown }, rule) => {
-      const ms =
-        value === 0 && rule.min === 0
-          ? 0
-          : typeof value === 'string'
-            ? parseDuration(value)
-            : undefined;
+      const ms = millisecondsOf(value, rule);
       if (ms === undefined)
         return invalid('bad-duration', `${shown} is not a duration`, DURATION_HINT);
       return bounded(ms, { max: MAX_TIMER_MS, ...rule }, formatDuration);
@@ -305,7 +300,8 @@ const TYPES = {
   ),
   keyPart: text('a part of a key', {
     pattern:
-      '(?:(?:ip|path|method|host|route|certificate|global|customer:team|(?:header|cookie|query|body|jwt):[^|]+)\\s*(?:\\|\\s*)?)+',
+      '(?:(?:ip|path|method|host|route|certificate|global|customer:team' +
+      '|(?:header|cookie|query|body|jwt):[^|]+)\\s*(?:\\|\\s*)?)+',
     read: readKeyPart,
     format: formatPart,
   }),
@@ -365,14 +361,7 @@ const TYPES = {
   prefix: text('a path', {
     pattern: '/[^*]*',
     read: (value, shown) => {
-      const error = !value.startsWith('/')
-        ? { message: 'must start with /', hint: `use /${value}` }
-        : /[*{]/.test(value)
-          ? {
-              message: 'must not have a * or {',
-              hint: 'remove it; the rest of the path is appended',
-            }
-          : pathPatternError(value);
+      const error = prefixError(value);
       return error === undefined
         ? { value }
         : invalid('bad-path', `the path ${shown} ${error.message}`, error.hint);
@@ -573,10 +562,25 @@ function number(noun: string, type: 'integer' | 'number'): TypeDefinition<number
   };
 }
 
-function wrongType(noun: string, value: string | number | boolean, hint: string | undefined) {
-  const found =
-    typeof value === 'string' ? 'a string' : typeof value === 'number' ? 'a number' : `${value}`;
+function wrongType(noun: string, value: Given['value'], hint: string | undefined) {
+  const found = typeof value === 'boolean' ? String(value) : `a ${typeof value}`;
   return invalid('wrong-type', `expected ${noun}, found ${found}`, hint);
+}
+
+/** A duration needs a unit, except for 0 in a setting that allows it. */
+function millisecondsOf(value: Given['value'], { min }: ValueRule): number | undefined {
+  if (value === 0 && min === 0) return 0;
+  return typeof value === 'string' ? parseDuration(value) : undefined;
+}
+
+/** Returns why a text cannot replace the start of a path, or undefined if it can. */
+function prefixError(prefix: string) {
+  if (!prefix.startsWith('/')) return { message: 'must start with /', hint: `use /${prefix}` };
+  if (/[*{]/.test(prefix)) {
+    const hint = 'remove it; the rest of the path is appended';
+    return { message: 'must not have a * or {', hint };
+  }
+  return pathPatternError(prefix);
 }
 
 function bounded(
@@ -625,7 +629,9 @@ function isTimeZone(name: string): boolean {
 const PLAIN = ['ip', 'path', 'method', 'host', 'route', 'certificate', 'global'] as const;
 const NAMED = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
 const HINT =
-  'use ip, path, method, host, route, certificate, global, header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, or a|b for the first one that is present';
+  'use ip, path, method, host, route, certificate, global, ' +
+  'header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, ' +
+  'or a|b for the first one that is present';
 
 /**
  * One part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are converted to
@@ -678,31 +684,51 @@ function readToken(value: string): Reading<string> {
   return invalid('bad-text', message, 'use visible ASCII characters');
 }
 
-/** Returns a hint if the source is invalid. */
+/** Reads a source such as `ip` or `header:x-api-key`. Returns a hint if the source is invalid. */
 function readSource(text: string): KeySource | string {
   const colon = text.indexOf(':');
-  if (colon < 0) {
-    for (const kind of PLAIN) if (kind === text) return { kind };
-    for (const kind of NAMED) if (kind === text) return `use ${kind}:<name>`;
-    const near = suggest(text, PLAIN);
-    if (near !== undefined) return `did you mean "${near}"?`;
-    return /^[a-z0-9_-]*-[a-z0-9_-]*$/i.test(text) ? `did you mean "header:${text}"?` : HINT;
-  }
-  const kind = text.slice(0, colon);
+  if (colon < 0) return readPlainSource(text);
+
+  const writtenKind = text.slice(0, colon);
   const name = text.slice(colon + 1).trim();
-  for (const named of NAMED) {
-    if (named !== kind) continue;
-    if (name === '') return `use ${kind}:<name>`;
-    if (kind === 'body' && name.split('.').includes(''))
-      return 'use body:<field>, or body:<object>.<field>';
-    if (named === 'customer') return name === 'team' ? { kind: named, name } : 'use customer:team';
-    if (named === 'query' || named === 'body' || named === 'jwt') return { kind: named, name };
-    if (!TOKEN.test(name)) return `"${name}" is not a valid name of a ${kind}`;
-    return { kind: named, name: kind === 'header' ? name.toLowerCase() : name };
-  }
-  for (const plain of PLAIN) if (plain === kind) return `${plain} takes no name`;
-  const near = suggest(kind, NAMED);
+  const kind = NAMED.find((known) => known === writtenKind);
+  if (kind !== undefined) return readNamedSource(kind, name);
+  if (PLAIN.some((plain) => plain === writtenKind)) return `${writtenKind} takes no name`;
+
+  const near = suggest(writtenKind, NAMED);
   return near === undefined ? HINT : `did you mean "${near}:${name}"?`;
+}
+
+function readPlainSource(text: string): KeySource | string {
+  const kind = PLAIN.find((known) => known === text);
+  if (kind !== undefined) return { kind };
+  if (NAMED.some((named) => named === text)) return `use ${text}:<name>`;
+
+  const near = suggest(text, PLAIN);
+  if (near !== undefined) return `did you mean "${near}"?`;
+
+  const looksLikeHeader = /^[a-z0-9_-]*-[a-z0-9_-]*$/i.test(text);
+  return looksLikeHeader ? `did you mean "header:${text}"?` : HINT;
+}
+
+function readNamedSource(kind: (typeof NAMED)[number], name: string): KeySource | string {
+  if (name === '') return `use ${kind}:<name>`;
+
+  switch (kind) {
+    case 'customer':
+      return name === 'team' ? { kind, name } : 'use customer:team';
+    case 'body': {
+      const hasEmptyField = name.split('.').includes('');
+      return hasEmptyField ? 'use body:<field>, or body:<object>.<field>' : { kind, name };
+    }
+    case 'query':
+    case 'jwt':
+      return { kind, name };
+    case 'header':
+    case 'cookie':
+      if (!TOKEN.test(name)) return `"${name}" is not a valid name of a ${kind}`;
+      return { kind, name: kind === 'header' ? name.toLowerCase() : name };
+  }
 }
 
 /** Whether a request may lack this part. */
