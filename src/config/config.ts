@@ -272,9 +272,9 @@ export function sharingOf(
   { sharing }: LimitShape,
   { redis, peers }: Pick<FileShape, 'redis' | 'peers'>,
 ): SharingName {
-  return (
-    sharing ?? (redis !== undefined ? 'redis' : peers !== undefined ? 'random-leaders' : 'local')
-  );
+  if (sharing !== undefined) return sharing;
+  if (redis !== undefined) return 'redis';
+  return peers === undefined ? 'local' : 'random-leaders';
 }
 
 /** A rate of the limit. Days and weeks follow its calendar. */

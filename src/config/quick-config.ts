@@ -6,7 +6,7 @@
 import { readRateLimitEnv } from '../envoy/ratelimit-env.ts';
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
-import { formatConfigError } from './config-errors.ts';
+import { formatConfigError, withHint } from './config-errors.ts';
 import type { Env } from './env-references.ts';
 import { loadConfigFile, validateConfig } from './load-config.ts';
 
@@ -68,54 +68,13 @@ const FLAG_HINTS: Readonly<Record<string, string>> = {
 
 /** Creates the configuration. Never throws. */
 export function quickConfig(flags: QuickFlags): QuickResult {
-  const { env, envoyConfig } = flags;
-  if (flags.ratelimit) return configFromEnv(env);
-  const demo = flags.upstream === undefined ? env['SLUICE_DEMO_UPSTREAM'] : undefined;
-  const servers = entries(flags.upstream ?? demo);
-  const rates = entries(flags.limit ?? (demo === undefined ? undefined : DEMO_LIMIT));
-  const missing: string[] = [];
-  const isProxy = envoyConfig === undefined || servers.length + rates.length > 0;
-  if (isProxy && servers.length === 0)
-    missing.push('--upstream: missing (for example --upstream http://localhost:3000)');
-  if (isProxy && rates.length === 0) missing.push('--limit: missing (for example --limit 100/1m)');
-  const { tlsCert: cert, tlsKey: key } = flags;
-  if (cert === undefined && key !== undefined)
-    missing.push('--tls-cert: missing (the certificate of --tls-key)');
-  if (key === undefined && cert !== undefined)
-    missing.push('--tls-key: missing (the private key of --tls-cert)');
+  if (flags.ratelimit) return configFromEnv(flags.env);
+
+  const proxy = proxyOf(flags);
+  const missing = missingFlags(flags, proxy);
   if (missing.length > 0) return { errors: missing };
 
-  const redis = flags.redis ?? (env['SLUICE_REDIS_URL'] || undefined);
-  const token = env['SLUICE_ADMIN_TOKEN'] || undefined;
-  const hosts = entries(flags.peers);
-  const [first, second] = hosts;
-  const isName = second === undefined && first?.includes(':') === false;
-  const { accessLog } = flags;
-  // Public services reject other hosts than their own.
-  const preserveHost = !servers.some((server) => HTTPS_NAME.test(server));
-  const file = {
-    listen: flags.listen,
-    tls: cert && key && { certificates: [{ cert, key }] },
-    admin: { listen: flags.admin, token },
-    trustedProxies: flags.trustedProxies && entries(flags.trustedProxies),
-    redis: redis && { url: redis },
-    peers: first && {
-      secret: env['SLUICE_PEER_SECRET'] || undefined,
-      ...(isName ? { discovery: { dns: first } } : { listen: first, discovery: { hosts } }),
-    },
-    log: { access: accessLog && /^[\d.]+$/.test(accessLog) ? Number(accessLog) : accessLog },
-    rateLimitService: (envoyConfig ?? flags.rlsListen) && {
-      listen: flags.rlsListen,
-      config: envoyConfig,
-    },
-    ...(isProxy && {
-      upstreams: { [QUICK_NAMES.upstream]: { servers, preserveHost } },
-      routes: [
-        { name: QUICK_NAMES.route, upstream: QUICK_NAMES.upstream, limits: [QUICK_NAMES.limit] },
-      ],
-      limits: { [QUICK_NAMES.limit]: { key: entries(flags.key ?? 'ip'), rate: rates } },
-    }),
-  };
+  const file = { ...instanceSettings(flags), ...(proxy && proxySettings(proxy)) };
   // The texts are literal, because the shell has already inserted variables.
   const result = validateConfig(file, 'flags');
   const lines = (found: readonly ConfigError[]): string[] =>
@@ -135,32 +94,121 @@ function configFromEnv(given: Env): QuickResult {
   return { config: result.config, warnings: [...warnings, ...result.warnings.map(text)] };
 }
 
-function entries(given: string | readonly string[] | undefined): string[] {
-  const texts = given === undefined ? [] : typeof given === 'string' ? [given] : given;
+/** What the flags say about the only upstream and its limit. */
+interface QuickProxy {
+  readonly servers: readonly string[];
+  readonly rates: readonly string[];
+  readonly key: readonly string[];
+}
+
+/** Returns undefined if the instance only serves Envoy. */
+function proxyOf(flags: QuickFlags): QuickProxy | undefined {
+  const demoServer = flags.upstream === undefined ? flags.env['SLUICE_DEMO_UPSTREAM'] : undefined;
+  const defaultLimit = demoServer === undefined ? undefined : DEMO_LIMIT;
+  const servers = entries(flags.upstream ?? demoServer);
+  const rates = entries(flags.limit ?? defaultLimit);
+
+  const hasProxyFlags = servers.length > 0 || rates.length > 0;
+  if (flags.envoyConfig !== undefined && !hasProxyFlags) return undefined;
+  return { servers, rates, key: entries(flags.key ?? 'ip') };
+}
+
+function missingFlags({ tlsCert, tlsKey }: QuickFlags, proxy: QuickProxy | undefined): string[] {
+  const errors: string[] = [];
+  if (proxy?.servers.length === 0) {
+    errors.push('--upstream: missing (for example --upstream http://localhost:3000)');
+  }
+  if (proxy?.rates.length === 0) {
+    errors.push('--limit: missing (for example --limit 100/1m)');
+  }
+  if (tlsCert === undefined && tlsKey !== undefined) {
+    errors.push('--tls-cert: missing (the certificate of --tls-key)');
+  }
+  if (tlsKey === undefined && tlsCert !== undefined) {
+    errors.push('--tls-key: missing (the private key of --tls-cert)');
+  }
+  return errors;
+}
+
+/** Returns the settings besides upstreams, routes and limits. Empty variables count as unset. */
+function instanceSettings(flags: QuickFlags): object {
+  const { env, tlsCert: cert, tlsKey: key, accessLog, envoyConfig, rlsListen } = flags;
+  const redisUrl = flags.redis ?? (env['SLUICE_REDIS_URL'] || undefined);
+  const logsFraction = accessLog !== undefined && /^[\d.]+$/.test(accessLog);
+
+  return {
+    listen: flags.listen,
+    tls: cert && key && { certificates: [{ cert, key }] },
+    admin: { listen: flags.admin, token: env['SLUICE_ADMIN_TOKEN'] || undefined },
+    trustedProxies: flags.trustedProxies && entries(flags.trustedProxies),
+    redis: redisUrl && { url: redisUrl },
+    peers: peersSettings(flags),
+    log: { access: logsFraction ? Number(accessLog) : accessLog },
+    rateLimitService: (envoyConfig ?? rlsListen) && { listen: rlsListen, config: envoyConfig },
+  };
+}
+
+function peersSettings({ peers, env }: QuickFlags): unknown {
+  const hosts = entries(peers);
+  const [first] = hosts;
+  // An empty flag stays in the settings, so that the validation reports it.
+  if (!first) return first;
+
+  const secret = env['SLUICE_PEER_SECRET'] || undefined;
+  const isDnsName = hosts.length === 1 && !first.includes(':');
+  if (isDnsName) return { secret, discovery: { dns: first } };
+  return { secret, listen: first, discovery: { hosts } };
+}
+
+function proxySettings({ servers, rates, key }: QuickProxy): object {
+  const { upstream, route, limit } = QUICK_NAMES;
+  // Public services reject other hosts than their own.
+  const preserveHost = !servers.some((server) => HTTPS_NAME.test(server));
+
+  return {
+    upstreams: { [upstream]: { servers, preserveHost } },
+    routes: [{ name: route, upstream, limits: [limit] }],
+    limits: { [limit]: { key, rate: rates } },
+  };
+}
+
+/** Returns the values of a flag, which may be repeated or contain commas. */
+function entries(given: string | readonly string[] = []): string[] {
+  const texts = typeof given === 'string' ? [given] : given;
   return texts.flatMap((text) => text.split(',')).map((text) => text.trim());
 }
 
 function line(error: ConfigError, flags: QuickFlags): string {
   const hint = FLAG_HINTS[error.code] ?? error.hint;
-  return `${sourceOf(error.path, flags)}: ${error.message}${hint === undefined ? '' : ` (${hint})`}`;
+  return `${sourceOf(error.path, flags)}: ${withHint(error.message, hint)}`;
 }
 
-/** The flag or variable of a setting. */
+/** Returns the flag or the variable that the setting at `path` comes from. */
 function sourceOf(path: string, flags: QuickFlags): string {
-  if (path.startsWith('upstreams'))
-    return flags.upstream === undefined ? 'SLUICE_DEMO_UPSTREAM' : '--upstream';
-  if (path.startsWith('rateLimitService'))
-    return path.endsWith('/listen') ? '--rls-listen' : '--envoy-config';
-  if (path.startsWith('redis')) return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
-  if (path === 'peers/secret') return 'SLUICE_PEER_SECRET';
-  if (path.startsWith('peers')) return '--peers';
-  if (path === 'admin/token') return 'SLUICE_ADMIN_TOKEN';
-  if (path.startsWith('admin')) return flags.admin === undefined ? '--listen' : '--admin';
-  if (path.startsWith('listen')) return '--listen';
-  if (path.startsWith('log')) return '--access-log';
-  if (path.startsWith('tls')) return path.endsWith('/key') ? '--tls-key' : '--tls-cert';
-  if (path.startsWith('trustedProxies')) return '--trusted-proxies';
-  return path.startsWith(`limits/${QUICK_NAMES.limit}/key`) ? '--key' : '--limit';
+  const [section] = path.split('/');
+  switch (section) {
+    case 'upstreams':
+      return flags.upstream === undefined ? 'SLUICE_DEMO_UPSTREAM' : '--upstream';
+    case 'rateLimitService':
+      return path.endsWith('/listen') ? '--rls-listen' : '--envoy-config';
+    case 'redis':
+      return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
+    case 'peers':
+      return path === 'peers/secret' ? 'SLUICE_PEER_SECRET' : '--peers';
+    case 'admin':
+      if (path === 'admin/token') return 'SLUICE_ADMIN_TOKEN';
+      return flags.admin === undefined ? '--listen' : '--admin';
+    case 'listen':
+      return '--listen';
+    case 'log':
+      return '--access-log';
+    case 'tls':
+      return path.endsWith('/key') ? '--tls-key' : '--tls-cert';
+    case 'trustedProxies':
+      return '--trusted-proxies';
+    default:
+      return path.startsWith(`limits/${QUICK_NAMES.limit}/key`) ? '--key' : '--limit';
+  }
 }
 
 /** The address of the admin listener, or a one-line error. */
