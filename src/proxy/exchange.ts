@@ -18,6 +18,7 @@ import { countedAddress } from '../request/key.ts';
 import { loggedPath, NormalizedRequest } from '../request/normalized-request.ts';
 import type { BodyFormat, NeededBody } from '../request/request-fields.ts';
 import { failedFields, formatOf, readFields } from '../request/request-fields.ts';
+import type { ActiveList } from './active-list.ts';
 import type { ForwardingContext } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
 import { changedFields } from './forwarding/header-changes.ts';
@@ -555,44 +556,5 @@ export class Exchange implements CarrierUser {
     if (decision?.response !== undefined)
       return decision.response.code !== undefined ? 'error' : 'denied';
     return decision !== undefined && decision.shadowDenied.length > 0 ? 'shadow_denied' : 'allowed';
-  }
-}
-
-/**
- * The requests in flight: a doubly linked list, because adding to and removing from a Set costs
- * several times more.
- */
-export class ActiveList {
-  #first: Exchange | undefined;
-  #size = 0;
-
-  get size(): number {
-    return this.#size;
-  }
-
-  add(item: Exchange): void {
-    item.next = this.#first;
-    if (this.#first !== undefined) this.#first.previous = item;
-    this.#first = item;
-    this.#size++;
-  }
-
-  remove(item: Exchange): void {
-    if (item.previous === undefined) this.#first = item.next;
-    else item.previous.next = item.next;
-    if (item.next !== undefined) item.next.previous = item.previous;
-    item.previous = undefined;
-    item.next = undefined;
-    this.#size--;
-  }
-
-  /** Calls `visit` for each item, which it may remove. */
-  each(visit: (item: Exchange) => void): void {
-    let item = this.#first;
-    while (item !== undefined) {
-      const next: Exchange | undefined = item.next;
-      visit(item);
-      item = next;
-    }
   }
 }

@@ -1,3 +1,7 @@
+/**
+ * The listeners of the proxy. They accept connections, start an `Exchange` for each request, check
+ * time limits, and take over the routes and upstreams of a reload.
+ */
 import type { Buffer } from 'node:buffer';
 import { randomBytes } from 'node:crypto';
 import type { Server } from 'node:net';
@@ -5,6 +9,7 @@ import { createServer } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Address, ListenerTls, ServerConfig } from '../config/config.ts';
 import type { Clock, Timer } from '../core/clock.ts';
+import { sleep } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
@@ -25,23 +30,33 @@ import { TlsAcceptor } from '../http/tls-acceptor.ts';
 import { countedAddress } from '../request/key.ts';
 import { loggedPath } from '../request/normalized-request.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
+import { ActiveList } from './active-list.ts';
 import type { ExchangeContext } from './exchange.ts';
-import { ActiveList, Exchange } from './exchange.ts';
+import { Exchange } from './exchange.ts';
+import { HttpDate } from './http-date.ts';
 import type { Router } from './router.ts';
 import type { Service, ServiceOptions } from './service.ts';
 import { serveWith } from './service.ts';
+import { shutDown } from './shut-down.ts';
 import type { ProxySnapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot.ts';
 import { StepQueue } from './step-queue.ts';
 
 /** The number of connections over the limit that get a 503. Further ones are closed immediately. */
 const OVER_LIMIT_CONNECTIONS = 64;
+/** The size of the keys of TLS session tickets, as Node.js requires it. */
+const TICKET_KEY_BYTES = 48;
+/** The delay of TCP keep-alive probes, without which load balancers forget idle connections. */
+const TCP_KEEP_ALIVE_MS = 15_000;
+/** Captures the method and the target from the first bytes of a request that is not valid. */
+const REQUEST_START = /^\s*([!-~]{1,32}) (\S*)/;
 
+/** What a gateway needs from the instance that runs it. */
 export interface GatewayDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly telemetry: Telemetry;
-  /** undefined: requests are not traced. */
+  /** Requests are traced only if there is a tracer. */
   readonly tracer?: Tracer | undefined;
   readonly logger: Logger;
   readonly server: ServerConfig;
@@ -66,33 +81,33 @@ export class Gateway {
   readonly #untrustedProxies: UntrustedProxies;
   readonly #context: ExchangeContext & ConnectionOwner;
   #snapshot: Snapshot;
-  /** undefined: clients use plain HTTP. */
+  /** Performs the TLS handshakes. It is undefined if clients use plain HTTP. */
   #tls: TlsAcceptor | undefined;
   /** The listener for plain HTTP next to that for HTTPS. */
   #redirects: { readonly address: Address; readonly server: Server } | undefined;
-  /** See {@link serveAt}. */
+  /** The listeners that {@link serveAt} has opened. */
   readonly #services: Server[] = [];
   /** Kept when certificates change, so that clients can resume their sessions. */
   readonly #ticketKeys: Buffer;
   /**
-   * For all timeouts, which is cheaper than one for each request. Those of requests are accurate to
-   * one period.
+   * One timer checks all time limits, which is cheaper than a timer for each request. The time
+   * limits of requests are therefore accurate to one period.
    */
   #timer: Timer | undefined;
   #periodMs: number;
-  /** Time of the last tick. */
+  /** The time of the last tick, in monotonic milliseconds. */
   #now: number;
   /**
    * Planned time since the last check of the connections. A pause of this process is not the fault
    * of a client.
    */
   #uncheckedMs = 0;
-  #draining = false;
+  #isDraining = false;
   #drained: Promise<boolean> | undefined;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
-    this.#ticketKeys = deps.ticketKeys ?? randomBytes(48);
+    this.#ticketKeys = deps.ticketKeys ?? randomBytes(TICKET_KEY_BYTES);
     this.#snapshot = new Snapshot(deps.snapshot, deps, undefined);
     this.#tls = this.#acceptorFor(deps.snapshot.tls);
     this.#periodMs = tickPeriod(deps.server, deps.snapshot);
@@ -107,7 +122,8 @@ export class Gateway {
       maxConnections,
       maxConnectionsPerClient,
       clientHint:
-        'if this is a proxy, add it to trustedProxies; otherwise see server.maxConnectionsPerClient',
+        'if this is a proxy, add it to trustedProxies; ' +
+        'otherwise see server.maxConnectionsPerClient',
       clock,
       logger,
       closed: (reason) => telemetry.connectionClosed(reason),
@@ -115,7 +131,11 @@ export class Gateway {
     this.#server = this.#createServer(this.#context, this.#accept);
   }
 
-  /** @throws SluiceError with code SLUICE_LISTEN */
+  /**
+   * Begins to accept clients, and returns the address with the port that was bound.
+   *
+   * @throws SluiceError with code SLUICE_LISTEN
+   */
   listen(address: Address): Promise<Address> {
     return this.#open(this.#server, address, 'listen');
   }
@@ -147,7 +167,7 @@ export class Gateway {
    * Lets `service` answer the requests to another address, instead of the proxy. They are neither
    * logged nor counted.
    *
-   * @param setting where the address is set
+   * @param setting the name of the setting that has the address, for error messages
    * @throws SluiceError with code SLUICE_LISTEN
    */
   serveAt(
@@ -155,7 +175,7 @@ export class Gateway {
     service: Service,
     setting: string,
     { tls, headerBytes = 0 }: ServiceOptions = {},
-  ) {
+  ): Promise<Address> {
     const { limits } = this.#context;
     const context = this.#makeContext({
       serve: serveWith(service, this.#memory),
@@ -167,8 +187,7 @@ export class Gateway {
     let options: ListenerTls | undefined;
     let acceptor: TlsAcceptor | undefined;
     const server = this.#createServer(context, (client) => {
-      // Load balancers forget idle connections.
-      client.socket.setKeepAlive(true, 15_000);
+      client.socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
       const current = tls?.();
       if (current !== options) acceptor = this.#acceptorFor(current);
       options = current;
@@ -235,9 +254,9 @@ export class Gateway {
   }
 
   async #drain(timeoutMs: number, delayMs: number): Promise<boolean> {
-    this.#draining = true;
+    this.#isDraining = true;
     const { clock } = this.#deps;
-    if (delayMs > 0) await new Promise<void>((resume) => clock.after(delayMs, resume));
+    if (delayMs > 0) await sleep(clock, delayMs);
     this.#redirects?.server.close();
     for (const service of this.#services) service.close();
     const clean = await shutDown(this.#server, clock, this.#connections, this.#active, timeoutMs);
@@ -264,6 +283,7 @@ export class Gateway {
     this.#memory.check();
   }
 
+  /** Creates what the connections and exchanges of one listener share. */
   #makeContext(changes?: Partial<ConnectionOwner>): ExchangeContext & ConnectionOwner {
     const { clock, telemetry, tracer, logger, server } = this.#deps;
     const gateway = this;
@@ -294,7 +314,7 @@ export class Gateway {
         return gateway.#periodMs;
       },
       get draining(): boolean {
-        return gateway.#draining;
+        return gateway.#isDraining;
       },
       get snapshot(): Snapshot {
         return gateway.#snapshot;
@@ -306,7 +326,7 @@ export class Gateway {
     return context;
   }
 
-  /** @param start begins to read a new connection */
+  /** Creates a listener that passes each new connection to `start`. */
   #createServer(owner: ConnectionOwner, start: (client: ClientConnection) => void): Server {
     const { server: options, logger } = this.#deps;
     // Half-open, because an upgraded connection may stay open in one direction.
@@ -336,6 +356,12 @@ export class Gateway {
     return tls && new TlsAcceptor(tls, this.#ticketKeys);
   }
 
+  /**
+   * Reads a new connection in this order: the PROXY header, the TLS handshake, and HTTP.
+   *
+   * With `proxyProtocol`, trusted proxies must send a PROXY header, and other peers must not. If it
+   * were optional, the clients of a load balancer that sends none could forge one.
+   */
   readonly #accept = (client: ClientConnection): void => {
     const next = (): void =>
       startTls(client, this.#context, client.isRedirected ? undefined : this.#tls);
@@ -346,8 +372,8 @@ export class Gateway {
   };
 
   /**
-   * Trusted proxies have no connection limit of their own, because they forward the requests of
-   * many clients.
+   * Counts a connection toward the connection limits. Trusted proxies have no limit of their own,
+   * because they forward the requests of many clients.
    */
   #register(connection: ClientConnection): OpenConnection {
     const { router, ipv6Prefix } = this.#snapshot;
@@ -357,6 +383,7 @@ export class Gateway {
     return this.#limits.add(client, () => connection.socket.destroy());
   }
 
+  /** Starts the exchange for a request whose header has been parsed. */
   #serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void {
     const exchange = new Exchange(this.#context, this.#active, carrier, request, response);
     const { clientIp } = exchange.request;
@@ -369,7 +396,7 @@ export class Gateway {
 
   /** Counts a request that could not be parsed. */
   #invalidRequest(client: ClientConnection, error: HttpError, start: string): void {
-    const [, method = '', target = ''] = /^\s*([!-~]{1,32}) (\S*)/.exec(start) ?? [];
+    const [, method = '', target = ''] = REQUEST_START.exec(start) ?? [];
     const { telemetry } = this.#deps;
     telemetry.requestFinished({
       route: '',
@@ -392,7 +419,7 @@ export class Gateway {
   }
 }
 
-/** @param acceptor undefined: the client uses plain HTTP */
+/** Begins the TLS handshake, or reads plain HTTP at once if there is no acceptor. */
 function startTls(
   client: ClientConnection,
   owner: ConnectionOwner,
@@ -405,79 +432,26 @@ function startTls(
   else acceptor.accept(client, owner, startHttp);
 }
 
-/** The same fields as in the responses of Node.js. */
+/** Returns the end of the header of a response that keeps its connection, as Node.js writes it. */
 function keepAliveFields(timeoutMs: number): string {
   const hint = timeoutMs > 0 ? `Keep-Alive: timeout=${Math.floor(timeoutMs / 1_000)}\r\n` : '';
   return `Connection: keep-alive\r\n${hint}\r\n`;
 }
 
-const POLL_MS = 20;
-/** Maximum time that idle connections stay open during a shutdown. */
-const MAX_GRACE_MS = 2_000;
-
-/**
- * Closes the listening socket immediately, and idle connections after a short grace period. A load
- * balancer may be sending a request on one of them, and closing it would cause a 502 (HAProxy issue
- * 1506).
- *
- * @returns whether all requests finished within `timeoutMs`; the others are aborted
- */
-function shutDown(
-  server: Server,
-  clock: Clock,
-  connections: ReadonlySet<ClientConnection>,
-  active: ActiveList,
-  timeoutMs: number,
-): Promise<boolean> {
-  server.close();
-  const start = clock.monotonic();
-  const graceMs = Math.min(MAX_GRACE_MS, timeoutMs / 4);
-  return new Promise((resolve) => {
-    const check = (): boolean => {
-      const waited = clock.monotonic() - start;
-      if (waited >= graceMs) {
-        for (const connection of connections) if (connection.idle) connection.protocol?.close();
-      }
-      const late = waited >= timeoutMs;
-      if (connections.size > 0 && !late) return false;
-      resolve(active.size === 0);
-      active.each((exchange) => exchange.abort());
-      for (const connection of connections) connection.socket.destroy();
-      return true;
-    };
-    if (check()) return;
-    const timer = clock.every(POLL_MS, () => {
-      if (check()) timer.cancel();
-    });
-  });
-}
-
 const MIN_PERIOD_MS = 10;
 const MAX_PERIOD_MS = 500;
 
-/** The period for the configured timeouts. */
+/** The time limits of requests are accurate to an eighth of the shortest one. */
+const TICKS_PER_TIMEOUT = 8;
+
+/** Returns how often the configured time limits must be checked, in milliseconds. */
 function tickPeriod(server: ServerConfig, snapshot: ProxySnapshot): number {
-  const timeouts = Array.from(snapshot.upstreams, ({ timeoutMs, bodyTimeoutMs }) => [
+  const timeouts = snapshot.upstreams.flatMap(({ timeoutMs, bodyTimeoutMs }) => [
     timeoutMs,
     bodyTimeoutMs,
-  ]).flat();
-  const shortest = Math.min(...[server.streamIdleTimeoutMs, ...timeouts].filter((ms) => ms > 0));
-  const period = Math.min(MAX_PERIOD_MS, Math.max(MIN_PERIOD_MS, Math.floor(shortest / 8)));
-  return Math.min(period, timeoutCheckIntervalMs(readingLimits(server)));
-}
-
-/** The value of the Date field, formatted once per second. */
-class HttpDate {
-  #second = -1;
-  #text = '';
-
-  /** @param now Unix milliseconds */
-  text(now: number): string {
-    const second = Math.floor(now / 1_000);
-    if (second !== this.#second) {
-      this.#second = second;
-      this.#text = new Date(now).toUTCString();
-    }
-    return this.#text;
-  }
+  ]);
+  const enabled = [server.streamIdleTimeoutMs, ...timeouts].filter((ms) => ms > 0);
+  const wantedMs = Math.floor(Math.min(...enabled) / TICKS_PER_TIMEOUT);
+  const periodMs = Math.min(MAX_PERIOD_MS, Math.max(MIN_PERIOD_MS, wantedMs));
+  return Math.min(periodMs, timeoutCheckIntervalMs(readingLimits(server)));
 }

@@ -1,3 +1,14 @@
+/**
+ * Selects the route of a request by its host, method and path.
+ *
+ * Routes match the path that is forwarded, not the one received, so that route, limit and upstream
+ * cannot read it differently. Paths are compared loosely by default, because Express, ASP.NET Core
+ * and servlet containers ignore case, trailing slashes or `;parameters`. A limit on `/login` that
+ * `/Login/` bypasses is worse than one that also counts a 404. The mode belongs to the upstream,
+ * because it depends on the framework.
+ *
+ * Each host pattern has a radix tree of paths, because thousands of routes often share a prefix.
+ */
 import type { RouteConfig } from '../config/config.ts';
 import type { Ordered } from '../core/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
@@ -26,6 +37,7 @@ const IGNORED_PARTS = [
 ];
 /** Enough for each combination of the parts. */
 const MAX_READINGS = 8;
+/** The paths of files that pages load, such as styles, scripts, images and fonts. */
 const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
 /** A route with its limits. */
@@ -43,12 +55,13 @@ export class Router {
   #needsLoose = false;
   /** Whether any route depends on the spelling of paths. */
   #needsExact = false;
+  /** Each lookup writes its matches into these arrays, so that it allocates nothing. */
   readonly #foundLoose: LoosePattern[] = [];
   readonly #foundExact: ExactPattern[] = [];
 
   readonly trustedProxies: TrustedProxies;
 
-  /** @param trustedProxies CIDR blocks */
+  /** Indexes the routes. `trustedProxies` are CIDR blocks. */
   constructor(
     routes: readonly Route[],
     trustedProxies: readonly string[],
@@ -59,8 +72,8 @@ export class Router {
   }
 
   /**
-   * Finds the route, and sets it on the request.
-   * @returns undefined if there is none; then `request.error` is set
+   * Finds the route, and sets it on the request. If there is none, it sets `request.error` and
+   * returns undefined.
    */
   find(request: NormalizedRequest): Route | undefined {
     if (request.error !== undefined) return undefined;
@@ -76,7 +89,10 @@ export class Router {
     return undefined;
   }
 
-  /** @returns `ambiguous` if the upstream could interpret the path as one that has another route */
+  /**
+   * Returns the first route that matches, or `ambiguous` if the upstream could interpret the path
+   * as one that has another route.
+   */
   match(method: string, host: string, path: NormalPath): Route | undefined | 'ambiguous' {
     const { match, decoded, loose } = path;
     if (loose === undefined) return this.#first(method, host, match, match);
@@ -105,21 +121,16 @@ export class Router {
         // On the same route, `/hosts/10.0.0.1` and `/hosts/10.0.0.2` stay different keys.
         request.countAs(found.name, normal);
       }
-      if (found !== undefined && isNamed(path, found)) continue;
-      for (const part of IGNORED_PARTS) {
-        const shorter = path.replace(part, '');
-        if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
-      }
+      // The loop also visits the readings that are added here.
+      if (found === undefined || !isNamed(path, found)) addShorterReadings(readings, path);
     }
+
     if (covering.length === 1) return route;
     // Pages load assets without the headers that a limit may require.
     const isAsset = (method === 'GET' || method === 'HEAD') && ASSET.test(received);
-    return {
-      ...route,
-      limits: covering
-        .slice(1)
-        .reduce((all, other) => all.and(other.limits, isAsset), route.limits),
-    };
+    let { limits } = route;
+    for (const other of covering.slice(1)) limits = limits.and(other.limits, isAsset);
+    return { ...route, limits };
   }
 
   #add(route: Route, order: number): void {
@@ -138,19 +149,23 @@ export class Router {
     (paths === 'exact' ? exact : loose).routes.add(entry, accepted);
   }
 
+  /** Returns the earliest route that matches the path in the mode of its upstream. */
   #first(method: string, host: string, exactPath: string, loosePath: string): Route | undefined {
-    let first: Entry | undefined;
+    let first: IndexedRoute | undefined;
     if (this.#needsLoose) {
       const loose = this.#foundLoose;
       const count = this.#loose.match(host, loosePath, loose);
       for (let i = 0; i < count; i++) first = earlier(first, loose[i]?.routes.get(method));
     }
     if (!this.#needsExact) return first?.route;
+
     const exact = this.#foundExact;
     const count = this.#exact.match(host, exactPath, exact);
     for (let i = 0; i < count; i++) first = earlier(first, exact[i]?.routes.get(method));
     if (!first?.loose.hasSpellings) return first?.route;
-    let same: Entry | undefined;
+
+    // Of patterns that differ only in spelling, the one that is spelled like the path wins.
+    let same: IndexedRoute | undefined;
     for (let i = 0; i < count; i++) {
       const entry = exact[i]?.all.get(method);
       if (entry?.loose === first.loose) same = earlier(same, entry);
@@ -159,7 +174,16 @@ export class Router {
   }
 }
 
-interface Entry extends Ordered {
+/** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
+function addShorterReadings(readings: string[], path: string): void {
+  for (const part of IGNORED_PARTS) {
+    const shorter = path.replace(part, '');
+    if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
+  }
+}
+
+/** A route with its position in the configuration, and its pattern in loose mode. */
+interface IndexedRoute extends Ordered {
   readonly route: Route;
   readonly loose: LoosePattern;
 }
@@ -167,17 +191,19 @@ interface Entry extends Ordered {
 /** Routes whose patterns are equal in loose mode. */
 class LoosePattern {
   /** The routes that compare paths in loose mode. */
-  readonly routes = new FirstByMethod<Entry>();
+  readonly routes = new FirstByMethod<IndexedRoute>();
   /** The spelling of the first route. */
   spelling: string | undefined;
+  /** Whether routes spell this pattern in several ways, such as `/login` and `/Login`. */
   hasSpellings = false;
 }
 
 /** Routes whose patterns are equal in exact mode. */
 class ExactPattern {
   /** The routes that compare paths in exact mode. */
-  readonly routes = new FirstByMethod<Entry>();
-  readonly all = new FirstByMethod<Entry>();
+  readonly routes = new FirstByMethod<IndexedRoute>();
+  /** The routes with this spelling, in either mode. */
+  readonly all = new FirstByMethod<IndexedRoute>();
 }
 
 /** Whether the pattern of the route is `path`, `path*` or `path/*`, without `{id}`. */

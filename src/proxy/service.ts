@@ -1,3 +1,7 @@
+/**
+ * Lets other entry points, such as forward auth and Envoy's rate limit service, answer requests
+ * with the HTTP/1.1 and HTTP/2 code of the proxy.
+ */
 import type { ListenerTls } from '../config/config.ts';
 import type {
   CarrierUser,
@@ -26,9 +30,11 @@ export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
 const PENDING_BYTES = 3_000;
 
 /**
- * @param fields flat, without Content-Length
- * @param body Latin-1
- * @param trailers flat; only HTTP/2 has them
+ * Sends the complete response of a service.
+ *
+ * @param fields names and values in turn, without Content-Length
+ * @param body the bytes of the body, as Latin-1 text
+ * @param trailers names and values in turn, which only HTTP/2 sends
  */
 export type Respond = (
   status: number,
@@ -47,6 +53,7 @@ export interface ServiceOptions {
   readonly headerBytes?: number;
 }
 
+/** Returns the function with which the connections of a listener pass requests to `service`. */
 export function serveWith(
   service: Service,
   memory: ConnectionOwner['memory'],

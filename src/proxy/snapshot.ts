@@ -1,8 +1,12 @@
+/** Holds the routes and upstreams of one configuration together, so that a reload is atomic. */
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
 import type { Route } from './router.ts';
 import { Router } from './router.ts';
 import type { UpstreamDeps } from './upstreams/upstream.ts';
 import { Upstream } from './upstreams/upstream.ts';
+
+/** The port that a URL with `https` need not name. */
+export const HTTPS_PORT = 443;
 
 /** The settings of the gateway that a reload can change. */
 export interface ProxySnapshot {
@@ -10,11 +14,11 @@ export interface ProxySnapshot {
   readonly upstreams: readonly UpstreamConfig[];
   /** CIDR blocks. */
   readonly trustedProxies: readonly string[];
-  /** Header in which they name the client. */
+  /** The header in which trusted proxies name the client. */
   readonly clientIpHeader?: string;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
-  /** undefined: clients use plain HTTP. */
+  /** The certificates of the listener. Without them, clients use plain HTTP. */
   readonly tls: ListenerTls | undefined;
 }
 
@@ -29,20 +33,23 @@ export class Snapshot {
   readonly publicPort: number;
   readonly upstreams: ReadonlyMap<string, Upstream>;
 
-  /** @param previous the active snapshot: unchanged servers keep their connections and health */
+  /**
+   * Builds router and upstreams. Servers that are unchanged since the `previous` snapshot keep
+   * their connections and health.
+   */
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: Snapshot | undefined) {
     this.router = new Router(options.routes, options.trustedProxies, options.clientIpHeader);
     this.ipv6Prefix = options.ipv6Prefix;
-    this.publicPort = options.tls?.publicPort ?? 443;
+    this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;
     this.upstreams = new Map(
-      options.upstreams.map((one) => {
-        const before = previous?.upstreams.get(one.name);
-        return [one.name, new Upstream(one, options.ipv6Prefix, deps, before)];
+      options.upstreams.map((config) => {
+        const before = previous?.upstreams.get(config.name);
+        return [config.name, new Upstream(config, options.ipv6Prefix, deps, before)];
       }),
     );
   }
 
-  /** @returns undefined if Sluice responds itself */
+  /** Returns the upstream of a route, or undefined if Sluice responds to it itself. */
   upstreamOf({ upstream = '' }: Route): Upstream | undefined {
     return this.upstreams.get(upstream);
   }

@@ -1,3 +1,8 @@
+/**
+ * Keeps large request bodies from blocking the event loop. They are read in steps after they have
+ * arrived. Reading each chunk on arrival would not be enough, because one turn of the event loop
+ * can deliver megabytes from each connection.
+ */
 import type { Clock } from '../core/clock.ts';
 
 /** Time after which the queue lets the event loop continue, in milliseconds. */

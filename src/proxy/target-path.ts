@@ -1,3 +1,4 @@
+/** Computes where a request goes: the path for the upstream, or the location of a redirect. */
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 import type { Route } from './router.ts';
 
@@ -22,7 +23,9 @@ export function targetPath(
   for (const segment of pattern.replace(/\/\*$/, '').split('/')) {
     if (segment !== '') rest = rest.replace(FIRST_SEGMENT[paths], '');
   }
-  return replacePrefix.replace(/\/$/, '') + rest.replace(/^\/+/, '/') || '/';
+
+  const path = replacePrefix.replace(/\/$/, '') + rest.replace(/^\/+/, '/');
+  return path === '' ? '/' : path;
 }
 
 /**

@@ -1,3 +1,4 @@
+/** Forwards an allowed request to its upstream, and streams the response back to the client. */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { ServerConfig } from '../../config/config.ts';
@@ -20,9 +21,9 @@ import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
 import type { AttemptsContext } from '../upstreams/attempts.ts';
-import { Attempts, ERRORS } from '../upstreams/attempts.ts';
-import type { UpstreamServer } from '../upstreams/server-entry.ts';
+import { Attempts, FAILURE_RESPONSES } from '../upstreams/attempts.ts';
 import type { Upstream } from '../upstreams/upstream.ts';
+import type { UpstreamServer } from '../upstreams/upstream-server.ts';
 import { changedFields, without, withValues } from './header-changes.ts';
 import {
   ForwardedResponseHead,
@@ -33,14 +34,28 @@ import {
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
 
-/** Buffering the request body. */
-const COLLECTING = 0;
-/** The request is being sent; no response yet. */
-const WAITING = 1;
-/** Receiving the response. */
-const STREAMING = 2;
-const TUNNELLING = 3;
-const OVER = 4;
+/**
+ * How far forwarding has come. Every phase can also lead directly to `over`.
+ *
+ * ```text
+ * collecting ──▶ waiting ──┬──▶ streaming ───┬──▶ over
+ *                 ▲   │    └──▶ tunnelling ──┘
+ *                 retry
+ * ```
+ *
+ * - `collecting`: a small request body is buffered, before it occupies an upstream connection.
+ * - `waiting`: the request is being sent or has been sent, and no response has begun.
+ * - `streaming`: the body of the response is passed to the client.
+ * - `tunnelling`: the server has accepted an upgrade, and bytes are copied in both directions.
+ */
+type Phase = 'collecting' | 'waiting' | 'streaming' | 'tunnelling' | 'over';
+
+const CONTINUE = 100;
+const SWITCHING_PROTOCOLS = 101;
+const MISDIRECTED_REQUEST = 421;
+/** With these statuses, a server may reject the fields that a meter has added to the body. */
+const BAD_REQUEST = 400;
+const UNPROCESSABLE_CONTENT = 422;
 
 /** A body of unknown length is streamed if it is incomplete after this time. */
 const COLLECT_MS = 50;
@@ -68,39 +83,46 @@ const VIA: Readonly<Record<HttpVersion, string>> = {
   '2': '2 sluice',
 };
 /** Informational responses are dropped while more than this waits for the client. */
-const MAX_UNREAD = 262_144;
+const MAX_UNSENT_BYTES = 262_144;
 
-/** Forwards one request to an upstream, and its response to the client. Includes retries. */
+/**
+ * Forwards one request to an upstream, with retries, and its response to the client.
+ *
+ * The methods `body…` receive the events of the request body, and the methods `on…` the events of
+ * the connection to the server. Unless `abort` is called, forwarding ends with exactly one call of
+ * `forwarded`, `respondWithError` or `aborted` of the exchange.
+ */
 export class Forwarding implements UpstreamHandler {
-  /**
-   * Unless forwarding is aborted, exactly one of `forwarded`, `respondWithError` and `aborted` is
-   * called, once.
-   */
-  readonly #owner: Exchange;
+  readonly #exchange: Exchange;
   readonly #context: ForwardingContext;
   readonly #route: Route;
   readonly #upstream: Upstream;
   readonly attempts: Attempts;
   /** Identifies the client, because clients share the upstream connections. */
   readonly #client: string;
-  readonly #req: ClientRequest;
-  readonly #res: ClientResponse;
+  readonly #request: ClientRequest;
+  readonly #response: ClientResponse;
   /** Response fields of the limiter, flat. */
-  readonly #added: readonly string[];
-  /** Follows the response if limits charge it; undefined: they do not. */
+  readonly #limitFields: readonly string[];
+  /** Follows the response if limits charge for it. It may replace the request body. */
   readonly #meter: Meter | undefined;
-  #phase = COLLECTING;
+  #phase: Phase = 'collecting';
   /** Header fields for the upstream, flat. */
   #fields: readonly string[] = [];
   /** Replaces the host that the upstream would get. */
   #host: string | undefined = undefined;
   #body: RequestBody | undefined = undefined;
-  #content: Buffer | undefined = undefined;
+  /** The request body, if it was collected completely and is sent in one piece. */
+  #completeBody: Buffer | undefined = undefined;
   #tunnel: Tunnel | undefined = undefined;
   #call: UpstreamCall | undefined = undefined;
-  #ready = false;
-  #slowClient = false;
-  #lastMoved: number;
+  /** Whether the connection of the current attempt accepts the request body. */
+  #isServerReady = false;
+  /** Whether the response is paused until the client has read what was written. */
+  #isClientSlow = false;
+  /** When bytes last moved in either direction, in monotonic milliseconds. */
+  #lastMovedAt: number;
+  /** When the first attempt began, in monotonic milliseconds. It is 0 until then. */
   #sentAt = 0;
   /**
    * When the client of a gRPC call stops waiting, in monotonic milliseconds. Replaces `timeout`.
@@ -111,11 +133,12 @@ export class Forwarding implements UpstreamHandler {
   status = 0;
   /** End of the response, in monotonic milliseconds; 0 before. */
   endedAt = 0;
-  /** The server may still process a request to which it has not responded. */
+  /** Whether forwarding ended without a response to a request that the server may still process. */
   wasSent = false;
   /** Milliseconds from the first attempt to the end of the response. */
   durationMs: number | undefined = undefined;
 
+  /** Prepares forwarding, which `start` begins. `client` is the address by which it is counted. */
   constructor(
     owner: Exchange,
     context: ForwardingContext,
@@ -124,41 +147,59 @@ export class Forwarding implements UpstreamHandler {
     client: string,
     decision: RequestDecision,
   ) {
-    this.#owner = owner;
+    this.#exchange = owner;
     this.#context = context;
     this.#route = route;
     this.#upstream = upstream;
     this.attempts = new Attempts(upstream, context, owner.trace, owner.request);
     this.#client = client;
-    this.#req = owner.received;
-    this.#res = owner.response;
-    this.#added = decision.headers;
+    this.#request = owner.received;
+    this.#response = owner.response;
+    this.#limitFields = decision.headers;
     this.#meter = decision.charges?.meter;
-    this.#lastMoved = context.coarseNow;
+    this.#lastMovedAt = context.coarseNow;
   }
 
-  /** Bytes of request body received. */
+  /** Whether the server has accepted an upgrade, such as to WebSocket. */
+  get isUpgraded(): boolean {
+    return this.status === SWITCHING_PROTOCOLS;
+  }
+
+  /** The bytes received from the client after the request header. */
   get bytesIn(): number {
-    return this.status === 101 ? (this.#tunnel?.bytesIn ?? 0) : this.#req.received;
-  }
-  /** Bytes of response body forwarded. */
-  get bytesOut(): number {
-    return this.status === 101 ? (this.#tunnel?.bytesOut ?? 0) : this.#bytesOut;
-  }
-  /** Bytes held of the request body, and of the response by the connection to the upstream. */
-  get buffered(): number {
-    return (
-      (this.#body?.buffered ?? 0) + (this.#meter?.body?.length ?? 0) + (this.#call?.buffered ?? 0)
-    );
+    return this.isUpgraded && this.#tunnel ? this.#tunnel.bytesIn : this.#request.received;
   }
 
+  /** The bytes forwarded to the client after the response header. */
+  get bytesOut(): number {
+    return this.isUpgraded && this.#tunnel ? this.#tunnel.bytesOut : this.#bytesOut;
+  }
+
+  /** The bytes held of the request body, and of the response by the connection to the upstream. */
+  get buffered(): number {
+    const receivedBody = this.#body?.buffered ?? 0;
+    const changedBody = this.#meter?.body?.length ?? 0;
+    const response = this.#call?.buffered ?? 0;
+    return receivedBody + changedBody + response;
+  }
+
+  /** Begins to send the request, or to collect its body. `now` is in monotonic milliseconds. */
   start(now: number): void {
+    const { head, framing } = this.#request;
+    const grpcTimeoutMs = this.#upstream.options.http2 ? grpcTimeout(head.raw) : undefined;
+    if (grpcTimeoutMs !== undefined) this.#deadline = now + grpcTimeoutMs;
+
+    this.#prepareFields();
+    if (framing === 'none' || head.contentLength === 0) this.#sendComplete(now);
+    else this.#startWithBody(now);
+  }
+
+  /** Computes the header fields and the host that all attempts send. */
+  #prepareFields(): void {
     const { limits, requestHeaders } = this.#route;
-    const { head, framing, version } = this.#req;
-    const { client, request, trace } = this.#owner;
-    const waitsFor = this.#upstream.options.http2 ? grpcTimeout(head.raw) : undefined;
-    if (waitsFor !== undefined) this.#deadline = now + waitsFor;
-    const fields = forwardedRequestFields(head, {
+    const { head, framing, version } = this.#request;
+    const { client, request, trace } = this.#exchange;
+    let fields = forwardedRequestFields(head, {
       client,
       isPeerTrusted: request.isPeerTrusted,
       authority: request.authority,
@@ -167,46 +208,53 @@ export class Forwarding implements UpstreamHandler {
       isTraced: trace !== undefined,
       credentials: limits.credentials,
     });
-    if (requestHeaders === undefined) this.#fields = fields;
-    else {
+
+    if (requestHeaders !== undefined) {
       const { clientIp, host } = request;
       const scheme = fieldValue(fields, 'x-forwarded-proto') ?? client.scheme;
       const changes = withValues(requestHeaders, { clientIp, host, scheme });
-      this.#fields = changedFields(fields, changes);
+      fields = changedFields(fields, changes);
       this.#host = changes.host;
     }
-    // The events of a compressed response could not be changed.
-    if (this.#meter?.body)
-      this.#fields = [...without(this.#fields, ABOUT_BODY), 'Accept-Encoding', 'identity'];
-    if (framing === 'none' || head.contentLength === 0) this.#sendComplete(now);
-    else {
-      this.#body =
-        this.#owner.body ??
-        new RequestBody(this.#owner, this.#context.server.maxBodyBytes, this.#route);
-      // Slow clients do not occupy upstream connections while they send a small body. Many
-      // applications ignore a body without Content-Length, so Sluice adds it to small ones.
-      const hasLength = framing === 'length';
-      const isSmall = hasLength
-        ? (head.contentLength ?? 0) <= COLLECT_BYTES
-        : !this.#upstream.options.http2;
-      if (isSmall || this.#req.complete) {
-        this.#sendContinue();
-        this.#body.collect(this, COLLECT_BYTES);
-        if (!hasLength && this.#phase === COLLECTING)
-          this.#context.clock.after(COLLECT_MS, () => this.bodyStreams());
-      } else this.#send(now);
+
+    // The meter could not change the events of a compressed response.
+    if (this.#meter?.body) fields = [...without(fields, ABOUT_BODY), 'Accept-Encoding', 'identity'];
+    this.#fields = fields;
+  }
+
+  /**
+   * Collects a small body first, and streams a large one. Slow clients then do not occupy upstream
+   * connections while they send a small body. It also gets a Content-Length, without which many
+   * applications ignore it.
+   */
+  #startWithBody(now: number): void {
+    const { head, framing } = this.#request;
+    const { server, clock } = this.#context;
+    this.#body =
+      this.#exchange.body ?? new RequestBody(this.#exchange, server.maxBodyBytes, this.#route);
+
+    const length = framing === 'length' ? head.contentLength : undefined;
+    const maybeSmall =
+      length === undefined ? !this.#upstream.options.http2 : length <= COLLECT_BYTES;
+    if (!maybeSmall && !this.#request.complete) {
+      this.#send(now);
+      return;
+    }
+
+    this.#sendContinue();
+    this.#body.collect(this, COLLECT_BYTES);
+    if (length === undefined && this.#phase === 'collecting') {
+      clock.after(COLLECT_MS, () => this.bodyStreams());
     }
   }
 
   /**
-   * Stops forwarding without further callbacks, because the client has disconnected or the owner
-   * responds.
-   *
-   * @param error undefined: the end is not an error
+   * Stops forwarding without further callbacks, because the client has disconnected or the exchange
+   * responds itself. Without an error, the end is a normal one.
    */
   abort(error: HttpError | undefined): void {
-    if (this.#phase === OVER) return;
-    if (this.#phase === WAITING && error === HTTP_ERRORS.clientDisconnected)
+    if (this.#phase === 'over') return;
+    if (this.#phase === 'waiting' && error === HTTP_ERRORS.clientDisconnected)
       this.attempts.abandoned();
     this.#end(error);
     this.#call?.abort();
@@ -214,41 +262,45 @@ export class Forwarding implements UpstreamHandler {
   }
 
   /**
-   * Checks the timeouts.
-   * @param now monotonic milliseconds
+   * Ends the request if a time limit has passed. `now` is in monotonic milliseconds.
+   *
+   * The limit depends on who has to act: the client while its request arrives, and then the server.
+   * The duration of a request says nothing about its progress, so only pauses count.
    */
   tick(now: number): void {
-    if (this.#phase === OVER) return;
-    if (this.#tunnel?.moved === true) {
-      this.#tunnel.moved = false;
-      this.#lastMoved = now;
+    if (this.#phase === 'over') return;
+    if (this.#tunnel?.hasMoved === true) {
+      this.#tunnel.hasMoved = false;
+      this.#lastMovedAt = now;
     }
-    const idleFor = now - this.#lastMoved - this.#context.tickMs;
-    const { complete, isFlowing } = this.#req;
+    const pausedMs = now - this.#lastMovedAt - this.#context.tickMs;
+    const { complete, isFlowing } = this.#request;
     const { bodyTimeoutMs } = this.#upstream.options;
     const timeoutMs = this.#deadline === undefined ? this.#upstream.options.timeoutMs : 0;
     const idleMs = this.#context.server.streamIdleTimeoutMs;
+
     // The server may wait for more of the request.
-    const awaitsClient = this.#slowClient || (!complete && isFlowing);
-    const isUnread = this.#ready && !complete;
+    const awaitsClient = this.#isClientSlow || (!complete && isFlowing);
+    const isUnread = this.#isServerReady && !complete;
     const serverMs = isUnread ? Math.min(timeoutMs, UNREAD_MS) : timeoutMs;
+    const hasOnlyToWait = this.#phase === 'waiting' && complete;
     if (this.#deadline !== undefined && now > this.#deadline) {
       this.attempts.failed('no response within the deadline of the client', '');
       this.#fail(HTTP_ERRORS.deadline);
-    } else if (this.#phase === WAITING && !awaitsClient && serverMs > 0 && idleFor > serverMs) {
+    } else if (this.#phase === 'waiting' && !awaitsClient && serverMs > 0 && pausedMs > serverMs) {
       this.attempts.timedOut(this.#context.clock.monotonic(), serverMs, isUnread);
       this.#fail(HTTP_ERRORS.upstreamTimeout);
-    } else if (this.#phase === STREAMING && !awaitsClient && idleFor > bodyTimeoutMs) {
+    } else if (this.#phase === 'streaming' && !awaitsClient && pausedMs > bodyTimeoutMs) {
       this.attempts.stalled();
       this.#fail(HTTP_ERRORS.truncated);
-    } else if (idleMs > 0 && idleFor > idleMs && !(this.#phase === WAITING && complete)) {
+    } else if (idleMs > 0 && pausedMs > idleMs && !hasOnlyToWait) {
       this.#fail(HTTP_ERRORS.streamIdle);
     }
   }
 
   #end(error?: HttpError): void {
-    this.wasSent = this.#phase === WAITING && this.#call?.isWaiting === false;
-    this.#phase = OVER;
+    this.wasSent = this.#phase === 'waiting' && this.#call?.isWaiting === false;
+    this.#phase = 'over';
     this.endedAt = this.#context.clock.monotonic();
     this.attempts.ended(this.endedAt, this.status, error?.code);
     if (this.#sentAt > 0) this.durationMs = this.endedAt - this.#sentAt;
@@ -256,7 +308,7 @@ export class Forwarding implements UpstreamHandler {
 
   /** Sends 100 Continue if the client expects it. */
   #sendContinue(): void {
-    if (this.#res.awaitsContinue) this.#res.writeContinue();
+    if (this.#response.awaitsContinue) this.#response.writeContinue();
   }
 
   /**
@@ -264,43 +316,48 @@ export class Forwarding implements UpstreamHandler {
    * upgrade.
    */
   #sendComplete(now: number): void {
-    const { upgrade } = this.#req;
+    const { upgrade } = this.#request;
     if (upgrade !== undefined) {
       this.#tunnel = new Tunnel(upgrade.socket, upgrade.head, () => this.#tunnelClosed());
     }
     this.#send(now);
   }
 
+  /** Begins an attempt. With `fresh`, it uses a new connection and need not change the server. */
   #send(now: number, fresh = false): void {
     if (this.#sentAt === 0) this.#sentAt = now;
-    this.#lastMoved = now;
-    this.#phase = WAITING;
-    this.#ready = false;
+    this.#lastMovedAt = now;
+    this.#phase = 'waiting';
+    this.#isServerReady = false;
     this.#call = undefined;
     const server = this.attempts.next(now, fresh);
     if (server === undefined) {
       this.#fail(HTTP_ERRORS.unreachable);
       return;
     }
-    if (this.#req.complete) server.health.asked(now);
+    if (this.#request.complete) server.health.asked(now);
     const attempt = this.attempts.count;
     const call = server.client.dispatch(this.#requestTo(server, fresh), this, this.#client);
     // The attempt may have failed synchronously. Then the next attempt has already started, or the
     // request has ended.
-    if (attempt !== this.attempts.count) return;
-    if (this.#phase === OVER) call.abort();
-    else {
-      this.#call = call;
-      if (this.#ready) this.#pump();
+    if (attempt === this.attempts.count) this.#dispatched(call);
+  }
+
+  #dispatched(call: UpstreamCall): void {
+    if (this.#phase === 'over') {
+      call.abort();
+      return;
     }
+    this.#call = call;
+    if (this.#isServerReady) this.#pump();
   }
 
   #requestTo(server: UpstreamServer, fresh: boolean): UpstreamRequest {
-    const { request } = this.#owner;
-    const { head, framing, upgrade } = this.#req;
+    const { request } = this.#exchange;
+    const { head, framing, upgrade } = this.#request;
     const { traceFields } = this.attempts;
     const path = targetPath(request, this.#route);
-    const { body = this.#content } = this.#meter ?? {};
+    const { body = this.#completeBody } = this.#meter ?? {};
     const keepsHost = this.#upstream.options.preserveHost && request.authority !== '';
     return {
       method: request.method,
@@ -309,173 +366,219 @@ export class Forwarding implements UpstreamHandler {
       fields: traceFields === undefined ? this.#fields : [...this.#fields, ...traceFields],
       upgrade: upgrade === undefined ? undefined : head.upgrade,
       body,
-      streaming: this.#body !== undefined && this.#content === undefined,
+      streaming: this.#body !== undefined && this.#completeBody === undefined,
       length: body?.length ?? (framing === 'length' ? head.contentLength : undefined),
-      awaitsTrailers: this.#req.version === '2',
+      awaitsTrailers: this.#request.version === '2',
       fresh,
-      session: this.#owner.client,
+      session: this.#exchange.client,
     };
   }
 
+  /** Streams the request body to the server, unless it was sent in one piece. */
   #pump(): void {
-    if (this.#body === undefined || this.#content !== undefined || this.#call === undefined) return;
+    if (this.#body === undefined || this.#completeBody !== undefined || this.#call === undefined)
+      return;
     this.#sendContinue();
     this.#body.pumpTo(this.#call, this);
   }
 
+  /** Sends the request, whose body has been collected completely. */
   bodyBuffered(content: Buffer): void {
-    if (this.#phase !== COLLECTING) return;
+    if (this.#phase !== 'collecting') return;
     // Trailers can only follow a body that is streamed, and a changed one is not.
-    if (this.#req.trailers.length > 0 && this.#meter?.body === undefined) this.bodyStreams();
+    if (this.#request.trailers.length > 0 && this.#meter?.body === undefined) this.bodyStreams();
     else {
-      this.#content = content;
+      this.#completeBody = content;
       this.#sendComplete(this.#context.clock.monotonic());
     }
   }
+
+  /** Stops collecting a body that is too large or too slow, and streams it instead. */
   bodyStreams(): void {
-    if (this.#phase !== COLLECTING) return;
+    if (this.#phase !== 'collecting') return;
     this.#body?.pause();
     this.#send(this.#context.clock.monotonic());
   }
+
+  /** Notes that a part of the request body, or its end, has arrived. */
   bodyMoved(): void {
-    this.#lastMoved = this.#context.coarseNow;
-    if (this.#req.complete) this.attempts.server?.health.asked(this.#lastMoved);
+    this.#lastMovedAt = this.#context.coarseNow;
+    if (this.#request.complete) this.attempts.server?.health.asked(this.#lastMovedAt);
   }
 
+  /** Begins to stream the request body, because the connection is established. */
   onReady(): void {
-    this.#ready = true;
+    this.#isServerReady = true;
     if (this.#call !== undefined) this.#pump();
   }
+
+  /** Continues to read the request body, because the server accepts data again. */
   onDrain(): void {
     this.#body?.resume();
   }
+
+  /** Passes on an informational response, such as 103 Early Hints, if the client can take it. */
   onInformation(status: number, fields: readonly string[]): void {
     // Sluice sends 100 Continue itself.
-    if (status === 100 || status === 101 || this.#req.version === '1.0' || this.#res.started)
+    if (
+      status === CONTINUE ||
+      status === SWITCHING_PROTOCOLS ||
+      this.#request.version === '1.0' ||
+      this.#response.started
+    )
       return;
-    if (this.#owner.client.socket.writableLength > MAX_UNREAD) return;
-    this.#res.writeInformation(status, informationFields(fields));
+    if (this.#exchange.client.socket.writableLength > MAX_UNSENT_BYTES) return;
+    this.#response.writeInformation(status, informationFields(fields));
   }
 
+  /**
+   * Begins the response to the client. If the server rejects a body that the meter has extended,
+   * the request is sent again as the client wrote it.
+   */
   onHead(status: number, fields: readonly string[]): void {
     this.attempts.succeeded();
-    if ((status === 400 || status === 422) && this.#meter?.rejected() === true) {
+    const isInvalid = status === BAD_REQUEST || status === UNPROCESSABLE_CONTENT;
+    if (isInvalid && this.#meter?.rejected() === true) {
       const now = this.#context.clock.monotonic();
       this.attempts.ended(now, status, undefined);
       this.#call?.abort();
       this.#send(now, true);
       return;
     }
-    if (status === 421 && this.#upstream.options.preserveHost)
+    if (status === MISDIRECTED_REQUEST && this.#upstream.options.preserveHost)
       this.attempts.failed('wrong host', 'preserve_host');
+
     this.status = status;
-    this.#content = undefined;
-    this.#owner.request.body = undefined;
+    this.#completeBody = undefined;
+    this.#exchange.request.body = undefined;
     this.#body?.forget();
-    this.#phase = STREAMING;
-    this.#lastMoved = this.#context.coarseNow;
+    this.#phase = 'streaming';
+    this.#lastMovedAt = this.#context.coarseNow;
+
     const via = VIA[this.#upstream.options.http2 ? '2' : '1.1'];
     const received = this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
     this.#meter?.begin(status, fields);
-    this.#res.begin(
-      new ForwardedResponseHead(status, received, this.#added, via, this.#route.responseHeaders),
+    this.#response.begin(
+      new ForwardedResponseHead(
+        status,
+        received,
+        this.#limitFields,
+        via,
+        this.#route.responseHeaders,
+      ),
     );
   }
 
+  /** Passes on a part of the response body, and pauses the server while the client is slow. */
   onData(chunk: Buffer): void {
-    if (this.#phase !== STREAMING) return;
-    this.#lastMoved = this.#context.coarseNow;
+    if (this.#phase !== 'streaming') return;
+    this.#lastMovedAt = this.#context.coarseNow;
     const bytes = this.#meter === undefined ? chunk : this.#meter.data(chunk);
     this.#bytesOut += bytes.length;
-    if (bytes.length > 0 && !this.#res.data(bytes)) this.#awaitClient();
-  }
-  onPause(): void {
-    if (this.#phase === STREAMING && !this.#res.flush()) this.#awaitClient();
-  }
-  takesBuffer(): boolean {
-    return this.#res.takesBuffer();
+    if (bytes.length > 0 && !this.#response.data(bytes)) this.#awaitClient();
   }
 
+  /** Flushes the response, because no further data of the server has arrived yet. */
+  onPause(): void {
+    if (this.#phase === 'streaming' && !this.#response.flush()) this.#awaitClient();
+  }
+
+  /** Returns whether the response keeps the read buffer, so that it must not be used again. */
+  takesBuffer(): boolean {
+    return this.#response.takesBuffer();
+  }
+
+  /** Completes the response. */
   onEnd(trailers: readonly string[]): void {
-    if (this.#phase !== STREAMING) return;
+    if (this.#phase !== 'streaming') return;
     const rest = this.#meter?.end();
     this.#bytesOut += rest?.length ?? 0;
-    if (rest !== undefined) this.#res.data(rest);
+    if (rest !== undefined) this.#response.data(rest);
     this.#end();
-    this.#res.end(
+    this.#response.end(
       trailers.length === 0
         ? trailers
         : forwardableTrailers(trailers, this.#route.responseHeaders?.names),
     );
-    this.#owner.forwarded();
+    this.#exchange.forwarded();
   }
 
+  /** Connects client and server after a 101. `head` has the first bytes of the new protocol. */
   onUpgrade(fields: readonly string[], socket: Duplex, head: Buffer): void {
     const tunnel = this.#tunnel;
-    if (this.#phase !== WAITING || tunnel === undefined) {
+    if (this.#phase !== 'waiting' || tunnel === undefined) {
       socket.destroy();
-      if (this.#phase !== OVER) this.#fail(HTTP_ERRORS.protocol);
+      if (this.#phase !== 'over') this.#fail(HTTP_ERRORS.protocol);
       return;
     }
     this.attempts.succeeded();
-    this.status = 101;
-    this.#phase = TUNNELLING;
-    this.#lastMoved = this.#context.coarseNow;
-    this.#meter?.begin(101, fields);
-    const switching = switchingFields(fields, this.#added, VIA['1.1']);
-    this.#res.writeInformation(101, changedFields(switching, this.#route.responseHeaders));
+    this.status = SWITCHING_PROTOCOLS;
+    this.#phase = 'tunnelling';
+    this.#lastMovedAt = this.#context.coarseNow;
+    this.#meter?.begin(SWITCHING_PROTOCOLS, fields);
+    const switching = switchingFields(fields, this.#limitFields, VIA['1.1']);
+    this.#response.writeInformation(
+      SWITCHING_PROTOCOLS,
+      changedFields(switching, this.#route.responseHeaders),
+    );
     tunnel.connect(socket, head);
   }
 
+  /** Retries the request if that is safe, and fails otherwise. */
   onFailure(failure: UpstreamFailure): void {
-    if (this.#phase === OVER) return;
-    const replayable = this.#phase === WAITING && this.#body?.isReplayable !== false;
+    if (this.#phase === 'over') return;
+    const replayable = this.#phase === 'waiting' && this.#body?.isReplayable !== false;
     const now = this.#context.clock.monotonic();
-    const again = this.attempts.retry(failure, this.#req.method, replayable, now);
+    const again = this.attempts.retry(failure, this.#request.method, replayable, now);
     if (again !== undefined) {
       this.#body?.pause();
-      this.#send(now, again.race);
+      this.#send(now, again.isRace);
       return;
     }
     this.#call = undefined;
-    this.#fail(this.#phase === STREAMING ? HTTP_ERRORS.truncated : ERRORS[failure.kind]);
+    this.#fail(
+      this.#phase === 'streaming' ? HTTP_ERRORS.truncated : FAILURE_RESPONSES[failure.kind],
+    );
   }
 
+  /** Responds with the error if that is still possible, and cuts the response short otherwise. */
   #fail(error: HttpError): void {
-    const tunnelling = this.#phase === TUNNELLING;
+    const tunnelling = this.#phase === 'tunnelling';
     this.#end(error);
     this.#call?.abort();
     if (tunnelling) {
       this.#tunnel?.destroy();
-      this.#owner.aborted(error);
-    } else if (this.#res.started) this.#owner.aborted(error);
+      this.#exchange.aborted(error);
+    } else if (this.#response.started) this.#exchange.aborted(error);
     else {
       // The header has not been sent yet, so an error response is still possible.
-      this.#res.discard();
+      this.#response.discard();
       this.#bytesOut = 0;
       this.status = 0;
-      this.#owner.respondWithError(error);
+      this.#exchange.respondWithError(error);
     }
   }
 
+  /** Pauses the server until the client has read what was written. */
   #awaitClient(): void {
-    if (this.#slowClient) return;
-    this.#slowClient = true;
+    if (this.#isClientSlow) return;
+    this.#isClientSlow = true;
     this.#call?.pause();
-    this.#res.drained(() => {
-      this.#slowClient = false;
-      this.#lastMoved = this.#context.coarseNow;
-      if (this.#phase === STREAMING) this.#call?.resume();
+    this.#response.drained(() => {
+      this.#isClientSlow = false;
+      this.#lastMovedAt = this.#context.coarseNow;
+      if (this.#phase === 'streaming') this.#call?.resume();
     });
   }
 
   #tunnelClosed(): void {
-    if (this.#phase !== TUNNELLING) return;
+    if (this.#phase !== 'tunnelling') return;
     this.#end();
-    this.#owner.forwarded();
+    this.#exchange.forwarded();
   }
 }
 
+/** What all forwarded requests of a gateway share. */
 export interface ForwardingContext extends AttemptsContext {
   readonly clock: Clock;
   readonly server: ServerConfig;

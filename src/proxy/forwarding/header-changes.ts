@@ -1,26 +1,27 @@
+/** Changes flat lists of header fields, in which names and values alternate. */
+
 import type { HeaderChanges } from '../../config/config.ts';
 import { isReadAs } from '../../http/http-syntax.ts';
+import { nameAt, valueAt } from '../../request/flat-fields.ts';
 
 /**
  * Applies the `requestHeaders` or `responseHeaders` of a route. Also removes other spellings of the
  * names, such as X_User, because clients could otherwise forge a header that the application reads
  * as X-User.
- *
- * @param fields flat
  */
 export function changedFields(fields: string[], changes: HeaderChanges | undefined): string[] {
   if (changes === undefined) return fields;
   const out: string[] = [];
   for (let i = 0; i < fields.length; i += 2) {
-    const name = fields[i] ?? '';
+    const name = nameAt(fields, i);
     if (!changes.names.some((changed) => isReadAs(name, changed)))
-      out.push(name, fields[i + 1] ?? '');
+      out.push(name, valueAt(fields, i));
   }
   out.push(...changes.set);
   return out;
 }
 
-/** Replaces the placeholders in the values. */
+/** Replaces the placeholders `{clientIp}`, `{host}` and `{scheme}` in the values to set. */
 export function withValues(
   changes: HeaderChanges,
   values: Readonly<Record<'clientIp' | 'host' | 'scheme', string>>,
@@ -30,12 +31,12 @@ export function withValues(
   return { ...changes, host: changes.host && insert(changes.host), set: changes.set.map(insert) };
 }
 
-/** @param names in lower case */
+/** Returns the fields whose names are not among `names`, which are in lower case. */
 export function without(flat: readonly string[], names: ReadonlySet<string>): string[] {
   const out: string[] = [];
   for (let i = 0; i < flat.length; i += 2) {
-    const name = flat[i] ?? '';
-    if (!names.has(name.toLowerCase())) out.push(name, flat[i + 1] ?? '');
+    const name = nameAt(flat, i);
+    if (!names.has(name.toLowerCase())) out.push(name, valueAt(flat, i));
   }
   return out;
 }

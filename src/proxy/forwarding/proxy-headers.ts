@@ -1,3 +1,8 @@
+/**
+ * Decides which header fields pass the proxy in each direction, and which it adds (RFC 9110, 7.6).
+ * All lists of fields are flat: names and values alternate.
+ */
+
 import type { HeaderChanges } from '../../config/config.ts';
 import { UNIX_PEER } from '../../core/ip-address.ts';
 import type { ClientConnection } from '../../http/client-connection.ts';
@@ -31,6 +36,7 @@ import {
   UPGRADE,
 } from '../../http/http-syntax.ts';
 import { withoutOtherSpellings } from '../../request/credential-spellings.ts';
+import { nameAt, valueAt } from '../../request/flat-fields.ts';
 import { changedFields, without } from './header-changes.ts';
 
 /** What Sluice adds about the client's connection, and which fields it removes. */
@@ -64,40 +70,49 @@ export function forwardedRequestFields(head: RequestHead, hop: Hop): string[] {
     head.connection === '' ? undefined : connectionOptions(head.connection, credentials);
   const raw = credentials === undefined ? head.raw : withoutOtherSpellings(head.raw, credentials);
   const out: string[] = [];
-  let proto = false;
-  let host = false;
+  let hasProto = false;
+  let hasHost = false;
   for (let i = 0; i < raw.length; i += 2) {
-    const name = raw[i] ?? '';
-    const value = raw[i + 1] ?? '';
+    const name = nameAt(raw, i);
     const kind = fieldKind(name);
-    if (kind !== PLAIN && !passes(kind, hop)) continue;
+    if (kind !== PLAIN && !isForwarded(kind, hop)) continue;
     if (options?.has(name.toLowerCase()) === true) continue;
-    if (kind === FORWARDED_PROTO) proto = true;
-    else if (kind === FORWARDED_HOST) host = true;
-    out.push(
-      name,
-      kind === FORWARDED
-        ? `${value}, for=${quotedNode(client.peer)}`
-        : kind === MAX_FORWARDS
-          ? decremented(value)
-          : value,
-    );
+
+    if (kind === FORWARDED_PROTO) hasProto = true;
+    if (kind === FORWARDED_HOST) hasHost = true;
+    out.push(name, forwardedValue(kind, valueAt(raw, i), client.peer));
   }
-  const earlier = hop.isPeerTrusted ? head.forwardedFor : undefined;
-  if (client.peer === UNIX_PEER)
-    out.push(...(earlier === undefined ? [] : ['X-Forwarded-For', earlier]));
-  else
-    out.push('X-Forwarded-For', earlier === undefined ? client.peer : `${earlier}, ${client.peer}`);
-  if (!proto) out.push('X-Forwarded-Proto', client.scheme);
+
+  const addresses = forwardedFor(head, hop);
+  if (addresses !== undefined) out.push('X-Forwarded-For', addresses);
+  if (!hasProto) out.push('X-Forwarded-Proto', client.scheme);
   if (client.certificate !== undefined) out.push('Client-Cert', client.certificate.field);
-  if (!host && hop.authority !== '') out.push('X-Forwarded-Host', hop.authority);
+  if (!hasHost && hop.authority !== '') out.push('X-Forwarded-Host', hop.authority);
   if (head.te !== '' && head.wantsTrailers) out.push('TE', 'trailers');
   out.push('Via', hop.via);
   return out;
 }
 
-/** Whether a special field is forwarded. */
-function passes(kind: number, hop: Hop): boolean {
+/** Returns the value of a field for the next hop. Only Forwarded and Max-Forwards change. */
+function forwardedValue(kind: number, value: string, peer: string): string {
+  if (kind === FORWARDED) return `${value}, for=${quotedNode(peer)}`;
+  return kind === MAX_FORWARDS ? decremented(value) : value;
+}
+
+/** Returns the addresses that a trusted proxy has named, followed by that of the peer. */
+function forwardedFor(head: RequestHead, { client, isPeerTrusted }: Hop): string | undefined {
+  const earlier = isPeerTrusted ? head.forwardedFor : undefined;
+  if (client.peer === UNIX_PEER) return earlier;
+  return appended(earlier, client.peer);
+}
+
+/** Adds an element to a comma-separated list, which may not exist yet. */
+function appended(list: string | undefined, element: string): string {
+  return list === undefined ? element : `${list}, ${element}`;
+}
+
+/** Whether a request field that has a meaning for proxies is passed on to the upstream. */
+function isForwarded(kind: number, hop: Hop): boolean {
   switch (kind) {
     case HOST:
     case CONNECTION:
@@ -145,14 +160,17 @@ export class ForwardedResponseHead implements ResponseHead {
   readonly status: number;
   /** End-to-end fields of the upstream, and those that Sluice adds. */
   readonly fields: string[];
-  readonly contentLength: number | undefined;
-  readonly hasDate: boolean;
-  readonly trailer: string | undefined;
+  readonly contentLength: number | undefined = undefined;
+  readonly hasDate: boolean = false;
+  /** The value of the Trailer field, which announces the names of trailers. */
+  readonly trailer: string | undefined = undefined;
 
   /**
-   * @param raw fields as received, flat
-   * @param added fields to add, flat; they replace fields of the upstream with the same names
-   * @param changes `responseHeaders` of the route
+   * Filters the fields of the upstream, and adds those of Sluice.
+   *
+   * @param raw the fields as received
+   * @param added the fields of the limiter, which replace fields of the upstream with their names
+   * @param changes the `responseHeaders` of the route
    */
   constructor(
     status: number,
@@ -162,45 +180,56 @@ export class ForwardedResponseHead implements ResponseHead {
     changes?: HeaderChanges,
   ) {
     this.status = status;
-    const fields: string[] = [];
-    let connection = '';
-    let length: number | undefined;
-    let trailer: string | undefined;
-    let hasDate = false;
+    let fields: string[] = [];
+    let connection: string | undefined;
     let isCrossOrigin =
       changes !== undefined && hasField(changes.set, 'access-control-allow-origin');
+
     for (let i = 0; i < raw.length; i += 2) {
-      const name = raw[i] ?? '';
-      const value = raw[i + 1] ?? '';
+      const name = nameAt(raw, i);
+      const value = valueAt(raw, i);
       const kind = fieldKind(name);
-      if (kind === PLAIN || kind === DATE) {
-        if (kind === DATE) hasDate = true;
-        if (added.length === 0 || !hasField(added, name)) fields.push(name, value);
-      } else if (kind === CONTENT_LENGTH) length = decimal(value);
-      else if (kind === CONNECTION)
-        connection = connection === '' ? value : `${connection}, ${value}`;
-      else if (kind === TRAILER) trailer = trailer === undefined ? value : `${trailer}, ${value}`;
-      else if (!dropped(kind)) {
-        if (kind === ALLOW_ORIGIN) isCrossOrigin = true;
-        fields.push(name, value);
+      switch (kind) {
+        case PLAIN:
+        case DATE:
+          this.hasDate ||= kind === DATE;
+          if (added.length === 0 || !hasField(added, name)) fields.push(name, value);
+          break;
+        case CONTENT_LENGTH:
+          this.contentLength = decimal(value);
+          break;
+        case CONNECTION:
+          connection = appended(connection, value);
+          break;
+        case TRAILER:
+          this.trailer = appended(this.trailer, value);
+          break;
+        default:
+          isCrossOrigin ||= kind === ALLOW_ORIGIN;
+          if (!isDroppedFromResponses(kind)) fields.push(name, value);
       }
     }
-    const options = connection === '' ? undefined : connectionOptions(connection);
-    this.fields = options === undefined ? fields : without(fields, options);
-    for (let i = 0; i < added.length; i++) this.fields.push(added[i] ?? '');
-    // Pages on other origins can read only exposed fields. Browsers combine this list with that of
-    // the application.
-    if (isCrossOrigin && added.length > 0)
-      this.fields.push('Access-Control-Expose-Headers', fieldNames(added));
-    this.fields.push('Via', via);
-    if (changes !== undefined) this.fields = changedFields(this.fields, changes);
-    this.contentLength = length;
-    this.hasDate = hasDate;
-    this.trailer = trailer;
+
+    const options = connection === undefined ? undefined : connectionOptions(connection);
+    if (options !== undefined) fields = without(fields, options);
+    addLimitFields(fields, added, isCrossOrigin);
+    fields.push('Via', via);
+    this.fields = changedFields(fields, changes);
   }
 }
 
-function dropped(kind: number): boolean {
+/**
+ * Appends the fields of the limiter. Pages on other origins can read only exposed fields, and
+ * browsers combine this list with that of the application.
+ */
+function addLimitFields(fields: string[], added: readonly string[], isCrossOrigin: boolean): void {
+  for (const text of added) fields.push(text);
+  if (isCrossOrigin && added.length > 0) {
+    fields.push('Access-Control-Expose-Headers', fieldNames(added));
+  }
+}
+
+function isDroppedFromResponses(kind: number): boolean {
   return (
     kind === TRANSFER_ENCODING ||
     kind === HOP_BY_HOP ||
@@ -214,8 +243,8 @@ function dropped(kind: number): boolean {
 export function informationFields(raw: readonly string[]): string[] {
   const out: string[] = [];
   for (let i = 0; i < raw.length; i += 2) {
-    const name = raw[i] ?? '';
-    if (fieldKind(name) === PLAIN) out.push(name, raw[i + 1] ?? '');
+    const name = nameAt(raw, i);
+    if (fieldKind(name) === PLAIN) out.push(name, valueAt(raw, i));
   }
   return out;
 }
@@ -235,8 +264,8 @@ export function switchingFields(
   let protocol = '';
   const fields: string[] = [];
   for (let i = 0; i < raw.length; i += 2) {
-    const name = raw[i] ?? '';
-    const value = raw[i + 1] ?? '';
+    const name = nameAt(raw, i);
+    const value = valueAt(raw, i);
     const kind = fieldKind(name);
     if (kind === CONNECTION) connection += `,${value}`;
     else if (kind === UPGRADE) protocol = value;

@@ -1,3 +1,4 @@
+/** Receives the body of a request, for the limits that read it and for the upstream. */
 import { Buffer } from 'node:buffer';
 import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
@@ -19,106 +20,112 @@ const JOINED_CHUNKS = 128;
  * response begins.
  */
 export class RequestBody implements BodyConsumer {
-  readonly #owner: Exchange;
-  readonly #req: ClientRequest;
-  /** The owner if limits read the body before it is forwarded. */
+  readonly #exchange: Exchange;
+  readonly #request: ClientRequest;
+  /** Gets the events of the body: the exchange while limits wait for it, then the forwarding. */
   #reader: Exchange | Forwarding;
-  readonly #limit: number;
+  readonly #maxBytes: number;
   readonly #route: Route;
-  /** Everything received so far; undefined if it is not needed or too large. */
+  /** Everything received so far. It is dropped once no retry can use it. */
   #chunks: Buffer[] | undefined = [];
   /** Chunks at the end that are not joined. */
-  #loose = 0;
-  /** Most bytes to buffer before the body is sent; 0: it is being sent. */
-  #collects = 0;
+  #looseChunks = 0;
+  /** The most bytes to collect before the body is sent. It is 0 while the body is streamed. */
+  #collectBytes = 0;
   #call: UpstreamCall | undefined;
 
-  /** @param limit maximum size in bytes; undefined: no limit */
-  constructor(owner: Exchange, limit: number | undefined, route: Route) {
-    this.#owner = owner;
-    this.#req = owner.received;
+  /** Creates the body. If it grows beyond `maxBytes`, the request fails with a 413. */
+  constructor(owner: Exchange, maxBytes: number | undefined, route: Route) {
+    this.#exchange = owner;
+    this.#request = owner.received;
     this.#reader = owner;
-    this.#limit = limit ?? Number.POSITIVE_INFINITY;
+    this.#maxBytes = maxBytes ?? Number.POSITIVE_INFINITY;
     this.#route = route;
   }
 
-  /** Bytes buffered. */
+  /** The bytes that are held in memory. */
   get buffered(): number {
-    return this.#chunks === undefined ? 0 : this.#req.received;
+    return this.#chunks === undefined ? 0 : this.#request.received;
   }
 
-  /** Whether a retry can still send all of it. */
+  /** Whether a retry can still send the whole body. */
   get isReplayable(): boolean {
     return this.#chunks !== undefined;
   }
 
   /**
-   * Buffers the whole body.
-   * @param most bytes
+   * Buffers the body and passes it to `reader.bodyBuffered`. If it has more than `maxBytes`, calls
+   * `reader.bodyStreams` instead.
    */
-  collect(reader: Exchange | Forwarding, most: number): void {
+  collect(reader: Exchange | Forwarding, maxBytes: number): void {
     this.#reader = reader;
-    this.#collects = most;
-    if (this.#req.complete) this.bodyEnd();
-    else this.#req.consume(this);
+    this.#collectBytes = maxBytes;
+    if (this.#request.complete) this.bodyEnd();
+    else this.#request.consume(this);
   }
 
-  /** A retry follows: stops reading until it is ready. */
+  /** Stops reading from the client until the next attempt is ready for the body. */
   pause(): void {
     this.#call = undefined;
-    this.#req.pause();
+    this.#request.pause();
   }
 
   /** Streams the body to the upstream, with backpressure. A retry gets it from the beginning. */
   pumpTo(call: UpstreamCall, reader: Forwarding): void {
     this.#call = call;
     this.#reader = reader;
-    this.#collects = 0;
+    this.#collectBytes = 0;
     for (const chunk of this.#chunks ?? []) call.write(chunk);
-    if (this.#req.complete) this.bodyEnd();
-    else this.#req.consume(this);
+    if (this.#request.complete) this.bodyEnd();
+    else this.#request.consume(this);
   }
 
-  /** The response has begun, so there will be no retry. */
+  /** Drops the buffered bytes, because the response has begun and there will be no retry. */
   forget(): void {
     this.#chunks = undefined;
   }
 
-  /** The upstream accepts data again. */
+  /** Continues to read from the client, because the upstream accepts data again. */
   resume(): void {
-    if (this.#call !== undefined) this.#req.resume();
+    if (this.#call !== undefined) this.#request.resume();
   }
 
+  /** Buffers or forwards a part of the body that has arrived. */
   bodyData(chunk: Buffer): void {
-    if (this.#req.received > this.#limit) {
+    if (this.#request.received > this.#maxBytes) {
       this.#chunks = undefined;
       this.#call = undefined;
-      this.#req.pause();
-      this.#owner.requestFailed(HTTP_ERRORS.bodyTooLarge);
+      this.#request.pause();
+      this.#exchange.requestFailed(HTTP_ERRORS.bodyTooLarge);
       return;
     }
+
     this.#reader.bodyMoved();
     const chunks = this.#chunks;
     if (chunks !== undefined) {
-      if (this.#req.received > COLLECT_BYTES && this.#collects === 0) this.#chunks = undefined;
+      if (this.#request.received > COLLECT_BYTES && this.#collectBytes === 0)
+        this.#chunks = undefined;
       else this.#keep(chunks, chunk);
     }
-    if (this.#collects > 0) {
-      if (this.#req.received > this.#collects) this.#reader.bodyStreams();
-    } else if (this.#call?.write(chunk) === false) this.#req.pause();
+
+    if (this.#collectBytes > 0) {
+      if (this.#request.received > this.#collectBytes) this.#reader.bodyStreams();
+    } else if (this.#call?.write(chunk) === false) this.#request.pause();
   }
 
   #keep(chunks: Buffer[], chunk: Buffer): void {
     chunks.push(chunk);
-    if (++this.#loose < JOINED_CHUNKS) return;
-    this.#loose = 0;
+    this.#looseChunks++;
+    if (this.#looseChunks < JOINED_CHUNKS) return;
+    this.#looseChunks = 0;
     chunks.push(Buffer.concat(chunks.splice(-JOINED_CHUNKS)));
   }
 
+  /** Ends the streamed request with its trailers, or hands over the collected body. */
   bodyEnd(): void {
     this.#reader.bodyMoved();
-    const { trailers } = this.#req;
-    if (this.#collects === 0) {
+    const { trailers } = this.#request;
+    if (this.#collectBytes === 0) {
       const { requestHeaders, limits } = this.#route;
       const removed = [...(requestHeaders?.names ?? []), ...(limits.credentials?.headers ?? [])];
       this.#call?.end(trailers.length === 0 ? trailers : forwardableTrailers(trailers, removed));

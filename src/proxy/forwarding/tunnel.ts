@@ -1,3 +1,4 @@
+/** Carries a connection that has switched from HTTP to another protocol, such as WebSocket. */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 
@@ -7,20 +8,27 @@ const EARLY_BYTES = 65_536;
 /** Copies bytes between two sockets in both directions after an upgrade, with backpressure. */
 export class Tunnel {
   readonly #client: Duplex;
-  readonly #closed: () => void;
+  readonly #onClosed: () => void;
   #upstream: Duplex | undefined;
+  /** What the client has sent before the upstream accepted the upgrade. */
   #early: Buffer[] = [];
   #earlyBytes = 0;
-  #over = false;
+  #isOver = false;
+  /** The bytes received from the client. */
   bytesIn = 0;
+  /** The bytes received from the upstream. */
   bytesOut = 0;
-  /** Data was transferred since the last idle check, which resets it. */
-  moved = true;
+  /** Whether data was transferred since the last check for idleness, which resets this flag. */
+  hasMoved = true;
 
-  /** @param closed called once, when both directions have ended or one has failed */
+  /**
+   * Begins to buffer what the client sends, starting with `head`.
+   *
+   * @param closed is called once, when both directions have ended or one has failed
+   */
   constructor(client: Duplex, head: Buffer, closed: () => void) {
     this.#client = client;
-    this.#closed = closed;
+    this.#onClosed = closed;
     if (head.length > 0) this.#fromClient(head);
     client.on('data', (chunk: Buffer) => this.#fromClient(chunk));
     client.on('error', () => this.destroy());
@@ -30,11 +38,12 @@ export class Tunnel {
   }
 
   /**
-   * The upstream has accepted the upgrade.
-   * @param head bytes already received in the new protocol
+   * Begins to copy, because the upstream has accepted the upgrade.
+   *
+   * @param head the bytes that the upstream has already sent in the new protocol
    */
   connect(upstream: Duplex, head: Buffer): void {
-    if (this.#over) {
+    if (this.#isOver) {
       upstream.destroy();
       return;
     }
@@ -46,6 +55,7 @@ export class Tunnel {
     upstream.on('drain', () => client.resume());
     upstream.on('error', () => this.destroy());
     upstream.on('close', () => this.#upstreamClosed());
+
     for (const chunk of this.#early) upstream.write(chunk);
     this.#early = [];
     if (head.length > 0) this.#fromUpstream(head);
@@ -53,12 +63,13 @@ export class Tunnel {
     client.resume();
   }
 
+  /** Closes both connections immediately. Further calls have no effect. */
   destroy(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isOver) return;
+    this.#isOver = true;
     this.#client.destroy();
     this.#upstream?.destroy();
-    this.#closed();
+    this.#onClosed();
   }
 
   /**
@@ -72,7 +83,7 @@ export class Tunnel {
 
   /** Flushes the remaining data to the client before closing. */
   #upstreamClosed(): void {
-    if (this.#over) return;
+    if (this.#isOver) return;
     if (this.#client.writableFinished || this.#client.destroyed) this.destroy();
     else {
       this.#client.once('finish', () => this.destroy());
@@ -81,7 +92,7 @@ export class Tunnel {
   }
 
   #fromClient(chunk: Buffer): void {
-    this.moved = true;
+    this.hasMoved = true;
     this.bytesIn += chunk.length;
     if (this.#upstream !== undefined) {
       if (!this.#upstream.write(chunk)) this.#client.pause();
@@ -93,7 +104,7 @@ export class Tunnel {
   }
 
   #fromUpstream(chunk: Buffer): void {
-    this.moved = true;
+    this.hasMoved = true;
     this.bytesOut += chunk.length;
     if (!this.#client.write(chunk)) this.#upstream?.pause();
   }

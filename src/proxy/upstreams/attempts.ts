@@ -1,3 +1,9 @@
+/**
+ * Decides where a request is sent, and whether it may be sent again after a failure.
+ *
+ * A "race" is the case that a server closes an idle connection while a request is being sent on it.
+ * Servers may do that, so it does not count as their failure.
+ */
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { RequestTrace, Telemetry, UpstreamError } from '../../core/telemetry.ts';
@@ -7,10 +13,11 @@ import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import { IDEMPOTENT } from '../../http/http-syntax.ts';
 import type { FailureKind, UpstreamFailure } from '../../http/upstream-client.ts';
 import type { LimitedRequest } from '../../request/key.ts';
-import type { UpstreamServer } from './server-entry.ts';
 import type { Upstream } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
+import type { UpstreamServer } from './upstream-server.ts';
 
+/** What attempts need to report retries and ejections. */
 export interface AttemptsContext {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
@@ -28,13 +35,14 @@ export class Attempts {
   readonly #upstream: Upstream;
   readonly #context: AttemptsContext;
   readonly #trace: RequestTrace | undefined;
-  /** Selects the server; undefined: round-robin. */
+  /** The key that selects the server of a sticky upstream. Without it, servers take turns. */
   readonly #key: string | undefined;
-  #raced = false;
+  #hasRaced = false;
   /** The server of the last attempt. */
   server: UpstreamServer | undefined = undefined;
   /** Trace context for the request to the server; undefined if requests are not traced. */
   traceFields: readonly string[] | undefined = undefined;
+  /** The number of attempts that have begun. */
   count = 0;
   /** Start of the last attempt, in monotonic milliseconds. */
   #startedAt = 0;
@@ -68,12 +76,7 @@ export class Attempts {
     return this.server;
   }
 
-  /**
-   * The last attempt has ended.
-   *
-   * @param status status of the response; 0: no response
-   * @param error undefined: no error
-   */
+  /** Ends the span of the last attempt. `status` is 0 if there was no response. */
   ended(now: number, status: number, error: string | undefined): void {
     this.#trace?.attemptEnded(now, status, error);
   }
@@ -87,7 +90,7 @@ export class Attempts {
     this.error = upstreamError(this.#upstream.options.name, this.server?.label, cause, '');
   }
 
-  /** A response has begun. */
+  /** Records that a response has begun. */
   succeeded(): void {
     this.error = undefined;
     this.server?.health.succeeded();
@@ -117,7 +120,7 @@ export class Attempts {
     this.#countFailure(now);
   }
 
-  /** The response body has paused for too long. */
+  /** Records that the response body has paused for too long. */
   stalled(): void {
     const { bodyTimeoutMs } = this.#upstream.options;
     this.failed(
@@ -144,36 +147,43 @@ export class Attempts {
   /**
    * Records a failed attempt, and decides whether to retry.
    *
-   * @param replayable the complete body is still buffered
-   * @returns undefined: do not retry. `race`: the server closed an idle connection, so retry on a
-   *   new one
+   * @param isReplayable whether no response has begun, and the complete body is still buffered
+   * @returns undefined if the request fails. After a race, the retry needs a new connection.
    */
   retry(
     failure: UpstreamFailure,
     method: string,
-    replayable: boolean,
+    isReplayable: boolean,
     now: number,
-  ): { readonly race: boolean } | undefined {
-    const { retries, name } = this.#upstream.options;
-    // Without a connection, nothing was sent: try all addresses of the name. Otherwise, they count
-    // as a single server.
-    const others = failure.kind === 'connect' ? (this.server?.entry.servers.length ?? 1) - 1 : 0;
-    const left = Math.max(retries, others) - (this.count - 1 - (this.#raced ? 1 : 0));
-    const race = isRace(failure);
-    // With a single server, a retry would fail again.
-    const useful = race || this.#upstream.entries.length > 1 || others > 0;
-    // A race gets one additional retry.
-    const allowed = left > 0 || (race && !this.#raced);
-    const again =
-      useful && allowed && replayable && mayRepeat(failure.kind, method, now - this.#startedAt);
-    if (!race || !again) this.failed(failure.cause, failure.code);
+  ): { readonly isRace: boolean } | undefined {
+    const wasRace = isRace(failure);
+    const isSafe = isReplayable && mayRepeat(failure.kind, method, now - this.#startedAt);
+    const willRetry = isSafe && this.#hasRetryFor(failure);
+
+    if (!wasRace || !willRetry) this.failed(failure.cause, failure.code);
     if (countsAgainstServer(failure)) this.#countFailure(now);
     if (failure.kind === 'connect') this.server?.entry.unreachable(this.server);
-    if (!again) return undefined;
-    if (race) this.#raced = true;
-    this.#context.telemetry.upstreamRetry(name);
-    this.ended(now, 0, ERRORS[failure.kind].code);
-    return { race };
+    if (!willRetry) return undefined;
+
+    if (wasRace) this.#hasRaced = true;
+    this.#context.telemetry.upstreamRetry(this.#upstream.options.name);
+    this.ended(now, 0, FAILURE_RESPONSES[failure.kind].code);
+    return { isRace: wasRace };
+  }
+
+  /** Whether another attempt is within `retries`, and could have a different result. */
+  #hasRetryFor(failure: UpstreamFailure): boolean {
+    // Without a connection, nothing was sent, so all addresses of the name are tried. After other
+    // failures, they count as a single server.
+    const addresses = this.server?.entry.servers.length ?? 1;
+    const otherAddresses = failure.kind === 'connect' ? addresses - 1 : 0;
+    // The first race of a request gets an additional retry.
+    const usedRetries = this.count - 1 - (this.#hasRaced ? 1 : 0);
+    const hasRetriesLeft = usedRetries < Math.max(this.#upstream.options.retries, otherAddresses);
+    if (isRace(failure)) return hasRetriesLeft || !this.#hasRaced;
+
+    const hasOtherServer = this.#upstream.entries.length > 1 || otherAddresses > 0;
+    return hasRetriesLeft && hasOtherServer;
   }
 }
 
@@ -183,8 +193,7 @@ export class Attempts {
  * - No connection was established, or the server rejected the request unseen (HTTP/2): yes, with
  *   any method.
  * - The connection was closed: only idempotent methods, and not if the server has worked on the
- *   request for long, because
- *   it may have failed because of it.
+ *   request for long, because the request may be what made it fail.
  * - Invalid responses and timeouts: never, because the server may have processed the request.
  */
 function mayRepeat(kind: FailureKind, method: string, afterMs: number): boolean {
@@ -203,7 +212,7 @@ export function countsAgainstServer(failure: UpstreamFailure): boolean {
 }
 
 /** The response to a request that failed before the response. */
-export const ERRORS: Readonly<Record<FailureKind, HttpError>> = {
+export const FAILURE_RESPONSES: Readonly<Record<FailureKind, HttpError>> = {
   connect: HTTP_ERRORS.unreachable,
   lost: HTTP_ERRORS.lost,
   rejected: HTTP_ERRORS.lost,

@@ -1,3 +1,4 @@
+/** Opens, reuses and expires the HTTP/1.1 connections to one server of an upstream. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { HeldWrites } from '../../http/held-writes.ts';
 import type { Http1ConnectionOwner, LastHead } from '../../http/http1/http1-client-connection.ts';
@@ -39,10 +40,10 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly #shares: FairShares;
   /** Open connections, idle ones included. */
   #open = 0;
-  /** The server authenticates connections. */
+  /** Whether the server authenticates connections (NTLM), which then belong to one client. */
   #hasSessions = false;
   #sweep: Timer | undefined;
-  #closing = false;
+  #isClosing = false;
 
   constructor(options: UpstreamClientOptions, clock: Clock) {
     this.clock = clock;
@@ -53,35 +54,43 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     this.#shares = new FairShares(slot, options, clock, (call) => this.#start(call));
   }
 
+  /** Sends a request as soon as `client` may have a connection. */
   dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall {
     return this.#shares.dispatch(request, handler, client);
   }
 
+  /** Closes the idle connections now, and the others after their requests. */
   close(): void {
-    this.#closing = true;
+    this.#isClosing = true;
     this.#sweep?.cancel();
     for (const connection of this.#idle.splice(0)) connection.close();
   }
 
+  /**
+   * Takes back a connection after a response, and keeps it for further requests if it can.
+   *
+   * @param keepAliveSeconds the timeout in the Keep-Alive field of the server, if it has sent one
+   */
   released(connection: Http1ClientConnection, keepAliveSeconds: number | undefined): void {
     this.#release(connection);
     // Expire one second before the server does, so that it does not close the connection while a
     // request is being sent.
-    const usual = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
-    const hint = keepAliveSeconds === undefined ? usual : (keepAliveSeconds - 1) * 1_000;
+    const defaultMs = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
+    const keepMs = keepAliveSeconds === undefined ? defaultMs : (keepAliveSeconds - 1) * 1_000;
     const isOld =
       connection.session === undefined && this.clock.monotonic() >= connection.retiresAt;
-    if (this.#closing || isOld || (hint <= 0 && !this.#shares.hasWaiting)) {
+    if (this.#isClosing || isOld || (keepMs <= 0 && !this.#shares.hasWaiting)) {
       connection.close();
       return;
     }
-    connection.idleSweeps = Math.ceil(Math.min(Math.max(0, hint), MAX_KEEP_ALIVE_MS) / SWEEP_MS);
+    connection.idleSweeps = Math.ceil(Math.min(Math.max(0, keepMs), MAX_KEEP_ALIVE_MS) / SWEEP_MS);
     this.#hasSessions ||= connection.session !== undefined;
     this.#idle.push(connection);
     this.#sweep ??= this.clock.every(SWEEP_MS, () => this.#closeExpired());
     this.#shares.serve();
   }
 
+  /** Forgets a connection that has closed or was upgraded. */
   removed(connection: Http1ClientConnection): void {
     this.#open--;
     this.#release(connection);
@@ -129,7 +138,10 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   #closeExpired(): void {
     for (let i = this.#idle.length - 1; i >= 0; i--) {
       const idle = this.#idle[i];
-      if (idle === undefined || --idle.idleSweeps > 0) continue;
+      if (idle === undefined) continue;
+      idle.idleSweeps--;
+      if (idle.idleSweeps > 0) continue;
+
       this.#idle.splice(i, 1);
       idle.close();
     }

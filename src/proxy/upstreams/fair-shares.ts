@@ -1,3 +1,7 @@
+/**
+ * Keeps one client from occupying all connections to a server. A fixed quota for each client would
+ * either waste a small pool on one client, or let a few clients fill a large one.
+ */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
 import type { ClientShare } from '../../http/pooled-call.ts';
@@ -36,7 +40,7 @@ export class FairShares {
   readonly #waiting = new Map<ClientShare, Map<PooledCall, Timer>>();
   #held = 0;
 
-  /** @param start called for each request when it gets a slot */
+  /** Creates the distribution, which calls `start` for each request when it gets a slot. */
   constructor(
     slot: Slot,
     options: UpstreamClientOptions,
@@ -67,7 +71,7 @@ export class FairShares {
     return call;
   }
 
-  /** A request has ended. Call `serve` once its slot can be used again. */
+  /** Frees the slot of a request that has ended. Call `serve` once the slot can be used again. */
   release(share: ClientShare): void {
     share.held--;
     this.#held--;
@@ -86,23 +90,27 @@ export class FairShares {
     }
   }
 
-  /** Those of this address. */
+  /** The number of slots of this server. All addresses of a name share `maxConnections`. */
   get slots(): number {
-    return this.#divided(this.#options.maxConnections);
+    return this.#slotsPerAddress(this.#options.maxConnections);
   }
 
+  /** Whether any request waits for a slot. */
   get hasWaiting(): boolean {
     return this.#waiting.size > 0;
   }
 
-  #divided(connections: number): number {
+  #slotsPerAddress(connections: number): number {
     return Math.ceil((connections * this.#slot.perConnection) / this.#options.addresses());
   }
 
   #mayHold(share: ClientShare): boolean {
-    const { maxConnectionsPerClient: most } = this.#options;
     const free = this.slots - this.#held;
-    return free > 0 && share.held < (most === undefined ? free + 1 : this.#divided(most));
+    if (free <= 0) return false;
+
+    const { maxConnectionsPerClient } = this.#options;
+    if (maxConnectionsPerClient === undefined) return share.held <= free;
+    return share.held < this.#slotsPerAddress(maxConnectionsPerClient);
   }
 
   #hold(call: PooledCall): void {
@@ -134,7 +142,8 @@ export class FairShares {
     const { slots } = this;
     const { unit } = this.#slot;
     const kind = this.#held < slots ? 'client_limit' : 'overloaded';
-    const holds = `${this.#held} of ${slots} ${unit}s in use, ${call.share.held} of them by this client`;
+    const holds =
+      `${this.#held} of ${slots} ${unit}s in use, ` + `${call.share.held} of them by this client`;
     const waited = formatDuration(this.#options.connectTimeoutMs);
     call.fail(kind, false, `no free ${unit} within ${waited}: ${holds}`, kind);
   }

@@ -1,15 +1,18 @@
+/** Active health checks, which take a server out of rotation before clients meet its failure. */
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
 import { IGNORED } from '../../http/pooled-call.ts';
 import type { UpstreamCall, UpstreamFailure } from '../../http/upstream-client.ts';
 import { countsAgainstServer } from './attempts.ts';
-import type { UpstreamServer } from './server-entry.ts';
 import type { UpstreamDeps } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
+import type { UpstreamServer } from './upstream-server.ts';
 
 /** Checks share the connections to the server with clients. This is their name. */
 const CLIENT = 'health check';
+/** A response with this status or a higher one fails the check. */
+const FIRST_ERROR_STATUS = 400;
 
 type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> &
   NonNullable<UpstreamConfig['healthCheck']>;
@@ -22,9 +25,9 @@ export class HealthCheck {
   readonly #server: UpstreamServer;
   readonly #options: HealthCheckOptions;
   readonly #deps: UpstreamDeps;
-  /** Until the next check, or the timeout of the current one. */
+  /** Runs until the next check, or until the timeout of the current check. */
   #timer: Timer;
-  /** undefined: no check is in progress. */
+  /** The request of the check in progress, if there is one. */
   #call: UpstreamCall | undefined;
   /** The connection of the last check was lost, but the server may just have closed it as idle. */
   #wasLost = false;
@@ -37,6 +40,7 @@ export class HealthCheck {
     this.#timer = deps.clock.after(deps.random.below(options.intervalMs), () => this.#start());
   }
 
+  /** Aborts the check in progress, and starts no further checks. */
   stop(): void {
     this.#timer.cancel();
     this.#call?.abort();
@@ -71,7 +75,7 @@ export class HealthCheck {
           status = received;
         },
         onEnd: () =>
-          status < 400
+          status < FIRST_ERROR_STATUS
             ? this.#ended()
             : this.#ended(`status ${status} for ${path}`, 'check_status'),
         onFailure: (failure) => this.#failed(failure),
@@ -109,8 +113,8 @@ export class HealthCheck {
   }
 
   /**
-   * @param failure undefined: the check succeeded
-   * @param code selects the hint
+   * Records the result of a check, which has succeeded unless there is a `failure`. `code` selects
+   * the hint for the operator.
    */
   #ended(failure?: string, code = ''): void {
     this.#wasLost = false;

@@ -1,3 +1,9 @@
+/**
+ * Spreads the requests to one server over HTTP/2 connections.
+ *
+ * The connections are not tested with PING. A server that computes in its event loop cannot reply
+ * to it, and would lose the request that it works on.
+ */
 import type { Clock } from '../../core/clock.ts';
 import type { Http2ConnectionOwner } from '../../http/http2/http2-client-connection.ts';
 import { Http2ClientConnection } from '../../http/http2/http2-client-connection.ts';
@@ -15,12 +21,12 @@ import { ConnectionPool } from './connection-pool.ts';
 import { FairShares } from './fair-shares.ts';
 
 /** Streams per connection that a pool counts on. */
-const STREAMS = 100;
+const STREAMS_PER_CONNECTION = 100;
 /**
  * Behind the only address of a name, such as a Kubernetes service, may be several servers. Each
  * gets some of the connections.
  */
-const SPREAD = 4;
+const CONNECTIONS_PER_NAME = 4;
 
 /**
  * HTTP/2 connections to one address: several if it is the only one of a name. More are opened only
@@ -43,10 +49,11 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
     this.clock = clock;
     this.#options = options;
     this.#origin = originOf(options);
-    const slot = { unit: 'stream', perConnection: STREAMS } as const;
+    const slot = { unit: 'stream', perConnection: STREAMS_PER_CONNECTION } as const;
     this.#shares = new FairShares(slot, options, clock, (call) => this.#start(call));
   }
 
+  /** Sends a request as soon as `client` may have a stream. Upgrades use HTTP/1.1. */
   dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall {
     if (request.upgrade !== undefined) {
       this.#http1 ??= new ConnectionPool(this.#options, this.clock);
@@ -55,41 +62,55 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
     return this.#shares.dispatch(request, handler, client);
   }
 
+  /** Closes each connection after its last request. */
   close(): void {
     this.#isClosing = true;
     this.#http1?.close();
     for (const connection of [...this.#connections]) connection.close();
   }
 
+  /** Gives the stream of a request that has ended to a waiting request. */
   released(call: PooledCall): void {
     this.#shares.release(call.share);
     this.#shares.serve();
   }
 
+  /** Forgets a connection that takes no further requests. */
   removed(connection: Http2ClientConnection): void {
     connection.age?.cancel();
     this.#connections = this.#connections.filter((other) => other !== connection);
   }
 
   #start(call: PooledCall): void {
-    const { body, fresh, streaming } = call.request;
-    const hasBody = body !== undefined || streaming;
-    const isFree = (one: Http2ClientConnection): boolean =>
-      !one.isFull && !(fresh && one.hasServed);
-    const { length } = this.#connections;
-    const most = Math.ceil(this.#shares.slots / STREAMS);
-    let free = this.#connections.filter(isFree);
-    if (length < most) free = free.filter((one) => !one.isSilent && (one.hasRoom || !hasBody));
-    const { address, addresses } = this.#options;
-    const least = address !== undefined && addresses() === 1 ? Math.min(most, SPREAD) : 1;
-    const group = free.slice(0, least);
-    const next = length < least ? undefined : group[this.#turn++ % group.length];
-    const connection =
-      next === undefined
-        ? this.#add(this.#connect())
-        : group.reduce((a, b) => (b.load < a.load ? b : a), next);
+    const connection = this.#select(call.request) ?? this.#add(this.#connect());
     connection.carry(call);
     if (this.#isClosing) connection.close();
+  }
+
+  /** Returns the least loaded suitable connection, or undefined if a new one should be opened. */
+  #select({ body, fresh, streaming }: UpstreamRequest): Http2ClientConnection | undefined {
+    const openCount = this.#connections.length;
+    const maxCount = Math.ceil(this.#shares.slots / STREAMS_PER_CONNECTION);
+    const { address, addresses } = this.#options;
+    const isOnlyAddress = address !== undefined && addresses() === 1;
+    const minCount = isOnlyAddress ? Math.min(maxCount, CONNECTIONS_PER_NAME) : 1;
+    if (openCount < minCount) return undefined;
+
+    let usable = this.#connections.filter(
+      ({ isFull, hasServed }) => !isFull && !(fresh && hasServed),
+    );
+    if (openCount < maxCount) {
+      const hasBody = body !== undefined || streaming;
+      usable = usable.filter(({ isSilent, hasRoom }) => !isSilent && (hasRoom || !hasBody));
+    }
+
+    // Connections with equal loads take turns.
+    const candidates = usable.slice(0, minCount);
+    const inTurn = candidates[this.#turn % candidates.length];
+    this.#turn++;
+    return (
+      inTurn && candidates.reduce((best, other) => (other.load < best.load ? other : best), inTurn)
+    );
   }
 
   #add(connection: Http2ClientConnection): Http2ClientConnection {

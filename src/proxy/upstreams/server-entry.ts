@@ -1,37 +1,38 @@
-import type { LookupAddress, LookupOptions, SrvRecord } from 'node:dns';
+/** Turns one entry of the setting `servers` into servers, and follows its name in DNS. */
+import type { LookupAddress } from 'node:dns';
 import { lookup as resolve, resolveSrv } from 'node:dns/promises';
-import type { LookupFunction } from 'node:net';
 import { isIP } from 'node:net';
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { followName } from '../../core/dns-names.ts';
 import type { ServerState } from '../../core/telemetry.ts';
-import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
-import { ConnectionPool } from './connection-pool.ts';
-import { HealthCheck } from './health-check.ts';
-import { Http2Pool } from './http2-pool.ts';
-import { ServerHealth } from './server-health.ts';
+import type { ServerAddress } from '../../http/upstream-client.ts';
+import { answerLookup, lookUpAgain, srvAddresses } from './address-lookup.ts';
 import type { UpstreamDeps } from './upstream.ts';
+import { UpstreamServer } from './upstream-server.ts';
 
-/** A new connection waits this long for DNS, much less than `connectTimeout`. */
-const MAX_LOOKUP_MS = 250;
+/** The first turn is random, so that instances do not all begin with the same server. */
+const FIRST_TURNS = 1_000;
 
 /**
  * An entry of `servers`: one server, or all servers whose addresses a name has. They take turns.
  */
 export class ServerEntry {
-  /** As configured, also for metrics. */
+  /** The URL as configured, which is also the label in metrics. */
   readonly origin: string;
-  /** At least one. Until the first lookup, one stands for the name. */
+  /**
+   * The servers, of which there is at least one. Until the first lookup, a single server stands for
+   * the name.
+   */
   servers: readonly UpstreamServer[];
   readonly #create: (address: ServerAddress | undefined) => UpstreamServer;
-  /** undefined: the entry has an IP address or is a Unix socket. */
+  /** Repeats the lookup of the name. An entry with an IP address or a Unix socket has none. */
   readonly #name: ReturnType<typeof followName> | undefined;
   /**
-   * Often, only one address family works. Connections try these if their own address does not
-   * respond.
+   * The addresses of the family (IPv4 or IPv6) that the system does not prefer. Often only one
+   * family works, so connections try these addresses if their own does not respond.
    */
-  #others: readonly LookupAddress[] = [];
+  #otherFamily: readonly LookupAddress[] = [];
   readonly #clock: Clock;
   /** The result of the last lookup. */
   #found: readonly ServerAddress[] = [];
@@ -42,8 +43,8 @@ export class ServerEntry {
     this.#clock = deps.clock;
     this.#create = (address) => new UpstreamServer(this, address, options, deps);
     this.servers = [this.#create(undefined)];
-    // Instances should not all send their first requests to the same server.
-    this.#turn = deps.random.below(1_000);
+    this.#turn = deps.random.below(FIRST_TURNS);
+
     const { hostname } = new URL(origin);
     if (hostname === '' || hostname.startsWith('[') || isIP(hostname) !== 0) return;
     const lookUp = hostname.startsWith('_')
@@ -67,8 +68,9 @@ export class ServerEntry {
   }
 
   /**
-   * Unhealthy or ejected only if all its servers are.
-   * @param epoch as for `Upstream.state`
+   * Describes the entry for the admin API. It is unhealthy or ejected only if all its servers are.
+   *
+   * @param epoch the Unix time at which the monotonic clock was 0, in milliseconds
    */
   state(epoch: number): ServerState {
     const all = this.servers.map(({ health }) => health);
@@ -94,6 +96,7 @@ export class ServerEntry {
     server.close();
   }
 
+  /** Stops the lookups, and closes the connections after their last requests. */
   close(): void {
     this.#name?.stop();
     for (const server of this.servers) server.close();
@@ -102,9 +105,9 @@ export class ServerEntry {
   /** Addresses of the family that the system prefers. */
   #ipAddresses(hostname: string, records: readonly LookupAddress[]): ServerAddress[] {
     const isPreferred = ({ family }: LookupAddress): boolean => family === records[0]?.family;
-    this.#others = records.filter((record) => !isPreferred(record));
+    this.#otherFamily = records.filter((record) => !isPreferred(record));
     return records.filter(isPreferred).map((record) => {
-      const known = [record, ...this.#others];
+      const known = [record, ...this.#otherFamily];
       const again = lookUpAgain(hostname, this.#clock, known);
       return {
         name: record.address,
@@ -112,7 +115,7 @@ export class ServerEntry {
         lookup: (host, options, callback) => {
           // A restarted container can have another address by now.
           if (this.servers.length === 1) again(host, options, callback);
-          else respond(known, options, callback);
+          else answerLookup(known, options, callback);
         },
       };
     });
@@ -133,97 +136,4 @@ export class ServerEntry {
     for (const [name, server] of known)
       if (name === undefined || !addresses.has(name)) server.close();
   }
-}
-
-/** One server of an upstream. */
-export class UpstreamServer {
-  readonly entry: ServerEntry;
-  /** `host:port` as in a Host field. */
-  readonly authority: string;
-  /** Name of its address; undefined: that in `origin`. */
-  readonly address: string | undefined;
-  readonly client: UpstreamClient;
-  readonly health: ServerHealth;
-  readonly #check: HealthCheck | undefined;
-
-  constructor(
-    entry: ServerEntry,
-    address: ServerAddress | undefined,
-    options: UpstreamConfig,
-    deps: UpstreamDeps,
-  ) {
-    const { ejectAfter, ejectForMs, healthCheck } = options;
-    const { origin } = entry;
-    this.entry = entry;
-    this.address = address?.name;
-    this.authority = new URL(origin).host || 'localhost';
-    const addresses = (): number => entry.servers.length;
-    const maxAgeMs = (): number => 48_000 + deps.random.below(24_000);
-    const clientOptions = { ...options, origin, address, addresses, maxAgeMs };
-    this.client = options.http2
-      ? new Http2Pool(clientOptions, deps.clock)
-      : new ConnectionPool(clientOptions, deps.clock);
-    this.health = new ServerHealth(ejectAfter, ejectForMs);
-    this.#check = healthCheck && new HealthCheck(this, { ...options, ...healthCheck }, deps);
-  }
-
-  /** For logs: the origin, and its address if the name has several. */
-  get label(): string {
-    const isOnly = this.address === undefined || this.entry.servers.length === 1;
-    return isOnly ? this.entry.origin : `${this.entry.origin} (${this.address})`;
-  }
-
-  /** Ends the health checks, and closes each connection after its last request. */
-  close(): void {
-    this.#check?.stop();
-    this.client.close();
-  }
-}
-
-/** Targets of the records with the lowest priority, with equal weights. */
-function srvAddresses(records: readonly SrvRecord[], clock: Clock): ServerAddress[] {
-  const first = Math.min(...records.map(({ priority }) => priority));
-  return records
-    .filter(({ priority }) => priority === first)
-    .map(({ name, port }) => ({
-      name: `${name}:${port}`,
-      port,
-      lookup: lookUpAgain(name, clock, []),
-    }));
-}
-
-/**
- * Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay.
- */
-function lookUpAgain(name: string, clock: Clock, known: readonly LookupAddress[]): LookupFunction {
-  let last = known;
-  let pending: Promise<void> | undefined;
-  const lookUp = async (): Promise<void> => {
-    try {
-      last = await resolve(name, { all: true });
-    } catch (error) {
-      if (last.length === 0) throw error;
-    } finally {
-      pending = undefined;
-    }
-  };
-  return (_host, options, callback) => {
-    // Connections share a lookup, because each occupies a thread.
-    pending ??= lookUp();
-    const late = new Promise<void>((resume) => void clock.after(MAX_LOOKUP_MS, resume));
-    const enough = last.length === 0 ? pending : Promise.race([pending, late]);
-    enough.then(
-      () => respond(last, options, callback),
-      (error: NodeJS.ErrnoException) => callback(error, ''),
-    );
-  };
-}
-
-function respond(
-  found: readonly LookupAddress[],
-  { all }: LookupOptions,
-  callback: Parameters<LookupFunction>[2],
-) {
-  if (all === true) callback(null, [...found]);
-  else callback(null, found[0]?.address ?? '', found[0]?.family);
 }

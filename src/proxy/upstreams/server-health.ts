@@ -1,3 +1,10 @@
+/**
+ * Keeps requests away from a server that fails or hangs.
+ *
+ * A server that fails repeatedly is ejected for a time, and then gets one trial request. A silent
+ * server is only avoided, because it may be working on a long report. Requests that clients give up
+ * count toward its silence, because most clients wait for less than `timeout`.
+ */
 import type { ServerState } from '../../core/telemetry.ts';
 
 /** The end of an ejection that lasts until a health check succeeds. */
@@ -16,17 +23,20 @@ export class ServerHealth {
   /** Consecutive failures. */
   failures = 0;
   /**
-   * Time until which the server is ejected; afterwards, one trial request is sent. undefined: in
-   * rotation.
+   * The end of the ejection, after which one trial request is sent. It is undefined while the
+   * server is in rotation.
    */
   ejectedUntil: number | undefined;
   /** When the trial request was sent; undefined if there is none. */
   #trialSince: number | undefined;
-  /** When the first request was sent after the last response; undefined: none was. */
+  /** When the oldest request since the last response was sent, if there is such a request. */
   #unansweredSince: number | undefined;
-  /** Its time is in Unix milliseconds. */
+  /**
+   * The last failure, for the admin API. Unlike the other times, its time is in Unix milliseconds.
+   */
   lastError: ServerState['lastError'] = undefined;
 
+  /** Creates a healthy server, which `ejectAfter` failures in a row eject for `ejectForMs`. */
   constructor(ejectAfter: number, ejectForMs: number) {
     this.#ejectAfter = ejectAfter;
     this.#ejectForMs = ejectForMs;
@@ -41,7 +51,7 @@ export class ServerHealth {
    * Whether to send requests: the server is in rotation, or its ejection has ended and no trial
    * request is pending.
    */
-  available(now: number): boolean {
+  isAvailable(now: number): boolean {
     if (this.ejectedUntil === undefined) return true;
     if (now < this.ejectedUntil) return false;
     // A trial has no result if its client disconnects. Allow another one after a while.
@@ -64,25 +74,23 @@ export class ServerHealth {
     return this.#unansweredSince !== undefined && now - this.#unansweredSince > SILENT_MS;
   }
 
-  /** The server was selected for a request. */
+  /** Notes that the server was selected for a request, which may be its trial. */
   sent(now: number): void {
     if (this.ejectedUntil !== undefined || this.#mayHang(now)) this.#trialSince = now;
   }
 
-  /** The server has got a complete request. */
+  /** Notes that the server has got a complete request, and owes a response. */
   asked(now: number): void {
     this.#unansweredSince ??= now;
   }
 
+  /** Notes a response. It ends an ejection, unless a health check has caused that. */
   succeeded(): void {
     this.#unansweredSince = undefined;
     if (this.failures > 0 && !this.isUnhealthy) this.#reset();
   }
 
-  /**
-   * A health check has ended.
-   * @returns whether its result differs from the one before
-   */
+  /** Records the result of a health check, and returns whether it differs from the last result. */
   checked(succeeded: boolean): boolean {
     const wasUnhealthy = this.isUnhealthy;
     if (!succeeded) {
@@ -93,10 +101,11 @@ export class ServerHealth {
   }
 
   /**
-   * @param spare whether another server is in rotation; the last one is never ejected
-   * @returns whether this failure ejected the server
+   * Counts a failed request, and returns whether this failure ejected the server.
+   *
+   * @param hasSpare whether another server is in rotation, because the last one is never ejected
    */
-  failed(now: number, spare: boolean): boolean {
+  failed(now: number, hasSpare: boolean): boolean {
     this.failures++;
     if (this.ejectedUntil !== undefined) {
       if (this.#trialSince !== undefined)
@@ -104,7 +113,7 @@ export class ServerHealth {
       this.#trialSince = undefined;
       return false;
     }
-    if (!spare || this.failures < this.#ejectAfter) return false;
+    if (!hasSpare || this.failures < this.#ejectAfter) return false;
     this.ejectedUntil = now + this.#ejectForMs;
     return true;
   }

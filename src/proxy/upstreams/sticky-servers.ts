@@ -1,9 +1,17 @@
+/** Sends all requests with the same key, such as a session cookie, to the same server. */
 import type { KeySource } from '../../config/config.ts';
 import { hash, mix } from '../../core/hash.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import type { LimitedRequest } from '../../request/key.ts';
 import { KeyReader } from '../../request/key.ts';
-import type { ServerEntry, UpstreamServer } from './server-entry.ts';
+import type { ServerEntry } from './server-entry.ts';
+import type { UpstreamServer } from './upstream-server.ts';
+
+/** The number of different hashes. */
+const HASH_RANGE = 2 ** 32;
+/** Availability outranks being untried, and each outranks any preference of a key. */
+const AVAILABLE_BONUS = 2e6;
+const UNTRIED_BONUS = 1e6;
 
 /**
  * Assigns keys to servers by weighted rendezvous hashing (Thaler and Ravishankar, 1998): each key
@@ -19,6 +27,7 @@ export class StickyServers {
     readonly weight: number;
   }[];
 
+  /** Creates the assignment. `weights` has the order of `entries`, and defaults to 1 for each. */
   constructor(
     key: readonly KeySource[],
     ipv6Prefix: number,
@@ -35,7 +44,7 @@ export class StickyServers {
     }));
   }
 
-  /** The key of a request; undefined if it is missing or ambiguous. */
+  /** Returns the key of a request, or undefined if it is missing or ambiguous. */
   keyOf(request: LimitedRequest): string | undefined {
     try {
       return this.#reader.read(request);
@@ -45,7 +54,10 @@ export class StickyServers {
     }
   }
 
-  /** Selects the server of a key, in the same order of precedence as `Upstream.pick`. */
+  /**
+   * Selects the server of a key. Available servers come first, and among equally available servers,
+   * `except` comes last, because the previous attempt has failed there.
+   */
   pick(key: string, now: number, except: UpstreamServer | undefined): UpstreamServer | undefined {
     const keyHash = hash(key, 0);
     let chosen: UpstreamServer | undefined;
@@ -55,10 +67,11 @@ export class StickyServers {
       for (const server of entry.servers) {
         // If the only address changes, sessions stay with their entry.
         const place = length === 1 ? id : hash(server.address ?? '', id);
-        // From -23 times the number of addresses to 0.
-        const preference = (Math.log((mix(keyHash, place) + 0.5) / 2 ** 32) * length) / weight;
-        const rank =
-          preference + (server.health.available(now) ? 2e6 : 0) + (server === except ? 0 : 1e6);
+        const draw = (mix(keyHash, place) + 0.5) / HASH_RANGE;
+        // The draw lies strictly between 0 and 1, so its logarithm lies between -23 and 0.
+        const preference = (Math.log(draw) * length) / weight;
+        const availability = server.health.isAvailable(now) ? AVAILABLE_BONUS : 0;
+        const rank = preference + availability + (server === except ? 0 : UNTRIED_BONUS);
         if (rank <= highest) continue;
         highest = rank;
         chosen = server;

@@ -1,7 +1,8 @@
+/** Explains to operators why a request to an upstream has failed, and what they can do about it. */
 import type { UpstreamError } from '../../core/telemetry.ts';
 
 /** Maximum length of a cause. A TLS error can list hundreds of names in a certificate. */
-const MAX_CAUSE = 300;
+const MAX_CAUSE_LENGTH = 300;
 
 /**
  * Hints by error code of Node.js, OpenSSL or Sluice. `*` is replaced by the name of the upstream.
@@ -13,17 +14,21 @@ const HINTS: Readonly<Record<string, string>> = {
   ...forAll('the name server does not respond: check DNS', 'EAI_AGAIN'),
   ...forAll(
     'check the address in upstreams.*.servers, and firewalls',
-    ...['connect_timeout', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH'],
+    'connect_timeout',
+    'ETIMEDOUT',
+    'EHOSTUNREACH',
+    'ENETUNREACH',
   ),
   ...forAll('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE'),
   ...forAll(
     'set upstreams.*.tls.ca to a PEM file with the CA certificate of the server',
-    ...[
-      'DEPTH_ZERO_SELF_SIGNED_CERT',
-      'SELF_SIGNED_CERT_IN_CHAIN',
-      'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
-    ],
-    ...['UNABLE_TO_GET_ISSUER_CERT', 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY', 'CERT_SIGNATURE_FAILURE'],
+
+    'DEPTH_ZERO_SELF_SIGNED_CERT',
+    'SELF_SIGNED_CERT_IN_CHAIN',
+    'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+    'UNABLE_TO_GET_ISSUER_CERT',
+    'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+    'CERT_SIGNATURE_FAILURE',
   ),
   ...forAll(
     'set upstreams.*.tls.servername to a name in the certificate',
@@ -32,25 +37,32 @@ const HINTS: Readonly<Record<string, string>> = {
   ...forAll('renew the certificate of the server', 'CERT_HAS_EXPIRED'),
   ...forAll('check the clocks of both machines', 'CERT_NOT_YET_VALID'),
   ...forAll(
-    'set upstreams.*.tls.cert and upstreams.*.tls.key to a client certificate that the server accepts',
-    ...['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', 'ERR_SSL_SSLV3_ALERT_HANDSHAKE_FAILURE'],
-    ...['ERR_SSL_SSL/TLS_ALERT_HANDSHAKE_FAILURE', 'ERR_SSL_SSL/TLS_ALERT_BAD_CERTIFICATE'],
-    ...['ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE', 'ERR_SSL_TLSV1_ALERT_UNKNOWN_CA'],
+    'set upstreams.*.tls.cert and upstreams.*.tls.key to a client certificate ' +
+      'that the server accepts',
+    'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED',
+    'ERR_SSL_SSLV3_ALERT_HANDSHAKE_FAILURE',
+    'ERR_SSL_SSL/TLS_ALERT_HANDSHAKE_FAILURE',
+    'ERR_SSL_SSL/TLS_ALERT_BAD_CERTIFICATE',
+    'ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE',
+    'ERR_SSL_TLSV1_ALERT_UNKNOWN_CA',
   ),
   ...forAll(
     'the server does not use TLS: write http:// in upstreams.*.servers',
-    ...['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'],
+    'ERR_SSL_WRONG_VERSION_NUMBER',
+    'ERR_SSL_PACKET_LENGTH_TOO_LONG',
   ),
   ...forAll(
     'see the log of the server; if it uses TLS, write https:// in upstreams.*.servers',
     'closed',
   ),
   ...forAll(
-    'upstreams.*.servers must name an HTTP/1.1 server; for TLS, write https://; for gRPC, set upstreams.*.http2: true',
+    'upstreams.*.servers must name an HTTP/1.1 server; for TLS, write https://; ' +
+      'for gRPC, set upstreams.*.http2: true',
     'protocol',
   ),
   ...forAll(
-    'the server accepts only some hosts: set upstreams.*.preserveHost: false to send its own instead of the client’s',
+    'the server accepts only some hosts: set upstreams.*.preserveHost: false ' +
+      'to send its own instead of the client’s',
     'preserve_host',
   ),
   ...forAll(
@@ -60,7 +72,8 @@ const HINTS: Readonly<Record<string, string>> = {
   ...forAll('remove upstreams.*.http2, or enable HTTP/2 in the server', 'no_http2'),
   ...forAll('raise upstreams.*.maxConnections if the server can handle more', 'overloaded'),
   ...forAll(
-    'if the client is a proxy, add it to trustedProxies; otherwise see upstreams.*.maxConnectionsPerClient',
+    'if the client is a proxy, add it to trustedProxies; ' +
+      'otherwise see upstreams.*.maxConnectionsPerClient',
     'client_limit',
   ),
   ...forAll('see the log of the server: it may hang', 'unread'),
@@ -70,14 +83,16 @@ const HINTS: Readonly<Record<string, string>> = {
   ...forAll('raise upstreams.*.bodyTimeout if longer pauses are normal', 'body_timeout'),
 };
 
-/** @param code selects the hint; unknown codes have none */
+/**
+ * Describes a failure for logs and the admin API. `code` selects the hint; unknown codes have none.
+ */
 export function upstreamError(
   upstream: string,
   server: string | undefined,
   cause: string,
   code: string,
 ): UpstreamError {
-  const short = cause.length > MAX_CAUSE ? `${cause.slice(0, MAX_CAUSE)}…` : cause;
+  const short = cause.length > MAX_CAUSE_LENGTH ? `${cause.slice(0, MAX_CAUSE_LENGTH)}…` : cause;
   return { server, cause: short, hint: HINTS[code]?.replaceAll('*', () => upstream) };
 }
 

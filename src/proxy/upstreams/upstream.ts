@@ -1,14 +1,16 @@
+/** Balances the requests to one upstream among its servers. */
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
-import type { UpstreamServer } from './server-entry.ts';
 import { ServerEntry } from './server-entry.ts';
 import { StickyServers } from './sticky-servers.ts';
+import type { UpstreamServer } from './upstream-server.ts';
 import { weightedTurns } from './weighted-turns.ts';
 
+/** What upstreams and their servers need from the instance. */
 export interface UpstreamDeps {
   readonly clock: Clock;
   readonly random: Random;
@@ -22,12 +24,12 @@ export class Upstream {
   /** The entries in the order of their turns. With weights, an entry has several. */
   readonly #turns: readonly ServerEntry[];
   #turn: number;
-  /** undefined: all requests are distributed round-robin. */
+  /** Assigns keys to servers. Without it, all requests are distributed round-robin. */
   readonly sticky: StickyServers | undefined;
 
   /**
-   * @param previous the same upstream before a reload: unchanged entries keep their connections and
-   *   health
+   * Creates the servers. Entries that are unchanged since `previous`, the upstream before a reload,
+   * keep their connections and health.
    */
   constructor(
     options: UpstreamConfig,
@@ -69,10 +71,10 @@ export class Upstream {
 
   #next(now: number, except: UpstreamServer | undefined): UpstreamServer | undefined {
     const available =
-      this.#find(except, ({ health }) => health.available(now) && !health.isSilent(now)) ??
-      this.#find(except, ({ health }) => health.available(now));
-    if (available !== undefined || except?.health.available(now) === true)
-      return available ?? except;
+      this.#find(except, ({ health }) => health.isAvailable(now) && !health.isSilent(now)) ??
+      this.#find(except, ({ health }) => health.isAvailable(now));
+    if (available !== undefined) return available;
+    if (except?.health.isAvailable(now) === true) return except;
     return this.#find(except, () => true) ?? except;
   }
 
@@ -94,12 +96,16 @@ export class Upstream {
     return except?.entry.next((server) => server !== except && isUsable(server));
   }
 
-  /** @param epoch Unix time at which the monotonic clock was 0, in milliseconds */
+  /**
+   * Describes the servers for the admin API.
+   *
+   * @param epoch the Unix time at which the monotonic clock was 0, in milliseconds
+   */
   state(epoch: number): UpstreamState {
     return { name: this.options.name, servers: this.entries.map((entry) => entry.state(epoch)) };
   }
 
-  /** @returns whether the failure ejected the server */
+  /** Counts a failure against a server, and returns whether it ejected the server. */
   failed(server: UpstreamServer, now: number): boolean {
     const isSpare = (other: UpstreamServer): boolean =>
       other !== server && other.health.ejectedUntil === undefined;
@@ -110,6 +116,7 @@ export class Upstream {
   }
 }
 
+/** Whether the connections and the health of servers can survive a change from `a` to `b`. */
 function sameConnections(a: UpstreamConfig, b: UpstreamConfig): boolean {
   return (
     a.connectTimeoutMs === b.connectTimeoutMs &&

@@ -1,0 +1,44 @@
+/** Tracks the requests in flight, so that a gateway can check their time limits and drain them. */
+import type { Exchange } from './exchange.ts';
+
+/**
+ * The requests in flight: a doubly linked list, because adding to and removing from a Set costs
+ * several times more.
+ */
+export class ActiveList {
+  #first: Exchange | undefined;
+  #size = 0;
+
+  /** The number of requests in flight. */
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Adds an exchange that is not in the list. */
+  add(exchange: Exchange): void {
+    exchange.next = this.#first;
+    if (this.#first !== undefined) this.#first.previous = exchange;
+    this.#first = exchange;
+    this.#size++;
+  }
+
+  /** Removes an exchange that is in the list. */
+  remove(exchange: Exchange): void {
+    if (exchange.previous === undefined) this.#first = exchange.next;
+    else exchange.previous.next = exchange.next;
+    if (exchange.next !== undefined) exchange.next.previous = exchange.previous;
+    exchange.previous = undefined;
+    exchange.next = undefined;
+    this.#size--;
+  }
+
+  /** Calls `visit` for each exchange, which it may remove. */
+  each(visit: (exchange: Exchange) => void): void {
+    let exchange = this.#first;
+    while (exchange !== undefined) {
+      const next: Exchange | undefined = exchange.next;
+      visit(exchange);
+      exchange = next;
+    }
+  }
+}

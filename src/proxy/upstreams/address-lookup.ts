@@ -1,0 +1,63 @@
+/** Provides the addresses for new connections to an upstream, also while DNS is slow or down. */
+import type { LookupAddress, LookupOptions, SrvRecord } from 'node:dns';
+import { lookup as resolve } from 'node:dns/promises';
+import type { LookupFunction } from 'node:net';
+import type { Clock } from '../../core/clock.ts';
+import { sleep } from '../../core/clock.ts';
+import type { ServerAddress } from '../../http/upstream-client.ts';
+
+/** A new connection waits this long for DNS, much less than `connectTimeout`. */
+const MAX_LOOKUP_MS = 250;
+
+/** Targets of the records with the lowest priority, with equal weights. */
+export function srvAddresses(records: readonly SrvRecord[], clock: Clock): ServerAddress[] {
+  const first = Math.min(...records.map(({ priority }) => priority));
+  return records
+    .filter(({ priority }) => priority === first)
+    .map(({ name, port }) => ({
+      name: `${name}:${port}`,
+      port,
+      lookup: lookUpAgain(name, clock, []),
+    }));
+}
+
+/**
+ * Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay.
+ */
+export function lookUpAgain(
+  name: string,
+  clock: Clock,
+  known: readonly LookupAddress[],
+): LookupFunction {
+  let last = known;
+  let pending: Promise<void> | undefined;
+  const lookUp = async (): Promise<void> => {
+    try {
+      last = await resolve(name, { all: true });
+    } catch (error) {
+      if (last.length === 0) throw error;
+    } finally {
+      pending = undefined;
+    }
+  };
+  return (_host, options, callback) => {
+    // Connections share a lookup, because each occupies a thread.
+    pending ??= lookUp();
+    const late = sleep(clock, MAX_LOOKUP_MS);
+    const enough = last.length === 0 ? pending : Promise.race([pending, late]);
+    enough.then(
+      () => answerLookup(last, options, callback),
+      (error: NodeJS.ErrnoException) => callback(error, ''),
+    );
+  };
+}
+
+/** Passes addresses to the callback of `net.connect`, in the form that it has asked for. */
+export function answerLookup(
+  found: readonly LookupAddress[],
+  { all }: LookupOptions,
+  callback: Parameters<LookupFunction>[2],
+) {
+  if (all === true) callback(null, [...found]);
+  else callback(null, found[0]?.address ?? '', found[0]?.family);
+}
