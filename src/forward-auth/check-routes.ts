@@ -2,12 +2,14 @@
  * Forward auth on the admin listener. `check-service.ts` answers the same requests in less CPU
  * time.
  */
+
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
 import { METHODS } from '../core/http.ts';
 import { RequestHead } from '../http/http-message.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { PROBLEM_TYPE, ProblemError } from '../http/problem-error.ts';
+import { nameAt, valueAt } from '../request/flat-fields.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import type { Check } from './forward-auth.ts';
 import { originalRequest, statusFor } from './forward-auth.ts';
@@ -71,7 +73,8 @@ export async function checkRoutes(parent: FastifyInstance, check: Check): Promis
     const is403 = request.query.deniedStatus !== undefined;
     const { response, headers, charges } = await check(describedBy(request, is403));
     charges?.settle();
-    for (let i = 0; i + 1 < headers.length; i += 2) reply.header(headers[i] ?? '', headers[i + 1]);
+    for (let i = 0; i < headers.length; i += 2)
+      reply.header(nameAt(headers, i), valueAt(headers, i));
     if (response === undefined) return reply.send();
     return reply
       .code(statusFor(response, is403))

@@ -1,3 +1,7 @@
+/**
+ * Forward auth on a listener of its own (`forwardAuth.listen`). Another proxy describes a request
+ * in header fields, and gets a 200 if it is allowed, or else the response for its client.
+ */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../core/clock.ts';
 import { fieldValue } from '../core/http.ts';
@@ -41,16 +45,19 @@ export function checkService(
         text === '' ? headers : [...headers, 'Content-Type', type],
         Buffer.from(text).toString('latin1'),
       );
+
     const decided = ({ response: denial, headers, charges }: RequestDecision): void => {
       charges?.settle();
       if (denial === undefined) send(200, headers);
       else send(statusFor(denial, is403), headers, denial.contentType, denial.body);
     };
+
     try {
       const rules = access();
       const given = rules.isOpen ? undefined : fieldValue(head.raw, TOKEN_HEADER);
       const problem = checkAccess(rules, head.host, given, 'X-Sluice-Token: TOKEN');
       if (typeof problem === 'object') throw new ProblemError(problem);
+
       const decision = check(originalRequest(head, client.peer));
       log.works();
       if (decision instanceof Promise) void decision.then(decided);

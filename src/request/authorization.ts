@@ -15,12 +15,14 @@ const TOKEN_PARAMETER = /^token="*([^\s",;]+)/;
 /** The first word, or the value of the first parameter, without quotes. */
 const FIRST_VALUE = /^(?:[\w.-]+=(?!=))?"*([^\s\x85",;]+)/;
 
+/** The two parts of the header, as in `Bearer abc`. */
 interface Authorization {
-  /** In lower case; '' if the value is a single word. */
+  /** The scheme in lower case. It is empty if the value is a single word. */
   readonly scheme: string;
   readonly credential: string;
 }
 
+/** Splits a value at its first white space into the scheme and the credential. */
 export function parseAuthorization(value: string): Authorization {
   const space = WHITE_SPACE.exec(value);
   if (space === null) return { scheme: '', credential: value };

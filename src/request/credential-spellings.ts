@@ -1,13 +1,18 @@
 /**
  * Normalizes the credentials that limits use as keys. Server frameworks accept different spellings
  * of the same header, cookie or parameter, and without normalization each spelling would have its
- * own quota.
+ * own quota. Sluice does not know the framework behind it, so an ambiguous request gets a 400 or
+ * loses the field. Only routes whose limits depend on such a field pay for the check.
  */
+
 import { isUtf8 } from 'node:buffer';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { isReadAs } from '../http/http-syntax.ts';
+import { nameAt, valueAt } from './flat-fields.ts';
 
 const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
+const SPACE = 0x20;
+const DELETE = 0x7f;
 
 /**
  * The trimmed value of a header field. For `Authorization`, also normalizes the scheme and the
@@ -23,42 +28,43 @@ export function headerValue(lowerName: string, value: string): string {
   return `${scheme} ${text.slice(space).trimStart()}`;
 }
 
-/** The normalized value of the first cookie with this name in a Cookie field. */
+/** Returns the normalized value of the first cookie with this name in a Cookie field. */
 export function findCookie(field: string, name: string): string | undefined {
   const pieces = splitCookies(field);
   for (let i = 0; i < pieces.length; i += 2) {
-    const cookie = pieces[i] ?? '';
+    const cookie = nameAt(pieces, i);
     const equals = cookie.indexOf('=');
     if (equals === -1 || cookie.slice(0, equals).trim() !== name) continue;
+
+    // A value that contains `=` after a space or a quotation mark looks like the next cookie, as in
+    // `sid= YWJj=`.
     const value = cookie.slice(equals + 1);
-    const separator = pieces[i + 1] ?? ';';
-    // The value is in the next piece if it contains `=` after a space or quotation mark: `sid=
-    // YWJj=`.
+    const [separator = ';', nextCookie = ''] = pieces.slice(i + 1);
     const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
-    return cookieValue(isSplit ? value + separator + (pieces[i + 2] ?? '') : value);
+    return cookieValue(isSplit ? value + separator + nextCookie : value);
   }
   return undefined;
 }
 
 /** A value in quotes, or up to a space: Python's http.cookies ignores what follows. */
 const COOKIE_VALUE = /^(?:"(?:[^"\\]|\\.)*"(?![^ \t])|[^ \t]*)/;
+/** Captures the octal code or the character behind a backslash. */
+const BACKSLASH_ESCAPE = /\\(?:([0-3][0-7]{2})|(.))/g;
 
 /**
- * The value of a cookie without quotes, backslash escapes (Python) and percent-encoding (Node.js,
- * PHP, Ruby).
+ * Returns the value of a cookie without quotes, backslash escapes (Python) and percent-encoding
+ * (Node.js, PHP, Ruby).
  */
 export function cookieValue(value: string): string {
-  let [text = ''] = COOKIE_VALUE.exec(trimmed(fieldText(value))) ?? [];
-  if (text.length > 1 && text.startsWith('"') && text.endsWith('"')) {
-    text = text
-      .slice(1, -1)
-      .replace(
-        /\\(?:([0-3][0-7]{2})|(.))/g,
-        (_all, octal: string | undefined, character: string) =>
-          octal === undefined ? character : String.fromCharCode(Number.parseInt(octal, 8)),
-      );
-  }
-  return trimmed(percentDecoded(text));
+  const [text = ''] = COOKIE_VALUE.exec(trimmed(fieldText(value))) ?? [];
+  const isQuoted = text.length > 1 && text.startsWith('"') && text.endsWith('"');
+  return trimmed(percentDecoded(isQuoted ? withoutBackslashes(text.slice(1, -1)) : text));
+}
+
+function withoutBackslashes(text: string): string {
+  return text.replace(BACKSLASH_ESCAPE, (_all, octal: string | undefined, character: string) =>
+    octal === undefined ? character : String.fromCharCode(Number.parseInt(octal, 8)),
+  );
 }
 
 /**
@@ -89,7 +95,7 @@ export function trimmed(text: string): string {
 }
 
 function isInvisible(code: number): boolean {
-  return code <= 32 || (code >= 127 && INVISIBLE.test(String.fromCharCode(code)));
+  return code <= SPACE || (code >= DELETE && INVISIBLE.test(String.fromCharCode(code)));
 }
 
 /**
@@ -119,9 +125,9 @@ export function otherSpelling(
   names: readonly string[],
 ): string | undefined {
   for (let i = 0; i < fields.length; i += 2) {
-    const field = fields[i] ?? '';
-    for (let n = 0; n < names.length; n++) {
-      if (isReadAs(field, names[n] ?? '') && !names.includes(field.toLowerCase())) return field;
+    const field = nameAt(fields, i);
+    for (const name of names) {
+      if (isReadAs(field, name) && !names.includes(field.toLowerCase())) return field;
     }
   }
   return undefined;
@@ -139,14 +145,19 @@ export function withoutOtherSpellings(
   const out: string[] = [];
   const seen = new Set<string>();
   for (let i = 0; i < fields.length; i += 2) {
-    const name = fields[i] ?? '';
-    const value = fields[i + 1] ?? '';
+    const name = nameAt(fields, i);
+    const value = valueAt(fields, i);
     if (otherSpelling([name], headers) !== undefined) continue;
-    const isCookie = cookies.length > 0 && name.length === 6 && name.toLowerCase() === 'cookie';
+    const isCookie = cookies.length > 0 && isCookieField(name);
     const kept = isCookie ? firstCookies(value, cookies, seen) : value;
     if (!isCookie || kept !== '') out.push(name, kept);
   }
   return out;
+}
+
+/** Whether a field is `Cookie`. Comparing the length first spares most names the conversion. */
+export function isCookieField(name: string): boolean {
+  return name.length === 'cookie'.length && name.toLowerCase() === 'cookie';
 }
 
 /**
@@ -156,19 +167,20 @@ export function withoutOtherSpellings(
 const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\s=;,"\\\x7f-\uffff]+[\s\x7f-\uffff]*=))/;
 const NOT_IN_NAMES = /[^\w!#$%&'*+.^`|~-]+/;
 
-/**
- * Splits a Cookie field.
- * @returns cookies and separators in turn
- */
+/** Splits a Cookie field into a list in which cookies and separators alternate. */
 function splitCookies(value: string): string[] {
   return value.split(COOKIE_END);
 }
 
+/**
+ * Returns a Cookie field without the repetitions and other spellings of the cookies in `names`.
+ * `seen` collects the cookies that were kept, because a request can have several such fields.
+ */
 function firstCookies(value: string, names: readonly string[], seen: Set<string>): string {
   const pieces = splitCookies(value);
   let kept = '';
   for (let i = 0; i < pieces.length; i += 2) {
-    const cookie = pieces[i] ?? '';
+    const cookie = nameAt(pieces, i);
     const equals = cookie.indexOf('=');
     const given = (equals === -1 ? cookie : cookie.slice(0, equals)).trim();
     // Servers ignore different characters around a name.
@@ -177,7 +189,7 @@ function firstCookies(value: string, names: readonly string[], seen: Set<string>
       if (equals === -1 || !names.includes(given) || seen.has(given)) continue;
       seen.add(given);
     }
-    kept += kept === '' ? cookie : (pieces[i - 1] ?? '') + cookie;
+    kept += kept === '' ? cookie : `${pieces[i - 1]}${cookie}`;
   }
   return kept;
 }

@@ -1,3 +1,4 @@
+/** Estimates how much text a prompt has, without the images and files that it embeds as Base64. */
 import type { Buffer } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { findByte, STEP_BYTES } from '../core/steps.ts';

@@ -1,3 +1,6 @@
+/**
+ * Reads the fields that limits need from HTML forms, under every name that servers would accept.
+ */
 import { Buffer } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { findByte, STEP_BYTES } from '../core/steps.ts';

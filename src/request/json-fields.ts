@@ -1,3 +1,7 @@
+/**
+ * Reads single fields from JSON without parsing all of it: keys and costs from request bodies, and
+ * usage from responses. It also counts how often a name occurs, which `JSON.parse` would hide.
+ */
 import { Buffer } from 'node:buffer';
 
 /** Longer texts are not kept. */
@@ -19,7 +23,7 @@ export interface JsonField {
   values: number;
   /** Number of arrays, including those in arrays. */
   arrays: number;
-  /** The first value; undefined: an object, or too long. */
+  /** The first value. It is undefined if that is an object, or a text that is too long. */
   value: string | number | boolean | null | undefined;
 }
 
@@ -28,6 +32,12 @@ const NONE: JsonField = { names: 0, values: 0, arrays: 0, value: undefined };
 /** A field, and the wanted fields in it, by folded name. */
 interface Place extends JsonField {
   readonly members: Map<string, Place>;
+}
+
+/** An object or array that has begun. Without a place, it contains no wanted field. */
+interface Container {
+  readonly end: '}' | ']';
+  readonly place: Place | undefined;
 }
 
 /**
@@ -41,17 +51,20 @@ export class JsonFields {
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
   /** The open objects and arrays. */
-  readonly #open: { readonly end: string; readonly place: Place | undefined }[] = [];
-  /** Of the next value; undefined: nothing is wanted there. */
+  readonly #open: Container[] = [];
+  /** Where the next value belongs. It is undefined if no wanted field lies there. */
   #place: Place | undefined = this.#root;
+  /** The number of names that were compared with the wanted ones. */
   #compared = 0;
   /** The incomplete token at the end. */
   #rest = '';
 
   /**
-   * @param paths such as `usage.total_tokens`
-   * @param onObject reads the fields of each object, if there can be several with other text
-   *   between them, as in server-sent events
+   * Creates a reader for one JSON object, or for several if `onObject` is given.
+   *
+   * @param paths the wanted fields, such as `usage.total_tokens`
+   * @param onObject is called to read the fields after each object. Other text may lie between the
+   *   objects, as in server-sent events.
    */
   constructor(paths: readonly string[], onObject?: () => void) {
     this.#onObject = onObject;
@@ -66,7 +79,7 @@ export class JsonFields {
     }
   }
 
-  /** @param path one of those of the constructor */
+  /** Returns what was found at one of the paths that the constructor has received. */
   field(path: string): Readonly<JsonField> {
     return this.#fields.get(path) ?? NONE;
   }
@@ -80,36 +93,66 @@ export class JsonFields {
     const tokens = (this.#rest + chunk.toString('latin1')).match(TOKENS) ?? [];
     const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];
     if (rest !== '') tokens.pop();
+    // A token that is too long is replaced by a short one of its kind that is still too long.
     this.#rest =
       rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
+
     for (const token of tokens) this.#read(token);
     if (rest !== '' && this.#open.length === 0) this.#read(rest);
   }
 
   #read(token: string): void {
-    const { state } = this;
+    if (this.state === 'invalid') return;
+
     const parent = this.#open.at(-1);
-    if (state === 'invalid' || (state === 'start' && token !== '{' && this.#onObject !== undefined))
-      return;
-    if (token === parent?.end) {
-      this.#open.pop();
-      this.state = this.#open.length === 0 ? 'complete' : 'separator';
-      if (this.state === 'complete' && this.#onObject !== undefined) this.#finish(this.#onObject);
-    } else if (state === 'separator') {
-      this.state =
-        token === ',' && parent?.end === '}' ? 'name' : ',:'.includes(token) ? 'value' : 'invalid';
-      if (token === ',') this.#place = parent?.place;
-    } else if (state === 'complete' || (state === 'start' && token !== '{')) this.state = 'invalid';
-    else if (state === 'name') this.#readName(token, parent?.place);
-    else if (token === '{' || token === '[') {
-      if (token === '{') this.#found(undefined);
-      else if (this.#place !== undefined) this.#place.arrays++;
-      this.#open.push({ end: token === '{' ? '}' : ']', place: this.#place });
-      this.state = this.#open.length > MAX_DEPTH ? 'invalid' : token === '{' ? 'name' : 'value';
+    if (token === parent?.end) this.#close();
+    else if (this.state === 'start') this.#readStart(token);
+    else if (this.state === 'separator') this.#readSeparator(token, parent);
+    else if (this.state === 'name') this.#readName(token, parent?.place);
+    else if (this.state === 'value') this.#readValue(token);
+    else this.state = 'invalid';
+  }
+
+  /** Expects an object. If there may be several objects, the text between them is skipped. */
+  #readStart(token: string): void {
+    if (token === '{') this.#readValue(token);
+    else if (this.#onObject === undefined) this.state = 'invalid';
+  }
+
+  #readSeparator(token: string, parent: Container | undefined): void {
+    if (token === ',') {
+      this.state = parent?.end === '}' ? 'name' : 'value';
+      this.#place = parent?.place;
+    } else {
+      this.state = token === ':' ? 'value' : 'invalid';
+    }
+  }
+
+  #readValue(token: string): void {
+    if (token === '{') {
+      this.#found(undefined);
+      this.#enter('}', 'name');
+    } else if (token === '[') {
+      if (this.#place !== undefined) this.#place.arrays++;
+      this.#enter(']', 'value');
     } else {
       this.state = /^["\w.+-]/.test(token) ? 'separator' : 'invalid';
-      this.#found(this.#place?.values === 0 ? this.#parse(token) : undefined);
+      const isFirstValue = this.#place?.values === 0;
+      this.#found(isFirstValue ? this.#parse(token) : undefined);
     }
+  }
+
+  /** Opens an object or an array, in which `expected` comes first. */
+  #enter(end: Container['end'], expected: 'name' | 'value'): void {
+    this.#open.push({ end, place: this.#place });
+    this.state = this.#open.length > MAX_DEPTH ? 'invalid' : expected;
+  }
+
+  /** Closes the innermost object or array. */
+  #close(): void {
+    this.#open.pop();
+    this.state = this.#open.length === 0 ? 'complete' : 'separator';
+    if (this.state === 'complete' && this.#onObject !== undefined) this.#finish(this.#onObject);
   }
 
   /** An object is complete, and others can follow. */
@@ -121,22 +164,31 @@ export class JsonFields {
     this.#compared = 0;
   }
 
-  /** @param parent the object with this name; undefined: nothing is wanted in it */
+  /** Reads the name of a member. Without a `parent`, no member of this object is wanted. */
   #readName(token: string, parent: Place | undefined): void {
     this.state = token.startsWith('"') ? 'separator' : 'invalid';
     this.#place = undefined;
     if (parent === undefined) return;
+
     const name = this.#parse(token);
-    if (name === undefined || ++this.#compared > MAX_NAMES) this.state = 'invalid';
-    else this.#place = parent.members.get(foldedName(String(name)));
+    this.#compared++;
+    if (name === undefined || this.#compared > MAX_NAMES) {
+      this.state = 'invalid';
+      return;
+    }
+    this.#place = parent.members.get(foldedName(String(name)));
     if (this.#place !== undefined) this.#place.names++;
   }
 
+  /** Counts a value at the current place, and keeps it if it is the first one. */
   #found(value: JsonField['value']): void {
-    if (this.#place !== undefined && this.#place.values++ === 0) this.#place.value = value;
+    const place = this.#place;
+    if (place === undefined) return;
+    if (place.values === 0) place.value = value;
+    place.values++;
   }
 
-  /** The value of a string or literal; undefined: too long or invalid. */
+  /** Returns the value of a string or literal, or undefined if it is too long or invalid. */
   #parse(token: string): JsonField['value'] {
     if (token.length > MAX_TEXT) return undefined;
     if (/^"[\w-]*"$/.test(token)) return token.slice(1, -1);

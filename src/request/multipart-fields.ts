@@ -110,14 +110,14 @@ function readPart(part: Buffer, fields: FormFields): boolean {
   return true;
 }
 
-/** The value of a part with this header; undefined if it is too long, or depends on the charset. */
+/** Returns the value of a part, or undefined if it is too long or depends on the charset. */
 function textOf(value: Buffer, lines: readonly string[]): string | undefined {
   if (value.length > MAX_TEXT) return undefined;
   const isUtf8 = !lines.some((line) => ASCII_TYPE.test(line));
   return isUtf8 || isAscii(value) ? value.toString() : undefined;
 }
 
-/** The name in the header of a part; undefined if the header is invalid or ambiguous. */
+/** Returns the name in the header of a part, or undefined if the header is invalid or ambiguous. */
 function nameOf(lines: readonly string[], valueBytes: number): string | undefined {
   const [disposition = '', ...unknown] = lines.filter((line) => !isHarmless(line, valueBytes));
   const match = DISPOSITION.exec(disposition);

@@ -5,14 +5,11 @@
  * Otherwise the upstream could interpret the path differently. A path has three spellings:
  *
  * - `forward`: sent to the upstream. Unreserved characters are decoded, dot segments removed (RFC
- *   3986, 5.2.4 and
- *   6.2.2), and invalid bytes escaped. Repeated slashes stay.
+ *   3986, 5.2.4 and 6.2.2), and invalid bytes escaped. Repeated slashes stay.
  * - `match`: selects the route. Like `forward`, but all characters that are valid in a segment are
- *   decoded, all others
- *   escaped in upper case, and repeated slashes merged.
+ *   decoded, all others escaped in upper case, and repeated slashes merged.
  * - `decoded`: the key of limits that count by path. Like `match`, but `%2F`, `%5C` and `\` are
- *   slashes, because some
- *   upstreams read them that way.
+ *   slashes, because some upstreams read them that way.
  *
  * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for
  * upstreams that compare paths in this way.
@@ -21,11 +18,12 @@ import type { PathMode } from '../core/patterns.ts';
 import { loosePath } from '../core/patterns.ts';
 import { escapeByte, hexValue, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
 
+/** The spellings of one path, as the comment of this file describes them. */
 export interface NormalPath {
   readonly forward: string;
   readonly match: string;
   readonly decoded: string;
-  /** undefined if loose mode makes no difference for this path. */
+  /** The spellings for loose mode. They are omitted if that mode makes no difference. */
   readonly loose: LoosePath | undefined;
 }
 
@@ -42,14 +40,25 @@ export interface LoosePath {
   readonly ambiguous: boolean;
 }
 
-const PERCENT = 37;
-const DOT = 46;
-const SLASH = 47;
+const SPACE = ' '.charCodeAt(0);
+const HASH = '#'.charCodeAt(0);
+const PERCENT = '%'.charCodeAt(0);
+const DOT = '.'.charCodeAt(0);
+const SLASH = '/'.charCodeAt(0);
+const DELETE = 0x7f;
+const MAX_BYTE = 0xff;
+const ESCAPE_LENGTH = '%2F'.length;
 
-/** Like PATH_PLAIN, with 2 for characters that are special in loose mode: upper case and `;`. */
-const SPELLING = PATH_PLAIN.map((plain, c) => (c === 59 || (c >= 65 && c <= 90) ? 2 : plain));
+/** Marks the characters in {@link SPELLING} that loose mode changes: upper case and `;`. */
+const CHANGED_IF_LOOSE = 2;
+/** By character code: 0 if a character must be escaped, 1 if it is plain, or the mark above. */
+const SPELLING = PATH_PLAIN.map((plain, code) =>
+  /[;A-Z]/.test(String.fromCharCode(code)) ? CHANGED_IF_LOOSE : plain,
+);
 
 /**
+ * Computes the spellings of a received path.
+ *
  * @param path begins with `/` and has no query; or `*`
  * @returns undefined if the path is invalid or ambiguous: it has a control character (escaped or
  *   not), an invalid escape, a `#`, or escaped slashes next to dot segments that upstreams resolve
@@ -59,8 +68,10 @@ export function normalizePath(path: string): NormalPath | undefined {
   const spelling = spellingOf(path);
   if (spelling === 'normal') return { forward: path, match: path, decoded: path, loose: undefined };
   if (spelling === 'loose') return withLoose(path, path, path);
+
   const unescaped = decodeUnreserved(path);
   if (unescaped === undefined) return undefined;
+
   const forward = removeDotSegments(unescaped);
   const canonicalForward = canonical(forward);
   const match = mergeSlashes(canonicalForward);
@@ -115,7 +126,7 @@ function spellingOf(path: string): 'normal' | 'loose' | 'other' {
     } else {
       const plain = SPELLING[c];
       if (!plain || (afterSlash && c === DOT)) return 'other';
-      if (plain === 2) spelling = 'loose';
+      if (plain === CHANGED_IF_LOOSE) spelling = 'loose';
       afterSlash = false;
     }
   }
@@ -133,13 +144,13 @@ function decodeUnreserved(path: string): string | undefined {
     const c = path.charCodeAt(i);
     if (c === PERCENT) {
       const byte = escapedByte(path, i);
-      if (byte < 32 || byte === 127) return undefined;
-      out += UNRESERVED[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + 3);
-      i += 2;
-    } else if (c <= 32 || c === 127 || c === 35 || c > 255) {
+      if (byte < SPACE || byte === DELETE) return undefined;
+      out += UNRESERVED[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + ESCAPE_LENGTH);
+      i += ESCAPE_LENGTH - 1;
+    } else if (c <= SPACE || c === DELETE || c === HASH || c > MAX_BYTE) {
       return undefined;
     } else {
-      out += c > 127 ? escapeByte(c) : path.charAt(i);
+      out += c > DELETE ? escapeByte(c) : path.charAt(i);
     }
   }
   return out;
@@ -160,12 +171,14 @@ function removeDotSegments(path: string): string {
   if (!path.includes('/.')) return path;
   const out: string[] = [];
   const segments = path.slice(1).split('/');
-  for (let i = 0; i < segments.length; i++) {
-    const segment = segments[i] ?? '';
+  for (const segment of segments) {
     if (segment === '..') out.pop();
     else if (segment !== '.') out.push(segment);
-    if (i === segments.length - 1 && (segment === '.' || segment === '..')) out.push('');
   }
+
+  // A path that ends with a dot segment names a directory, and keeps its trailing slash.
+  const last = segments.at(-1);
+  if (last === '.' || last === '..') out.push('');
   return `/${out.join('/')}`;
 }
 
@@ -177,7 +190,7 @@ function canonical(path: string): string {
     if (c === PERCENT) {
       const byte = escapedByte(path, i);
       out += PATH_PLAIN[byte] === 1 ? String.fromCharCode(byte) : escapeByte(byte);
-      i += 2;
+      i += ESCAPE_LENGTH - 1;
     } else {
       out += c === SLASH || PATH_PLAIN[c] === 1 ? path.charAt(i) : escapeByte(c);
     }
@@ -204,6 +217,7 @@ function decodeHiddenSlashes(path: string): string | undefined {
   const plain = path.replace(HIDDEN_SLASH, '/');
   const decoded = mergeSlashes(removeDotSegments(plain));
   if (decoded === mergeSlashes(plain)) return decoded;
+
   const bothKinds = path.includes('%2F') && path.includes('%5C');
   const readings = bothKinds
     ? [plain, path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')]

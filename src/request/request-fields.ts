@@ -10,6 +10,7 @@ import { isUtf8 } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { STEP_BYTES } from '../core/steps.ts';
 import { measureText } from './embedded-files.ts';
+import { joinedValues } from './flat-fields.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
 import type { RequestFields } from './key.ts';
@@ -39,12 +40,13 @@ const MULTIPART_TYPE = new RegExp(`^multipart/form-data${CHARSET}${BOUNDARY}${CH
 /** Some servers search Content-Type for these words, and would find them in a boundary. */
 const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
 
+/** The kinds of bodies whose fields limits can read. */
 export type BodyFormat =
   | { readonly kind: 'json' | 'url-encoded' }
   | { readonly kind: 'multipart'; readonly boundary: Boundary };
 
 /**
- * The format of a request body; undefined if limits cannot read it.
+ * Returns the format of a request body, or undefined if limits cannot read it.
  *
  * @param header the names and values of the request's header fields, alternating
  */
@@ -58,11 +60,6 @@ export function formatOf(header: readonly string[]): BodyFormat | undefined {
   const [, quote, text] = MULTIPART_TYPE.exec(type) ?? [];
   if (text === undefined || MISLEADING_WORD.test(text)) return undefined;
   return { kind: 'multipart', boundary: { text, isQuoted: quote !== '' } };
-}
-
-/** Joins the values of a repeated header field by commas. Returns '' if the field is missing. */
-function joinedValues(header: readonly string[], name: string): string {
-  return header.filter((_, i) => i % 2 === 1 && header[i - 1]?.toLowerCase() === name).join();
 }
 
 /** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */

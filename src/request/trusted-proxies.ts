@@ -1,12 +1,20 @@
+/**
+ * Finds the address of a client behind load balancers and other proxies that the operator trusts.
+ *
+ * A repeated header counts from the right, like X-Forwarded-For. If it were ignored, a blocked
+ * client would only have to send the header, too.
+ */
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import type { RequestHead } from '../http/http-message.ts';
 import { detached } from '../http/http-syntax.ts';
+import { joinedValues } from './flat-fields.ts';
 
 /** The networks of trusted proxies, and the header in which they name the client. */
 export class TrustedProxies extends CidrSet {
-  /** In lower case. */
+  /** The name of the header, in lower case. */
   readonly header: string;
 
+  /** Trusts the addresses in the CIDR `blocks` to name the client in `header`. */
   constructor(blocks: readonly string[], header: string) {
     super(blocks);
     this.header = header;
@@ -36,32 +44,35 @@ export class TrustedProxies extends CidrSet {
     return client;
   }
 
-  /** The addresses in another header, in the form of X-Forwarded-For. */
+  /** Returns the addresses in the configured header, in the form of X-Forwarded-For. */
   #hopsIn(raw: readonly string[]): string {
-    const text = raw
-      .filter((_, i) => i % 2 === 1 && raw[i - 1]?.toLowerCase() === this.header)
-      .join(',');
-    if (this.header !== 'forwarded') return text;
-    // RFC 7239. Clients can forge the left side, so what is in quotation marks is determined from
-    // the right.
-    const parts = text.replace(/\\[\\"]/g, '').split('"');
-    const plain = parts
-      .map((part, i) => ((parts.length - i) % 2 === 0 ? part.replace(/[,;]/g, ' ') : part))
-      .join('');
-    return plain.replace(/[^,]+/g, (hop) => /(?:^|;)\s*for=([^;]*)/i.exec(hop)?.[1] ?? 'unknown');
+    const text = joinedValues(raw, this.header);
+    return this.header === 'forwarded' ? forwardedHops(text) : text;
   }
 }
 
-/** Parses one entry of X-Forwarded-For; undefined if it is not an address. */
+/** Captures the client in one element of a Forwarded field. */
+const FOR_PARAMETER = /(?:^|;)\s*for=([^;]*)/i;
+
+/** Converts a Forwarded field (RFC 7239) to a list of its `for` parameters. */
+function forwardedHops(field: string): string {
+  const parts = field.replace(/\\[\\"]/g, '').split('"');
+  // Clients can forge the left side, so quotation marks are paired from the right.
+  const isQuoted = (index: number): boolean => (parts.length - index) % 2 === 0;
+  const unquoted = parts.map((part, i) => (isQuoted(i) ? part.replace(/[,;]/g, ' ') : part));
+  return unquoted.join('').replace(/[^,]+/g, (hop) => FOR_PARAMETER.exec(hop)?.[1] ?? 'unknown');
+}
+
+/** Returns the canonical address in one entry of X-Forwarded-For, or undefined if it has none. */
 export function forwardedAddress(entry: string): string | undefined {
   return canonicalIp(withoutPort(entry.trim()));
 }
 
-/** Some proxies append a port: `1.2.3.4:5678`, `[::1]:5678`. */
+/** Removes the port that some proxies append: `1.2.3.4:5678`, `[::1]:5678`. */
 function withoutPort(text: string): string {
   if (text.startsWith('[')) return text.slice(1, text.indexOf(']'));
+
   const colon = text.indexOf(':');
-  return colon !== -1 && text.includes('.') && text.indexOf(':', colon + 1) === -1
-    ? text.slice(0, colon)
-    : text;
+  const isIpv4WithPort = colon !== -1 && text.includes('.') && !text.includes(':', colon + 1);
+  return isIpv4WithPort ? text.slice(0, colon) : text;
 }

@@ -1,3 +1,10 @@
+/**
+ * Warns operators when all clients behind a load balancer share one counter. Such an address is
+ * never trusted automatically: clients can invent X-Forwarded-For for many addresses, and would
+ * then choose their own counter.
+ */
+
+import assert from 'node:assert';
 import type { Clock } from '../core/clock.ts';
 import type { CidrSet } from '../core/ip-address.ts';
 import { UNIX_PEER } from '../core/ip-address.ts';
@@ -9,21 +16,24 @@ import { forwardedAddress } from './trusted-proxies.ts';
  * An address is reported if its X-Forwarded-For fields name this number of clients within
  * `WINDOW_MS`.
  */
-const CLIENTS = 5;
+const CLIENTS_TO_REPORT = 5;
 const WINDOW_MS = 60_000;
 /**
  * A trusted proxy is reported if this number of its requests names no client. Its health checks are
  * fewer.
  */
-const UNNAMED = 100;
+const UNNAMED_TO_REPORT = 100;
 /** Maximum number of addresses that are watched at the same time. */
 const MAX_WATCHED = 64;
 /** Maximum number of reports, because attackers can forge X-Forwarded-For from many addresses. */
 const MAX_FOUND = 10;
 
+/** What one address has sent in the current window. */
 interface Watched {
+  /** The start of the window, in monotonic milliseconds. */
   readonly since: number;
   readonly clients: Set<string>;
+  /** The number of its requests that named no client. */
   unnamed: number;
 }
 
@@ -36,7 +46,9 @@ export class UntrustedProxies {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #watched = new Map<string, Watched>();
+  /** The untrusted addresses that were reported. */
   readonly #found = new Set<string>();
+  /** The trusted proxies that were reported because they do not name the client. */
   readonly #unnamed = new Set<string>();
 
   constructor(clock: Clock, logger: Logger) {
@@ -54,29 +66,34 @@ export class UntrustedProxies {
     if (source === UNIX_PEER) this.#reportSocket();
     if (forwardedFor === undefined || forwardedFor.startsWith(source)) return;
     if (this.#found.size >= MAX_FOUND || this.#found.has(source)) return;
+
     const comma = forwardedFor.indexOf(',');
     const client = forwardedAddress(comma === -1 ? forwardedFor : forwardedFor.slice(0, comma));
     if (client === undefined || client === source) return;
+
     const watched = this.#watch(source);
     if (watched === undefined || watched.clients.has(client)) return;
     watched.clients.add(detached(client));
-    if (watched.clients.size >= CLIENTS) this.#report(source);
+    if (watched.clients.size >= CLIENTS_TO_REPORT) this.#report(source);
   }
 
-  /**
-   * Records a request of a trusted proxy that does not name the client.
-   * @param header where it should
-   */
+  /** Records a request of a trusted proxy that should name the client in `header`, but does not. */
   observeUnnamed(source: string, header: string): void {
     if (this.#unnamed.size >= MAX_FOUND || this.#unnamed.has(source)) return;
     const watched = this.#watch(source);
-    if (watched === undefined || ++watched.unnamed < UNNAMED) return;
+    if (watched === undefined) return;
+    watched.unnamed++;
+    if (watched.unnamed < UNNAMED_TO_REPORT) return;
+
     this.#unnamed.add(source);
     const lines =
       header === 'x-forwarded-for'
-        ? ' (nginx: proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; HAProxy: option forwardfor)'
+        ? ' (nginx: proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; ' +
+          'HAProxy: option forwardfor)'
         : '';
-    const hint = `Let it send the client address in ${header}${lines}. If it is a client, exclude it from trustedProxies.`;
+    const hint =
+      `Let it send the client address in ${header}${lines}. ` +
+      'If it is a client, exclude it from trustedProxies.';
     this.#logger.warn(
       { source, hint },
       'all clients behind a trusted proxy share their rate limits',
@@ -88,8 +105,10 @@ export class UntrustedProxies {
     if (this.#found.has(UNIX_PEER)) return;
     this.#found.add(UNIX_PEER);
     const hint =
-      'Set trustedProxies: [unix] (or --trusted-proxies unix). Let the proxy in front send X-Forwarded-For. ' +
-      'Otherwise, its clients also share server.maxConnectionsPerClient and one part of the upstream connections.';
+      'Set trustedProxies: [unix] (or --trusted-proxies unix). ' +
+      'Let the proxy in front send X-Forwarded-For. ' +
+      'Otherwise, its clients also share server.maxConnectionsPerClient ' +
+      'and one part of the upstream connections.';
     this.#logger.warn({ hint }, 'all clients behind the Unix socket share their rate limits');
   }
 
@@ -98,6 +117,7 @@ export class UntrustedProxies {
     for (const source of this.#found) if (trusted.contains(source)) this.#found.delete(source);
   }
 
+  /** Returns the current window of an address, or undefined if too many addresses are watched. */
   #watch(source: string): Watched | undefined {
     const now = this.#clock.monotonic();
     const known = this.#watched.get(source);
@@ -106,8 +126,10 @@ export class UntrustedProxies {
     if (this.#watched.size >= MAX_WATCHED) {
       // Maps are iterated in insertion order.
       const [oldest] = this.#watched;
-      if (oldest === undefined || now - oldest[1].since < WINDOW_MS) return undefined;
-      this.#watched.delete(oldest[0]);
+      assert(oldest !== undefined);
+      const [address, { since }] = oldest;
+      if (now - since < WINDOW_MS) return undefined;
+      this.#watched.delete(address);
     }
     const watched = { since: now, clients: new Set<string>(), unnamed: 0 };
     this.#watched.set(source, watched);
@@ -118,8 +140,9 @@ export class UntrustedProxies {
     this.#watched.delete(source);
     this.#found.add(source);
     const hint =
-      `If ${source} is your load balancer or CDN, add it to the configuration: trustedProxies: [${quoted(source)}] ` +
-      `(or --trusted-proxies ${source}). Otherwise, a client sends forged X-Forwarded-For headers. Sluice ignores them.`;
+      `If ${source} is your load balancer or CDN, add it to the configuration: ` +
+      `trustedProxies: [${quoted(source)}] (or --trusted-proxies ${source}). ` +
+      'Otherwise, a client sends forged X-Forwarded-For headers. Sluice ignores them.';
     this.#logger.warn(
       { source, hint },
       'many clients behind one untrusted address share its rate limits',
