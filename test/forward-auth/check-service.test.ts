@@ -1,3 +1,4 @@
+/** Tests forward auth on a listener of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';

@@ -1,3 +1,4 @@
+/** Tests how the checks of other proxies are read and decided. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
@@ -127,7 +128,7 @@ describe('deciding for another proxy', () => {
   });
 });
 
-test('HTTP/1.0 without Host is a valid request for the gateway, explain and forward auth', async (t) => {
+test('HTTP/1.0 without Host is valid for the gateway, explain and forward auth', async (t) => {
   const { origin } = await startUpstream(t, echo);
   const { port, gateway } = await startGateway(t, { servers: [origin] });
   assert.equal((await exchange(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);

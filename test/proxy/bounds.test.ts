@@ -1,3 +1,6 @@
+/**
+ * Tests the bounds on what one client can make the gateway hold, such as bodies and connections.
+ */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
@@ -38,7 +41,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     await until(() => events.length === 2, 'two events');
   });
 
-  test('rejects a declared body over the limit with 413, before the limiter is called', async (t) => {
+  test('rejects a declared body over the limit with 413, before the limiter runs', async (t) => {
     const { port } = await startGateway(t, { server: { maxBodyBytes: 1_000 } });
     const response = await exchange(
       t,
@@ -48,7 +51,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     assert.equal(response.status, 413);
   });
 
-  test('rejects a chunked body that grows over the limit with 413, and aborts the upstream request', async (t) => {
+  test('rejects a chunked body over the limit with 413, and aborts the upstream', async (t) => {
     let ended = false;
     let closed = false;
     let received = 0;
@@ -183,7 +186,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     assert.deepEqual(closed, ['total_limit']);
   });
 
-  test('closes connections of a client that exceeds its own limit, not those of others', async (t) => {
+  test('closes the connections of a client over its own limit, not those of others', async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
     const { port, gateway } = await startGateway(t, {

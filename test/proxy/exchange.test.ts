@@ -1,3 +1,4 @@
+/** Tests how the proxy asks the limiter, applies its decision, and reports the request. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
@@ -22,7 +23,7 @@ import {
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 describe('decisions', { concurrency: true }, () => {
-  test('a denied request gets the status, fields and body of the denial, and is not forwarded', async (t) => {
+  test('a denied request gets the complete denial, and is not forwarded', async (t) => {
     let requests = 0;
     const upstream = await startUpstream(t, (_req, res) => {
       requests++;
@@ -49,7 +50,8 @@ describe('decisions', { concurrency: true }, () => {
     const upstream = await startRawUpstream(
       t,
       respondWith(
-        'HTTP/1.1 200 OK\r\nratelimit: theirs\r\nRATELIMIT: again\r\nX: 1\r\nContent-Length: 0\r\n\r\n',
+        'HTTP/1.1 200 OK\r\nratelimit: theirs\r\nRATELIMIT: again\r\nX: 1\r\n' +
+          'Content-Length: 0\r\n\r\n',
       ),
     );
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
@@ -82,7 +84,8 @@ describe('decisions', { concurrency: true }, () => {
     await exchange(
       t,
       port,
-      'PUT /a%2Fb/%7e?q=%31 HTTP/1.1\r\nHost: H.example:80\r\nX-Api-Key: k\r\nX-Forwarded-For: 9.9.9.9\r\nContent-Length: 0\r\n\r\n',
+      'PUT /a%2Fb/%7e?q=%31 HTTP/1.1\r\nHost: H.example:80\r\nX-Api-Key: k\r\n' +
+        'X-Forwarded-For: 9.9.9.9\r\nContent-Length: 0\r\n\r\n',
     );
     assert.ok(seen);
     const { method, path, host, route, clientIp } = seen;
@@ -139,7 +142,7 @@ describe('decisions', { concurrency: true }, () => {
     });
   });
 
-  test('a client that disconnects during the check: the request is not forwarded, and its permits are released', async (t) => {
+  test('a disconnect during the check releases the permits, and forwards nothing', async (t) => {
     let requests = 0;
     const upstream = await startUpstream(t, (_req, res) => {
       requests++;
@@ -188,7 +191,7 @@ describe('decisions', { concurrency: true }, () => {
     await raw.until((text) => text.includes('"/yes"'));
   });
 
-  test('a denial reaches a client that is sending a large body, and the connection is closed', async (t) => {
+  test('a denial reaches the sender of a large body, and the connection is closed', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, {
       servers: [upstream.origin],
@@ -209,7 +212,7 @@ describe('decisions', { concurrency: true }, () => {
     }
   });
 
-  test('a request without a route gets a 404, and counts as an error without a route', async (t) => {
+  test('a request without a route gets a 404, and counts as an error without one', async (t) => {
     const { port, event } = await startGateway(t, { routes: [] });
     assert.equal((await exchange(t, port, GET)).status, 404);
     const { outcome, route, error } = await event(0);

@@ -1,3 +1,4 @@
+/** Tests how a gateway shuts down, and how it takes over a new configuration. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
@@ -22,7 +23,7 @@ import {
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 describe('lifecycle', { concurrency: true }, () => {
-  test('draining finishes requests in progress with Connection: close, and accepts no new connections', async (t) => {
+  test('draining ends requests with Connection: close, and refuses new connections', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
     const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
@@ -40,7 +41,7 @@ describe('lifecycle', { concurrency: true }, () => {
     assert.equal(gateway.inFlight, 0);
   });
 
-  test('an idle connection accepts another request for a short time after the shutdown has started', async (t) => {
+  test('an idle connection accepts another request early in the shutdown', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
     const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
@@ -83,7 +84,7 @@ describe('lifecycle', { concurrency: true }, () => {
     assert.equal(await gateway.drain(60_000), true);
   });
 
-  test('a new snapshot applies from the next request on, and keeps the connections of unchanged servers', async (t) => {
+  test('a snapshot applies from the next request; unchanged servers stay connected', async (t) => {
     const connections = { a: 0, b: 0 };
     const a = await startUpstream(t, (_req, res) => res.end('a'));
     const b = await startUpstream(t, (_req, res) => res.end('b'));

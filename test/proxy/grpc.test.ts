@@ -1,3 +1,4 @@
+/** Tests gRPC calls through the proxy, with a real client and server. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';

@@ -87,7 +87,9 @@ const CASES: readonly {
     },
   },
   {
-    name: 'if patterns differ only in spelling, an exact match takes precedence over the first route',
+    name:
+      'if patterns differ only in spelling, an exact match takes precedence over the ' +
+      'first route',
     routes: [
       { path: '/login' },
       { path: '/LOGIN' },
@@ -106,7 +108,9 @@ const CASES: readonly {
     },
   },
   {
-    name: 'a loose match takes precedence over a later exact one if the patterns differ in more than spelling',
+    name:
+      'a loose match takes precedence over a later exact one if the patterns differ in ' +
+      'more than spelling',
     routes: [{ path: '/login/*' }, { path: '/LOGIN' }, { host: 'h', path: '/A' }, { path: '/a' }],
     requests: { 'GET h /LOGIN': 1, 'GET h /a': 3, 'GET i /A': 4 },
   },
@@ -267,7 +271,7 @@ test('the index finds the same routes as a linear search', () => {
   );
 });
 
-test('lookup time does not depend on the position of the route, or on whether any route matches', () => {
+test('lookup time depends neither on the position of a route nor on a match', () => {
   const number = (i: number): string => String(i).padStart(5, '0');
   const shared = Array.from({ length: 10_000 }, (_, i) => ({
     path: `/api/v1/service-${number(i)}/*`,

@@ -1,3 +1,4 @@
+/** Tests that long computations take turns, and let the event loop continue. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Steps } from '../../src/core/steps.ts';

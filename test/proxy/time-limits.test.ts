@@ -63,7 +63,7 @@ async function upload(
 }
 
 describe('with the default time limits', () => {
-  test('an upload of an hour, a response after 9 minutes and a pause of 4 minutes in it work', async (t) => {
+  test("an hour's upload, a response after 9 minutes and a 4-minute pause work", async (t) => {
     let received = 0;
     let respond: ((text: string) => void) | undefined;
     const upstream = await startRawUpstream(t, (socket) =>
@@ -91,7 +91,7 @@ describe('with the default time limits', () => {
     ['before', ''],
     ['after', 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n'],
   ] as const) {
-    test(`an upload of 1 KB/s ends after 6 minutes, also ${when} the response has begun`, async (t) => {
+    test(`an upload of 1 KB/s ends after 6 minutes, ${when} the response begins`, async (t) => {
       let received = 0;
       const upstream = await startRawUpstream(t, (socket) => {
         socket.once('data', () => socket.write(early));
@@ -139,7 +139,7 @@ describe('with the default time limits', () => {
     );
   });
 
-  test('a server that hangs gets a trial every 10 seconds while another one answers, also if clients give up', async (t) => {
+  test('a hanging server gets a trial every 10 seconds, also if clients give up', async (t) => {
     let hung = 0;
     let isHung = true;
     const hanging = await startRawUpstream(t, (socket) =>
@@ -179,7 +179,7 @@ describe('with the default time limits', () => {
     assert.equal(await load(20), 10);
   });
 
-  test('a request is not repeated on another server if its connection is lost after more than 30 seconds', async (t) => {
+  test('a request that loses its connection after 30 seconds is not repeated', async (t) => {
     let requests = 0;
     const sockets = new Set<{ destroy(): void }>();
     const serve = (socket: Parameters<Parameters<typeof startRawUpstream>[1]>[0]): void => {

@@ -1,3 +1,4 @@
+/** Tests that each spelling of a header, cookie or parameter is counted, removed or rejected. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
@@ -60,6 +61,9 @@ function explain(router: Router, request: CredentialRequest): Explanation {
   });
 }
 
+/** The status of another spelling, after the plain spelling has used up the limit. */
+const SECOND_STATUS = { removed: 200, counted: 429, 'bad-request': 400 };
+
 describe('a credential has one counter, however it is spelled', () => {
   for (const kind of KINDS) {
     it(`${kind} through the proxy`, async (t) => {
@@ -78,14 +82,12 @@ describe('a credential has one counter, however it is spelled', () => {
         );
         assert.equal(plain.status, 200);
         const response = await exchange(t, port, headOf(request(value, `other${i}`)));
+        assert.equal(response.status, SECOND_STATUS[expected], title);
         if (expected === 'removed') {
-          assert.equal(response.status, 200, title);
           const { rawHeaders } = JSON.parse(response.body) as Echoed;
           assert.doesNotMatch(rawHeaders.join('\n'), new RegExp(value), title);
-        } else {
-          assert.equal(response.status, expected === 'counted' ? 429 : 400, title);
-          if (expected === 'bad-request') assert.match(response.body, /a rate limit depends on it/);
         }
+        if (expected === 'bad-request') assert.match(response.body, /a rate limit depends on it/);
       }
       for (const { status, error } of events) {
         assert.equal(error, status === 400 ? 'ambiguous_credential' : undefined);

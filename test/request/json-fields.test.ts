@@ -1,3 +1,4 @@
+/** Tests the reader that finds single fields in JSON that arrives in pieces. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -1,3 +1,6 @@
+/**
+ * Tests how the key of a limit is read from a request, and that different clients never share one.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
@@ -80,7 +83,7 @@ describe('a key', () => {
     assert.equal(new KeyReader(key, 56).missing(facts({ cookies: { session: 's' } })), undefined);
   });
 
-  it('is the same for a credential wherever it is sent, if several usual places are alternatives', () => {
+  it('is the same for a credential in any of the usual places that are alternatives', () => {
     const authorization = { kind: 'header', name: 'authorization' } as const;
     const inQuery = { kind: 'query', name: 'api_key' } as const;
     const visitor = { kind: 'cookie', name: 'visitor' } as const;
@@ -106,7 +109,7 @@ describe('a key', () => {
     );
   });
 
-  it('matches the credentials in overrides as they were written before they had one counter', () => {
+  it('matches overrides as they were written before credentials had one counter', () => {
     const reader = new KeyReader([[API_KEY, { kind: 'header', name: 'authorization' }, IP]], 56);
     for (const written of [
       'k',
@@ -174,8 +177,9 @@ describe('a key', () => {
       tenant: string;
       ip: string;
     }): string => {
-      const first = r.key ? ['header', r.key] : r.session ? ['cookie', r.session] : ['ip', r.ip];
-      return JSON.stringify([first, r.tenant]);
+      if (r.key) return JSON.stringify(['header', r.key, r.tenant]);
+      if (r.session) return JSON.stringify(['cookie', r.session, r.tenant]);
+      return JSON.stringify(['ip', r.ip, r.tenant]);
     };
     fc.assert(
       fc.property(request, request, (a, b) => {
@@ -211,7 +215,8 @@ describe('the id of a key', () => {
     labels.map((label) => new KeyReader(key, 56).idOf(label));
 
   it('contains hashes of possible credentials, and everything else in plain text', () => {
-    const hash = 'sha256=ungWv48Bz-pBQUDeXa4iIw'; // printf abc | openssl dgst -sha256 -binary | head -c 16 | basenc --base64url
+    // printf abc | openssl dgst -sha256 -binary | head -c 16 | basenc --base64url
+    const hash = 'sha256=ungWv48Bz-pBQUDeXa4iIw';
     assert.deepEqual(ids([[API_KEY, IP]], 'abc', 'ip=10.0.0.1', hash), [hash, 'ip=10.0.0.1', hash]);
     assert.deepEqual(ids([[IP, API_KEY], [{ kind: 'path' }]], '10.0.0.1,/v1'), ['10.0.0.1,/v1']);
     const joined = [

@@ -1,3 +1,4 @@
+/** Tests that no spelling of a path reaches an upstream as another path than the counted one. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -223,20 +224,25 @@ function upstreamReadings(forward: string): Set<string> {
       let text = forward.replace(kinds, '/');
       if (text === forward) continue;
       if (mergeFirst) text = text.replace(/\/+/g, '/');
-      const stack: string[] = [];
-      const parts = text.slice(1).split('/');
-      for (const [i, part] of parts.entries()) {
-        if (part === '..') stack.pop();
-        else if (part !== '.') stack.push(part);
-        if (i === parts.length - 1 && (part === '.' || part === '..')) stack.push('');
-      }
-      out.add(`/${stack.join('/')}`);
+      out.add(resolveDots(text));
     }
   }
   return out;
 }
 
-test('no upstream that decodes escaped slashes serves another path than the one that was counted', () => {
+/** Resolves `.` and `..` independently of the code under test. */
+function resolveDots(path: string): string {
+  const stack: string[] = [];
+  const parts = path.slice(1).split('/');
+  for (const [i, part] of parts.entries()) {
+    if (part === '..') stack.pop();
+    else if (part !== '.') stack.push(part);
+    if (i === parts.length - 1 && (part === '.' || part === '..')) stack.push('');
+  }
+  return `/${stack.join('/')}`;
+}
+
+test('an upstream that decodes escaped slashes serves the path that was counted', () => {
   fc.assert(
     fc.property(wildPath, (path) => {
       const normal = normalizePath(path);

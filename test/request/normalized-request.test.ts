@@ -1,3 +1,4 @@
+/** Tests how the target, the host and the credentials of a request are read. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';

@@ -1,3 +1,4 @@
+/** Tests that a field of a body has one reading, and that ambiguous bodies are rejected. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runAtOnce, STEP_BYTES } from '../../src/core/steps.ts';
@@ -165,10 +166,15 @@ test('reads the forms of common clients', async () => {
   }
   const value = '\r\n\r\nann\r\n--XX--\r\n';
   for (const head of [
-    'Content-Type: text/plain; charset=utf-8\r\nContent-Disposition: form-data; name=username', // .NET
+    // .NET
+    'Content-Type: text/plain; charset=utf-8\r\nContent-Disposition: form-data; name=username',
     'Content-Disposition: form-data; name="username"\r\nContent-Length: 3', // OkHttp 3
-    'Content-Disposition: form-data; name="username"\r\nContent-Type: text/plain\r\nContent-Transfer-Encoding: 8bit', // Apache
-    'content-type: text/plain; charset=utf-8\r\ncontent-transfer-encoding: binary\r\ncontent-disposition: form-data; name="username"', // Dart
+    // Apache
+    'Content-Disposition: form-data; name="username"\r\nContent-Type: text/plain\r\n' +
+      'Content-Transfer-Encoding: 8bit',
+    // Dart
+    'content-type: text/plain; charset=utf-8\r\ncontent-transfer-encoding: binary\r\n' +
+      'content-disposition: form-data; name="username"',
   ]) {
     assert.equal(read(MULTIPART, `--XX\r\n${head}${value}`), 'ann', head);
   }

@@ -1,3 +1,4 @@
+/** Tests which address counts as the client behind trusted proxies. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';

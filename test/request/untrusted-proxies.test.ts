@@ -1,3 +1,4 @@
+/** Tests the warnings about load balancers whose clients share one counter. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CidrSet } from '../../src/core/ip-address.ts';
@@ -69,7 +70,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
     assert.deepEqual(gateway.untrustedProxies, ['198.51.100.7']);
   });
 
-  test('is not reported for few clients, invalid addresses, or many clients over a long time', () => {
+  test('is not reported for few clients, invalid addresses, or clients spread over time', () => {
     const { proxies, clock, send } = bench();
     for (let i = 0; i < 100; i++) send('10.0.0.1', 4);
     for (let i = 0; i < 100; i++) proxies.observe('10.0.0.2', `unknown-${i}`);
@@ -127,7 +128,8 @@ describe('a trusted proxy that does not name its clients', () => {
     assert.deepEqual(hints, []);
     for (let i = 0; i < 200; i++) proxies.observeUnnamed('10.0.0.1', 'cf-connecting-ip');
     assert.deepEqual(hints, [
-      'Let it send the client address in cf-connecting-ip. If it is a client, exclude it from trustedProxies.',
+      'Let it send the client address in cf-connecting-ip. If it is a client, exclude it ' +
+        'from trustedProxies.',
     ]);
   });
 });

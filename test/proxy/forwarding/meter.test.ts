@@ -1,3 +1,4 @@
+/** Tests how forwarding works with a meter, which charges for responses and may change bodies. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
@@ -65,7 +66,7 @@ test('a meter follows the response and changes it', async (t) => {
   assert.deepEqual(events, ['begin 200', 'end', 'settle false']);
 });
 
-test('units are settled with the knowledge whether the server may still process the request', async (t) => {
+test('settling knows whether the server may still process the request', async (t) => {
   const silent = await startRawUpstream(t, () => {});
   const closing = await startRawUpstream(
     t,
@@ -120,7 +121,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
   assert.deepEqual(events, ['begin 200', 'end', 'settle false']);
 });
 
-test('digests and compression do not apply to a changed body, and the next request is not affected', async (t) => {
+test('a changed body has no digests or compression, unlike the next request', async (t) => {
   const { origin } = await startUpstream(t, echo);
   const limits = {
     ...limitSet(() => metered(['{"changed":true}']).decision),

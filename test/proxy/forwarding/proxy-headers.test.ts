@@ -26,8 +26,10 @@ describe('edge cases of HTTP', () => {
     const response = await exchange(
       t,
       port,
-      'GET / HTTP/1.1\r\nHost: h\r\nTE: gzip, trailers;q=0.5\r\nProxy-Authorization: Basic x\r\nKeep-Alive: timeout=9\r\nUpgrade: foo\r\n' +
-        'Proxy-Connection: keep-alive\r\nProxy-Foo: 1\r\nX-Secret: 1\r\nX-Keep: 2\r\nHTTP2-Settings: x\r\nConnection: X-Secret, keep-alive\r\n\r\n',
+      'GET / HTTP/1.1\r\nHost: h\r\nTE: gzip, trailers;q=0.5\r\n' +
+        'Proxy-Authorization: Basic x\r\nKeep-Alive: timeout=9\r\nUpgrade: foo\r\n' +
+        'Proxy-Connection: keep-alive\r\nProxy-Foo: 1\r\nX-Secret: 1\r\nX-Keep: 2\r\n' +
+        'HTTP2-Settings: x\r\nConnection: X-Secret, keep-alive\r\n\r\n',
     );
     const { rawHeaders } = JSON.parse(response.body) as Echoed;
     for (const name of [
@@ -60,7 +62,8 @@ describe('edge cases of HTTP', () => {
     const upstream = await startRawUpstream(
       t,
       respondWith(
-        'HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive, X-Hop\r\nKeep-Alive: timeout=77\r\nX-Hop: 1\r\nX-End: 2\r\n' +
+        'HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive, X-Hop\r\n' +
+          'Keep-Alive: timeout=77\r\nX-Hop: 1\r\nX-End: 2\r\n' +
           'Proxy-Authenticate: Basic\r\nUpgrade: foo\r\nTE: x\r\n\r\nok',
       ),
     );
@@ -124,7 +127,7 @@ describe('edge cases of HTTP', () => {
     ['a folded line', 'X: a\r\n b\r\nContent-Length: 5\r\n'],
     ['a bare LF', 'X: a\nContent-Length: 5\r\n'],
   ] as const) {
-    test(`a request with ${name} is rejected, and what follows is not read as a request`, async (t) => {
+    test(`a request with ${name} is rejected, and what follows is not read`, async (t) => {
       const seen: string[] = [];
       const upstream = await startUpstream(t, (req, res) => {
         seen.push(`${req.method} ${req.url}`);
@@ -133,7 +136,8 @@ describe('edge cases of HTTP', () => {
       const { port } = await startGateway(t, { servers: [upstream.origin] });
       const client = await RawClient.open(t, port);
       client.send(
-        `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n`,
+        `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\n` +
+          'Host: h\r\n\r\n',
       );
       const text = await client.closed();
       assert.equal(parseResponse(text).status, 400);
@@ -142,7 +146,7 @@ describe('edge cases of HTTP', () => {
     });
   }
 
-  test('OPTIONS with Transfer-Encoding: gzip, chunked is rejected with 501 and not forwarded', async (t) => {
+  test('OPTIONS with Transfer-Encoding: gzip, chunked gets 501, and stops there', async (t) => {
     const seen: string[] = [];
     const upstream = await startUpstream(t, (req, res) => {
       seen.push(req.url ?? '');
@@ -151,7 +155,8 @@ describe('edge cases of HTTP', () => {
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(
-      'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n',
+      'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\n' +
+        'hello\r\n0\r\n\r\n',
     );
     assert.equal(parseResponse(await client.closed()).status, 501);
     assert.deepEqual(seen, []);
@@ -170,7 +175,7 @@ describe('edge cases of HTTP', () => {
     assert.ok(!text.includes('100 Continue'));
   });
 
-  test('100 Continue is sent once the request is allowed, and Expect is not forwarded', async (t) => {
+  test('100 Continue is sent once the request is allowed; Expect is not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     for (const framing of [
@@ -260,11 +265,12 @@ describe('edge cases of HTTP', () => {
     );
   });
 
-  test('103 Early Hints go to HTTP/1.1 clients before the response, and not to HTTP/1.0 clients', async (t) => {
+  test('103 Early Hints precede the response for HTTP/1.1 clients, not HTTP/1.0', async (t) => {
     const upstream = await startRawUpstream(
       t,
       respondWith(
-        'HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
+        'HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\n\r\n' +
+          'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
       ),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
@@ -279,11 +285,12 @@ describe('edge cases of HTTP', () => {
     assert.equal(old.status, 200);
   });
 
-  test('trailers of the response are forwarded, without cookies and other fields that belong in the header', async (t) => {
+  test('response trailers are forwarded, without fields that belong in the header', async (t) => {
     const upstream = await startRawUpstream(
       t,
       respondWith(
-        'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 7\r\nHost: evil\r\nSet-Cookie: a=b\r\nAuthorization: c\r\n\r\n',
+        'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n' +
+          '0\r\nX-Sum: 7\r\nHost: evil\r\nSet-Cookie: a=b\r\nAuthorization: c\r\n\r\n',
       ),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
@@ -294,13 +301,15 @@ describe('edge cases of HTTP', () => {
     assert.ok(text.endsWith('2\r\nok\r\n0\r\nX-Sum: 7\r\n\r\n'), text);
   });
 
-  test('trailers of the request are forwarded, without cookies and other fields that belong in the header', {}, async (t) => {
+  test('request trailers are forwarded, without fields for the header', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
-      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 7\r\nHost: evil\r\nCookie: a=b\r\nAuthorization: c\r\ntraceparent: t\r\n\r\n',
+      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n' +
+        '2\r\nok\r\n0\r\nX-Sum: 7\r\nHost: evil\r\nCookie: a=b\r\nAuthorization: c\r\n' +
+        'traceparent: t\r\n\r\n',
     );
     const echoed = JSON.parse(response.body) as Echoed;
     assert.equal(echoed.body, 'ok');
@@ -315,7 +324,8 @@ describe('edge cases of HTTP', () => {
     const response = await exchange(
       t,
       port,
-      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX-Api-Key: a\r\nX_API_KEY: b\r\nSet_Cookie: c\r\nX-Sum: 7\r\n\r\n',
+      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n' +
+        'X-Api-Key: a\r\nX_API_KEY: b\r\nSet_Cookie: c\r\nX-Sum: 7\r\n\r\n',
     );
     assert.deepEqual((JSON.parse(response.body) as Echoed).rawTrailers, ['X-Sum', '7']);
   });
@@ -330,14 +340,15 @@ describe('edge cases of HTTP', () => {
     const response = await exchange(
       t,
       port,
-      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nx-user: admin\r\nX_User: admin\r\nX-Sum: 7\r\n\r\n',
+      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n' +
+        'x-user: admin\r\nX_User: admin\r\nX-Sum: 7\r\n\r\n',
     );
     const echoed = JSON.parse(response.body) as Echoed;
     assert.deepEqual(values(echoed.rawHeaders, 'x-user'), ['anonymous']);
     assert.deepEqual(echoed.rawTrailers, ['X-Sum', '7']);
   });
 
-  test('a request without Host gets that of the server, although the route sets the requested one', async (t) => {
+  test('a request without Host gets that of the server, whatever the route sets', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: '{host}', set: [], names: ['Host'] };
     const { port } = await startGateway(t, {
@@ -412,10 +423,11 @@ describe('edge cases of HTTP', () => {
     }
   });
 
-  test('X-Forwarded-* of an untrusted client are replaced, of a trusted proxy extended', async (t) => {
+  test('X-Forwarded-* of a client are replaced, those of a trusted proxy extended', async (t) => {
     const upstream = await startUpstream(t, echo);
     const request =
-      'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\nX-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
+      'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\n' +
+      'X-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
     const untrusting = await startGateway(t, { servers: [upstream.origin] });
     const replaced = (JSON.parse((await exchange(t, untrusting.port, request)).body) as Echoed)
@@ -443,7 +455,10 @@ describe('edge cases of HTTP', () => {
       respondWith((head) => {
         const body = JSON.stringify(head);
         const date = head.includes(' /dated ') ? 'Date: Thu, 01 Jan 1970 00:00:00 GMT\r\n' : '';
-        return `HTTP/1.1 200 OK\r\n${date}Via: 1.0 inner\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+        return (
+          `HTTP/1.1 200 OK\r\n${date}Via: 1.0 inner\r\nContent-Length: ${body.length}\r\n\r\n` +
+          `${body}`
+        );
       })(socket),
     );
     const { port } = await startGateway(t, { servers: [upstream.origin] });
@@ -477,7 +492,7 @@ describe('edge cases of HTTP', () => {
     assert.ok(text.endsWith('\r\n\r\nabcdef'), text);
   });
 
-  test('an HTTP/1.0 client may keep the connection only after a response with a length', async (t) => {
+  test('an HTTP/1.0 client keeps the connection only if the response has a length', async (t) => {
     for (const [head, connection] of [
       ['200 OK\r\nContent-Length: 0', 'keep-alive'],
       ['304 Not Modified', 'close'],
@@ -517,7 +532,7 @@ describe('edge cases of HTTP', () => {
     assert.ok(events.every((event) => event.outcome === 'allowed'));
   });
 
-  test('CONNECT, methods in lower case, other versions and bytes that are not HTTP are rejected', async (t) => {
+  test('CONNECT, lower-case methods, other versions and non-HTTP are rejected', async (t) => {
     const { port, events } = await startGateway(t, {});
     const cases: [string, number, string][] = [
       ['CONNECT h:443 HTTP/1.1\r\nHost: h\r\n\r\n', 501, 'CONNECT h:443'],
@@ -593,7 +608,7 @@ describe('edge cases of HTTP', () => {
     assert.equal(events[1]?.route, 'admin');
   });
 
-  test('a small body is forwarded in one write with its header, in both directions', {}, async (t) => {
+  test('a small body is written together with its header, in both directions', {}, async (t) => {
     const pieces: string[] = [];
     const upstream = await startRawUpstream(t, (socket) => {
       socket.on('data', (chunk) => {

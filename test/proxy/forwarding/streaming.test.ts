@@ -1,3 +1,4 @@
+/** Tests that bodies are streamed in both directions, also with slow or vanishing peers. */
 import assert from 'node:assert/strict';
 import { request as httpRequest } from 'node:http';
 import { describe, test } from 'node:test';
@@ -207,7 +208,7 @@ describe('streaming', () => {
     );
   });
 
-  test('a client that disconnects in the middle of its body truncates the upstream request', async (t) => {
+  test('a disconnect in the middle of the body truncates the upstream request', async (t) => {
     let aborted = false;
     let received = 0;
     const upstream = await startUpstream(t, (req) => {
@@ -226,7 +227,7 @@ describe('streaming', () => {
     await until(() => aborted, 'the upstream to see an aborted request');
   });
 
-  test('bodies of unknown length get a Content-Length if they are small and arrive at once', async (t) => {
+  test('small bodies of unknown length that arrive at once get a Content-Length', async (t) => {
     const upstream = await startUpstream(t, (req, res) => {
       req
         .resume()

@@ -1,3 +1,4 @@
+/** Tests upgrades to WebSocket and other protocols through the proxy. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -60,7 +61,7 @@ function connect(port: number, path: string): Promise<{ socket: WebSocket; messa
 }
 
 describe('upgrades', { concurrency: true }, () => {
-  test('WebSocket messages of all sizes pass in both directions, and so does the close frame', async (t) => {
+  test('WebSocket messages of all sizes and the close frame pass both ways', async (t) => {
     const origin = await startWebSockets(t);
     const { port, event } = await startGateway(t, { servers: [origin] });
     const { socket, messages } = await connect(port, '/chat?x=1');
@@ -118,7 +119,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.equal((await event(0)).outcome, 'denied');
   });
 
-  test('other protocols work as well, with the fields of Sluice, and bytes that were sent early are kept', async (t) => {
+  test('other protocols work too, with the fields of Sluice and early bytes', async (t) => {
     const heads: string[] = [];
     const upstream = await startRawUpstream(t, (socket) => {
       socket.once('data', (chunk) => {
@@ -144,7 +145,7 @@ describe('upgrades', { concurrency: true }, () => {
     await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
   });
 
-  test('a tunnel that the upstream closes is closed for the client after its last byte', async (t) => {
+  test('a tunnel that the upstream closes ends for the client after its last byte', async (t) => {
     const last = 'x'.repeat(300_000);
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(SWITCHED + last)),
@@ -172,7 +173,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.equal((await event(0)).status, 101);
   });
 
-  test('if the upstream declines an upgrade, its response is forwarded and the connection closed', async (t) => {
+  test('a declined upgrade forwards the response and closes the connection', async (t) => {
     const upstream = await startUpstream(t, (req, res) => {
       res.statusCode = 403;
       res.end(`no ${req.url}`);
@@ -196,13 +197,14 @@ describe('upgrades', { concurrency: true }, () => {
     assert.equal(parseResponse(await raw.closed()).status, 502);
   });
 
-  test('an upgrade to h2c or TLS, or with a body that is not buffered, is served as a normal request', async (t) => {
+  test('an upgrade to h2c or TLS, or with a streamed body, is a normal request', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const h2c = await exchange(
       t,
       port,
-      'GET /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: x\r\n\r\n',
+      'GET /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade, HTTP2-Settings\r\n' +
+        'Upgrade: h2c\r\nHTTP2-Settings: x\r\n\r\n',
     );
     const plain = JSON.parse(h2c.body) as Echoed;
     assert.deepEqual(values(plain.rawHeaders, 'upgrade'), []);
@@ -225,7 +227,7 @@ describe('upgrades', { concurrency: true }, () => {
     }
   });
 
-  test('the body of an upgrade is sent at once, and what follows it only after the server has switched', async (t) => {
+  test('the body of an upgrade is sent at once, later bytes after the switch', async (t) => {
     const received: string[] = [];
     const upstream = await startRawUpstream(t, (socket) => {
       const i = received.push('') - 1;

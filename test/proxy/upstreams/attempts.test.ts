@@ -1,3 +1,4 @@
+/** Tests what clients get when an upstream fails, and which requests are sent again. */
 import assert from 'node:assert/strict';
 import type { Socket } from 'node:net';
 import { describe, test } from 'node:test';
@@ -74,7 +75,7 @@ describe('upstream failures', () => {
     // Here, closing the connection would complete the body.
     ['without either', 'HTTP/1.1 200 OK\r\n\r\nhalf', 'resetAndDestroy'],
   ] as const) {
-    test(`an upstream that crashes in the middle of a body ${name} truncates the message`, async (t) => {
+    test(`a crash in the middle of a body ${name} truncates the message`, async (t) => {
       const upstream = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.write(answer)),
       );
@@ -93,7 +94,7 @@ describe('upstream failures', () => {
     });
   }
 
-  test('an HTTP/1.0 client gets a reset instead, because the end of the connection would look like the end of the body', async (t) => {
+  test('an HTTP/1.0 client gets a reset, because a close looks like a full body', async (t) => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
@@ -123,7 +124,7 @@ describe('upstream failures', () => {
     assert.equal((await event(0)).error, 'upstream_truncated');
   });
 
-  test('if the first server is down, requests with any method are sent to another one', async (t) => {
+  test('if the first server is down, requests with any method go to another one', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('alive'));
     let retries = 0;
     const { port } = await startGateway(t, {
@@ -148,7 +149,7 @@ describe('upstream failures', () => {
     for (let i = 0; i < 2; i++) assert.equal((await exchange(t, port, big)).body, '100000');
   });
 
-  test('a GET whose connection breaks before the response is retried, a POST or PATCH never', async (t) => {
+  test('after a connection breaks, a GET is retried, a POST or PATCH never', async (t) => {
     let seen = 0;
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => {
@@ -171,7 +172,7 @@ describe('upstream failures', () => {
     assert.ok(seen >= 4, 'the GET was sent twice');
   });
 
-  test('the keep-alive race: a GET on a connection that was just closed is retried, a POST or PATCH is not', async (t) => {
+  test('after the keep-alive race, a GET is retried, a POST or PATCH is not', async (t) => {
     for (const [method, request, status] of [
       ['GET', GET, 200],
       ['POST', POST, 502],
@@ -240,7 +241,7 @@ describe('upstream failures', () => {
     assert.equal(seen, 2);
   });
 
-  test('a server that keeps failing is ejected, tried again later, and returned to rotation', async (t) => {
+  test('a failing server is ejected, tried again later, and returned to rotation', async (t) => {
     const ejected: string[] = [];
     let healthy = false;
     let requests = 0;
@@ -297,7 +298,7 @@ describe('upstream failures', () => {
     assert.equal(requests, 3);
   });
 
-  test('a server that rejects an upload and closes the connection gets its response through', async (t) => {
+  test('the response of a server that rejects an upload and closes gets through', async (t) => {
     const heads = ['Content-Length: 2', 'Connection: close'];
     for (const [i, head] of heads.entries()) {
       const upstream = await startRawUpstream(t, (socket) => {
@@ -339,7 +340,7 @@ describe('upstream failures', () => {
     await raw.closed();
   });
 
-  test('extra bytes after a response close the connection and do not become the next response', async (t) => {
+  test('extra bytes close the connection and do not become the next response', async (t) => {
     const upstream = await startRawUpstream(
       t,
       respondWith(`${KEPT}Content-Length: 2\r\n\r\nok${KEPT}Content-Length: 6\r\n\r\npoison`),

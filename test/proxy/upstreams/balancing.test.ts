@@ -1,3 +1,4 @@
+/** Tests how requests are distributed among servers, by weights and by sticky keys. */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -45,7 +46,7 @@ describe('weights', { concurrency: true }, () => {
 describe('sticky', { concurrency: true }, () => {
   const KEYS = Array.from({ length: 40 }, (_, i) => `user-${i}`);
 
-  test('requests with the same key get the same server, and only the keys of a removed server move', async (t) => {
+  test('a key keeps its server, and only the keys of a removed server move', async (t) => {
     const { gateway, snapshot, origins, send } = await startNamed(t, 'abc', { sticky: HEADER });
     const assigned = async (): Promise<string[]> => {
       const names: string[] = [];
@@ -61,7 +62,7 @@ describe('sticky', { concurrency: true }, () => {
     assert.ok(!after.includes('c'));
   });
 
-  test('requests without the key, or with an ambiguous one, are distributed round-robin', async (t) => {
+  test('requests with a missing or ambiguous key are distributed round-robin', async (t) => {
     const { send } = await startNamed(t, 'ab', { sticky: HEADER });
     for (const fields of ['', 'X-User: 1\r\nX-User: 2\r\n']) {
       assert.deepEqual([await send(fields), await send(fields)].sort(), ['a', 'b']);

@@ -1,3 +1,4 @@
+/** Tests how connections to an upstream are reused, limited and shared among clients. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';

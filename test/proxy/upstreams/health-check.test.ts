@@ -1,3 +1,4 @@
+/** Tests that health checks take servers out of rotation and bring them back. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
@@ -153,7 +154,7 @@ describe('health checks', { concurrency: true }, () => {
     assert.deepEqual(lines, []);
   });
 
-  test('a server is healthy again although its HTTP/2 connection was lost without notice', async (t) => {
+  test('a server recovers although its HTTP/2 connection was lost without notice', async (t) => {
     const server = await startHttp2Server(t, 1, (stream) =>
       stream.respond({ ':status': 200 }, { endStream: true }),
     );
@@ -172,7 +173,7 @@ describe('health checks', { concurrency: true }, () => {
     assert.equal((await exchange(t, port, GET)).status, 200);
   });
 
-  test('a server that resets all checks is unhealthy, although it may close idle connections', async (t) => {
+  test('a server may close idle connections, but not reset all checks', async (t) => {
     let checks = 0;
     const server = await startHttp2Server(t, 0, (stream) => {
       if (checks++ === 0) stream.respond({ ':status': 200 }, { endStream: true });

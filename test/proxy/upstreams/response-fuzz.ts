@@ -487,6 +487,19 @@ function onRequests(
   });
 }
 
+/** The flag of a DATA frame whose first byte is the length of its padding (RFC 9113, 6.1). */
+const PADDED_FLAG = 0x8;
+
+/** Adds a frame to what was sent on its stream. */
+function recordFrame(sent: Sent, type: number, flags: number, payload: string): void {
+  if (type === FRAMES.data && !sent.isEnded) {
+    const isPadded = (flags & PADDED_FLAG) !== 0;
+    sent.body += isPadded ? payload.slice(1, payload.length - payload.charCodeAt(0)) : payload;
+  }
+  const canEndStream = type === FRAMES.data || type === FRAMES.headers;
+  if (canEndStream && (flags & END_STREAM) !== 0) sent.isEnded = true;
+}
+
 /** Clients get the content of their stream, or an error. */
 export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknown>): Promise<void> {
   let current: { requests: number; frames: readonly Frame[]; isSlow: boolean } | undefined;
@@ -503,12 +516,7 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
       const state = sent.get(path) ?? { body: '', isEnded: false, hasLength: false };
       sent.set(path, state);
       if (payload.includes('content-length')) state.hasLength = true;
-      if (type === FRAMES.data && !state.isEnded) {
-        const isPadded = (flags & 8) !== 0;
-        state.body += isPadded ? text.slice(1, text.length - text.charCodeAt(0)) : text;
-      }
-      if ((type === FRAMES.data || type === FRAMES.headers) && (flags & END_STREAM) !== 0)
-        state.isEnded = true;
+      recordFrame(state, type, flags, text);
       if (!isSlow) continue;
       socket.write(held, 'latin1');
       held = '';

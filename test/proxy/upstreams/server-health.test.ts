@@ -1,3 +1,4 @@
+/** Tests when a failing server is ejected, and how a trial request brings it back. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ServerHealth } from '../../../src/proxy/upstreams/server-health.ts';

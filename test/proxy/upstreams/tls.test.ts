@@ -1,3 +1,4 @@
+/** Tests TLS to upstreams, and the hints for operators when a handshake fails. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -121,7 +122,8 @@ describe('an upstream over TLS', () => {
   }
   const needsClient = { ...stranger, requestCert: true, rejectUnauthorized: true, ca: right.cert };
   const wantsClient =
-    'set upstreams.main.tls.cert and upstreams.main.tls.key to a client certificate that the server accepts';
+    'set upstreams.main.tls.cert and upstreams.main.tls.key to a client certificate ' +
+    'that the server accepts';
   const cases: readonly Case[] = [
     {
       name: 'a self-signed certificate',

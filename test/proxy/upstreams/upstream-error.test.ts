@@ -1,3 +1,4 @@
+/** Tests that each failure of an upstream is reported with its cause and a hint. */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
