@@ -1,7 +1,7 @@
 /** `sluice check`: validates a configuration file without running it. */
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
 import type { Env } from '../config/env-references.ts';
-import { loadConfigFile } from '../config/load-config.ts';
+import { loadFromFile } from '../runtime/config-source.ts';
 import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';
 
@@ -42,7 +42,7 @@ export function checkFile(
   env: Env,
   { strict }: CheckFlags = {},
 ): { readonly lines: readonly string[]; readonly exitCode: 0 | 1 } {
-  const result = loadConfigFile(file, env);
+  const result = loadFromFile(file, env);
   if ('errors' in result) {
     const { errors } = result;
     return {

@@ -2,24 +2,24 @@
 import type { Config } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
 import type { ListenerFlags } from '../config/load-config.ts';
-import { loadConfigFile } from '../config/load-config.ts';
-import type { QuickFlags, QuickResult } from '../config/quick-config.ts';
-import { quickConfig } from '../config/quick-config.ts';
+import type { QuickResult } from '../config/quick-config.ts';
+import type { FlagSource } from '../runtime/config-source.ts';
+import { loadFromFile, loadFromFlags } from '../runtime/config-source.ts';
 
 export function configFromFile(
   file: string,
   flags: ListenerFlags = {},
-): Extract<ReturnType<typeof loadConfigFile>, { config: Config }> | undefined {
-  const result = loadConfigFile(file, process.env, flags);
+): Extract<ReturnType<typeof loadFromFile>, { config: Config }> | undefined {
+  const result = loadFromFile(file, process.env, flags);
   if ('config' in result) return result;
   process.stderr.write(`${result.errors.map(formatConfigError).join('\n')}\n`);
   return undefined;
 }
 
 export function configFromFlags(
-  flags: QuickFlags,
+  flags: FlagSource,
 ): Extract<QuickResult, { config: Config }> | undefined {
-  const result = quickConfig(flags);
+  const result = loadFromFlags(flags);
   if ('config' in result) return result;
   process.stderr.write(result.errors.map((error) => `sluice: ${error}\n`).join(''));
   return undefined;

@@ -6,13 +6,12 @@
 import { formatAddress, readAddress, readListener, socketPath } from '../config/addresses.ts';
 import type { Address, Config, LogConfig } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
-import type { QuickFlags } from '../config/quick-config.ts';
-import type { ConfigSource } from '../config/reload-thread.ts';
 import { systemClock } from '../core/clock.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import { systemRandom } from '../core/random.ts';
 import { formatRate } from '../core/units.ts';
 import { App } from '../runtime/app.ts';
+import type { ConfigSource, FlagSource } from '../runtime/config-source.ts';
 import { createLogger } from '../telemetry/log.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import type { DemoUpstream } from './demo-upstream.ts';
@@ -31,7 +30,7 @@ export interface RunFlags {
   readonly listen?: string;
   readonly envoyConfig?: string;
   readonly rlsListen?: string;
-  /** See `QuickFlags`. */
+  /** See `FlagSource`. */
   readonly ratelimit?: boolean;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
@@ -80,7 +79,7 @@ function hasPurpose({ upstream, envoyConfig, ratelimit }: RunFlags): boolean {
   return (upstream ?? envoyConfig ?? ratelimit) !== undefined;
 }
 
-function fromFlags(flags: QuickFlags): Loaded | undefined {
+function fromFlags(flags: FlagSource): Loaded | undefined {
   const loaded = configFromFlags(flags);
   return loaded && { ...loaded, source: flags, text: undefined };
 }

@@ -1,5 +1,4 @@
 /** Checks that involve several settings. They run once each setting is valid. */
-import { isBug, reasonOf } from '../core/errors.ts';
 import type { Ordered } from '../core/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
 import type { PathMode } from '../core/patterns.ts';
@@ -125,17 +124,6 @@ function checkRateLimitService(subject: Subject): void {
   checkListenerTls(`${block}/tls`, service, subject);
   if (service.xds?.tls !== undefined)
     checkTlsFiles(`${block}/xds`, service.xds.tls, 'listener-tls', subject);
-  if (service.config === undefined) return;
-  const path = `${block}/config`;
-  try {
-    subject.pem.readDomains(service.config, service.mergeDomains);
-  } catch (error) {
-    if (isBug(error)) throw error;
-    reporter(subject, 'bad-domains').atValue(path, reasonOf(error));
-  }
-  if (subject.pem.domains?.length !== 0) return;
-  const message = `there are no limits in ${subject.pem.resolve(service.config)}, so all requests are allowed`;
-  subject.warnings.add(subject.places.valueAt(path), path, { code: 'no-domains', message });
 }
 
 /** Whether two listeners cannot use both addresses. */

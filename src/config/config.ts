@@ -6,7 +6,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/algorithm.ts';
 import type { Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
-import type { DomainConfig } from '../envoy/limit-tree.ts';
 import { isWildcard } from './addresses.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
@@ -27,8 +26,8 @@ export interface Config
   readonly server: ServerConfig;
   readonly peers: PeersConfig | undefined;
   readonly rateLimitService: RateLimitSettings | undefined;
-  /** The limits of `rateLimitService`; undefined: the xDS server has not sent any yet. */
-  readonly domains: readonly DomainConfig[] | undefined;
+  /** What each `ConfigExtension` has loaded, by its name. Only the extension knows the type. */
+  readonly extensionData: ReadonlyMap<string, unknown>;
   readonly routes: readonly RouteConfig[];
   readonly limits: ReadonlyMap<string, LimitConfig>;
   /** The content of the PEM files that the configuration refers to, by absolute path. */
@@ -126,7 +125,11 @@ export type LimitConfig = Omit<LimitShape, 'cost'> &
 const SERVICE_TLS = { clientAuth: 'required', redirect: undefined, publicPort: 443 } as const;
 
 /** @param file without errors */
-export function buildConfig(file: FileShape, pem: PemFiles): Config {
+export function buildConfig(
+  file: FileShape,
+  pem: PemFiles,
+  extensionData: Config['extensionData'],
+): Config {
   const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
   return deepFreeze({
     ...file,
@@ -135,7 +138,7 @@ export function buildConfig(file: FileShape, pem: PemFiles): Config {
       tls: service.tls && buildListenerTls({ ...service.tls, ...SERVICE_TLS }, pem),
       xds: service.xds && { ...service.xds, tls: service.xds.tls && readTls(service.xds.tls, pem) },
     },
-    domains: pem.domains,
+    extensionData,
     pemFiles: pem.texts,
     tls: tls && buildListenerTls(tls, pem),
     server: {

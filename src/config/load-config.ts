@@ -2,6 +2,7 @@
  * Loads a configuration: parses and checks it, and returns a {@link Config} or all errors with
  * their positions.
  */
+
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -13,6 +14,8 @@ import type { ConfigError, ErrorDescription } from './config-errors.ts';
 import { ConfigErrorList } from './config-errors.ts';
 import { readSettings } from './config-reader.ts';
 import type { Env } from './env-references.ts';
+import type { ConfigExtension } from './extension.ts';
+import { loadExtensions } from './extension.ts';
 import { objectSource } from './object-source.ts';
 import { PemFiles, unreadableReason } from './pem-files.ts';
 import { fileSettings } from './schema.ts';
@@ -36,7 +39,12 @@ export interface ListenerFlags {
   readonly admin?: Address | undefined;
 }
 
-interface ObjectOptions {
+interface LoadOptions extends ListenerFlags {
+  /** The services that read files of their own. Without an extension, its files are not read. */
+  readonly extensions?: readonly ConfigExtension[];
+}
+
+interface ObjectOptions extends Pick<LoadOptions, 'extensions'> {
   /** The variables that `${NAME}` refers to. Without them, all texts are literal. */
   readonly env?: Env | undefined;
 }
@@ -56,7 +64,7 @@ type FileLoadResult = LoadResult & { readonly text: string | undefined };
  * Loads a configuration file. Never throws: an unreadable file is an error in the result.
  * Synchronous.
  */
-export function loadConfigFile(file: string, env: Env, flags: ListenerFlags = {}): FileLoadResult {
+export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}): FileLoadResult {
   const whole = (line: number, error: ErrorDescription): FileLoadResult => ({
     errors: [{ file, line, column: Math.min(1, line), path: '', hint: undefined, ...error }],
     text: undefined,
@@ -76,7 +84,7 @@ export function loadConfigFile(file: string, env: Env, flags: ListenerFlags = {}
     });
   }
   const text = bytes.toString('utf8');
-  return { ...loadConfig(text, file, env, flags), text };
+  return { ...loadConfig(text, file, env, options), text };
 }
 
 const tooLarge = {
@@ -102,7 +110,7 @@ export function loadConfig(
   text: string,
   fileName: string,
   env: Env,
-  flags: ListenerFlags = {},
+  options: LoadOptions = {},
 ): LoadResult {
   const plain = text.startsWith('\uFEFF') ? text.slice(1) : text;
   const errors = new ConfigErrorList(fileName, plain);
@@ -113,7 +121,7 @@ export function loadConfig(
 
   const source = yamlSource(plain, env, errors);
   const warnings = new ConfigErrorList(fileName, plain);
-  return loadSource(source, { fileName, errors, warnings }, flags);
+  return loadSource(source, { fileName, errors, warnings }, options);
 }
 
 /**
@@ -131,16 +139,16 @@ export function validateConfig(
   const errors = new ConfigErrorList(origin);
   const warnings = new ConfigErrorList(origin);
   const source = objectSource(settings, options.env, errors);
-  return loadSource(source, { fileName: origin, errors, warnings }, {});
+  return loadSource(source, { fileName: origin, errors, warnings }, options);
 }
 
 /** Reads each setting by the schema, checks the settings against each other, and builds them. */
-function loadSource(source: SettingsSource, findings: Findings, flags: ListenerFlags): LoadResult {
+function loadSource(source: SettingsSource, findings: Findings, options: LoadOptions): LoadResult {
   const { fileName, errors, warnings } = findings;
 
   // A syntax error is reported alone, because it can make everything else look wrong.
   const valueErrors = errors.empty ? errors : new ConfigErrorList(fileName);
-  const flagsByPath = flagNamesByPath(flags);
+  const flagsByPath = flagNamesByPath(options);
   const ignoredPaths = [...flagsByPath.keys()];
   const { value, places } = readSettings(source, fileSettings, valueErrors, ignoredPaths);
   if (!errors.empty || value === undefined) {
@@ -148,20 +156,22 @@ function loadSource(source: SettingsSource, findings: Findings, flags: ListenerF
   }
 
   // The flags apply before the checks, so that `--admin` cannot open a listener without a token.
-  const admin = { ...value.admin, listen: flags.admin ?? value.admin.listen };
-  const file = { ...value, listen: flags.listen ?? value.listen, admin };
+  const admin = { ...value.admin, listen: options.admin ?? value.admin.listen };
+  const file = { ...value, listen: options.listen ?? value.listen, admin };
   // The checks need a position for each value. `locate` replaces it with the name of the flag.
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const pem = new PemFiles(dirname(fileName));
-  checkSemantics({ file, places, errors, warnings, pem });
+  const subject = { file, places, errors, warnings, pem };
+  checkSemantics(subject);
+  const extensionData = loadExtensions(options.extensions ?? [], subject);
 
   const locate = (error: ConfigError): ConfigError => {
     const flag = flagsByPath.get(error.path);
     return flag === undefined ? error : { ...error, file: flag, line: 0, column: 0 };
   };
   if (!errors.empty) return { errors: errors.sorted().map(locate), adminListen: admin.listen };
-  return { config: buildConfig(file, pem), warnings: warnings.sorted().map(locate) };
+  return { config: buildConfig(file, pem, extensionData), warnings: warnings.sorted().map(locate) };
 }
 
 /** Returns the names of the given flags, by the path of the setting that each replaces. */

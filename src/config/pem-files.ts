@@ -3,8 +3,6 @@ import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { codeOf, reasonOf } from '../core/errors.ts';
 import { describeFolder } from '../core/file-watcher.ts';
-import type { DomainConfig } from '../envoy/limit-tree.ts';
-import { readDomains } from '../envoy/rate-limit-domains.ts';
 
 export type PemReading =
   | { readonly text: string }
@@ -20,8 +18,6 @@ const MAX_BYTES = 4 * 1024 * 1024;
 export class PemFiles {
   readonly #directory: string;
   readonly #read = new Map<string, PemReading>();
-  /** The limits of the rate limit service; undefined: they do not come from files. */
-  domains: readonly DomainConfig[] | undefined;
 
   /** @param directory for relative paths */
   constructor(directory: string) {
@@ -54,15 +50,15 @@ export class PemFiles {
   }
 
   /**
-   * Reads the limits for Envoy's service from a folder into `domains`.
+   * Adds a folder to the files whose changes start a reload, and returns its absolute path. Call
+   * this before reading the folder, so that a change during the reading is noticed.
    *
-   * @throws SluiceError, or an error of the file system
+   * @throws an error of the file system if the folder cannot be listed
    */
-  readDomains(path: string, merge: boolean): void {
+  watchFolder(path: string): string {
     const folder = this.resolve(path);
-    // First, so that a change while they are read is noticed.
     this.#read.set(path, { text: describeFolder(folder) });
-    this.domains = readDomains(folder, merge);
+    return folder;
   }
 
   /** The content of a file after {@link read}; undefined: it is invalid. */

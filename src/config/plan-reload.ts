@@ -46,9 +46,10 @@ export function planReload(
     return { error: 'adding or removing rateLimitService requires a restart' };
   if (loaded.routes.length > 0 && running.routes.length === 0)
     return { error: 'the first route requires a restart' };
-  // Those of an xDS server are not part of the file.
-  const domains = loaded.domains ?? running.domains;
-  return { config: { ...loaded, ...keptUntilRestart(running, loaded), domains }, changes };
+
+  // An extension can also get its data from a server. The loaded file then has none.
+  const extensionData = new Map([...running.extensionData, ...loaded.extensionData]);
+  return { config: { ...loaded, ...keptUntilRestart(running, loaded), extensionData }, changes };
 }
 
 /**
@@ -80,8 +81,14 @@ const BLOCKS = { redis: 'Redis', peers: 'peers', etcd: 'leaders that are registe
 /** All differences, in the order of the schema. */
 export function diffConfigs(before: Config, after: Config): readonly ConfigChange[] {
   const changes = [...changesIn(fileSettings.settings, before, after, '', false)];
-  if (isDeepStrictEqual(before.domains, after.domains)) return changes;
-  return [...changes, { text: 'limits of rateLimitService changed', needsRestart: false }];
+  for (const name of new Set([...before.extensionData.keys(), ...after.extensionData.keys()])) {
+    const isEqual = isDeepStrictEqual(
+      before.extensionData.get(name),
+      after.extensionData.get(name),
+    );
+    if (!isEqual) changes.push({ text: `${name} changed`, needsRestart: false });
+  }
+  return changes;
 }
 
 /**

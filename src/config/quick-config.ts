@@ -3,11 +3,11 @@
  * as a file.
  */
 
-import { readRateLimitEnv } from '../envoy/ratelimit-env.ts';
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
 import { formatConfigError, withHint } from './config-errors.ts';
 import type { Env } from './env-references.ts';
+import type { ConfigExtension } from './extension.ts';
 import { loadConfigFile, validateConfig } from './load-config.ts';
 
 /** Flags of the command line. Several values are a list, or separated by commas. */
@@ -31,8 +31,6 @@ export interface QuickFlags {
   /** Directory with limits of envoyproxy/ratelimit. Instead of `upstream`, or in addition. */
   readonly envoyConfig?: string | undefined;
   readonly rlsListen?: string | undefined;
-  /** Read the environment variables of envoyproxy/ratelimit instead of flags. */
-  readonly ratelimit?: boolean | undefined;
   /** PEM files. Require each other. */
   readonly tlsCert?: string | undefined;
   readonly tlsKey?: string | undefined;
@@ -67,31 +65,21 @@ const FLAG_HINTS: Readonly<Record<string, string>> = {
 };
 
 /** Creates the configuration. Never throws. */
-export function quickConfig(flags: QuickFlags): QuickResult {
-  if (flags.ratelimit) return configFromEnv(flags.env);
-
+export function quickConfig(
+  flags: QuickFlags,
+  extensions: readonly ConfigExtension[] = [],
+): QuickResult {
   const proxy = proxyOf(flags);
   const missing = missingFlags(flags, proxy);
   if (missing.length > 0) return { errors: missing };
 
   const file = { ...instanceSettings(flags), ...(proxy && proxySettings(proxy)) };
   // The texts are literal, because the shell has already inserted variables.
-  const result = validateConfig(file, 'flags');
+  const result = validateConfig(file, 'flags', { extensions });
   const lines = (found: readonly ConfigError[]): string[] =>
     found.map((error) => line(error, flags));
   if ('errors' in result) return { errors: lines(result.errors) };
   return { config: result.config, warnings: lines(result.warnings) };
-}
-
-/** For `/bin/ratelimit`. */
-function configFromEnv(given: Env): QuickResult {
-  const { file, env, errors, warnings } = readRateLimitEnv(given);
-  if (errors.length > 0) return { errors };
-  const result = validateConfig(file, 'environment', { env });
-  const text = ({ message, hint }: ConfigError): string =>
-    hint === undefined ? message : `${message} (${hint})`;
-  if ('errors' in result) return { errors: result.errors.map(text) };
-  return { config: result.config, warnings: [...warnings, ...result.warnings.map(text)] };
 }
 
 /** What the flags say about the only upstream and its limit. */

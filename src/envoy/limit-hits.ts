@@ -1,11 +1,21 @@
+/** Finds the series in which the units of a limit are counted. */
 import { CUT_MARK } from '../core/long-text.ts';
-import type { Families } from '../telemetry/metric-families.ts';
-import { HITS } from '../telemetry/metric-families.ts';
-import type { Counter } from '../telemetry/series.ts';
+import type { Counter, CounterFamily } from '../telemetry/series.ts';
 import { eachOf, UNDECLARED } from '../telemetry/series.ts';
 
+/** How the units of a limit are counted, with the names of envoyproxy/ratelimit. */
+export const HIT_KINDS = [
+  'total_hits',
+  'over_limit',
+  'near_limit',
+  'within_limit',
+  'shadow_mode',
+] as const;
+type HitKind = (typeof HIT_KINDS)[number];
+type HitFamilies = Readonly<Record<HitKind, CounterFamily>>;
+
 /** The counters of one limit of `rateLimitService`. */
-export type LimitHits = Readonly<Record<(typeof HITS)[number], Counter>>;
+export type LimitHits = Readonly<Record<HitKind, Counter>>;
 
 /** Where a limit is defined. The keys of a limit in a request are in no configuration. */
 export type LimitSource = 'config' | 'request';
@@ -18,7 +28,7 @@ const REPLACED_PARTS = /(?<!\d)\d+(?:\.\d+){3}|[:|]/g;
  * of those with labels from requests are bounded. Further hits count in a less specific series.
  */
 export class LimitHitSeries {
-  readonly #families: Families;
+  readonly #families: HitFamilies;
   /** By domain and path. */
   readonly #hits = new Map<string, LimitHits>();
   readonly #withValues = new Allowance({ paths: 10_000, characters: 1_000_000 });
@@ -26,7 +36,7 @@ export class LimitHitSeries {
   readonly #withCutValues = new Allowance({ paths: 100, characters: 50_000 });
   readonly #withKeysOfRequests = new Allowance({ paths: 1_000, characters: 100_000 });
 
-  constructor(families: Families) {
+  constructor(families: HitFamilies) {
     this.#families = families;
   }
 
@@ -52,7 +62,7 @@ export class LimitHitSeries {
   #create(id: string): LimitHits {
     const path = id.replace(REPLACED_PARTS, (part) => part.replace(/[.:|]/g, '_'));
     const [domain = '', key1 = '', key2 = ''] = path.split('.', 3);
-    const hits = eachOf(HITS, (name) => this.#families[name].series(domain, key1, key2));
+    const hits = eachOf(HIT_KINDS, (name) => this.#families[name].series(domain, key1, key2));
     this.#hits.set(id, hits);
     return hits;
   }

@@ -5,15 +5,14 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { hashIfLong } from '../core/long-text.ts';
-import type { Metrics } from '../telemetry/metrics.ts';
-import { TooLargeError } from './bounded-decoding.ts';
-import { RateLimitResponse_Code } from './generated/rls_pb.ts';
-import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from './grpc-service.ts';
-import { GrpcError } from './grpc-service.ts';
-import type { Counted, HitCounter } from './hit-counters.ts';
-import type { DomainConfig, RateLimit } from './limit-tree.ts';
-import { LimitTree } from './limit-tree.ts';
-import type { Descriptor, Header, Request, Response, Status } from './messages.ts';
+import type { DomainConfig, RateLimit } from './config/limit-tree.ts';
+import { LimitTree } from './config/limit-tree.ts';
+import type { Counted, HitCounter } from './counting/hit-counters.ts';
+import { TooLargeError } from './protocol/bounded-decoding.ts';
+import { RateLimitResponse_Code } from './protocol/generated/rls_pb.ts';
+import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from './protocol/grpc-service.ts';
+import { GrpcError } from './protocol/grpc-service.ts';
+import type { Descriptor, Header, Request, Response, Status } from './protocol/messages.ts';
 import {
   isUnit,
   readHealthRequest,
@@ -22,7 +21,8 @@ import {
   writeHealthResponse,
   writeJsonResponse,
   writeResponse,
-} from './messages.ts';
+} from './protocol/messages.ts';
+import type { ServiceMetrics } from './service-metrics.ts';
 
 const SHOULD_RATE_LIMIT = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
 const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
@@ -42,7 +42,7 @@ const WARN_AFTER_MS = 60_000;
 
 interface RateLimitServiceDeps {
   readonly clock: Clock;
-  readonly metrics: Metrics;
+  readonly metrics: ServiceMetrics;
   readonly logger: Logger;
 }
 
@@ -70,7 +70,7 @@ export class RateLimitService {
   };
   readonly #counters: HitCounter;
   readonly #clock: Clock;
-  readonly #metrics: Metrics;
+  readonly #metrics: ServiceMetrics;
   readonly #logger: Logger;
   readonly #errors: ErrorLog;
   /** When each reason for not counting a call was last logged, on the monotonic clock. */
@@ -210,7 +210,7 @@ function prepare(
   request: Request,
   tree: LimitTree | undefined,
   mode: string | undefined,
-  metrics: Metrics,
+  metrics: ServiceMetrics,
 ) {
   const { domain, descriptors, hits } = request;
   if (domain === '') throw new GrpcError(UNKNOWN, 'rate limit domain must not be empty');

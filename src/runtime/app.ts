@@ -8,7 +8,6 @@ import type { ReloadReport, StoreReport } from '../admin/admin-deps.ts';
 import { explainRequest } from '../admin/explain.ts';
 import { summarizeLimits } from '../admin/limit-routes.ts';
 import type { Address } from '../config/config.ts';
-import type { ConfigSource } from '../config/reload-thread.ts';
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
@@ -16,6 +15,7 @@ import { checkRoutes } from '../forward-auth/check-routes.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
 import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
 import { removeUnusedSocket } from '../http/listener.ts';
+import type { ConfigSource } from './config-source.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
 import { Reloader } from './reloader.ts';
@@ -63,8 +63,7 @@ export class App {
     this.#options = options;
     this.#dataPlane = dataPlane;
     this.#workers = workers;
-    // Those of an xDS server count when they arrive.
-    if (config.domains !== undefined) dataPlane.metrics.limitsLoaded();
+    dataPlane.envoy?.countInitialLimits();
     this.#reloader = new Reloader({
       clock,
       telemetry: dataPlane.metrics,
@@ -75,6 +74,7 @@ export class App {
         await workers?.apply(changed);
         await dataPlane.apply(changed);
       },
+      onReloaded: ({ result }) => dataPlane.envoy?.metrics.configLoaded(result !== 'failure'),
     });
   }
 
@@ -94,6 +94,9 @@ export class App {
     await removeUnusedSocket(this.#options.config.rateLimitService?.listen);
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
     await this.#reloader.start();
+    await this.#dataPlane.envoy?.followXdsServer((description, change) =>
+      this.#reloader.amend(description, change),
+    );
     // Start the heartbeat last, because every live instance gets a share of each limit.
     await this.#dataPlane.limiter.sharing.redis?.heartbeat.start({
       isCounted: this.#workers === undefined,

@@ -13,9 +13,7 @@ import { ErrorLog } from '../core/logger.ts';
 import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
 import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
-import { grpcService } from '../envoy/grpc-service.ts';
-import type { HitCounter } from '../envoy/hit-counters.ts';
-import type { RateLimitService } from '../envoy/rate-limit-service.ts';
+import { EnvoyService } from '../envoy/envoy-service.ts';
 import { forwardAuthRules } from '../forward-auth/check-access.ts';
 import { checkService } from '../forward-auth/check-service.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
@@ -35,11 +33,6 @@ import { createAccessLog } from '../telemetry/access-log.ts';
 import type { LogSink } from '../telemetry/log.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
-
-/** For the warm-up, which has no Redis. */
-const UNCOUNTED: HitCounter = {
-  add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })),
-};
 
 export interface DataPlaneOptions {
   readonly config: Config;
@@ -65,10 +58,11 @@ export class DataPlane {
   readonly metrics: Metrics;
   readonly limiter: InstanceLimiter;
   readonly gateway: Gateway;
+  /** Exists if the configuration has `rateLimitService`. */
+  readonly envoy: EnvoyService | undefined;
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #tracing: TracingEngine | undefined;
-  #rateLimitService: RateLimitService | undefined;
   #config: Config;
   #forwardAuthRules: AccessRules;
   readonly #isSupervisor: boolean | undefined;
@@ -78,8 +72,9 @@ export class DataPlane {
   static async create(options: DataPlaneOptions): Promise<DataPlane> {
     const { config, clock, random, logs, version, processes = 1, supervisorStrategies } = options;
     const accessLog = createAccessLog({ ...config.log, write: logs.writeAccess, clock, random });
-    const hasRateLimitService = config.rateLimitService !== undefined;
-    const metrics = new Metrics({ version, clock, accessLog, hasRateLimitService });
+    const envoy = EnvoyService.create(config, { clock, logger: logs.logger });
+    const serviceFamilies = envoy?.metrics.families;
+    const metrics = new Metrics({ version, clock, accessLog, serviceFamilies });
     const instance = random.hex(8);
     const memory = memoryBudget(availableMemory() / processes);
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
@@ -102,12 +97,12 @@ export class DataPlane {
       connectionBytes: memory.connections,
       ticketKeys: options.ticketKeys,
     });
-    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway });
+    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway, envoy });
   }
 
   private constructor(
     { config, clock, logs, isSupervisor }: DataPlaneOptions,
-    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway'> & {
+    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway' | 'envoy'> & {
       readonly tracing: TracingEngine | undefined;
     },
   ) {
@@ -116,6 +111,7 @@ export class DataPlane {
     this.metrics = metrics;
     this.limiter = limiter;
     this.gateway = gateway;
+    this.envoy = parts.envoy;
     this.#tracing = tracing;
     this.#clock = clock;
     this.#logger = logs.logger;
@@ -155,7 +151,7 @@ export class DataPlane {
   async listen(): Promise<Address> {
     const { listen, tls, forwardAuth, routes } = this.#config;
     const { gateway } = this;
-    const service = await this.#startRateLimitService();
+    const service = await this.envoy?.listen(gateway, this.limiter.sharing.redis);
     const address =
       service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
     await gateway.redirectFrom(tls?.redirect);
@@ -173,37 +169,18 @@ export class DataPlane {
     return address;
   }
 
-  async #startRateLimitService(): Promise<Address | undefined> {
-    const { rateLimitService: settings } = this.#config;
-    const { limiter, gateway, metrics } = this;
-    if (settings === undefined) return undefined;
-    const counters = limiter.sharing.redis?.hitCounter(settings) ?? UNCOUNTED;
-    const { RateLimitService } = await import('../envoy/rate-limit-service.ts');
-    const service = new RateLimitService(counters, {
-      clock: this.#clock,
-      metrics,
-      logger: this.#logger,
-    });
-    this.#rateLimitService = service;
-    service.use(this.#config.domains, settings);
-    const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
-    for (const address of settings.http)
-      await gateway.serveAt(address, handler, 'rateLimitService.http');
-    const tls = () => this.#config.rateLimitService?.tls;
-    return gateway.serveAt(settings.listen, handler, 'rateLimitService.listen', { tls });
-  }
-
   /**
    * Finishes the requests in flight.
    * @returns whether all of them finished within `shutdownTimeout`
    */
   drain(): Promise<boolean> {
     this.#isStopping = true;
-    if (this.#rateLimitService !== undefined) this.#rateLimitService.isServing = false;
+    this.envoy?.drain();
     return this.gateway.drain(this.#config.shutdownTimeoutMs, this.#config.shutdownDelayMs);
   }
 
   async close(): Promise<void> {
+    this.envoy?.close();
     await Promise.all([this.#tracing?.stop(), this.limiter.close()]);
     this.metrics.close();
   }
@@ -221,8 +198,7 @@ export class DataPlane {
     if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
     // Throws if limits of an xDS server are invalid.
-    if (config.rateLimitService !== undefined)
-      this.#rateLimitService?.use(config.domains, config.rateLimitService);
+    this.envoy?.apply(config);
     limiter.apply(config, limits);
     this.gateway.apply(snapshot);
     this.#config = config;

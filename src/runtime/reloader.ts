@@ -1,16 +1,15 @@
 import type { ReloadReport, TimedReload } from '../admin/admin-deps.ts';
-import type { Config, XdsSettings } from '../config/config.ts';
+import type { Config } from '../config/config.ts';
 import type { ConfigChange } from '../config/plan-reload.ts';
 import { pendingChanges } from '../config/plan-reload.ts';
-import type { ConfigSource } from '../config/reload-thread.ts';
-import { planInThread } from '../config/reload-thread.ts';
 import type { Clock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import type { Telemetry } from '../core/telemetry.ts';
-import type { DomainConfig } from '../envoy/limit-tree.ts';
+import type { ConfigSource } from './config-source.ts';
+import { planInThread } from './reload-thread.ts';
 
 export interface ReloaderOptions {
   readonly source: ConfigSource;
@@ -21,6 +20,8 @@ export interface ReloaderOptions {
   readonly telemetry: Telemetry;
   /** Activates a configuration. If it rejects, the previous configuration stays active. */
   readonly apply: (config: Config) => Promise<void>;
+  /** Is called with the result of each reload. */
+  readonly onReloaded?: (report: ReloadReport) => void;
 }
 
 /** A certificate and its key are replaced one after the other. */
@@ -43,7 +44,6 @@ export class Reloader {
   #next: Promise<ReloadReport> | undefined;
   /** By path. */
   readonly #watchers = new Map<string, FileWatcher>();
-  readonly #closing = new AbortController();
 
   constructor(options: ReloaderOptions) {
     this.#options = options;
@@ -58,25 +58,28 @@ export class Reloader {
     return this.#last;
   }
 
-  /** Watches the PEM files, and applies the limits of an xDS server. */
-  async start(): Promise<void> {
-    await this.#watch(this.#loaded.pemFiles);
-    const xds = this.#running.rateLimitService?.xds;
-    if (xds === undefined) return;
-    const { runXdsClient } = await import('../envoy/xds-client.ts');
-    const settings = (): XdsSettings => this.#running.rateLimitService?.xds ?? xds;
-    const apply = (domains: readonly DomainConfig[]): Promise<ReloadReport> =>
-      this.#inTurn(async () => {
-        const config = { ...this.#running, domains };
-        await this.#options.apply(config);
-        this.#running = config;
-        return { result: 'success', changes: ['limits of the xDS server'] };
-      });
-    void runXdsClient(settings, apply, { ...this.#options, signal: this.#closing.signal });
+  /** Starts to watch the files that the configuration refers to. */
+  start(): Promise<void> {
+    return this.#watch(this.#loaded.pemFiles);
   }
 
+  /**
+   * Changes the running configuration without reading its source. The change waits for its turn,
+   * and is logged and counted like a reload. Never rejects.
+   *
+   * @param description names what has changed, for the report
+   */
+  amend(description: string, change: (running: Config) => Config): Promise<ReloadReport> {
+    return this.#inTurn(async () => {
+      const config = change(this.#running);
+      await this.#options.apply(config);
+      this.#running = config;
+      return { result: 'success', changes: [description] };
+    });
+  }
+
+  /** Stops watching files. */
   async close(): Promise<void> {
-    this.#closing.abort();
     await this.#watch(new Map());
   }
 
@@ -106,6 +109,8 @@ export class Reloader {
     });
     this.#last = { ...report, at: clock.now() };
     telemetry.configReload(report.result);
+    this.#options.onReloaded?.(report);
+
     if (report.result === 'failure') {
       logger.error({ errors: report.errors }, 'reload failed, keeping the previous configuration');
     } else if (report.result === 'success') {

@@ -3,15 +3,7 @@ import { connect, createServer } from 'node:net';
 import { quickConfig } from '../config/quick-config.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
-import {
-  DATA,
-  END_STREAM,
-  frameHeader,
-  headersFrames,
-  PREFACE,
-  settingsFrame,
-  windowUpdateFrame,
-} from '../http/http2/frames.ts';
+import { loadWarmUpCalls, warmUpConfig } from '../envoy/warm-up-calls.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
 
@@ -28,27 +20,6 @@ const LOOPBACK = { host: '127.0.0.1', port: 0, exclusive: true };
 const REQUEST =
   'GET /warm-up?a=b HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: sluice\r\n\r\n';
 const RESPONSE = 'HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nok\n';
-const DOMAIN = 'warm-up';
-const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
-/** In HPACK: POST, http, the authority x, and the path. */
-const HEADER = `\x83\x86\x01\x01x\x04${String.fromCharCode(METHOD.length)}${METHOD}`;
-
-/**
- * Returns the body of a call of the rate limit service. The messages are imported on demand, so
- * that a gateway without this service does not load the protobuf library.
- */
-async function loadCallBody(): Promise<string> {
-  const { writeSampleRequest } = await import('../envoy/messages.ts');
-  const message = writeSampleRequest(DOMAIN);
-  return `\0\0\0\0${String.fromCharCode(message.length)}${message}`;
-}
-
-/** A call of the rate limit service, on an HTTP/2 connection whose first stream is 1. */
-function callOn(stream: number, body: string): string {
-  const start = stream === 1 ? PREFACE + settingsFrame([]) + windowUpdateFrame(0, 2 ** 30) : '';
-  const data = frameHeader(body.length, DATA, END_STREAM, stream) + body;
-  return start + headersFrames(stream, HEADER, false) + data;
-}
 
 /**
  * Sends requests through temporary gateways until V8 has compiled the code: the first 1,000
@@ -72,15 +43,11 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
     for (let i = 0; i < GATEWAYS; i++) {
       // Envoy waits only 20 ms, so one gateway gets its calls even if there are routes.
       const service = i === 0 || config.routes.length === 0 ? config.rateLimitService : undefined;
-      const callBody = service && (await loadCallBody());
-      const checked = service && {
-        routes: [],
-        rateLimitService: { ...service, listen: LOOPBACK, http: [], tls: undefined },
-        domains: [{ source: '', domain: DOMAIN, descriptors: [] }],
-      };
+      const callOf = service && (await loadWarmUpCalls());
+      const ofProxy = { ...quick.config, listen: LOOPBACK, log: config.log };
       const dataPlane = await DataPlane.create({
         ...options,
-        config: { ...quick.config, listen: LOOPBACK, log: config.log, ...checked },
+        config: service ? warmUpConfig(ofProxy, service) : ofProxy,
         logs: { ...logs, logger, writeAccess: () => {} },
         supervisorStrategies: undefined,
       });
@@ -90,7 +57,7 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
         let calls = 0;
         const next = (): string => {
           requests++;
-          return callBody === undefined ? REQUEST : callOn(2 * calls++ + 1, callBody);
+          return callOf === undefined ? REQUEST : callOf(calls++);
         };
         const client = respond(connect(port, LOOPBACK.host), next);
         client.write(next(), 'latin1');

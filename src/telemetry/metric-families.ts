@@ -1,4 +1,4 @@
-import { CounterFamily, eachOf, HistogramFamily } from './series.ts';
+import { CounterFamily, HistogramFamily } from './series.ts';
 
 /**
  * From a denial in memory to a slow response. Each route and upstream has these buckets, so there
@@ -11,7 +11,8 @@ const DECISION_SECONDS = [
   0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
 const USED_PARTS = [0.25, 0.5, 0.75, 0.9, 0.95, 1];
-const ROUNDTRIP_SECONDS = [
+/** From a round trip within a machine to a store that times out. */
+export const ROUNDTRIP_SECONDS = [
   0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
 /** From a message within a rack to a network partition of a minute. */
@@ -20,20 +21,6 @@ const STALENESS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1, 2.5,
 export const LAG_SAMPLE_MS = 20;
 const LAG_SECONDS = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 5];
 const BATCH_CHECKS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
-
-/**
- * Units that the limits of `rateLimitService` count. These names and the following prefix are from
- * envoyproxy/ratelimit.
- */
-export const HITS = [
-  'total_hits',
-  'over_limit',
-  'near_limit',
-  'within_limit',
-  'shadow_mode',
-] as const;
-const HIT_LABELS = ['domain', 'key1', 'key2'];
-const SERVICE = 'ratelimit_service';
 
 export type Families = ReturnType<typeof createFamilies>;
 
@@ -191,41 +178,6 @@ export function createFamilies() {
       `Delay of timers in the event loop, sampled every ${LAG_SAMPLE_MS} ms.`,
       [],
       LAG_SECONDS,
-    ),
-    ...eachOf(
-      HITS,
-      (name) =>
-        new CounterFamily(
-          `${SERVICE}_rate_limit_${name}`,
-          `Total units counted as ${name}.`,
-          HIT_LABELS,
-        ),
-    ),
-    serviceCalls: new CounterFamily(
-      `${SERVICE}_total_requests`,
-      'Total number of requests of the rate limit protocol.',
-      ['grpc_method'],
-    ),
-    serviceErrors: new CounterFamily(
-      `${SERVICE}_should_rate_limit_error`,
-      'Total number of rate limit requests that failed.',
-      ['err_type'],
-    ),
-    serviceTime: new HistogramFamily(
-      `${SERVICE}_response_time_seconds`,
-      'Time to answer a rate limit request, in seconds.',
-      ['grpc_method'],
-      ROUNDTRIP_SECONDS,
-    ),
-    limitsLoaded: new CounterFamily(
-      `${SERVICE}_config_load_success`,
-      'Total number of valid limit configurations.',
-      [],
-    ),
-    limitsRejected: new CounterFamily(
-      `${SERVICE}_config_load_error`,
-      'Total number of rejected limit configurations.',
-      [],
     ),
   };
 }

@@ -13,15 +13,13 @@ import type {
   UpstreamState,
 } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
-import type { LimitHits, LimitSource } from '../envoy/limit-hits.ts';
-import { LimitHitSeries } from '../envoy/limit-hits.ts';
 import type { AccessLog } from './access-log.ts';
 import { Exposition } from './exposition.ts';
 import type { Families } from './metric-families.ts';
 import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';
 import type { ProcessSnapshot, WorkerProcesses } from './process-metrics.ts';
 import { ProcessMetrics } from './process-metrics.ts';
-import type { Counter, Histogram, Reading, SeriesChange } from './series.ts';
+import type { Counter, FamiliesByName, Histogram, Reading, SeriesChange } from './series.ts';
 import { eachOf, readFamily, UNDECLARED } from './series.ts';
 
 export interface MetricsOptions {
@@ -29,7 +27,8 @@ export interface MetricsOptions {
   readonly clock?: Clock;
   /** Called for each finished request after it was counted. */
   readonly accessLog?: AccessLog | undefined;
-  readonly hasRateLimitService?: boolean;
+  /** Families that a service counts in itself. They are exposed and reported like all others. */
+  readonly serviceFamilies?: FamiliesByName | undefined;
 }
 
 /**
@@ -64,26 +63,23 @@ export class Metrics implements Telemetry {
   readonly #exposition: Exposition;
   readonly #process = new ProcessMetrics();
   readonly #families = createFamilies();
+  /** The families above and the families of services, which workers report to their supervisor. */
+  readonly #reported: FamiliesByName;
   readonly #results: Readonly<Record<Result, Counter>>;
   readonly #routes = new SeriesByName(() => new RouteSeries(this.#families, UNDECLARED));
   readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED, 'local'));
   readonly #upstreams = new SeriesByName(() => new UpstreamSeries(this.#families, UNDECLARED));
-  readonly #limitHits = new LimitHitSeries(this.#families);
   readonly #decisionDurations: Readonly<Record<SharingName, Histogram>>;
   readonly #roundtrip: Histogram;
   readonly #batch: Histogram;
   readonly #state: State;
   readonly #lagSampling: Timer;
 
-  constructor({
-    version,
-    clock = systemClock,
-    accessLog,
-    hasRateLimitService = false,
-  }: MetricsOptions) {
+  constructor({ version, clock = systemClock, accessLog, serviceFamilies = {} }: MetricsOptions) {
     const families = this.#families;
     this.#clock = clock;
     this.#accessLog = accessLog;
+    this.#reported = { ...families, ...serviceFamilies };
     const state: State = {
       version,
       circuit: 'closed',
@@ -109,32 +105,13 @@ export class Metrics implements Telemetry {
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
-      ...Object.values(exposed).filter(
-        ({ name }) => hasRateLimitService || !name.startsWith('ratelimit_'),
-      ),
+      ...Object.values(exposed),
+      ...Object.values(serviceFamilies),
       logLinesDropped,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
 
     this.#lagSampling = sampleLag(families.eventLoopLag.series(), clock);
-  }
-
-  /** Returns the counters of a limit of `rateLimitService`. See {@link LimitHitSeries.get}. */
-  limitHits(
-    domain: string,
-    path: string,
-    withoutValues = path,
-    source: LimitSource = 'config',
-  ): LimitHits {
-    return this.#limitHits.get(domain, path, withoutValues, source);
-  }
-
-  /** Counts a call of ShouldRateLimit. */
-  rateLimitCall(durationMs: number, isError: boolean): void {
-    const { serviceCalls, serviceErrors, serviceTime } = this.#families;
-    serviceCalls.series('ShouldRateLimit').add(1);
-    serviceTime.series('ShouldRateLimit').observe(durationMs / 1_000);
-    serviceErrors.series('service_error').add(Number(isError));
   }
 
   /**
@@ -194,7 +171,7 @@ export class Metrics implements Telemetry {
 
   /** What has changed since the last call, for {@link addReport} of another process. */
   takeReport(): MetricsReport {
-    const changed = Object.entries(this.#families).map(
+    const changed = Object.entries(this.#reported).map(
       ([name, family]) => [name, family.takeChanges()] as const,
     );
     return {
@@ -213,8 +190,8 @@ export class Metrics implements Telemetry {
       this.#limits.get(name).decisions(sharing as SharingName);
     }
     for (const [[name = '']] of changes['upstreamDuration'] ?? []) this.#upstreams.get(name);
-    const families: Readonly<Record<string, Families[keyof Families]>> = this.#families;
-    for (const [name, ofFamily] of Object.entries(changes)) families[name]?.addChanges(ofFamily);
+    for (const [name, ofFamily] of Object.entries(changes))
+      this.#reported[name]?.addChanges(ofFamily);
   }
 
   /**
@@ -290,15 +267,8 @@ export class Metrics implements Telemetry {
     this.#state.circuit = state;
   }
 
-  /** Counts the first limits of the rate limit service. */
-  limitsLoaded(): void {
-    this.#families.limitsLoaded.series().add(1);
-  }
-
   configReload(result: 'success' | 'failure' | 'unchanged'): void {
-    const { configReloads, limitsLoaded, limitsRejected } = this.#families;
-    configReloads.series(result).add(1);
-    (result === 'failure' ? limitsRejected : limitsLoaded).series().add(1);
+    this.#families.configReloads.series(result).add(1);
     if (result === 'success') this.#state.reloadedAt = this.#clock.now();
   }
 
@@ -388,8 +358,7 @@ class SeriesByName<Series> {
  * before the first event.
  */
 function declareFixedLabels(families: Families): void {
-  for (const family of [families.workerExits, families.limitsLoaded, families.limitsRejected])
-    family.series();
+  families.workerExits.series();
   for (const traffic of [...PEER_SHARINGS, 'membership', 'top', 'records']) {
     for (const direction of ['sent', 'received']) {
       families.peerMessages.series(traffic, direction);

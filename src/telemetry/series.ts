@@ -292,3 +292,6 @@ export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
     return { bounds: this.#bounds, counts };
   }
 }
+
+/** Families of counters and histograms, by the names under which workers report them. */
+export type FamiliesByName = Readonly<Record<string, CounterFamily | HistogramFamily>>;

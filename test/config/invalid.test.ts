@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { formatConfigError, formatWarning } from '../../src/config/config-errors.ts';
-import { loadConfigFile } from '../../src/config/load-config.ts';
+import { loadFromFile } from '../../src/runtime/config-source.ts';
 import { FIXTURE_ENV, invalidFixtures, warningFixtures } from './fixtures.ts';
 
 const fixtures = invalidFixtures();
@@ -27,7 +27,7 @@ for (const { name, file, text } of fixtures) {
   test(`test/config/invalid/${name}.yaml is reported as expected in its first lines`, () => {
     const expected = [...text.matchAll(EXPECT)].map((match) => `${file}:${match[1]}`);
     assert.ok(expected.length > 0, 'a fixture starts with # expect: line:column: message (hint)');
-    const result = loadConfigFile(file, FIXTURE_ENV);
+    const result = loadFromFile(file, FIXTURE_ENV);
     assert.ok('errors' in result, 'loaded without an error');
     assert.deepEqual(result.errors.map(formatConfigError), expected);
     assert.deepEqual(
@@ -40,7 +40,7 @@ for (const { name, file, text } of fixtures) {
 for (const { name, file, text } of warnings) {
   test(`test/config/warnings/${name}.yaml loads with the warnings of its first lines`, () => {
     const expected = [...text.matchAll(EXPECT)].map((match) => `${file}:${match[1]}`);
-    const result = loadConfigFile(file, FIXTURE_ENV);
+    const result = loadFromFile(file, FIXTURE_ENV);
     assert.ok('config' in result, 'has an error');
     assert.deepEqual(result.warnings.map(formatWarning), expected);
     assert.deepEqual(
@@ -69,7 +69,7 @@ test('the folder has only fixtures', () => {
 
 test('no error shows values of the environment', () => {
   for (const { file } of fixtures) {
-    const result = loadConfigFile(file, FIXTURE_ENV);
+    const result = loadFromFile(file, FIXTURE_ENV);
     const text = 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '';
     for (const value of [FIXTURE_ENV.SLUICE_TEST_WORD, FIXTURE_ENV.SLUICE_ADMIN_TOKEN])
       assert.ok(!text.includes(value));

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
 import type { QuickFlags } from '../../src/config/quick-config.ts';
-import { quickConfig } from '../../src/config/quick-config.ts';
+import { loadFromFlags } from '../../src/runtime/config-source.ts';
 
 const DROP_IN = { upstream: 'http://localhost:3000', limit: '100/1m' };
 
 function configOf(flags: Omit<QuickFlags, 'env'>, env: Record<string, string> = {}): Config {
-  const result = quickConfig({ ...flags, env });
+  const result = loadFromFlags({ ...flags, env });
   assert.ok('config' in result, 'errors' in result ? result.errors.join('\n') : '');
   return result.config;
 }
@@ -19,7 +19,7 @@ function errorsOf(
   flags: Omit<QuickFlags, 'env'>,
   env: Record<string, string> = {},
 ): readonly string[] {
-  const result = quickConfig({ ...flags, env });
+  const result = loadFromFlags({ ...flags, env });
   return 'errors' in result ? result.errors : [];
 }
 
@@ -58,7 +58,7 @@ test('only an upstream and a limit are required', () => {
 });
 
 test('a key that clients can invent causes a warning', () => {
-  const result = quickConfig({ ...DROP_IN, key: 'header:x-api-key|ip', env: {} });
+  const result = loadFromFlags({ ...DROP_IN, key: 'header:x-api-key|ip', env: {} });
   assert.deepEqual('warnings' in result && result.warnings, [
     '--key: clients can evade this limit: each invented key gets a new quota (use a configuration file, and add a limit with key: ip)',
   ]);
@@ -206,7 +206,7 @@ test('the address for Envoy requires its limits', () => {
 test('a folder without limits causes a warning, because all requests are allowed', (t) => {
   const envoyConfig = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
   t.after(() => rmSync(envoyConfig, { recursive: true }));
-  const result = quickConfig({ envoyConfig, redis: 'redis://localhost', env: {} });
+  const result = loadFromFlags({ envoyConfig, redis: 'redis://localhost', env: {} });
   assert.deepEqual('warnings' in result && result.warnings, [
     `--envoy-config: there are no limits in ${envoyConfig}, so all requests are allowed`,
   ]);

@@ -5,14 +5,14 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { RateLimitSettings } from '../../src/config/config.ts';
-import { quickConfig } from '../../src/config/quick-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { grpcService } from '../../src/envoy/grpc-service.ts';
-import type { HitCounter } from '../../src/envoy/hit-counters.ts';
-import type { DescriptorConfig } from '../../src/envoy/limit-tree.ts';
+import type { DescriptorConfig } from '../../src/envoy/config/limit-tree.ts';
+import { configFromEnv } from '../../src/envoy/config/ratelimit-env.ts';
+import type { HitCounter } from '../../src/envoy/counting/hit-counters.ts';
+import { grpcService } from '../../src/envoy/protocol/grpc-service.ts';
 import { RateLimitService } from '../../src/envoy/rate-limit-service.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { ServiceMetrics } from '../../src/envoy/service-metrics.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -50,14 +50,13 @@ async function start(
   settings: Partial<RateLimitSettings> = {},
 ) {
   const env = { CONFIG_TYPE: 'GRPC_XDS_SOTW', REDIS_URL: 'redis:6379' };
-  const loaded = quickConfig({ ratelimit: true, env });
+  const loaded = configFromEnv(env);
   assert.ok('config' in loaded && loaded.config.rateLimitService !== undefined);
 
   const lines: string[] = [];
   const log = (fields: object): void => void lines.push(JSON.stringify(fields));
   const logger = { ...silentLogger, warn: log, error: log };
-  const metrics = new Metrics({ version: '0', hasRateLimitService: true });
-  t.after(() => metrics.close());
+  const metrics = new ServiceMetrics();
   const service = new RateLimitService(counters, { clock: systemClock, metrics, logger });
   const descriptors = [descriptor('enforced', false), descriptor('shadow', true)];
   service.use([{ domain: 'd', descriptors }], { ...loaded.config.rateLimitService, ...settings });

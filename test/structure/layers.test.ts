@@ -30,21 +30,13 @@ const LAYERS = [
 
 /** Imports that point up. Each marks a seam that is still missing. */
 const MISSING_SEAMS = [
-  'config/config.ts imports envoy/limit-tree.ts',
-  'config/pem-files.ts imports envoy/limit-tree.ts',
-  'config/pem-files.ts imports envoy/rate-limit-domains.ts',
-  'config/quick-config.ts imports envoy/ratelimit-env.ts',
   'customers/callers.ts imports limiter/plans.ts',
   'customers/callers.ts imports limiter/problem.ts',
-  'envoy/xds-client.ts imports admin/admin-deps.ts',
   'forward-auth/check-routes.ts imports http/problem-error.ts',
   'forward-auth/check-service.ts imports http/problem-error.ts',
   'forward-auth/forward-auth.ts imports http/problem-error.ts',
   'request/key.ts imports customers/callers.ts',
   'request/key.ts imports limiter/evaluation.ts',
-  'sharing/redis/redis-sharing.ts imports envoy/exact-counters.ts',
-  'sharing/redis/redis-sharing.ts imports envoy/hit-counters.ts',
-  'telemetry/metrics.ts imports envoy/limit-hits.ts',
 ];
 
 /** The only file outside src/ that it imports has the version. */

@@ -7,11 +7,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Address } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
-import { loadConfigFile } from '../../src/config/load-config.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
 import { App } from '../../src/runtime/app.ts';
+import { loadFromFile } from '../../src/runtime/config-source.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import type { Gateway } from './gateway-process.ts';
 
@@ -46,7 +46,7 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
     file,
     JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }),
   );
-  const loaded = loadConfigFile(file, {});
+  const loaded = loadFromFile(file, {});
   if (!('config' in loaded)) throw new Error(loaded.errors.map(formatConfigError).join('\n'));
   const logs = createLogger({ level: loaded.config.log.level, destination: logFile });
   const app = await App.create({

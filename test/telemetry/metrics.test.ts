@@ -4,6 +4,7 @@ import { afterEach, describe, it } from 'node:test';
 import fc from 'fast-check';
 import { systemClock } from '../../src/core/clock.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { ServiceMetrics } from '../../src/envoy/service-metrics.ts';
 import { Metrics } from '../../src/telemetry/metrics.ts';
 import { scrapeText } from '../support/metrics.ts';
 import { requireServer } from '../support/servers.ts';
@@ -19,9 +20,9 @@ const NAMES = {
 } as const;
 
 const open: Metrics[] = [];
-function started(clock = new VirtualClock(), hasRateLimitService = false): Metrics {
+function started(clock = new VirtualClock(), service?: ServiceMetrics): Metrics {
   clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
-  const metrics = new Metrics({ version: '1.2.3', clock, hasRateLimitService });
+  const metrics = new Metrics({ version: '1.2.3', clock, serviceFamilies: service?.families });
   open.push(metrics);
   metrics.declare(NAMES);
   return metrics;
@@ -594,15 +595,18 @@ describe('a histogram', () => {
 
 describe('metrics of the rate limit service', () => {
   it('have the names and labels of envoyproxy/ratelimit, also for workers', async () => {
-    const [supervisor, worker] = [started(undefined, true), started(undefined, true)];
+    const ofSupervisor = new ServiceMetrics();
+    const ofWorker = new ServiceMetrics();
+    const supervisor = started(undefined, ofSupervisor);
+    const worker = started(undefined, ofWorker);
     // Alerts need the first value, too.
     assert.equal(await readValue(supervisor, 'ratelimit_service_config_load_error'), 0);
-    worker.limitHits('shop', 'user').over_limit.add(2);
-    worker.limitHits('shop', 'user.path_/a.method').total_hits.add(3);
-    worker.limitHits('shop', 'ip_10.0.0.1.a_b:c|d', 'ip.a').near_limit.add(1);
-    worker.rateLimitCall(3, false);
-    worker.rateLimitCall(3, true);
-    supervisor.configReload('failure');
+    ofWorker.limitHits('shop', 'user').over_limit.add(2);
+    ofWorker.limitHits('shop', 'user.path_/a.method').total_hits.add(3);
+    ofWorker.limitHits('shop', 'ip_10.0.0.1.a_b:c|d', 'ip.a').near_limit.add(1);
+    ofWorker.rateLimitCall(3, false);
+    ofWorker.rateLimitCall(3, true);
+    ofSupervisor.configLoaded(false);
     supervisor.addReport(worker.takeReport());
     for (const [series, value] of [
       ['rate_limit_over_limit{domain="shop",key1="user",key2=""}', 2],
@@ -624,7 +628,7 @@ describe('metrics of the rate limit service', () => {
   });
 
   it('bound the size of labels from requests', () => {
-    const metrics = started(undefined, true);
+    const metrics = new ServiceMetrics();
     const seriesFor = (hitsOf: (i: number) => object): number =>
       new Set(Array.from({ length: 20_000 }, (_, i) => hitsOf(i))).size;
     assert.equal(
@@ -646,7 +650,7 @@ describe('metrics of the rate limit service', () => {
   });
 
   it('count values of requests separately, up to 10,000', () => {
-    const metrics = started(undefined, true);
+    const metrics = new ServiceMetrics();
     const all = Array.from({ length: 20_000 }, (_, i) =>
       metrics.limitHits('shop', `user_${i}`, 'user'),
     );

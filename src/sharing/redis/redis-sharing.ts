@@ -1,14 +1,11 @@
 /** The connection of an instance to Redis, and the parts that share limits through it. */
 import { hostname } from 'node:os';
-import type { RateLimitSettings, RedisConfig } from '../../config/config.ts';
+import type { RedisConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { ExactCounters } from '../../envoy/exact-counters.ts';
-import type { HitCounter } from '../../envoy/hit-counters.ts';
-import { HitCounters } from '../../envoy/hit-counters.ts';
 import type { TopSummary } from '../../telemetry/top-keys.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
@@ -16,6 +13,7 @@ import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Heartbeat, PeerRegistry } from './heartbeat.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
+import type { RedisAccess } from './redis-access.ts';
 import { RedisClusterConnection } from './redis-cluster-connection.ts';
 import { defined, RedisConnection } from './redis-connection.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -50,10 +48,10 @@ export class RedisSharing {
   /** Runs scripts for the other users of Redis, such as records and usage. */
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
-  /** Creates what counts requests of Envoy's rate limit protocol, until {@link stop}. */
-  readonly hitCounter: (settings: RateLimitSettings) => HitCounter;
+  /** Lets a service keep counters of its own. See also {@link onStop}. */
+  readonly access: RedisAccess;
   readonly #connection: Connection;
-  #hits: HitCounters | undefined;
+  readonly #stopListeners: (() => void)[] = [];
 
   constructor(config: RedisConfig, options: RedisSharingOptions) {
     const { clock, instance, top } = options;
@@ -71,11 +69,7 @@ export class RedisSharing {
     this.runner = runner;
     this.keys = keys;
     this.strategy = strategy;
-    this.hitCounter = (settings) => {
-      const Counters = settings.counting === 'exact' ? ExactCounters : HitCounters;
-      this.#hits = new Counters(settings, { ...options, runner, strategy, timeoutMs });
-      return this.#hits;
-    };
+    this.access = { ...options, runner, strategy, timeoutMs };
     this.registry = new PeerRegistry(runner, keys);
     this.fleetTop = new RedisTopKeys({ clock, runner, keys, instance, host: hostname(), own: top });
     this.heartbeat = new Heartbeat({
@@ -100,10 +94,15 @@ export class RedisSharing {
     await this.strategy.start();
   }
 
+  /** Calls `listener` during {@link stop}, while the strategy and the connection still work. */
+  onStop(listener: () => void): void {
+    this.#stopListeners.push(listener);
+  }
+
   /** Sends what is left, and closes the strategy. The connection stays open. */
   async stop(): Promise<void> {
     await this.heartbeat.stop();
-    this.#hits?.close();
+    for (const listener of this.#stopListeners) listener();
     await this.strategy.close();
   }
 

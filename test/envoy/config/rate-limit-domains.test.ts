@@ -4,10 +4,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { loadConfig } from '../../src/config/load-config.ts';
-import type { DomainConfig } from '../../src/envoy/limit-tree.ts';
-import { LimitTree } from '../../src/envoy/limit-tree.ts';
-import { readDomains } from '../../src/envoy/rate-limit-domains.ts';
+import { loadConfig } from '../../../src/config/load-config.ts';
+import { DOMAINS_EXTENSION } from '../../../src/envoy/config/domains-extension.ts';
+import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
+import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
+import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
 
 function read(
   t: TestContext,
@@ -212,7 +213,10 @@ describe('an invalid configuration file', () => {
     });
     const text =
       'redis: { url: "redis://redis" }\nrateLimitService: { config: config/examples/envoy }';
-    assert.throws(() => loadConfig(text, 'sluice.yaml', {}), bug);
+    assert.throws(
+      () => loadConfig(text, 'sluice.yaml', {}, { extensions: [DOMAINS_EXTENSION] }),
+      bug,
+    );
   });
 
   test('is empty, has no domain or is not YAML', (t) => {

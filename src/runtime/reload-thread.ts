@@ -6,26 +6,17 @@
 import { getAsset, isSea } from 'node:sea';
 import { deserialize, serialize } from 'node:v8';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
+import type { Config } from '../config/config.ts';
+import { formatConfigError } from '../config/config-errors.ts';
+import { joinParts, partsOf } from '../config/config-parts.ts';
+import type { ReloadPlan } from '../config/plan-reload.ts';
+import { diffConfigs, planReload } from '../config/plan-reload.ts';
+import type { QuickResult } from '../config/quick-config.ts';
 import type { Clock } from '../core/clock.ts';
 import { mapInSteps } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
-import type { Config } from './config.ts';
-import { formatConfigError } from './config-errors.ts';
-import { joinParts, partsOf } from './config-parts.ts';
-import type { ListenerFlags } from './load-config.ts';
-import { loadConfigFile } from './load-config.ts';
-import type { ReloadPlan } from './plan-reload.ts';
-import { diffConfigs, planReload } from './plan-reload.ts';
-import type { QuickFlags, QuickResult } from './quick-config.ts';
-import { quickConfig } from './quick-config.ts';
-
-/** Where a configuration comes from: a file, or only flags of the command line. */
-export type ConfigSource = FileSource | QuickFlags;
-
-/** The path of a configuration file, and the flags that override it at each reload. */
-export interface FileSource extends ListenerFlags {
-  readonly file: string;
-}
+import type { ConfigSource } from './config-source.ts';
+import { loadFromFile, loadFromFlags } from './config-source.ts';
 
 /** Input of the thread. `name` distinguishes it from other threads that import this file. */
 interface Task {
@@ -82,8 +73,8 @@ function run({ source, lastLoaded }: Task) {
 }
 
 function load(source: ConfigSource): QuickResult {
-  if (!('file' in source)) return quickConfig(source);
-  const result = loadConfigFile(source.file, process.env, source);
+  if (!('file' in source)) return loadFromFlags(source);
+  const result = loadFromFile(source.file, process.env, source);
   if ('errors' in result) return { errors: result.errors.map(formatConfigError) };
   return { config: result.config, warnings: result.warnings.map(formatConfigError) };
 }

@@ -3,18 +3,19 @@
  * the protocol: each response has all limits, and the client accepts or rejects it as a whole
  * (envoyproxy.io/docs/envoy/latest/api-docs/xds_protocol).
  */
+
 import { Buffer } from 'node:buffer';
 import type { ClientHttp2Stream } from 'node:http2';
 import { connect } from 'node:http2';
-import type { ReloadReport } from '../admin/admin-deps.ts';
-import { formatAddress } from '../config/addresses.ts';
-import type { XdsSettings } from '../config/config.ts';
-import type { Clock } from '../core/clock.ts';
-import { reasonOf } from '../core/errors.ts';
-import type { Logger } from '../core/logger.ts';
-import { ErrorLog } from '../core/logger.ts';
-import type { DiscoveryResponse } from './generated/xds_pb.ts';
-import { PREFIX_BYTES } from './grpc-service.ts';
+import { formatAddress } from '../../config/addresses.ts';
+import type { XdsSettings } from '../../config/config.ts';
+import type { Clock } from '../../core/clock.ts';
+import { sleep } from '../../core/clock.ts';
+import { reasonOf } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
+import type { DiscoveryResponse } from '../protocol/generated/xds_pb.ts';
+import { PREFIX_BYTES } from '../protocol/grpc-service.ts';
 import type { DomainConfig } from './limit-tree.ts';
 import {
   MalformedMessageError,
@@ -35,8 +36,14 @@ const KEEP_ALIVE_MS = 30_000;
 /** The position of the length in the prefix of a gRPC message. */
 const LENGTH_OFFSET = 1;
 
-/** Applies the limits of a response. The server receives the errors of the report. */
-type ApplyLimits = (domains: readonly DomainConfig[]) => Promise<ReloadReport>;
+/** The outcome of applying limits. */
+export interface ApplyResult {
+  /** Why the limits were rejected, one line each. The server receives these errors. */
+  readonly errors?: readonly string[];
+}
+
+/** Applies the limits of a response. */
+type ApplyLimits = (domains: readonly DomainConfig[]) => Promise<ApplyResult>;
 
 interface XdsClientDeps {
   readonly clock: Clock;
@@ -76,7 +83,7 @@ export async function runXdsClient(
     if (signal.aborted) return;
 
     logger.warn({ server: formatAddress(server), reason }, 'no connection to the xDS server');
-    await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
+    await sleep(clock, RETRY_MS);
   }
 }
 

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import type { Random } from '../../src/core/random.ts';
-import { seededRandom } from '../../src/core/random.ts';
-import { LimitTree } from '../../src/envoy/limit-tree.ts';
-import { readDomains } from '../../src/envoy/rate-limit-domains.ts';
-import { eventually } from '../support/eventually.ts';
-import { request } from '../support/http.ts';
-import { startRateLimitService } from '../support/rate-limit-service.ts';
-import { startRedis } from '../support/redis.ts';
-import { requireServer } from '../support/servers.ts';
+import type { Random } from '../../../src/core/random.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
+import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request } from '../../support/http.ts';
+import { startRateLimitService } from '../../support/rate-limit-service.ts';
+import { startRedis } from '../../support/redis.ts';
+import { requireServer } from '../../support/servers.ts';
 
 const VALID = [
   ...[

@@ -1,15 +1,13 @@
-import type { RateLimitSettings } from '../config/config.ts';
-import { Deadlines } from '../core/clock.ts';
-import type { StoreError } from '../core/errors.ts';
-import { OutageLog } from '../core/logger.ts';
-import type { StoreErrorKind } from '../core/telemetry.ts';
-import type { CounterEntry } from '../sharing/counter-map.ts';
-import { CounterMap } from '../sharing/counter-map.ts';
-import type { ScriptRunner } from '../sharing/redis/lua-script.ts';
-import { loadScript } from '../sharing/redis/lua-script.ts';
-import type { RedisSharingOptions } from '../sharing/redis/redis-sharing.ts';
-import type { RemoteStrategy } from '../sharing/remote/remote-strategy.ts';
-import { kindOf } from '../sharing/remote/store-errors.ts';
+import type { RateLimitSettings } from '../../config/config.ts';
+import { Deadlines } from '../../core/clock.ts';
+import type { StoreError } from '../../core/errors.ts';
+import { OutageLog } from '../../core/logger.ts';
+import type { StoreErrorKind } from '../../core/telemetry.ts';
+import type { CounterEntry } from '../../sharing/counter-map.ts';
+import { CounterMap } from '../../sharing/counter-map.ts';
+import { loadScript } from '../../sharing/redis/lua-script.ts';
+import type { RedisAccess } from '../../sharing/redis/redis-access.ts';
+import { kindOf } from '../../sharing/remote/store-errors.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
 export interface Hits {
@@ -33,16 +31,6 @@ export interface Counted {
 }
 
 export type HitCounter = Pick<HitCounters, 'add'>;
-
-interface HitCounterOptions
-  extends Pick<
-    RedisSharingOptions,
-    'clock' | 'logger' | 'telemetry' | 'liveInstances' | 'maxKeys' | 'memory'
-  > {
-  readonly runner: ScriptRunner;
-  readonly strategy: RemoteStrategy;
-  readonly timeoutMs: number;
-}
 
 /** What this instance knows about a counter. It expires with its window. */
 interface Counter extends CounterEntry {
@@ -76,7 +64,7 @@ const SWEEP_STEPS = 2_000;
 export class HitCounters {
   readonly close: () => void;
   protected readonly settings: Pick<RateLimitSettings, 'onFailure' | 'keyPrefix'>;
-  protected readonly options: HitCounterOptions;
+  protected readonly options: RedisAccess;
   readonly #script = loadScript('count');
   readonly #log: OutageLog;
   readonly #deadlines: Deadlines;
@@ -88,7 +76,7 @@ export class HitCounters {
   /** Moving average of the time until Redis replies, also if that is too late. */
   #replyMs: number | undefined;
 
-  constructor(settings: HitCounters['settings'], options: HitCounterOptions) {
+  constructor(settings: HitCounters['settings'], options: RedisAccess) {
     this.settings = settings;
     this.options = options;
     const { clock, maxKeys, memory } = options;

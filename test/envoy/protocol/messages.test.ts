@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { TooLargeError } from '../../src/envoy/bounded-decoding.ts';
-import { GrpcError } from '../../src/envoy/grpc-service.ts';
-import { readHealthRequest, readJsonRequest, readRequest } from '../../src/envoy/messages.ts';
-import { writeMessage } from '../support/protobuf.ts';
+import { TooLargeError } from '../../../src/envoy/protocol/bounded-decoding.ts';
+import { GrpcError } from '../../../src/envoy/protocol/grpc-service.ts';
+import {
+  readHealthRequest,
+  readJsonRequest,
+  readRequest,
+} from '../../../src/envoy/protocol/messages.ts';
+import { writeMessage } from '../../support/protobuf.ts';
 
 /** Returns a request with one descriptor, which has these fields. */
 function withDescriptor(fields: Buffer): Buffer {

@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary, toJsonString } from '@bufbuild/protobuf';
+import type { RateLimit } from '../config/limit-tree.ts';
 import { decodeBinary, decodeJson, TooLargeError } from './bounded-decoding.ts';
 import {
   HealthCheckRequestSchema,
@@ -23,7 +24,6 @@ import {
   UnitSchema,
 } from './generated/rls_pb.ts';
 import { GrpcError, INTERNAL } from './grpc-service.ts';
-import type { RateLimit } from './limit-tree.ts';
 
 /** Envoy sends one descriptor for each rule of a route. Counting this many takes 20 to 50 ms. */
 const MAX_DESCRIPTORS = 1_000;

@@ -1,13 +1,13 @@
 import { Buffer } from 'node:buffer';
 import { isIP } from 'node:net';
-import { canonicalHost } from '../config/addresses.ts';
-import { fieldValue } from '../core/http.ts';
-import { grpcTimeout, statusFields } from '../http/grpc.ts';
-import type { HttpError } from '../http/http-errors.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
-import type { BodyConsumer, ClientRequest } from '../http/http-message.ts';
-import { HeldBytes } from '../http/http2/held-bytes.ts';
-import type { PendingRequest, Respond, Service } from '../proxy/service.ts';
+import { canonicalHost } from '../../config/addresses.ts';
+import { fieldValue } from '../../core/http.ts';
+import { grpcTimeout, statusFields } from '../../http/grpc.ts';
+import type { HttpError } from '../../http/http-errors.ts';
+import { HTTP_ERRORS } from '../../http/http-errors.ts';
+import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
+import { HeldBytes } from '../../http/http2/held-bytes.ts';
+import type { PendingRequest, Respond, Service } from '../../proxy/service.ts';
 
 /** Ends a call with a status other than OK. */
 export class GrpcError extends Error {
@@ -86,6 +86,12 @@ export function grpcService(
     else request.consume(call);
     return call;
   };
+}
+
+/** Puts the prefix of gRPC before an uncompressed message of less than 16 MiB, in Latin-1 text. */
+export function withMessagePrefix(message: string): string {
+  const { length } = message;
+  return String.fromCharCode(0, 0, length >> 16, (length >> 8) & 0xff, length & 0xff) + message;
 }
 
 /** Collects the body of one request, and passes it to its method or endpoint. */
@@ -170,9 +176,7 @@ class Call implements BodyConsumer, PendingRequest {
       this.#respond(status, ['Content-Type', contentType], Buffer.from(body).toString('latin1'));
       return;
     }
-    const { length } = answer;
-    const prefix = String.fromCharCode(0, 0, length >> 16, (length >> 8) % 256, length % 256);
-    this.#respond(200, GRPC, prefix + answer, ['grpc-status', '0']);
+    this.#respond(200, GRPC, withMessagePrefix(answer), ['grpc-status', '0']);
   }
 
   #sendError(error: unknown): void {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import type { Policy } from '../algorithms/algorithm.ts';
-import type { Check, Reservation } from '../sharing/strategy.ts';
+import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Check, Reservation } from '../../sharing/strategy.ts';
 import type { Counted, Hits } from './hit-counters.ts';
 import { HitCounters } from './hit-counters.ts';
 

@@ -1,16 +1,16 @@
 /** Converts between the messages of `xds.proto` and the configuration of limits. */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { reasonOf } from '../core/errors.ts';
+import { reasonOf } from '../../core/errors.ts';
 import type {
   DiscoveryResponse,
   RateLimitDescriptor,
   RateLimitPolicy,
-} from './generated/xds_pb.ts';
+} from '../protocol/generated/xds_pb.ts';
 import {
   DiscoveryRequestSchema,
   DiscoveryResponseSchema,
   RateLimitConfigSchema,
-} from './generated/xds_pb.ts';
+} from '../protocol/generated/xds_pb.ts';
 import type { DescriptorConfig, DomainConfig, RateLimit } from './limit-tree.ts';
 
 const RESOURCE_TYPE = 'type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig';

@@ -4,12 +4,12 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
-import type { ListenerTls } from '../../src/config/config.ts';
-import { defaultsOf } from '../../src/config/config-reader.ts';
-import { hostsOf } from '../../src/config/pem-files.ts';
-import { listenerTlsSettings } from '../../src/config/schema.ts';
-import type { HttpEndpoint, UnaryMethod } from '../../src/envoy/grpc-service.ts';
-import { GrpcError, grpcService } from '../../src/envoy/grpc-service.ts';
+import type { ListenerTls } from '../../../src/config/config.ts';
+import { defaultsOf } from '../../../src/config/config-reader.ts';
+import { hostsOf } from '../../../src/config/pem-files.ts';
+import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import type { HttpEndpoint, UnaryMethod } from '../../../src/envoy/protocol/grpc-service.ts';
+import { GrpcError, grpcService } from '../../../src/envoy/protocol/grpc-service.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -19,12 +19,12 @@ import {
   POST,
   RawHttp2Client,
   uint32,
-} from '../http/http2/raw-client.ts';
-import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
-import type { KeyPair } from '../support/certificates.ts';
-import { createCertificates } from '../support/certificates.ts';
-import { EchoClient } from '../support/grpc.ts';
-import { request } from '../support/http.ts';
+} from '../../http/http2/raw-client.ts';
+import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
+import type { KeyPair } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+import { EchoClient } from '../../support/grpc.ts';
+import { request } from '../../support/http.ts';
 
 const PATH = '/test.Echo/Unary';
 

@@ -7,8 +7,8 @@ import type { Config } from '../../src/config/config.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { planReload } from '../../src/config/plan-reload.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
-import { planInThread } from '../../src/config/reload-thread.ts';
 import { systemClock } from '../../src/core/clock.ts';
+import { planInThread } from '../../src/runtime/reload-thread.ts';
 import { countLookupsDuring } from '../support/count-lookups.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-reload-'));

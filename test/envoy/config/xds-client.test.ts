@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
-import type { XdsSettings } from '../../src/config/config.ts';
-import { systemClock } from '../../src/core/clock.ts';
-import { silentLogger } from '../../src/core/logger.ts';
-import type { DomainConfig } from '../../src/envoy/limit-tree.ts';
-import { runXdsClient } from '../../src/envoy/xds-client.ts';
-import type { Certificates } from '../support/certificates.ts';
-import { createCertificates } from '../support/certificates.ts';
-import { eventually } from '../support/eventually.ts';
-import type { ControlPlane, XdsDescriptor } from '../support/xds-control-plane.ts';
-import { startControlPlane } from '../support/xds-control-plane.ts';
+import type { XdsSettings } from '../../../src/config/config.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
+import { runXdsClient } from '../../../src/envoy/config/xds-client.ts';
+import type { Certificates } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+import { eventually } from '../../support/eventually.ts';
+import type { ControlPlane, XdsDescriptor } from '../../support/xds-control-plane.ts';
+import { startControlPlane } from '../../support/xds-control-plane.ts';
 
 let certificates: Certificates;
 before(async () => {

@@ -2,8 +2,13 @@
  * The environment variables of envoyproxy/ratelimit, as a configuration file. `/bin/ratelimit`
  * reads them, so that its deployments only need another image.
  */
+
 import { resolve } from 'node:path';
-import type { Env } from '../config/env-references.ts';
+import type { ConfigError } from '../../config/config-errors.ts';
+import type { Env } from '../../config/env-references.ts';
+import { validateConfig } from '../../config/load-config.ts';
+import type { QuickResult } from '../../config/quick-config.ts';
+import { DOMAINS_EXTENSION } from './domains-extension.ts';
 
 /** Without their effect, limits or access would differ. */
 const UNSUPPORTED =
@@ -22,8 +27,23 @@ const LEVELS: Readonly<Record<string, string>> = {
   panic: 'error',
 };
 
+/** Creates the configuration from the variables. Errors and warnings have one line each. */
+export function configFromEnv(given: Env): QuickResult {
+  const { file, env, errors, warnings } = readRateLimitEnv(given);
+  if (errors.length > 0) return { errors };
+
+  const extensions = [DOMAINS_EXTENSION];
+  const result = validateConfig(file, 'environment', { env, extensions });
+  if ('errors' in result) return { errors: result.errors.map(lineOf) };
+  return { config: result.config, warnings: [...warnings, ...result.warnings.map(lineOf)] };
+}
+
+function lineOf({ message, hint }: ConfigError): string {
+  return hint === undefined ? message : `${message} (${hint})`;
+}
+
 /** The file refers to variables in the returned `env`, so errors name them. */
-export function readRateLimitEnv(given: Env) {
+function readRateLimitEnv(given: Env) {
   const env: Record<string, string | undefined> = { ...given };
   /** Returns a reference, or undefined if the variable is not set. */
   const refer = (name: string, value = given[name]): string | undefined => {

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { resolve } from 'node:path';
 import { test } from 'node:test';
-import type { Config } from '../../src/config/config.ts';
-import { quickConfig } from '../../src/config/quick-config.ts';
+import type { Config } from '../../../src/config/config.ts';
+import { configFromEnv } from '../../../src/envoy/config/ratelimit-env.ts';
 
 /** Limits come from an xDS server, so that no files are needed. */
 const BASE = {
@@ -14,13 +14,13 @@ const BASE = {
 };
 
 function load(env: Record<string, string>): Config {
-  const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });
+  const result = configFromEnv({ ...BASE, ...env });
   if ('errors' in result) throw new Error(result.errors.join('\n'));
   return result.config;
 }
 
 function errorsOf(env: Record<string, string>): readonly string[] {
-  const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });
+  const result = configFromEnv({ ...BASE, ...env });
   return 'errors' in result ? result.errors : [];
 }
 
@@ -151,7 +151,7 @@ test('errors name the variable, not its value', () => {
 });
 
 test('telemetry that is not supported causes a warning', () => {
-  const result = quickConfig({ ratelimit: true, env: { ...BASE, USE_STATSD: 'true' } });
+  const result = configFromEnv({ ...BASE, USE_STATSD: 'true' });
   assert.deepEqual('warnings' in result && result.warnings, [
     'USE_STATSD: no effect (for metrics, set USE_PROMETHEUS=true)',
   ]);
@@ -159,7 +159,7 @@ test('telemetry that is not supported causes a warning', () => {
 
 test('StatsD causes a warning by default, unless the deployment has chosen something else', () => {
   const warningsOf = (env: Record<string, string>): string => {
-    const result = quickConfig({ ratelimit: true, env: { ...BASE, ...env } });
+    const result = configFromEnv({ ...BASE, ...env });
     assert.ok('warnings' in result);
     return result.warnings.join();
   };

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { DomainConfig } from '../../src/envoy/limit-tree.ts';
-import { LimitTree } from '../../src/envoy/limit-tree.ts';
-import { readDomains } from '../../src/envoy/rate-limit-domains.ts';
+import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
+import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
+import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
 
 type MatchedLimit = NonNullable<ReturnType<LimitTree['find']>>;
 

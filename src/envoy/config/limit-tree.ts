@@ -1,6 +1,6 @@
-import { SluiceError } from '../core/errors.ts';
-import { cutIfLong, hashIfLong } from '../core/long-text.ts';
-import { compileGlob } from '../core/patterns.ts';
+import { SluiceError } from '../../core/errors.ts';
+import { cutIfLong, hashIfLong } from '../../core/long-text.ts';
+import { compileGlob } from '../../core/patterns.ts';
 
 export interface DomainConfig {
   readonly domain: string;

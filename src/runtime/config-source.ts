@@ -1,0 +1,43 @@
+/**
+ * Loads the configuration of the program, including the files that its services read themselves.
+ * Commands and reloads use these functions, so that all of them report the same errors.
+ */
+
+import type { Env } from '../config/env-references.ts';
+import type { ConfigExtension } from '../config/extension.ts';
+import type { ListenerFlags } from '../config/load-config.ts';
+import { loadConfigFile } from '../config/load-config.ts';
+import type { QuickFlags, QuickResult } from '../config/quick-config.ts';
+import { quickConfig } from '../config/quick-config.ts';
+import { DOMAINS_EXTENSION } from '../envoy/config/domains-extension.ts';
+import { configFromEnv } from '../envoy/config/ratelimit-env.ts';
+
+const EXTENSIONS: readonly ConfigExtension[] = [DOMAINS_EXTENSION];
+
+/** Where a configuration comes from: a file, or only flags of the command line. */
+export type ConfigSource = FileSource | FlagSource;
+
+/** The path of a configuration file, and the flags that override it at each reload. */
+export interface FileSource extends ListenerFlags {
+  readonly file: string;
+}
+
+/** The flags of the command line, if they are the whole configuration. */
+export interface FlagSource extends QuickFlags {
+  /** Whether the environment variables of envoyproxy/ratelimit replace all other flags. */
+  readonly ratelimit?: boolean | undefined;
+}
+
+/** Loads a configuration file. Errors, also an unreadable file, are a part of the result. */
+export function loadFromFile(
+  file: string,
+  env: Env,
+  { listen, admin }: ListenerFlags = {},
+): ReturnType<typeof loadConfigFile> {
+  return loadConfigFile(file, env, { listen, admin, extensions: EXTENSIONS });
+}
+
+/** Creates a configuration without a file. Errors are a part of the result. */
+export function loadFromFlags(flags: FlagSource): QuickResult {
+  return flags.ratelimit ? configFromEnv(flags.env) : quickConfig(flags, EXTENSIONS);
+}
