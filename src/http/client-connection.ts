@@ -1,9 +1,11 @@
+/** A connection of a client, and the interfaces between it, its protocols and the gateway. */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Clock } from '../core/clock.ts';
 import type { CidrSet } from '../core/ip-address.ts';
 import { canonicalIp, UNIX_PEER } from '../core/ip-address.ts';
+import type { ErrorLog } from '../core/logger.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
 import type { OpenConnection } from './connection-limits.ts';
@@ -22,11 +24,11 @@ export class ClientConnection {
   peer: string;
   registration: OpenConnection;
   protocol: ConnectionProtocol | undefined = undefined;
-  /** Of the requests. */
+  /** The scheme of all requests on the connection. */
   scheme: 'http' | 'https' = 'http';
-  /** Verified by TLS. */
+  /** The certificate of the client, if TLS has verified one. */
   certificate: ClientCertificate | undefined = undefined;
-  /** The response to all requests; undefined: they are served. */
+  /** If set, all requests get this error instead of being served. */
   refusal: HttpError | undefined = undefined;
   /** All requests are redirected to HTTPS. */
   isRedirected = false;
@@ -65,8 +67,9 @@ export class ClientConnection {
   }
 
   /**
-   * The peer is a proxy that forwards everything on this connection for one client.
-   * @param address canonical
+   * Counts the connection for another address, because the peer is a proxy that uses it for one
+   * client only.
+   * @param address in canonical form
    */
   assignTo(address: string, owner: Pick<ConnectionOwner, 'register'>): void {
     this.registration.remove();
@@ -88,7 +91,13 @@ export class ClientConnection {
     socket.destroySoon();
   }
 
-  /** The TLS handshake is complete. */
+  /** Logs a bug, such as a failed assertion, and ends this connection instead of the process. */
+  crashed(error: unknown, owner: ConnectionOwner): void {
+    owner.errors.report('client connection', error);
+    this.socket.destroy();
+  }
+
+  /** Continues with the decrypted content, after the TLS handshake is complete. */
   encrypt(socket: TLSSocket): void {
     this.socket = socket;
     this.scheme = 'https';
@@ -106,6 +115,7 @@ export class ClientConnection {
   }
 }
 
+/** What Sluice uses of a client's TLS certificate. */
 export interface ClientCertificate {
   /** As in RFC 4514: `CN=alice,O=Example`. */
   readonly subject: string;
@@ -125,7 +135,10 @@ export interface ConnectionProtocol {
   close(): void;
   /** The connection is closed. */
   closed(): void;
-  /** @param slackMs how much too early the recorded times may be */
+  /**
+   * Ends what has exceeded its time limit. `now` is in monotonic milliseconds.
+   * @param slackMs how much too early the recorded times may be
+   */
   checkTimeouts(now: number, slackMs: number): void;
 }
 
@@ -155,6 +168,7 @@ export interface CarrierUser {
 export interface ConnectionOwner extends ResponseContext {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
+  readonly errors: ErrorLog;
   readonly limits: ReadingLimits;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
@@ -162,7 +176,10 @@ export interface ConnectionOwner extends ResponseContext {
   register(client: ClientConnection): OpenConnection;
   /** The header of a request is complete. */
   serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
-  /** @param input what was received already */
+  /**
+   * Continues a connection with HTTP/2.
+   * @param input the bytes that have already been received
+   */
   startHttp2(client: ClientConnection, input: Buffer | undefined): void;
   /**
    * Records a request that was rejected without an exchange.

@@ -4,19 +4,21 @@ import { connect as connectTcp, isIP } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
 import { socketPath } from '../config/addresses.ts';
 import type { Clock } from '../core/clock.ts';
+import { framesOf, reasonOf } from '../core/errors.ts';
 import { formatDuration } from '../core/units.ts';
 import type { UpstreamClientOptions } from './upstream-client.ts';
 
+/** The address of an upstream server, with the options of its sockets. */
 export type Origin = ReturnType<typeof originOf>;
 
 /** An error of a connection, in one line. */
 export interface SocketError {
   readonly cause: string;
-  /** Selects the hint, see upstream-error.ts; '' = none. */
+  /** Selects the hint in the log; see upstream-error.ts. It is empty if there is no hint. */
   readonly code: string;
 }
 
-/** Where to connect to, and how. The certificates are parsed only once. */
+/** Prepares the options of all sockets to a server, so that certificates are parsed only once. */
 export function originOf({
   origin,
   address,
@@ -47,8 +49,9 @@ export function originOf({
 }
 
 /**
- * @param changes to the options
- * @param failed called with the reason, if there is one, before the socket is closed
+ * Opens a TCP or TLS connection, and gives up after the timeout of the origin.
+ * @param changes options that replace those of the origin
+ * @param failed is called with the reason, if there is one, before the socket is closed
  */
 export function openSocket(
   { isSecure, timeoutMs, options }: Origin,
@@ -79,6 +82,15 @@ export function openSocket(
   return socket;
 }
 
+/**
+ * Describes a bug, such as a failed assertion, that has ended a connection. The requests on the
+ * connection fail with this cause, which brings the stack frames into the log.
+ */
+export function internalError(error: unknown): SocketError {
+  return { cause: ['bug in Sluice:', reasonOf(error), ...framesOf(error)].join(' '), code: '' };
+}
+
+/** Describes an error of a socket in one line. */
 export function socketError(error: Error): SocketError {
   // A host name with several addresses: one error for each of them, and no message.
   const [first, ...others]: readonly Error[] =

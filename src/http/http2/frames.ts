@@ -7,6 +7,7 @@ import { Buffer } from 'node:buffer';
 /** What a client sends first (RFC 9113, 3.4). */
 export const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 
+// The types of frames.
 export const DATA = 0;
 export const HEADERS = 1;
 export const PRIORITY = 2;
@@ -18,11 +19,40 @@ export const GOAWAY = 7;
 export const WINDOW_UPDATE = 8;
 export const CONTINUATION = 9;
 
+// The flags of frames.
 export const END_STREAM = 0x1;
 export const ACK = 0x1;
 export const END_HEADERS = 0x4;
 const PADDED = 0x8;
 const HAS_PRIORITY = 0x20;
+
+/** The stream ID of frames that concern the whole connection. */
+export const CONNECTION_ID = 0;
+/** The highest stream ID. */
+export const MAX_STREAM_ID = 2 ** 31 - 1;
+
+/** The identifiers in a SETTINGS frame (RFC 9113, 6.5.2). */
+export const SETTING = {
+  headerTableSize: 1,
+  enablePush: 2,
+  maxConcurrentStreams: 3,
+  initialWindowSize: 4,
+  maxFrameSize: 5,
+  maxHeaderListSize: 6,
+} as const;
+
+/** The bytes that flow control allows on a new connection or stream, and at most (6.9). */
+export const DEFAULT_WINDOW = 65_535;
+export const MAX_WINDOW = 2 ** 31 - 1;
+
+// The sizes of payloads. A setting has an identifier of two bytes and a value of four.
+export const SETTING_ID_BYTES = 2;
+export const SETTING_BYTES = 6;
+export const PING_BYTES = 8;
+export const PRIORITY_BYTES = 5;
+export const RST_STREAM_BYTES = 4;
+export const WINDOW_UPDATE_BYTES = 4;
+export const GOAWAY_BYTES = 8;
 
 /** Error codes (RFC 9113, 7). */
 export const ERROR = {
@@ -38,7 +68,7 @@ export const ERROR = {
   enhanceYourCalm: 11,
 } as const;
 
-/** For messages: `REFUSED_STREAM`. */
+/** Returns the name of an error code for messages, such as `REFUSED_STREAM`. */
 export function errorName(error: number): string {
   const name = Object.entries(ERROR).find(([, code]) => code === error)?.[0];
   return name === undefined
@@ -47,13 +77,22 @@ export function errorName(error: number): string {
 }
 
 /**
- * Largest payload that each side accepts unless it says otherwise. Sluice neither raises nor uses a
- * higher one.
+ * The largest payload that each side accepts unless its settings allow more. Sluice neither
+ * announces nor sends larger ones.
  */
 export const MAX_FRAME_BYTES = 16_384;
+
+// The header of a frame: length (3 bytes), type, flags, stream ID (4 bytes).
+const LENGTH_BYTES = 3;
+const TYPE_OFFSET = 3;
+const FLAGS_OFFSET = 4;
+const STREAM_OFFSET = 5;
+const STREAM_BYTES = 4;
 const HEADER_BYTES = 9;
+
 const NO_BYTES = Buffer.alloc(0);
 
+/** Receives the frames that a {@link FrameReader} finds. */
 export interface FrameHandler {
   /**
    * A DATA frame begins.
@@ -76,7 +115,7 @@ export class FrameReader {
   readonly #handler: FrameHandler;
   /** The start of an incomplete frame. */
   #partial: Buffer | undefined = undefined;
-  /** Of the DATA frame in progress: content and padding still to come. */
+  // The DATA frame in progress, with the bytes of content and padding that are still to come.
   #contentLeft = 0;
   #paddingLeft = 0;
   #dataStream = 0;
@@ -89,7 +128,7 @@ export class FrameReader {
     this.#handler = handler;
   }
 
-  /** Bytes that were not read. */
+  /** The number of bytes that have arrived but were not passed on yet. */
   get buffered(): number {
     return this.#partial?.length ?? 0;
   }
@@ -105,14 +144,17 @@ export class FrameReader {
     this.#isPaused = true;
   }
 
+  /** Passes on the input that was kept since `pause`. */
   resume(): void {
     this.#isPaused = false;
     if (this.#partial !== undefined) this.read(NO_BYTES);
   }
 
+  /** Passes the frames in `chunk` to the handler, and keeps a copy of an incomplete rest. */
   read(chunk: Buffer): void {
     const bytes = this.#partial === undefined ? chunk : Buffer.concat([this.#partial, chunk]);
     this.#partial = undefined;
+
     let at = 0;
     while (!this.#isStopped && !this.#isPaused) {
       if (this.#isInData) {
@@ -124,58 +166,66 @@ export class FrameReader {
         at = next;
       }
     }
-    // A copy, because the rest would keep the whole read buffer in memory.
+
+    // The rest is copied, because it would keep the whole read buffer in memory.
     if (at < bytes.length && !this.#isStopped) this.#partial = Buffer.from(bytes.subarray(at));
   }
 
   /**
-   * @returns the index behind the frame, or behind the header of a DATA frame; `at` if it is
-   *   incomplete
+   * Reads a whole frame, or the header of a DATA frame. Returns the index behind what it has read,
+   * or `at` if the frame is incomplete or invalid.
    */
   #readFrame(bytes: Buffer, at: number): number {
-    const available = bytes.length - at;
-    if (available < HEADER_BYTES) return at;
-    const length = bytes.readUIntBE(at, 3);
-    const type = bytes[at + 3] ?? 0;
-    const flags = bytes[at + 4] ?? 0;
-    const stream = bytes.readUInt32BE(at + 5) & 0x7fffffff;
+    if (bytes.length - at < HEADER_BYTES) return at;
+
+    const length = bytes.readUIntBE(at, LENGTH_BYTES);
+    const type = bytes.readUInt8(at + TYPE_OFFSET);
+    const flags = bytes.readUInt8(at + FLAGS_OFFSET);
+    const stream = readUint31(bytes, at + STREAM_OFFSET);
     if (length > MAX_FRAME_BYTES) {
       this.#handler.invalidFrame(ERROR.frameSize, `a frame of ${length} bytes`);
       return at;
     }
+
+    const payloadAt = at + HEADER_BYTES;
+    const frameEnd = payloadAt + length;
     const isPadded = (flags & PADDED) !== 0 && (type === DATA || type === HEADERS);
-    let start = at + HEADER_BYTES;
-    let end = start + length;
-    if (type === DATA ? isPadded && available === HEADER_BYTES : available < HEADER_BYTES + length)
-      return at;
-    if (isPadded) {
-      end -= bytes[start] ?? 0;
-      start++;
-    }
+    // A padded frame begins with one byte for the length of its padding.
+    let start = isPadded ? payloadAt + 1 : payloadAt;
+    const neededEnd = type === DATA ? start : frameEnd;
+    if (bytes.length < neededEnd) return at;
+
+    // An empty HEADERS frame lacks that byte, and is rejected below.
+    const end = isPadded ? frameEnd - (bytes[payloadAt] ?? 0) : frameEnd;
     if (type === HEADERS && (flags & HAS_PRIORITY) !== 0) {
-      if (bytes.readUInt32BE(Math.min(start, bytes.length - 4)) << 1 === stream << 1) {
+      const dependency = readUint31(bytes, Math.min(start, bytes.length - STREAM_BYTES));
+      if (dependency === stream) {
         this.#handler.invalidFrame(ERROR.protocol, 'a stream that depends on itself');
         return at;
       }
-      start += 5;
+      start += PRIORITY_BYTES;
     }
     if (start > end) {
       this.#handler.invalidFrame(ERROR.protocol, 'a frame with more padding than content');
       return at;
     }
+
     if (type !== DATA) {
       this.#handler.frame(type, flags, stream, bytes.subarray(start, end));
-      return at + HEADER_BYTES + length;
+      return frameEnd;
     }
+
+    const contentBytes = end - start;
     this.#dataStream = stream;
     this.#isLast = (flags & END_STREAM) !== 0;
-    this.#contentLeft = end - start;
-    this.#paddingLeft = at + HEADER_BYTES + length - end;
+    this.#contentLeft = contentBytes;
+    this.#paddingLeft = frameEnd - end;
     this.#isInData = true;
-    this.#handler.dataFrame(stream, end - start, length - (end - start), this.#isLast);
+    this.#handler.dataFrame(stream, contentBytes, length - contentBytes, this.#isLast);
     return start;
   }
 
+  /** Reads content and padding of the DATA frame in progress. Returns the index behind them. */
   #readData(bytes: Buffer, at: number): number {
     const end = Math.min(bytes.length, at + this.#contentLeft);
     if (end > at) {
@@ -185,6 +235,7 @@ export class FrameReader {
         at === 0 && end === bytes.length ? bytes : bytes.subarray(at, end),
       );
     }
+
     const behind = Math.min(bytes.length, end + this.#paddingLeft);
     this.#paddingLeft -= behind - end;
     if (this.#contentLeft + this.#paddingLeft === 0) {
@@ -195,6 +246,12 @@ export class FrameReader {
   }
 }
 
+/** Reads a stream ID or a window size: four bytes, of which the first bit is reserved. */
+export function readUint31(bytes: Buffer, at: number): number {
+  return bytes.readUInt32BE(at) & 0x7fffffff;
+}
+
+/** Returns the nine bytes in front of a payload of `length` bytes. */
 export function frameHeader(length: number, type: number, flags: number, stream: number): string {
   return (
     String.fromCharCode(length >> 16, (length >> 8) & 0xff, length & 0xff, type, flags) +
@@ -202,6 +259,7 @@ export function frameHeader(length: number, type: number, flags: number, stream:
   );
 }
 
+/** Returns a number as four bytes, the most significant first. */
 export function uint32(value: number): string {
   return String.fromCharCode(value >>> 24, (value >> 16) & 0xff, (value >> 8) & 0xff, value & 0xff);
 }
@@ -211,6 +269,7 @@ export function headersFrames(stream: number, block: string, isLast: boolean): s
   const flags = isLast ? END_STREAM : 0;
   if (block.length <= MAX_FRAME_BYTES)
     return frameHeader(block.length, HEADERS, flags | END_HEADERS, stream) + block;
+
   let frames =
     frameHeader(MAX_FRAME_BYTES, HEADERS, flags, stream) + block.slice(0, MAX_FRAME_BYTES);
   for (let at = MAX_FRAME_BYTES; at < block.length; at += MAX_FRAME_BYTES) {
@@ -221,23 +280,29 @@ export function headersFrames(stream: number, block: string, isLast: boolean): s
   return frames;
 }
 
-/** @param settings pairs of identifier and value (RFC 9113, 6.5) */
+/** Returns a SETTINGS frame with pairs of identifier and value (RFC 9113, 6.5). */
 export function settingsFrame(settings: readonly (readonly [number, number])[]): string {
   const payload = settings
     .map(([id, value]) => String.fromCharCode(id >> 8, id & 0xff) + uint32(value))
     .join('');
-  return frameHeader(payload.length, SETTINGS, 0, 0) + payload;
+  return frameHeader(payload.length, SETTINGS, 0, CONNECTION_ID) + payload;
 }
 
+/** Returns the frame that aborts a stream with a code of {@link ERROR}. */
 export function rstStreamFrame(stream: number, error: number): string {
-  return frameHeader(4, RST_STREAM, 0, stream) + uint32(error);
+  return frameHeader(RST_STREAM_BYTES, RST_STREAM, 0, stream) + uint32(error);
 }
 
+/** Returns the frame that lets the peer send `increment` more bytes. */
 export function windowUpdateFrame(stream: number, increment: number): string {
-  return frameHeader(4, WINDOW_UPDATE, 0, stream) + uint32(increment);
+  return frameHeader(WINDOW_UPDATE_BYTES, WINDOW_UPDATE, 0, stream) + uint32(increment);
 }
 
-/** @param lastStream the last stream of the peer that is or was served */
+/**
+ * Returns the frame that ends a connection.
+ * @param lastStream the last stream of the peer that is or was served
+ */
 export function goawayFrame(lastStream: number, error: number, reason = ''): string {
-  return frameHeader(8 + reason.length, GOAWAY, 0, 0) + uint32(lastStream) + uint32(error) + reason;
+  const header = frameHeader(GOAWAY_BYTES + reason.length, GOAWAY, 0, CONNECTION_ID);
+  return header + uint32(lastStream) + uint32(error) + reason;
 }

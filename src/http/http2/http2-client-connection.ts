@@ -5,14 +5,15 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import type { CallCarrier, PooledCall } from '../pooled-call.ts';
 import type { UpstreamRequest } from '../upstream-client.ts';
 import type { Origin, SocketError } from '../upstream-socket.ts';
-import { openSocket } from '../upstream-socket.ts';
+import { internalError, openSocket } from '../upstream-socket.ts';
 import { ERROR, errorName } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
 import type { HeaderField } from './hpack.ts';
 import type { ResponseFields } from './http2-request.ts';
 import { readResponse, readTrailers } from './http2-request.ts';
-import type { HeaderBlock, Http2Stream, SessionOwner, StreamHandler } from './http2-session.ts';
-import { Http2Session, MAX_UNREAD } from './http2-session.ts';
+import type { SessionOwner } from './http2-session.ts';
+import { Http2Session, MAX_STREAMS, MAX_UNREAD } from './http2-session.ts';
+import type { HeaderBlock, Http2Stream, StreamHandler } from './http2-stream.ts';
 
 const MAX_HEADER_BYTES = 65_536;
 /**
@@ -106,7 +107,7 @@ export class Http2ClientConnection implements SessionOwner {
   }
 
   get isFull(): boolean {
-    return this.#requests.size >= (this.#session?.maxStreams ?? 100);
+    return this.#requests.size >= (this.#session?.maxStreams ?? MAX_STREAMS);
   }
 
   /**
@@ -201,6 +202,11 @@ export class Http2ClientConnection implements SessionOwner {
     this.#session = session;
     for (const request of this.#requests) request.start(session, this.#scheme);
     this.#onEstablished();
+  }
+
+  crashed(error: unknown): void {
+    this.#error ??= internalError(error);
+    this.#socket.destroy();
   }
 
   #received(chunk: Buffer): void {

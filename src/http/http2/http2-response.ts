@@ -6,7 +6,7 @@ import type {
   ResponseHead,
 } from '../http-message.ts';
 import { ERROR } from './frames.ts';
-import type { Http2Stream } from './http2-session.ts';
+import type { Http2Stream } from './http2-stream.ts';
 
 /**
  * A response on a stream. What belongs together leaves in one write, as everything that is sent in

@@ -1,3 +1,4 @@
+/** Turns the streams of a client's HTTP/2 connection into requests for the gateway. */
 import { Buffer } from 'node:buffer';
 import { isForwardable } from '../../core/http.ts';
 import { ArrivalTimer } from '../arrival-timer.ts';
@@ -18,10 +19,12 @@ import type { HeaderField } from './hpack.ts';
 import type { RequestHeader } from './http2-request.ts';
 import { readRequest, readTrailers } from './http2-request.ts';
 import { Http2Response } from './http2-response.ts';
-import type { HeaderBlock, Http2Stream, SessionOwner, StreamHandler } from './http2-session.ts';
-import { Http2Session, IGNORED } from './http2-session.ts';
+import type { SessionOwner } from './http2-session.ts';
+import { Http2Session } from './http2-session.ts';
+import type { HeaderBlock, Http2Stream, StreamHandler } from './http2-stream.ts';
+import { IGNORED } from './http2-stream.ts';
 
-/** Most time that the client has to close the connection after it was told to. */
+/** How long the client has to close the connection after a GOAWAY frame. */
 const LINGER_MS = 1_000;
 
 /** A client connection that speaks HTTP/2: each stream carries a request. */
@@ -34,11 +37,12 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   /** The last request header. Clients often repeat it. */
   #lastFields: readonly HeaderField[] | undefined = undefined;
   #lastHeader: RequestHeader | undefined = undefined;
-  /** The start of the preface. */
+  /** The part of the preface that has arrived, until the preface is complete. */
   #preface: Buffer | undefined = Buffer.alloc(0);
   #hasAnnouncedEnd = false;
   /** Since when the same frame or header block is incomplete. */
   #incompleteSince: number | undefined = undefined;
+  /** `Http2Session.received` at the last check, to notice progress. */
   #received = 0;
   /** When the connection was closed for sending. */
   #closedAt: number | undefined = undefined;
@@ -81,8 +85,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   /**
-   * Closes the connection. Trusted proxies keep it, and lose the largest requests: the others may
-   * be of other clients.
+   * Frees memory by closing the connection. A trusted proxy keeps its connection and loses only its
+   * largest requests, because the remaining requests may belong to other clients.
    */
   evict(excess: number): void {
     let left = this.isShared ? excess : Number.POSITIVE_INFINITY;
@@ -108,16 +112,20 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
       if (now - this.#closedAt > LINGER_MS + slackMs) this.client.socket.destroy();
       return;
     }
+
     this.#session.endLingering();
     this.#checkInput(now);
     if (this.owner.draining && !this.#hasAnnouncedEnd) {
       this.#hasAnnouncedEnd = true;
       this.#session.announceEnd();
     }
+
     if (this.idle) {
       const timer = this.#timer;
-      if (timer.arriving ? timer.isLate(now, slackMs, true) : timer.isIdleTooLong(now, slackMs))
-        this.close();
+      const isOverdue = timer.arriving
+        ? timer.isLate(now, slackMs, true)
+        : timer.isIdleTooLong(now, slackMs);
+      if (isOverdue) this.close();
     }
     for (const request of this.#requests) request.checkTimeouts(now, slackMs);
   }
@@ -128,6 +136,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     if (!isIncomplete || received !== this.#received) this.#incompleteSince = undefined;
     this.#received = received;
     if (!isIncomplete) return;
+
     this.#incompleteSince ??= now;
     const { headMs } = this.owner.limits;
     if (headMs === 0 || now - this.#incompleteSince <= headMs) return;
@@ -138,6 +147,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   opened(stream: Http2Stream, { fields, isTooLarge, isLast }: HeaderBlock): StreamHandler {
     this.#timer.arriving = false;
     if (isTooLarge) return this.#refuse(stream, HTTP_ERRORS.headersTooLarge, fields);
+
     if (fields !== this.#lastFields) {
       this.#lastFields = fields;
       this.#lastHeader = readRequest(fields);
@@ -146,11 +156,10 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     if (header === undefined) return this.#malformed(stream, fields);
     const { method, target, head } = header;
     if (!isForwardable(method)) return this.#refuse(stream, HTTP_ERRORS.method, fields);
-    const { contentLength } = head;
-    const isFramed =
-      contentLength === undefined || (contentLength >= 0 && (!isLast || contentLength === 0));
-    if (!isFramed) return this.#malformed(stream, fields);
-    const framing = contentLength !== undefined ? 'length' : isLast ? 'none' : 'chunked';
+
+    const framing = framingOf(head, isLast);
+    if (framing === 'malformed') return this.#malformed(stream, fields);
+
     const request = new Http2Request(this, stream, method, target, head, framing);
     this.owner.serve(request, request.received, request.response);
     return request;
@@ -165,11 +174,17 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.#close(error);
   }
 
+  crashed(error: unknown): void {
+    this.client.crashed(error, this.owner);
+  }
+
+  /** Counts a request whose exchange has begun. */
   enter(request: Http2Request): void {
     if (this.idle) this.client.registration.begin();
     this.#requests.add(request);
   }
 
+  /** Forgets a request whose exchange has ended. */
   leave(request: Http2Request): void {
     if (!this.#requests.delete(request) || !this.idle) return;
     this.client.registration.end();
@@ -225,7 +240,15 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 }
 
-/** Method and target, for the log. */
+/** Determines how the body ends. `isLast` means that the header has ended the stream. */
+function framingOf({ contentLength }: RequestHead, isLast: boolean): BodyFraming {
+  if (contentLength === undefined) return isLast ? 'none' : 'chunked';
+
+  const isBodyMissing = isLast && contentLength > 0;
+  return contentLength < 0 || isBodyMissing ? 'malformed' : 'length';
+}
+
+/** Returns the method and the target, for the log. */
 function startOf(fields: readonly HeaderField[]): string {
   return [':method', ':path']
     .map((name) => fields.find((field) => field.name === name)?.value)
@@ -244,7 +267,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   readonly #held = new HeldBytes();
   /** Bytes of content that have arrived. */
   #arrived = 0;
-  /** The request is complete, except for what is held. */
+  /** Set once the client has ended the request, even if some of its content is still held. */
   #trailers: readonly string[] | undefined = undefined;
 
   constructor(

@@ -1,12 +1,25 @@
+/** The state of an HTTP/2 connection that its streams share, for clients and for servers. */
+import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
+import type { Violation } from './control-frames.ts';
+import {
+  checkGoaway,
+  checkPing,
+  checkPriority,
+  checkSetting,
+  checkSettings,
+} from './control-frames.ts';
+import { FloodGuard, RESET_COST, SMALL_FRAME_BYTES } from './flood-guard.ts';
 import type { FrameHandler } from './frames.ts';
 import {
   ACK,
+  CONNECTION_ID,
   CONTINUATION,
   DATA,
+  DEFAULT_WINDOW,
   END_HEADERS,
   END_STREAM,
   ERROR,
@@ -17,44 +30,41 @@ import {
   HEADERS,
   headersFrames,
   MAX_FRAME_BYTES,
+  MAX_STREAM_ID,
+  MAX_WINDOW,
   PING,
+  PING_BYTES,
   PREFACE,
   PRIORITY,
   PUSH_PROMISE,
   RST_STREAM,
+  RST_STREAM_BYTES,
+  readUint31,
   rstStreamFrame,
+  SETTING,
+  SETTING_BYTES,
+  SETTING_ID_BYTES,
   SETTINGS,
   settingsFrame,
   WINDOW_UPDATE,
+  WINDOW_UPDATE_BYTES,
   windowUpdateFrame,
 } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
-import type { HeaderField } from './hpack.ts';
 import { HpackDecoder, HpackEncoder } from './hpack.ts';
+import type { HeaderBlock, StreamHandler } from './http2-stream.ts';
+import { Http2Stream, NO_FIELDS, STREAM_WINDOW } from './http2-stream.ts';
 
-const HEADER_TABLE_SIZE = 1;
-const ENABLE_PUSH = 2;
-const MAX_CONCURRENT_STREAMS = 3;
-const INITIAL_WINDOW_SIZE = 4;
-const MAX_FRAME_SIZE = 5;
-const MAX_HEADER_LIST_SIZE = 6;
-
-const DEFAULT_WINDOW = 65_535;
-const MAX_WINDOW = 2 ** 31 - 1;
-/**
- * Most bytes of a message body that the peer may send before they are consumed: per stream, and in
- * total.
- */
-const STREAM_WINDOW = 262_144;
+/** The bytes of bodies that the peer may send on all streams before they are consumed. */
 const CONNECTION_WINDOW = 1_048_576;
-/** Most streams at a time. */
-const MAX_STREAMS = 100;
+/** The maximum number of concurrent streams. */
+export const MAX_STREAMS = 100;
 /**
- * Proxies open many on a new connection before they know the maximum, and do not always retry those
- * that are refused.
+ * The maximum on a shared connection. Proxies open many streams before they know the maximum, and
+ * do not always retry refused streams.
  */
 const MAX_SHARED_STREAMS = 10_000;
-/** Most output that is collected within a turn of the event loop. */
+/** The maximum bytes of output that are collected within a turn of the event loop. */
 const MAX_COLLECTED = 65_536;
 /**
  * How long the peer may still send a message that was answered early. Some clients lose the
@@ -62,20 +72,18 @@ const MAX_COLLECTED = 65_536;
  * (httpx).
  */
 const LINGER_MS = 1_000;
-/** Streams that this side has reset, for which frames may still be on their way. */
+/** How many reset streams are remembered, because frames for them may still be on their way. */
 const MAX_RESET = 1_000;
 /**
  * Frames that a connection may send in one turn of the event loop, so that other connections get
  * theirs.
  */
 const FRAMES_PER_TURN = 1_000;
-/**
- * Opening a stream takes as long as this many frames, and a frame as long as this many bytes of a
- * header.
- */
+/** Opening a stream takes as much CPU time as this many frames. */
 const FRAMES_PER_STREAM = 50;
+/** Decoding this many bytes of a header takes as much CPU time as one frame. */
 const BYTES_PER_FRAME = 64;
-/** With more output that the peer has not read, no further streams are opened. */
+/** While the peer has not read this many bytes of output, no further streams are opened. */
 export const MAX_UNREAD = 262_144;
 /**
  * A header block may be this many times as long as the fields that are accepted, so that the peer
@@ -83,31 +91,35 @@ export const MAX_UNREAD = 262_144;
  */
 const MAX_BLOCK_FACTOR = 4;
 /**
- * At least for shared connections, because closing them would affect other clients. Other proxies
- * accept up to 128 KiB.
+ * Shared connections accept header blocks of at least this size, because closing them would affect
+ * other clients. Other proxies accept up to 128 KiB.
  */
 const MAX_SHARED_BLOCK = 262_144;
-/** How long it takes to refill an allowance that is used up, and one unit of it. */
-const ALLOWANCE_MS = 10_000;
-const UNIT_MS = 10;
-/**
- * A reset wastes a request, also if an invalid frame makes this side reset the stream
- * (CVE-2025-8671). Pages that abort 500 requests at once are allowed.
- */
-const RESET_COST = 2;
-/** Smaller frames achieve little, unless the message is small. */
-const SMALL_FRAME_BYTES = 256;
+/** A connection has room for further streams while more than this part of its window is left. */
+const MIN_FREE_WINDOW = 1 / 16;
+/** On a shared connection, a stream fills at most this many times the window that it leaves. */
+const MAX_WINDOW_RATIO = 3;
+/** Some peers send two small WINDOW_UPDATE frames for each frame that they receive. */
+const SMALL_UPDATE_COST = 0.5;
+/** This many bytes of settings cost as much of the allowance as one further frame. */
+const SETTINGS_BYTES_PER_UNIT = 10 * SETTING_BYTES;
 
+/** A header block that continues in CONTINUATION frames. */
+interface PartialBlock {
+  readonly stream: number;
+  /** The flags of its HEADERS frame. */
+  readonly flags: number;
+  readonly parts: HeldBytes;
+}
+
+/** The client or server connection that uses a session. */
 export interface SessionOwner {
   readonly clock: Clock;
   /** Limit for the fields of a message, as RFC 9113 counts them (6.5.2). */
   readonly maxHeaderBytes: number;
   /** Whether many clients share the connection. The resets of one of them must not close it. */
   readonly isShared: boolean;
-  /**
-   * For servers: the peer has opened a stream.
-   * @returns what receives its further events
-   */
+  /** Returns the handler of a stream that the peer has opened. Only servers have this method. */
   opened?(stream: Http2Stream, message: HeaderBlock): StreamHandler;
   /** All frames that have arrived were delivered. */
   wasRead?(): void;
@@ -118,39 +130,17 @@ export interface SessionOwner {
    * to be closed.
    */
   failed(error: number, reason: string): void;
-}
-
-export interface HeaderBlock {
-  readonly fields: readonly HeaderField[];
-  /** Fields are missing, because the header exceeds the limit. */
-  readonly isTooLarge: boolean;
-  /** The message has no further content. */
-  readonly isLast: boolean;
-}
-
-/** Receives the events of one stream. */
-export interface StreamHandler {
-  /**
-   * For streams that this side has opened: the header of a response.
-   * @returns whether it is the final one
-   */
-  header?(message: HeaderBlock): boolean;
-  data(chunk: Buffer): void;
-  /** The message of the peer is complete. */
-  ended(trailers: readonly HeaderField[]): void;
-  /**
-   * The stream was reset, by the peer or because the peer sent something invalid. No further
-   * events.
-   */
-  reset(error: number, isInvalid?: boolean): void;
-  /** More can be sent after `write` has returned false. */
-  drained(): void;
+  /** A bug, such as a failed assertion, has left the session unusable. Destroys the socket. */
+  crashed(error: unknown): void;
 }
 
 /**
- * One side of an HTTP/2 connection (RFC 9113): frames, header compression and flow control. Output
- * is collected, and leaves in one write per turn of the event loop. Knows neither requests nor
- * responses.
+ * One side of an HTTP/2 connection (RFC 9113): frames, header compression and flow control. It
+ * knows neither requests nor responses.
+ *
+ * Sluice has its own implementation because `node:http2` costs 35 to 69 µs per request. All frames
+ * of one turn of the event loop leave in one write, as Latin-1 text: that is the fastest way
+ * through the streams of Node.js, and encoded headers are cached strings.
  */
 export class Http2Session implements FrameHandler {
   readonly #socket: Socket;
@@ -166,15 +156,15 @@ export class Http2Session implements FrameHandler {
   /** Frames to send at the end of this turn. */
   #output = '';
   #isScheduled = false;
-  /**
-   * Bytes that may be sent on the connection now, the most that it ever was, and those for a new
-   * stream.
-   */
+  /** The bytes that may be sent on the connection now. */
   #sendWindow = DEFAULT_WINDOW;
+  /** The highest value that `#sendWindow` has had. */
   #wholeWindow = DEFAULT_WINDOW;
+  /** The bytes that may be sent on a new stream. */
   #initialWindow = DEFAULT_WINDOW;
-  /** Bytes that the peer may send, and those consumed since it was last told. */
+  /** The bytes that the peer may send now. */
   #receiveWindow = CONNECTION_WINDOW;
+  /** The bytes that were consumed since the last WINDOW_UPDATE frame for the connection. */
   #consumed = 0;
   /** Streams that have something to send, and a window for it. Each sends one frame in turn. */
   readonly #waiting = new Set<Http2Stream>();
@@ -183,45 +173,40 @@ export class Http2Session implements FrameHandler {
    * first.
    */
   readonly #lingering = new Map<Http2Stream, number>();
-  /** A header block that continues in the next frame. */
-  #block:
-    | { readonly stream: number; readonly flags: number; readonly parts: HeldBytes }
-    | undefined = undefined;
+  #block: PartialBlock | undefined = undefined;
   #hasSettings = false;
-  /**
-   * When the allowance is full again for frames that cost more than they achieve: pings, settings,
-   * empty frames (CVE-2019-9511 to 9518). Completed streams and transferred data refill it earlier.
-   */
-  #framesFullAt = 0;
-  /**
-   * The same for streams that were opened in vain (CVE-2023-44487). Only completed streams refill
-   * it earlier.
-   */
-  #resetsFullAt = 0;
+  readonly #floods: FloodGuard;
   /** Frames received since the last output. */
   #work = 0;
   #isPaused = false;
-  /** Most streams that this side may open at a time. */
+  /** The maximum number of concurrent streams that this side may open. */
   maxStreams = MAX_STREAMS;
-  /** Complete frames and header blocks. */
+  /** The number of complete frames and header blocks that have arrived. */
   received = 0;
+  /** The session has sent its last frame, and ignores further input. */
   isClosing = false;
 
   /** @param role the server accepts streams, the client opens them */
   constructor(socket: Socket, owner: SessionOwner, role: 'server' | 'client') {
     this.#socket = socket;
     this.#owner = owner;
+    this.#floods = new FloodGuard(owner.clock, () =>
+      this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing'),
+    );
+
     const settings = settingsFrame([
-      role === 'client' ? [ENABLE_PUSH, 0] : [MAX_CONCURRENT_STREAMS, MAX_STREAMS],
-      [INITIAL_WINDOW_SIZE, STREAM_WINDOW],
-      [MAX_HEADER_LIST_SIZE, owner.maxHeaderBytes],
+      role === 'client' ? [SETTING.enablePush, 0] : [SETTING.maxConcurrentStreams, MAX_STREAMS],
+      [SETTING.initialWindowSize, STREAM_WINDOW],
+      [SETTING.maxHeaderListSize, owner.maxHeaderBytes],
     ]);
     const preface = role === 'client' ? PREFACE : '';
-    this.#send(preface + settings + windowUpdateFrame(0, CONNECTION_WINDOW - DEFAULT_WINDOW));
+    const window = windowUpdateFrame(CONNECTION_ID, CONNECTION_WINDOW - DEFAULT_WINDOW);
+    this.#send(preface + settings + window);
   }
 
   /** Opens a stream, whose first frame has to be a header. */
   open(handler: StreamHandler): Http2Stream {
+    // The streams of clients have odd IDs.
     this.#lastStream = this.#lastStream === 0 ? 1 : this.#lastStream + 2;
     const stream = new Http2Stream(this, this.#lastStream, this.#initialWindow, false);
     stream.handler = handler;
@@ -240,17 +225,27 @@ export class Http2Session implements FrameHandler {
     return (this.buffered > 0 || this.#block !== undefined) && !this.#isPaused;
   }
 
+  /** Processes input from the socket. */
   read(chunk: Buffer): void {
-    this.#reader.read(chunk);
-    this.#owner.wasRead?.();
+    try {
+      this.#reader.read(chunk);
+      this.#owner.wasRead?.();
+    } catch (error) {
+      this.#owner.crashed(error);
+    }
   }
 
-  /** The socket accepts data again. */
+  /** Continues to read and to send, because the socket accepts data again. */
   drained(): void {
-    this.#resume();
-    this.#pump();
+    try {
+      this.#resume();
+      this.#pump();
+    } catch (error) {
+      this.#owner.crashed(error);
+    }
   }
 
+  /** Counts the work of this turn, measured in frames, and pauses if it is enough. */
   #worked(frames: number): void {
     this.#work += frames;
     if (this.#work >= FRAMES_PER_TURN) this.#pause();
@@ -268,6 +263,7 @@ export class Http2Session implements FrameHandler {
     if (!this.#isPaused || this.isClosing) return;
     // A server may have to send its responses before it reads further requests.
     if (this.#owner.opened !== undefined && this.#socket.writableLength > MAX_UNREAD) return;
+
     this.#isPaused = false;
     this.#reader.resume();
     this.#owner.wasRead?.();
@@ -287,7 +283,7 @@ export class Http2Session implements FrameHandler {
    * be on their way.
    */
   announceEnd(): void {
-    this.#send(goawayFrame(MAX_WINDOW, ERROR.none));
+    this.#send(goawayFrame(MAX_STREAM_ID, ERROR.none));
   }
 
   /** Aborts all streams, and sends all output. The connection can then be closed. */
@@ -295,6 +291,7 @@ export class Http2Session implements FrameHandler {
     if (this.isClosing) return;
     this.#output += goawayFrame(this.#lastStream, error, reason);
     this.#flush();
+
     this.isClosing = true;
     this.#reader.stop();
     for (const stream of this.#streams.values()) stream.wasReset(error);
@@ -319,7 +316,11 @@ export class Http2Session implements FrameHandler {
     this.#isScheduled = false;
     this.#work = 0;
     this.#flush();
-    this.#resume();
+    try {
+      this.#resume();
+    } catch (error) {
+      this.#owner.crashed(error);
+    }
   };
 
   #flush(): void {
@@ -329,78 +330,85 @@ export class Http2Session implements FrameHandler {
     if (!this.#socket.destroyed) this.#socket.write(output, 'latin1');
   }
 
+  /** Whether the socket has more output than it should buffer. */
   get isCongested(): boolean {
     return this.#socket.writableNeedDrain;
   }
 
   /**
-   * For streams: sends a header or trailers.
-   * @param fields see `HpackEncoder.field`
+   * Sends a header or trailers of a stream.
+   * @param block the fields as encoded by {@link encoder}
    */
   sendHeader(stream: Http2Stream, block: string, isLast: boolean): void {
     this.#send(headersFrames(stream.id, block, isLast));
   }
 
+  /** Aborts a stream. Frames that the peer has already sent on it will be ignored. */
   sendReset(id: number, error: number): void {
-    if (this.#reset.size >= MAX_RESET)
-      for (const oldest of this.#reset) if (this.#reset.delete(oldest)) break;
+    if (this.#reset.size >= MAX_RESET) {
+      const [oldest] = this.#reset;
+      if (oldest !== undefined) this.#reset.delete(oldest);
+    }
     this.#reset.add(id);
     this.#send(rstStreamFrame(id, error));
   }
 
   /** Whether much of the window is left for further streams. */
   get hasRoom(): boolean {
-    return this.#sendWindow > this.#wholeWindow / 16;
+    return this.#sendWindow > this.#wholeWindow * MIN_FREE_WINDOW;
   }
 
   /**
-   * Most bytes that a stream can send now. Many peers reopen the window of the connection only for
-   * what was read. If clients share it, a stream fills at most three times as much of it as it
-   * leaves to the others.
-   *
-   * @param window how much the stream itself may send
+   * Returns how many bytes a stream can send now; 0 or less if it has to wait. On a shared
+   * connection, a stream leaves a part of the connection's window to the other streams, because
+   * servers such as Go's reopen that window only for what they have read.
+   * @param window the bytes that the window of the stream allows
    */
   sendable(window: number): number {
     if (this.isCongested) return 0;
     const most = Math.min(window, this.#sendWindow);
     if (!this.#owner.isShared) return most;
+
     const unread = Math.min(this.#initialWindow - window, this.#wholeWindow - this.#sendWindow);
-    return Math.min(most, Math.ceil((3 * this.#sendWindow - unread) / 4));
+    const share = (MAX_WINDOW_RATIO * this.#sendWindow - unread) / (MAX_WINDOW_RATIO + 1);
+    return Math.min(most, Math.ceil(share));
   }
 
   /**
-   * For streams: sends as much as fits into the windows.
+   * Sends content of a stream, which must fit into the windows; see {@link sendable}.
    * @returns whether the chunk is still being written, so that its buffer must not be reused
    */
   sendData(stream: Http2Stream, chunk: Buffer, isLast: boolean): boolean {
     if (this.isClosing) return false;
     this.#sendWindow -= chunk.length;
-    if (chunk.length <= MAX_FRAME_BYTES) {
-      this.#send(
-        frameHeader(chunk.length, DATA, isLast ? END_STREAM : 0, stream.id) +
-          chunk.toString('latin1'),
-      );
-      return false;
-    }
+    if (chunk.length > MAX_FRAME_BYTES) return this.#writeLargeData(stream, chunk, isLast);
+
+    const header = frameHeader(chunk.length, DATA, isLast ? END_STREAM : 0, stream.id);
+    this.#send(header + chunk.toString('latin1'));
+    return false;
+  }
+
+  /** Writes several DATA frames at once after the collected output, if possible without a copy. */
+  #writeLargeData(stream: Http2Stream, chunk: Buffer, isLast: boolean): boolean {
     const socket = this.#socket;
     const isCopied = socket.writableLength > 0 || chunk.buffer === SHARED_READ_BUFFER.buffer;
     const bytes = isCopied ? Buffer.from(chunk) : chunk;
+
     socket.cork();
     for (let at = 0; at < bytes.length; at += MAX_FRAME_BYTES) {
       const part = bytes.subarray(at, at + MAX_FRAME_BYTES);
       const isEnd = isLast && at + part.length === bytes.length;
-      socket.write(
-        this.#output + frameHeader(part.length, DATA, isEnd ? END_STREAM : 0, stream.id),
-        'latin1',
-      );
+      const header = frameHeader(part.length, DATA, isEnd ? END_STREAM : 0, stream.id);
+      socket.write(this.#output + header, 'latin1');
       this.#output = '';
       socket.write(part);
     }
     socket.uncork();
+
     return !isCopied && socket.writableLength > 0;
   }
 
-  /** The stream has something to send, or its handler waits for `drained`. */
+  /** Schedules a stream that has queued content, or whose handler waits for `drained`. */
   wait(stream: Http2Stream): void {
     this.#waiting.add(stream);
   }
@@ -415,14 +423,14 @@ export class Http2Session implements FrameHandler {
     }
   }
 
-  /** For streams: what the peer still sends is ignored. */
+  /** Resets an answered stream unless the peer completes its message within `LINGER_MS`. */
   linger(stream: Http2Stream): void {
     this.#lingering.set(stream, this.#owner.clock.monotonic() + LINGER_MS);
   }
 
   /**
-   * For streams: it is closed.
-   * @param unconsumed bytes that are not needed any more
+   * Forgets a closed stream.
+   * @param unconsumed the bytes that the stream has received and its handler no longer needs
    */
   remove(stream: Http2Stream, unconsumed: number): void {
     this.#streams.delete(stream.id);
@@ -432,20 +440,20 @@ export class Http2Session implements FrameHandler {
   }
 
   /**
-   * Data was transferred, for which the peer may send `frames`. A peer that does not read gets no
-   * more replies for it.
+   * Lets the peer send `frames` further frames that achieve little, because data was transferred. A
+   * peer that does not read gains nothing, because replies to it would pile up.
    */
   progressed(frames = 1): void {
-    if (!this.isCongested) this.#framesFullAt -= frames * UNIT_MS;
+    if (!this.isCongested) this.#floods.creditFrames(frames);
   }
 
-  /** For streams: both messages are complete. */
+  /** Records that both messages of a stream are complete. */
   completed(): void {
     this.progressed();
-    this.#resetsFullAt -= UNIT_MS;
+    this.#floods.creditReset();
   }
 
-  /** For streams: bytes of a body were consumed, or are not needed. */
+  /** Records that bytes of a body were consumed, or are not needed. */
   consumed(bytes: number): void {
     if (!this.#owner.isShared) this.#accept(bytes);
   }
@@ -455,65 +463,57 @@ export class Http2Session implements FrameHandler {
     this.#consumed += bytes;
     if (this.#consumed < CONNECTION_WINDOW / 2) return;
     this.#receiveWindow += this.#consumed;
-    this.#send(windowUpdateFrame(0, this.#consumed));
+    this.#send(windowUpdateFrame(CONNECTION_ID, this.#consumed));
     this.#consumed = 0;
   }
 
+  /** Lets the peer send `bytes` more on a stream. */
   updateWindow(stream: Http2Stream, bytes: number): void {
     this.#send(windowUpdateFrame(stream.id, bytes));
   }
 
   // Input
 
+  /** Tells the peer and the owner that the connection ends because of the peer's input. */
   invalidFrame(error: number, reason: string): void {
     if (this.isClosing) return;
     this.close(error, reason);
     this.#owner.failed(error, reason);
   }
 
-  /**
-   * Uses up an allowance.
-   * @returns when it is full again
-   */
-  #use(fullAt: number, cost: number): number {
-    const now = this.#owner.clock.monotonic();
-    const next = Math.max(fullAt, now) + cost * UNIT_MS;
-    if (next > now + ALLOWANCE_MS)
-      this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing');
-    return next;
+  #reject({ error, reason }: Violation): void {
+    this.invalidFrame(error, reason);
   }
 
-  /** The peer has sent a frame that achieves little. */
-  #charge(cost: number): void {
-    this.#framesFullAt = this.#use(this.#framesFullAt, cost);
-  }
-
-  /** The peer has opened a stream in vain. */
+  /** Records that the peer has opened a stream in vain. Too many of them end the connection. */
   wasted(cost = RESET_COST): void {
-    if (!this.#owner.isShared) this.#resetsFullAt = this.#use(this.#resetsFullAt, cost);
+    if (!this.#owner.isShared) this.#floods.chargeReset(cost);
   }
 
   dataFrame(id: number, length: number, padding: number, isLast: boolean): void {
-    if (this.#block !== undefined || id === 0 || id > this.#lastStream) {
+    if (this.#block !== undefined || id === CONNECTION_ID || id > this.#lastStream) {
       this.invalidFrame(ERROR.protocol, 'an unexpected DATA frame');
       return;
     }
+
     this.#receiveWindow -= length + padding;
     if (this.#receiveWindow < 0) {
       this.invalidFrame(ERROR.flowControl, 'more data than the connection accepts');
       return;
     }
-    // At once, because otherwise a client that does not read would block the others. The windows of
-    // the streams limit what is held.
+    // A shared window is reopened at once, because a client that does not read would otherwise
+    // block the other clients. The windows of the streams limit what is held.
     if (this.#owner.isShared) this.#accept(length + padding);
+
     this.received++;
     this.#worked(1);
-    if (length === 0 && !isLast) this.#charge(1);
+    if (length === 0 && !isLast) this.#floods.chargeFrame(1);
     else this.progressed();
+
     const stream = this.#streams.get(id);
     if (stream !== undefined) stream.receiving(length, padding);
     else if (!this.#reset.has(id)) {
-      this.#charge(RESET_COST);
+      this.#floods.chargeFrame(RESET_COST);
       this.sendReset(id, ERROR.streamClosed);
     }
     if (padding > 0) this.consumed(padding);
@@ -530,445 +530,221 @@ export class Http2Session implements FrameHandler {
   }
 
   frame(type: number, flags: number, id: number, payload: Buffer): void {
-    const block = this.#block;
     if (type !== CONTINUATION || (flags & END_HEADERS) !== 0) this.received++;
     this.#worked(1 + payload.length / BYTES_PER_FRAME);
-    if (!this.#hasSettings && type !== SETTINGS)
+
+    const block = this.#block;
+    if (!this.#hasSettings && type !== SETTINGS) {
       this.invalidFrame(ERROR.protocol, 'no SETTINGS frame at the start');
-    else if (block !== undefined && (type !== CONTINUATION || id !== block.stream)) {
+    } else if (block !== undefined && (type !== CONTINUATION || id !== block.stream)) {
       this.invalidFrame(ERROR.protocol, 'a header block without its end');
-    } else if (type === HEADERS) this.#header(id, flags, payload);
-    else if (type === CONTINUATION) this.#continuation(flags, payload);
-    else if (type === WINDOW_UPDATE) this.#windowUpdate(id, payload);
-    else if (type === SETTINGS) this.#settings(id, flags, payload);
-    else if (type === PING) this.#ping(id, flags, payload);
-    else if (type === RST_STREAM) this.#rstStream(id, payload);
-    else if (type === PRIORITY) this.#priority(id, payload);
-    else if (type === GOAWAY) this.#goaway(id, payload);
-    else if (type === PUSH_PROMISE) this.invalidFrame(ERROR.protocol, 'a PUSH_PROMISE frame');
-    else this.#charge(1);
+    } else this.#dispatch(type, flags, id, payload);
   }
 
-  #header(id: number, flags: number, payload: Buffer): void {
+  #dispatch(type: number, flags: number, id: number, payload: Buffer): void {
+    if (type === HEADERS) this.#onHeaders(id, flags, payload);
+    else if (type === CONTINUATION) this.#onContinuation(flags, payload);
+    else if (type === WINDOW_UPDATE) this.#onWindowUpdate(id, payload);
+    else if (type === SETTINGS) this.#onSettings(id, flags, payload);
+    else if (type === PING) this.#onPing(id, flags, payload);
+    else if (type === RST_STREAM) this.#onRstStream(id, payload);
+    else if (type === PRIORITY) this.#onPriority(id, payload);
+    else if (type === GOAWAY) this.#onGoaway(id, payload);
+    else if (type === PUSH_PROMISE) this.invalidFrame(ERROR.protocol, 'a PUSH_PROMISE frame');
+    // Frames of unknown types are ignored (RFC 9113, 4.1).
+    else this.#floods.chargeFrame(1);
+  }
+
+  #onHeaders(id: number, flags: number, payload: Buffer): void {
+    // Only pushed streams have even IDs.
     if (id % 2 === 0) {
       this.invalidFrame(ERROR.protocol, 'a HEADERS frame on an invalid stream');
       return;
     }
-    if ((flags & END_HEADERS) !== 0) this.#headerBlock(id, (flags & END_STREAM) !== 0, payload);
+
+    assert(this.#block === undefined, 'a header block begins within another');
+    if ((flags & END_HEADERS) !== 0) this.#onHeaderBlock(id, (flags & END_STREAM) !== 0, payload);
     else {
       this.#block = { stream: id, flags, parts: new HeldBytes() };
       this.#block.parts.push(payload);
     }
   }
 
-  #continuation(flags: number, payload: Buffer): void {
+  #onContinuation(flags: number, payload: Buffer): void {
     const block = this.#block;
     if (block === undefined) {
       this.invalidFrame(ERROR.protocol, 'a CONTINUATION frame without a header');
       return;
     }
-    if (payload.length < SMALL_FRAME_BYTES && (flags & END_HEADERS) === 0) this.#charge(1);
+
+    const isEnd = (flags & END_HEADERS) !== 0;
+    if (payload.length < SMALL_FRAME_BYTES && !isEnd) this.#floods.chargeFrame(1);
     block.parts.push(payload);
+
     const { maxHeaderBytes, isShared } = this.#owner;
-    if (
-      block.parts.size >
-      Math.max(maxHeaderBytes * MAX_BLOCK_FACTOR, isShared ? MAX_SHARED_BLOCK : 0)
-    ) {
+    const maxBytes = Math.max(maxHeaderBytes * MAX_BLOCK_FACTOR, isShared ? MAX_SHARED_BLOCK : 0);
+    if (block.parts.size > maxBytes) {
       this.invalidFrame(ERROR.enhanceYourCalm, 'a header that is much too large');
-    } else if ((flags & END_HEADERS) !== 0) {
+    } else if (isEnd) {
       this.#block = undefined;
-      this.#headerBlock(block.stream, (block.flags & END_STREAM) !== 0, block.parts.takeAll());
+      this.#onHeaderBlock(block.stream, (block.flags & END_STREAM) !== 0, block.parts.takeAll());
     }
   }
 
-  #headerBlock(id: number, isLast: boolean, bytes: Buffer): void {
+  /** Handles a complete header block: a request, a response, or trailers. */
+  #onHeaderBlock(id: number, isLast: boolean, bytes: Buffer): void {
+    // Blocks of closed streams are decoded, too, because they change the table of the decoder.
     const decoded = this.#decoder.decode(bytes, this.#owner.maxHeaderBytes);
+    if (decoded === undefined) {
+      this.invalidFrame(ERROR.compression, 'a malformed header block');
+      return;
+    }
+
     const stream = this.#streams.get(id);
-    if (decoded === undefined) this.invalidFrame(ERROR.compression, 'a malformed header block');
-    else if (stream !== undefined) {
+    if (stream !== undefined) {
       if (stream.isRemoteEnded) stream.fail(ERROR.streamClosed);
       else if (decoded.isTooLarge) stream.fail(ERROR.protocol);
       else if (stream.awaitsHeader) stream.received({ ...decoded, isLast });
       else if (isLast) stream.remoteEnded(decoded.fields);
       else stream.fail(ERROR.protocol);
-    } else if (id > this.#lastStream) this.#open(id, { ...decoded, isLast });
+    } else if (id > this.#lastStream) this.#acceptStream(id, { ...decoded, isLast });
     else if (this.#reset.has(id)) this.wasted(1);
     else this.invalidFrame(ERROR.streamClosed, 'a header on a closed stream');
   }
 
-  #open(id: number, message: HeaderBlock): void {
+  #acceptStream(id: number, message: HeaderBlock): void {
     if (this.#owner.opened === undefined) {
       this.invalidFrame(ERROR.protocol, 'a HEADERS frame on an idle stream');
       return;
     }
+
     this.#lastStream = id;
     this.#worked(FRAMES_PER_STREAM);
     if (this.#socket.writableLength > MAX_UNREAD) this.#pause();
+
     if (this.#streams.size >= (this.#owner.isShared ? MAX_SHARED_STREAMS : MAX_STREAMS)) {
       this.wasted(1);
       this.sendReset(id, ERROR.refusedStream);
       return;
     }
     if (message.isTooLarge) this.wasted();
+
     const stream = new Http2Stream(this, id, this.#initialWindow, message.isLast);
     this.#streams.set(id, stream);
     stream.handler = this.#owner.opened(stream, message);
   }
 
-  #windowUpdate(id: number, payload: Buffer): void {
-    if (payload.length !== 4) {
+  #onWindowUpdate(id: number, payload: Buffer): void {
+    if (payload.length !== WINDOW_UPDATE_BYTES) {
       this.invalidFrame(ERROR.frameSize, 'a WINDOW_UPDATE frame of the wrong size');
       return;
     }
-    const increment = payload.readUInt32BE() & 0x7fffffff;
-    // Some peers send two for each frame that they receive. Servers in older versions of Go send
-    // them for each read.
-    if (increment < SMALL_FRAME_BYTES && !this.#owner.isShared) this.#charge(0.5);
-    if (id !== 0) {
-      const stream = this.#streams.get(id);
-      if (id > this.#lastStream)
-        this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame on an idle stream');
-      else if (increment === 0) stream?.fail(ERROR.protocol);
-      else stream?.widen(increment);
-    } else if (increment === 0)
-      this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame of 0 bytes');
-    else {
-      this.#sendWindow += increment;
-      this.#wholeWindow = Math.max(this.#wholeWindow, this.#sendWindow);
-      if (this.#sendWindow > MAX_WINDOW)
-        this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
+
+    const increment = readUint31(payload, 0);
+    // Shared connections are exempt, because servers in older versions of Go send an update for
+    // each read.
+    if (increment < SMALL_FRAME_BYTES && !this.#owner.isShared) {
+      this.#floods.chargeFrame(SMALL_UPDATE_COST);
     }
+
+    if (id === CONNECTION_ID) this.#widenConnection(increment);
+    else this.#widenStream(id, increment);
     this.#pump();
   }
 
-  #settings(id: number, flags: number, payload: Buffer): void {
+  #widenConnection(increment: number): void {
+    if (increment === 0) {
+      this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame of 0 bytes');
+      return;
+    }
+
+    this.#sendWindow += increment;
+    this.#wholeWindow = Math.max(this.#wholeWindow, this.#sendWindow);
+    if (this.#sendWindow > MAX_WINDOW) {
+      this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
+    }
+  }
+
+  #widenStream(id: number, increment: number): void {
+    if (id > this.#lastStream) {
+      this.invalidFrame(ERROR.protocol, 'a WINDOW_UPDATE frame on an idle stream');
+      return;
+    }
+
+    const stream = this.#streams.get(id);
+    if (increment === 0) stream?.fail(ERROR.protocol);
+    else stream?.widen(increment);
+  }
+
+  #onSettings(id: number, flags: number, payload: Buffer): void {
     this.#hasSettings = true;
+    this.#floods.chargeFrame(1 + payload.length / SETTINGS_BYTES_PER_UNIT);
+
     const isAck = (flags & ACK) !== 0;
-    this.#charge(1 + payload.length / 60);
-    if (id !== 0) this.invalidFrame(ERROR.protocol, 'a SETTINGS frame on a stream');
-    else if (payload.length % 6 !== 0 || (isAck && payload.length > 0)) {
-      this.invalidFrame(ERROR.frameSize, 'a SETTINGS frame of the wrong size');
-    } else if (!isAck) {
-      for (let at = 0; at < payload.length; at += 6) {
-        this.#setting(payload.readUInt16BE(at), payload.readUInt32BE(at + 2));
+    const violation = checkSettings(id, payload, isAck);
+    if (violation !== undefined) this.#reject(violation);
+    else if (!isAck) {
+      for (let at = 0; at < payload.length; at += SETTING_BYTES) {
+        this.#applySetting(payload.readUInt16BE(at), payload.readUInt32BE(at + SETTING_ID_BYTES));
       }
-      this.#send(frameHeader(0, SETTINGS, ACK, 0));
+      this.#send(frameHeader(0, SETTINGS, ACK, CONNECTION_ID));
       this.#pump();
     }
   }
 
-  #setting(id: number, value: number): void {
-    if (id === HEADER_TABLE_SIZE) this.encoder.limit(value);
-    else if (id === MAX_CONCURRENT_STREAMS) this.maxStreams = Math.min(value, MAX_STREAMS);
-    else if (id === INITIAL_WINDOW_SIZE) {
-      if (value > MAX_WINDOW) {
-        this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
-        return;
-      }
+  #applySetting(setting: number, value: number): void {
+    const violation = checkSetting(setting, value);
+    if (violation !== undefined) this.#reject(violation);
+    else if (setting === SETTING.headerTableSize) this.encoder.limit(value);
+    else if (setting === SETTING.maxConcurrentStreams) {
+      this.maxStreams = Math.min(value, MAX_STREAMS);
+    } else if (setting === SETTING.initialWindowSize) {
       const difference = value - this.#initialWindow;
       this.#initialWindow = value;
       for (const stream of this.#streams.values()) stream.widen(difference);
-    } else if (
-      (id === 2 && value > 1) ||
-      (id === MAX_FRAME_SIZE && (value < MAX_FRAME_BYTES || value >= 2 ** 24))
-    ) {
-      this.invalidFrame(ERROR.protocol, 'an invalid setting');
     }
   }
 
-  #ping(id: number, flags: number, payload: Buffer): void {
-    this.#charge(1);
-    if (id !== 0) this.invalidFrame(ERROR.protocol, 'a PING frame on a stream');
-    else if (payload.length !== 8)
-      this.invalidFrame(ERROR.frameSize, 'a PING frame of the wrong size');
-    else if ((flags & ACK) === 0)
-      this.#send(frameHeader(8, PING, ACK, 0) + payload.toString('latin1'));
+  #onPing(id: number, flags: number, payload: Buffer): void {
+    this.#floods.chargeFrame(1);
+
+    const violation = checkPing(id, payload);
+    if (violation !== undefined) this.#reject(violation);
+    else if ((flags & ACK) === 0) {
+      this.#send(frameHeader(PING_BYTES, PING, ACK, CONNECTION_ID) + payload.toString('latin1'));
+    }
   }
 
-  #rstStream(id: number, payload: Buffer): void {
-    if (payload.length !== 4)
+  #onRstStream(id: number, payload: Buffer): void {
+    if (payload.length !== RST_STREAM_BYTES) {
       this.invalidFrame(ERROR.frameSize, 'an RST_STREAM frame of the wrong size');
-    else if (id === 0 || id > this.#lastStream)
-      this.invalidFrame(ERROR.protocol, 'an RST_STREAM frame on an idle stream');
-    else {
-      const stream = this.#streams.get(id);
-      // The rest of a request that was answered need not be sent, and a response may be long.
-      if (stream?.isAnswered !== true) this.wasted(stream === undefined ? 1 : RESET_COST);
-      stream?.wasReset(payload.readUInt32BE());
-    }
-  }
-
-  /** Priorities are obsolete (RFC 9113, 5.3), but still checked. */
-  #priority(id: number, payload: Buffer): void {
-    this.#charge(1);
-    if (id === 0) this.invalidFrame(ERROR.protocol, 'a PRIORITY frame without a stream');
-    else if (payload.length !== 5)
-      this.invalidFrame(ERROR.frameSize, 'a PRIORITY frame of the wrong size');
-    else if ((payload.readUInt32BE() & 0x7fffffff) === id) {
-      this.invalidFrame(ERROR.protocol, 'a stream that depends on itself');
-    }
-  }
-
-  #goaway(id: number, payload: Buffer): void {
-    this.#charge(1);
-    if (id !== 0) this.invalidFrame(ERROR.protocol, 'a GOAWAY frame on a stream');
-    else if (payload.length < 8)
-      this.invalidFrame(ERROR.frameSize, 'a GOAWAY frame of the wrong size');
-    else this.#owner.peerEnded(payload.readUInt32BE() & MAX_WINDOW);
-  }
-}
-
-/** One stream: a message in each direction. */
-export class Http2Stream {
-  readonly id: number;
-  readonly session: Http2Session;
-  handler: StreamHandler = IGNORED;
-  /** The message of the peer is complete. */
-  isRemoteEnded: boolean;
-  /** The message of the peer has not begun. */
-  awaitsHeader = false;
-  /** The message to the peer is complete. */
-  isEnded = false;
-  /** The message to the peer is complete, or some of its content was sent. */
-  isAnswered = false;
-  /** Both messages are complete, or the stream was reset: nothing more is sent or received. */
-  isClosed = false;
-  #sendWindow: number;
-  #receiveWindow = STREAM_WINDOW;
-  /** Content that the handler has received and not consumed. */
-  #unconsumed = 0;
-  /** Consumed since the peer was last told. */
-  #consumed = 0;
-  /** The rest of the message of the peer is not needed. */
-  #isIgnored = false;
-  /** Content that waits for the windows, oldest first. */
-  #queue: Buffer[] = [];
-  /** Bytes in the queue. */
-  queued = 0;
-  /** Flat; set if the message ends behind the queue. */
-  #trailers: readonly string[] | undefined = undefined;
-
-  constructor(session: Http2Session, id: number, sendWindow: number, isRemoteEnded: boolean) {
-    this.session = session;
-    this.id = id;
-    this.#sendWindow = sendWindow;
-    this.isRemoteEnded = isRemoteEnded;
-  }
-
-  /**
-   * Sends a header. Not for closed streams.
-   * @param block from `session.encoder`, which the peer has to decode in the same order
-   */
-  header(block: string, isLast: boolean): void {
-    this.session.sendHeader(this, block, isLast);
-    if (isLast) this.#end();
-  }
-
-  /**
-   * Sends what the windows allow, and queues a copy of the rest.
-   * @returns whether the chunk is still being written, so that its buffer must not be reused
-   */
-  write(chunk: Buffer, isLast: boolean): boolean {
-    if (this.isClosed || chunk.length === 0) {
-      if (isLast) this.end([]);
-      return false;
-    }
-    this.isAnswered = true;
-    const size =
-      this.queued > 0 ? 0 : Math.min(chunk.length, this.session.sendable(this.#sendWindow));
-    const isWhole = size === chunk.length;
-    let isHeld = false;
-    if (size > 0) {
-      this.#sendWindow -= size;
-      isHeld = this.session.sendData(
-        this,
-        isWhole ? chunk : chunk.subarray(0, size),
-        isLast && isWhole,
-      );
-    }
-    if (!isWhole) {
-      this.#queue.push(Buffer.from(chunk.subarray(Math.max(size, 0))));
-      this.queued += chunk.length - Math.max(size, 0);
-      if (isLast) this.#trailers = [];
-      this.session.wait(this);
-    } else if (isLast) this.#end();
-    // To measure the connection, gRPC clients may send a WINDOW_UPDATE and a PING for each message.
-    else this.session.progressed(2);
-    return isHeld;
-  }
-
-  /**
-   * Ends the message.
-   * @param trailers flat
-   */
-  end(trailers: readonly string[]): void {
-    if (this.isClosed || this.isEnded) return;
-    if (this.queued > 0) this.#trailers = trailers;
-    else this.#sendEnd(trailers);
-  }
-
-  /**
-   * The message to the peer is complete, so the rest of the other one is not needed (RFC 9113,
-   * 8.1).
-   */
-  ignoreRest(): void {
-    if (this.isClosed || this.#isIgnored) return;
-    this.handler = IGNORED;
-    this.consumed(this.#unconsumed);
-    this.#isIgnored = true;
-    this.session.linger(this);
-  }
-
-  /** Aborts both messages. The handler is not told. */
-  reset(error: number): void {
-    if (this.isClosed) return;
-    this.session.sendReset(this.id, error);
-    this.#close();
-  }
-
-  /** Whether no more should be written now. */
-  get isCongested(): boolean {
-    return this.queued > 0 || this.session.isCongested;
-  }
-
-  /** The handler needs that much content no more. The peer may send the same again. */
-  consumed(bytes: number): void {
-    if (this.isClosed || this.#isIgnored) return;
-    this.#unconsumed -= bytes;
-    this.session.consumed(bytes);
-    this.#widenFor(bytes);
-  }
-
-  /** Lets the peer send as much again, once it is worth a frame. */
-  #widenFor(bytes: number): void {
-    this.#consumed += bytes;
-    if (this.isRemoteEnded || this.#consumed < STREAM_WINDOW / 2) return;
-    this.#receiveWindow += this.#consumed;
-    this.session.updateWindow(this, this.#consumed);
-    this.#consumed = 0;
-  }
-
-  // For the session
-
-  /** The queue waits for a window. */
-  get isBlocked(): boolean {
-    return this.queued > 0 && this.session.sendable(this.#sendWindow) <= 0;
-  }
-
-  /**
-   * Sends a frame of the queue.
-   * @returns whether there is more
-   */
-  sendNext(): boolean {
-    const [chunk] = this.#queue;
-    if (chunk !== undefined) {
-      const size = Math.min(chunk.length, this.session.sendable(this.#sendWindow), MAX_FRAME_BYTES);
-      if (size >= SMALL_FRAME_BYTES) this.session.progressed();
-      if (size === chunk.length) this.#queue.shift();
-      else this.#queue[0] = chunk.subarray(size);
-      this.queued -= size;
-      this.#sendWindow -= size;
-      const isLast = this.queued === 0 && this.#trailers?.length === 0;
-      this.session.sendData(this, chunk.subarray(0, size), isLast);
-      if (this.queued > 0) return true;
-      if (isLast) this.#end();
-      else if (this.#trailers !== undefined) this.#sendEnd(this.#trailers);
-    }
-    this.handler.drained();
-    return false;
-  }
-
-  /** The peer accepts more, or less after a change of its settings. */
-  widen(bytes: number): void {
-    this.#sendWindow += bytes;
-    if (this.#sendWindow > MAX_WINDOW) this.fail(ERROR.flowControl);
-  }
-
-  /** A DATA frame begins. */
-  receiving(length: number, padding: number): void {
-    this.#receiveWindow -= length + padding;
-    if (this.isRemoteEnded) this.fail(ERROR.streamClosed);
-    else if (this.awaitsHeader) this.fail(ERROR.protocol);
-    else if (this.#receiveWindow < 0) this.fail(ERROR.flowControl);
-    else this.#widenFor(padding);
-  }
-
-  /** Content of the DATA frame arrives. */
-  receive(chunk: Buffer): void {
-    if (this.#isIgnored) {
-      this.session.consumed(chunk.length);
-      this.#widenFor(chunk.length);
       return;
     }
-    this.#unconsumed += chunk.length;
-    this.handler.data(chunk);
-  }
-
-  /** The response to a stream that this side has opened. */
-  received(message: HeaderBlock): void {
-    this.awaitsHeader = this.handler.header?.(message) !== true;
-    if (message.isLast) this.remoteEnded(NO_FIELDS);
-  }
-
-  remoteEnded(trailers: readonly HeaderField[]): void {
-    this.isRemoteEnded = true;
-    this.handler.ended(trailers);
-    if (this.isEnded) this.#complete();
-  }
-
-  /** The peer violated the protocol on this stream. */
-  fail(error: number): void {
-    if (this.isClosed) return;
-    this.reset(error);
-    this.handler.reset(error, true);
-    this.session.wasted();
-  }
-
-  /** The peer has reset the stream. */
-  wasReset(error: number): void {
-    this.#close();
-    this.handler.reset(error);
-  }
-
-  #sendEnd(trailers: readonly string[]): void {
-    if (trailers.length === 0) this.session.sendData(this, NO_DATA, true);
-    else {
-      const { encoder } = this.session;
-      let block = encoder.start();
-      for (let i = 0; i < trailers.length; i += 2)
-        block += encoder.field(trailers[i] ?? '', trailers[i + 1] ?? '');
-      this.session.sendHeader(this, block, true);
+    if (id === CONNECTION_ID || id > this.#lastStream) {
+      this.invalidFrame(ERROR.protocol, 'an RST_STREAM frame on an idle stream');
+      return;
     }
-    this.#end();
+
+    // Resetting an answered stream is no waste: the rest of its request need not be sent, and its
+    // response may be long.
+    const stream = this.#streams.get(id);
+    if (stream === undefined) this.wasted(1);
+    else if (!stream.isAnswered) this.wasted();
+    stream?.wasReset(payload.readUInt32BE());
   }
 
-  #end(): void {
-    this.isEnded = true;
-    this.isAnswered = true;
-    if (this.isRemoteEnded) this.#complete();
+  #onPriority(id: number, payload: Buffer): void {
+    this.#floods.chargeFrame(1);
+
+    const violation = checkPriority(id, payload);
+    if (violation !== undefined) this.#reject(violation);
   }
 
-  #complete(): void {
-    if (this.isClosed) return;
-    this.session.completed();
-    this.#close();
-  }
+  #onGoaway(id: number, payload: Buffer): void {
+    this.#floods.chargeFrame(1);
 
-  #close(): void {
-    if (this.isClosed) return;
-    this.isClosed = true;
-    this.#queue = [];
-    this.queued = 0;
-    this.session.remove(this, this.#unconsumed);
+    const violation = checkGoaway(id, payload);
+    if (violation !== undefined) this.#reject(violation);
+    else this.#owner.peerEnded(readUint31(payload, 0));
   }
 }
-
-const NO_FIELDS: readonly HeaderField[] = [];
-const NO_DATA = Buffer.alloc(0);
-/** Ignores everything. */
-export const IGNORED: StreamHandler = {
-  data: () => {},
-  ended: () => {},
-  reset: () => {},
-  drained: () => {},
-};
