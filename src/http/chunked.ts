@@ -1,7 +1,9 @@
+/** The chunked transfer coding of HTTP/1.1 (RFC 9112, 7.1). */
 import type { Buffer } from 'node:buffer';
-import { hexValue } from './http-syntax.ts';
+import { CR, CRLF, HEAD_END, hexValue, isBlank, isFieldChar, LF, SEMICOLON } from './characters.ts';
 import { parseFields } from './http1/http1-parser.ts';
 
+// The states of the decoder, named after what it expects next.
 const SIZE_FIRST = 0;
 const SIZE = 1;
 const EXTENSION = 2;
@@ -12,6 +14,8 @@ const DATA_LF = 6;
 const TRAILERS = 7;
 const DONE = 8;
 
+/** A double represents all sizes with this many hexadecimal digits exactly. */
+const MAX_SIZE_DIGITS = 13;
 /** Maximum bytes of the extensions of one chunk, and of the trailer section. */
 const MAX_EXTENSIONS = 4_096;
 const MAX_TRAILERS = 16_384;
@@ -30,12 +34,12 @@ const EXTENSIONS = /^(?:;[\w!#$%&'*+.^`|~-]+(?:=(?:[\w!#$%&'*+.^`|~-]+|"(?:[^\\"
 export class ChunkDecoder {
   readonly #allowsPadding: boolean;
   #state = SIZE_FIRST;
+  /** The size of the current chunk, and then its bytes that are still to come. */
   #left = 0;
-  /** Digits of the size. */
-  #count = 0;
+  #sizeDigits = 0;
   #extensions = '';
   #trailerText = '';
-  /** Flat list. Complete once `done`. */
+  /** Names and values, alternating. The list is complete once the body is. */
   readonly trailers: string[] = [];
 
   /** @param allowsPadding whether whitespace may follow a size, as some servers send it */
@@ -43,6 +47,7 @@ export class ChunkDecoder {
     this.#allowsPadding = allowsPadding;
   }
 
+  /** Whether the last chunk and the trailers were read. */
   get done(): boolean {
     return this.#state === DONE;
   }
@@ -56,7 +61,7 @@ export class ChunkDecoder {
    */
   decode(bytes: Buffer, at: number, end: number, take: (chunk: Buffer) => void): number {
     let i = at;
-    /** Data that was not passed on yet. */
+    // The bytes between `from` and `to` are content that was not passed on yet.
     let from = at;
     let to = at;
     while (i !== -1 && i < end && this.#state !== DONE) {
@@ -73,7 +78,7 @@ export class ChunkDecoder {
         this.#left -= size;
         if (this.#left === 0) this.#state = DATA_CR;
       } else if (this.#state === TRAILERS) i = this.#readTrailers(bytes, i, end);
-      else i = this.#framing(bytes[i] ?? 0) ? i + 1 : -1;
+      else i = this.#framing(bytes.readUInt8(i)) ? i + 1 : -1;
     }
     if (to > from) take(bytes.subarray(from, to));
     return i;
@@ -83,43 +88,45 @@ export class ChunkDecoder {
    * Processes one byte between chunks.
    * @returns false if it is invalid
    */
-  #framing(c: number): boolean {
+  #framing(byte: number): boolean {
     switch (this.#state) {
       case SIZE_FIRST:
       case SIZE:
-        return this.#size(c);
+        return this.#size(byte);
       case EXTENSION:
-        if (c === 13) {
+        if (byte === CR) {
           this.#state = SIZE_LF;
           return this.#allowsPadding || EXTENSIONS.test(this.#extensions);
         }
-        this.#extensions += String.fromCharCode(c);
-        return (c >= 32 || c === 9) && c !== 127 && this.#extensions.length <= MAX_EXTENSIONS;
+        this.#extensions += String.fromCharCode(byte);
+        return isFieldChar(byte) && this.#extensions.length <= MAX_EXTENSIONS;
       case SIZE_LF:
         this.#state = this.#left === 0 ? TRAILERS : DATA;
-        return c === 10;
+        return byte === LF;
       case DATA_CR:
         this.#state = DATA_LF;
-        return c === 13;
+        return byte === CR;
       default:
         this.#state = SIZE_FIRST;
         this.#left = 0;
-        this.#count = 0;
-        return c === 10;
+        this.#sizeDigits = 0;
+        return byte === LF;
     }
   }
 
-  #size(c: number): boolean {
-    const digit = hexValue(c);
+  #size(byte: number): boolean {
+    const digit = hexValue(byte);
     if (digit >= 0) {
       this.#state = SIZE;
       this.#left = this.#left * 16 + digit;
-      return ++this.#count <= 13;
+      this.#sizeDigits++;
+      return this.#sizeDigits <= MAX_SIZE_DIGITS;
     }
     if (this.#state === SIZE_FIRST) return false;
-    this.#extensions = String.fromCharCode(c);
-    this.#state = c === 13 ? SIZE_LF : EXTENSION;
-    return c === 13 || c === 59 || c === 32 || c === 9;
+
+    this.#extensions = String.fromCharCode(byte);
+    this.#state = byte === CR ? SIZE_LF : EXTENSION;
+    return byte === CR || byte === SEMICOLON || isBlank(byte);
   }
 
   /**
@@ -131,24 +138,26 @@ export class ChunkDecoder {
     this.#trailerText += bytes.toString(
       'latin1',
       at,
-      Math.min(end, at + MAX_TRAILERS + 4 - before),
+      Math.min(end, at + MAX_TRAILERS + HEAD_END.length - before),
     );
+
     const text = this.#trailerText;
-    if (text.startsWith('\r\n')) {
+    if (text.startsWith(CRLF)) {
       this.#state = DONE;
-      return at + 2 - before;
+      return at + CRLF.length - before;
     }
-    const close = text.indexOf('\r\n\r\n');
+
+    const close = text.indexOf(HEAD_END);
     if (close === -1) return text.length >= MAX_TRAILERS ? -1 : end;
     if (!parseFields(text, 0, close, this.trailers)) return -1;
     this.#state = DONE;
-    return at + close + 4 - before;
+    return at + close + HEAD_END.length - before;
   }
 }
 
 /**
- * The end of a chunked body.
- * @param trailers flat
+ * Returns the end of a chunked body.
+ * @param trailers names and values, alternating
  */
 export function lastChunkText(trailers: readonly string[]): string {
   let text = '0\r\n';

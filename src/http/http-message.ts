@@ -38,7 +38,7 @@ export class ClientRequest {
   received = 0;
   /** The whole body has been received. */
   complete: boolean;
-  /** Flat list. Complete when the body is. */
+  /** Names and values, alternating. The list is complete once the body is. */
   trailers = NO_TRAILERS;
   /** For an upgrade: the connection, and the bytes received after the request header. */
   upgrade: { readonly socket: Duplex; readonly head: Buffer } | undefined = undefined;
@@ -76,7 +76,7 @@ export class ClientRequest {
 
   /**
    * Called by the source at the end of the body.
-   * @param trailers flat
+   * @param trailers names and values, alternating
    */
   ended(trailers: readonly string[]): void {
     this.complete = true;
@@ -90,10 +90,12 @@ export class ClientRequest {
     this.resume();
   }
 
+  /** Stops passing the body to the consumer until `resume` is called. */
   pause(): void {
     this.#paused = true;
   }
 
+  /** Continues to pass the body to the consumer. */
   resume(): void {
     this.#paused = false;
     if (!this.complete) this.#source.wake();
@@ -113,7 +115,7 @@ export class RequestHead {
   host = '';
   /** The Connection fields joined; '' if missing. */
   connection = '';
-  /** undefined if missing; -1 if malformed or repeated. */
+  /** The value of Content-Length if there is one, or -1 if it is malformed or repeated. */
   contentLength: number | undefined = undefined;
   /** The Transfer-Encoding fields joined; undefined if missing, but '' if empty. */
   transferEncoding: string | undefined = undefined;
@@ -133,29 +135,38 @@ export class RequestHead {
   }
 
   #note(kind: number, value: string): void {
-    if (kind === HOST) {
-      this.hostCount++;
-      this.host = value;
-    } else if (kind === CONNECTION) {
-      this.connection = this.connection === '' ? value : `${this.connection}, ${value}`;
-    } else if (kind === CONTENT_LENGTH) {
-      this.contentLength = this.contentLength === undefined ? decimal(value) : -1;
-    } else if (kind === TRANSFER_ENCODING) {
-      this.transferEncoding =
-        this.transferEncoding === undefined ? value : `${this.transferEncoding}, ${value}`;
-    } else if (kind === FORWARDED_FOR) {
-      this.forwardedFor =
-        this.forwardedFor === undefined ? value : `${this.forwardedFor}, ${value}`;
-    } else if (kind === TE) {
-      this.te = this.te === '' ? value : `${this.te}, ${value}`;
-    } else if (kind === UPGRADE) {
-      this.upgrade = this.upgrade === undefined ? value : `${this.upgrade}, ${value}`;
-    } else if (kind === EXPECT) {
-      this.expect = value;
-    } else if (kind === MAX_FORWARDS) {
-      this.maxForwards = value;
-    } else if (kind === TRAILER) {
-      this.hasTrailer = true;
+    switch (kind) {
+      case HOST:
+        this.hostCount++;
+        this.host = value;
+        break;
+      case CONNECTION:
+        this.connection = this.connection === '' ? value : joined(this.connection, value);
+        break;
+      case CONTENT_LENGTH:
+        this.contentLength = this.contentLength === undefined ? decimal(value) : -1;
+        break;
+      case TRANSFER_ENCODING:
+        this.transferEncoding = joined(this.transferEncoding, value);
+        break;
+      case FORWARDED_FOR:
+        this.forwardedFor = joined(this.forwardedFor, value);
+        break;
+      case TE:
+        this.te = this.te === '' ? value : joined(this.te, value);
+        break;
+      case UPGRADE:
+        this.upgrade = joined(this.upgrade, value);
+        break;
+      case EXPECT:
+        this.expect = value;
+        break;
+      case MAX_FORWARDS:
+        this.maxForwards = value;
+        break;
+      case TRAILER:
+        this.hasTrailer = true;
+        break;
     }
   }
 
@@ -165,14 +176,21 @@ export class RequestHead {
   }
 }
 
+/** Combines the values of a repeated field (RFC 9110, 5.3). */
+function joined(earlier: string | undefined, value: string): string {
+  return earlier === undefined ? value : `${earlier}, ${value}`;
+}
+
 /** How a request's body is delimited. */
 export type BodyFraming = 'none' | 'length' | 'chunked' | 'malformed' | 'unsupported';
 
+/** Receives the body of a request. */
 export interface BodyConsumer {
   bodyData(chunk: Buffer): void;
   bodyEnd(): void;
 }
 
+/** The connection or stream that delivers the body of a request. */
 export interface BodySource {
   /** The consumer accepts data again. */
   wake(): void;
@@ -186,9 +204,9 @@ const NO_CONSUMER: BodyConsumer = { bodyData: () => {}, bodyEnd: () => {} };
 /** Header of a final response. */
 export interface ResponseHead {
   readonly status: number;
-  /** Flat; without framing and connection fields. */
+  /** Names and values, alternating, without framing and connection fields. */
   readonly fields: readonly string[];
-  /** Content-Length; undefined: unknown. */
+  /** The length of the body in bytes, if it is known. */
   readonly contentLength: number | undefined;
   readonly hasDate: boolean;
   /** The Trailer field, which is sent only if trailers can follow. */
@@ -209,7 +227,7 @@ export interface ClientResponse {
   readonly bufferBytes: number;
   /**
    * Sends a complete response.
-   * @param fields flat, with Content-Length
+   * @param fields names and values, alternating, with Content-Length
    * @param body Latin-1
    * @param trailers only for HTTP/2
    */
@@ -230,7 +248,7 @@ export interface ClientResponse {
    * @returns false during backpressure, like `data`
    */
   flush(): boolean;
-  /** @param trailers flat; dropped if the client cannot receive them */
+  /** @param trailers names and values, alternating; dropped if the client cannot receive them */
   end(trailers: readonly string[]): void;
   /** Drops the header and data that were held back, so that another response can be sent. */
   discard(): void;
@@ -247,7 +265,7 @@ export interface ClientResponse {
   writeContinue(): void;
   /**
    * Sends an interim response (1xx) other than 100 Continue.
-   * @param fields flat
+   * @param fields names and values, alternating
    */
   writeInformation(status: number, fields: readonly string[]): void;
   /** Calls `callback` once the client accepts data again. */

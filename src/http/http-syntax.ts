@@ -2,7 +2,11 @@
  * The header fields that a proxy must process (RFC 9110, 7.6.1), and the character classes of HTTP
  * and URIs.
  */
+
+import { DIGIT_0, folded, isDigit, LOWER_CASE_BIT } from './characters.ts';
 import type { CredentialNames } from './credential-names.ts';
+
+// The kinds of fields, as returned by `fieldKind`.
 
 /** An end-to-end field that is forwarded unchanged. */
 export const PLAIN = 0;
@@ -34,17 +38,28 @@ export const CLIENT_CERTIFICATE = 19;
 /** Marks a response that pages on other origins may read. */
 export const ALLOW_ORIGIN = 18;
 
-interface Known {
+interface KnownField {
   readonly name: string;
   readonly lower: string;
   readonly kind: number;
 }
 
+/** A shape has this many bits for the length of a name, and as many for its outer letters. */
+const SHAPE_BITS = 5;
+const SHAPE_MASK = (1 << SHAPE_BITS) - 1;
+
+// The letters that `proxy-` and `x-forwarded-` are recognized by.
+const LOWER_P = 0x70;
+const LOWER_X = 0x78;
+const LOWER_F = 0x66;
+
 /**
  * The known fields, indexed by length, first and last letter. This excludes nearly all other fields
  * and is faster than a hash map.
  */
-const BY_SHAPE: (readonly Known[] | undefined)[] = new Array(32 * 32).fill(undefined);
+const BY_SHAPE: (readonly KnownField[] | undefined)[] = new Array(1 << (2 * SHAPE_BITS)).fill(
+  undefined,
+);
 
 function register(kind: number, ...names: readonly string[]): void {
   for (const name of names) {
@@ -132,9 +147,11 @@ register(
 );
 register(CLIENT_CERTIFICATE, 'Client-Cert', 'Client-Cert-Chain');
 
+/** Hashes a name, regardless of its case and of the punctuation within it. */
 function shapeOf(name: string): number {
   const { length } = name;
-  return ((length & 31) << 5) | ((name.charCodeAt(0) ^ name.charCodeAt(length - 1)) & 31);
+  const letters = name.charCodeAt(0) ^ name.charCodeAt(length - 1);
+  return ((length & SHAPE_MASK) << SHAPE_BITS) | (letters & SHAPE_MASK);
 }
 
 /**
@@ -142,22 +159,26 @@ function shapeOf(name: string): number {
  * is `HOP_BY_HOP`, because CGI, WSGI and similar interfaces would read it as the known field.
  */
 export function fieldKind(name: string): number {
-  const known = BY_SHAPE[shapeOf(name)];
-  if (known !== undefined) {
-    for (let i = 0; i < known.length; i++) {
-      const one = known[i];
-      if (one === undefined) continue;
-      if (one.name === name || one.lower === name) return one.kind;
-      if (isReadAs(name, one.lower))
-        return name.toLowerCase() === one.lower ? one.kind : HOP_BY_HOP;
+  const candidates = BY_SHAPE[shapeOf(name)];
+  if (candidates === undefined) return kindByPrefix(name);
+
+  for (const known of candidates) {
+    if (known.name === name || known.lower === name) return known.kind;
+    if (isReadAs(name, known.lower)) {
+      return name.toLowerCase() === known.lower ? known.kind : HOP_BY_HOP;
     }
   }
-  const first = name.charCodeAt(0) | 32;
-  if (first === 112 && startsLike(name, 'proxy-')) return HOP_BY_HOP;
-  if (first === 120 && (name.charCodeAt(2) | 32) === 102 && startsLike(name, 'x-forwarded-')) {
-    return /[^a-z0-9-]/i.test(name) ? HOP_BY_HOP : CLIENT_INFO;
-  }
-  return PLAIN;
+  return kindByPrefix(name);
+}
+
+/** Classifies a name that is not registered. Single letters exclude most names quickly. */
+function kindByPrefix(name: string): number {
+  const first = name.charCodeAt(0) | LOWER_CASE_BIT;
+  if (first === LOWER_P && startsLike(name, 'proxy-')) return HOP_BY_HOP;
+
+  const beginsWithXF = first === LOWER_X && (name.charCodeAt(2) | LOWER_CASE_BIT) === LOWER_F;
+  if (!beginsWithXF || !startsLike(name, 'x-forwarded-')) return PLAIN;
+  return /[^a-z0-9-]/i.test(name) ? HOP_BY_HOP : CLIENT_INFO;
 }
 
 /**
@@ -206,13 +227,7 @@ function startsLike(text: string, start: string, at = 0): boolean {
   return true;
 }
 
-/** Lower case for letters, `_` for punctuation. */
-function folded(code: number): number {
-  if (code >= 65 && code <= 90) return code + 32;
-  return (code >= 97 && code <= 122) || (code >= 48 && code <= 57) || code >= 128 ? code : 95;
-}
-
-/** Whether a flat list contains the field. Ignores case. */
+/** Whether a list of alternating names and values contains the field. Ignores case. */
 export function hasField(flat: readonly string[], name: string): boolean {
   for (let i = 0; i < flat.length; i += 2) {
     const other = flat[i] ?? '';
@@ -221,7 +236,7 @@ export function hasField(flat: readonly string[], name: string): boolean {
   return false;
 }
 
-/** The names in a flat list of fields, separated by commas. */
+/** Returns the names in a list of alternating names and values, separated by commas. */
 export function fieldNames(flat: readonly string[]): string {
   let names = flat[0] ?? '';
   for (let i = 2; i < flat.length; i += 2) names += `, ${flat[i]}`;
@@ -246,7 +261,7 @@ export function listHas(list: string, token: string): boolean {
 function allowedInTrailer(name: string): boolean {
   const kind = fieldKind(name);
   if (kind !== PLAIN && kind !== DATE && kind !== TRACE_CONTEXT) return false;
-  return !HEADER_ONLY.some((one) => isReadAs(name, one));
+  return !HEADER_ONLY.some((headerOnly) => isReadAs(name, headerOnly));
 }
 
 const HEADER_ONLY = ['authorization', 'cookie', 'set-cookie', 'content-encoding'];
@@ -262,7 +277,7 @@ export function forwardableTrailers(
   const out: string[] = [];
   for (let i = 0; i + 1 < raw.length; i += 2) {
     const name = raw[i] ?? '';
-    const isRemoved = removed.some((one) => isReadAs(name, one));
+    const isRemoved = removed.some((removedName) => isReadAs(name, removedName));
     if (!isRemoved && allowedInTrailer(name)) out.push(name, raw[i + 1] ?? '');
   }
   return out;
@@ -289,13 +304,7 @@ export const TOKEN = table(`${ALPHANUMERIC}!#$%&'*+-.^_\`|~`);
  */
 export const HOST_NAME = table(`${ALPHANUMERIC}-._~`);
 
-/** The value of a hexadecimal digit; -1 for other characters. */
-export function hexValue(code: number): number {
-  if (code >= 48 && code <= 57) return code - 48;
-  const lower = code | 32;
-  return lower >= 97 && lower <= 102 ? lower - 87 : -1;
-}
-
+/** Whether a text is a token of RFC 9110, 5.6.2, such as a method or the name of a field. */
 export function isToken(text: string): boolean {
   if (text.length === 0) return false;
   for (let i = 0; i < text.length; i++) if (TOKEN[text.charCodeAt(i)] !== 1) return false;
@@ -307,31 +316,38 @@ export function isTarget(text: string): boolean {
   return text !== '' && !/[^!-~\x80-\xff]/.test(text);
 }
 
-/** Parses at most 15 decimal digits, which a double represents exactly; -1 for anything else. */
+/** A double represents all numbers with this many digits exactly. */
+const MAX_DIGITS = 15;
+
+/** Parses a decimal number without a sign. Returns -1 if it is invalid or too long. */
 export function decimal(text: string): number {
-  if (text.length === 0 || text.length > 15) return -1;
+  if (text.length === 0 || text.length > MAX_DIGITS) return -1;
+
   let value = 0;
   for (let i = 0; i < text.length; i++) {
-    const c = text.charCodeAt(i);
-    if (c < 48 || c > 57) return -1;
-    value = value * 10 + c - 48;
+    const code = text.charCodeAt(i);
+    if (!isDigit(code)) return -1;
+    value = value * 10 + code - DIGIT_0;
   }
   return value;
 }
+
+/** V8 copies shorter substrings by itself (`SlicedString::kMinLength`). */
+const MIN_SLICE_LENGTH = 13;
 
 /**
  * Copies a string. A substring keeps the original string in memory, so use this to store a part of
  * a request for longer than the request.
  */
 export function detached(text: string): string {
-  return text.length < 13 ? text : ` ${text}`.slice(1);
+  return text.length < MIN_SLICE_LENGTH ? text : ` ${text}`.slice(1);
 }
 
 const HEX_UPPER = '0123456789ABCDEF';
 
-/** `%2F` for 0x2f. */
+/** Returns a byte in percent-encoding, such as `%2F` for 0x2f. */
 export function escapeByte(byte: number): string {
-  return `%${HEX_UPPER.charAt(byte >> 4)}${HEX_UPPER.charAt(byte & 15)}`;
+  return `%${HEX_UPPER.charAt(byte >> 4)}${HEX_UPPER.charAt(byte & 0x0f)}`;
 }
 
 /** Idempotent methods (RFC 9110, 9.2.2). */

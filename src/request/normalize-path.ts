@@ -16,7 +16,8 @@
  */
 import type { PathMode } from '../core/patterns.ts';
 import { loosePath } from '../core/patterns.ts';
-import { escapeByte, hexValue, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
+import { hexValue } from '../http/characters.ts';
+import { escapeByte, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
 
 /** The spellings of one path, as the comment of this file describes them. */
 export interface NormalPath {

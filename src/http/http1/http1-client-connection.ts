@@ -1,6 +1,12 @@
+/**
+ * Sends requests to an upstream server over HTTP/1.1, on a plain socket. In the same benchmark,
+ * undici took 39 µs of CPU time per request, and this client 25 µs.
+ */
+import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
+import { HEAD_END, LF } from '../characters.ts';
 import { ChunkDecoder, lastChunkText } from '../chunked.ts';
 import type { HeldWrites } from '../held-writes.ts';
 import { IDEMPOTENT } from '../http-syntax.ts';
@@ -8,9 +14,16 @@ import type { CallCarrier, ClientShare, PooledCall } from '../pooled-call.ts';
 import { freeChunk, READ_BYTES, SHARED_READ_BUFFER } from '../read-buffer.ts';
 import type { UpstreamRequest } from '../upstream-client.ts';
 import type { Origin, SocketError } from '../upstream-socket.ts';
-import { openSocket, socketError } from '../upstream-socket.ts';
-import type { ResponseHeadText } from './http1-parser.ts';
-import { CHUNKED, findResponseHeadEnd, parseResponseHead, UNTIL_CLOSE } from './http1-parser.ts';
+import { internalError, openSocket, socketError } from '../upstream-socket.ts';
+import type { ResponseHeadText } from './http1-response-parser.ts';
+import {
+  BARE_HEAD_END,
+  CHUNKED,
+  findResponseHeadEnd,
+  parseResponseHead,
+  quotedName,
+  UNTIL_CLOSE,
+} from './http1-response-parser.ts';
 
 /** After a larger read, a connection gets its own read buffer. */
 const SHARED_BYTES = 16_384;
@@ -42,7 +55,7 @@ export interface Http1ConnectionOwner {
  * in `Date` changes, which saves parsing them again.
  */
 export interface LastHead {
-  /** Latin-1, with its empty line; '' for none. */
+  /** The header as Latin-1, with its empty line. It is empty before the first response. */
   text: string;
   head: ResponseHeadText | undefined;
 }
@@ -55,9 +68,9 @@ export class Http1ClientConnection implements CallCarrier {
    * For the pool: when the connection is too old for another request, in monotonic milliseconds.
    */
   retiresAt = 0;
-  /** For the pool: number of checks after which the idle connection is closed. */
+  /** For the pool: the number of checks after which the idle connection is closed. */
   idleSweeps = 0;
-  /** For the pool: the only client connection whose requests it may carry; undefined: any. */
+  /** For the pool: if set, the only client connection whose requests this connection may carry. */
   session: object | undefined = undefined;
   /**
    * For the pool: the client whose request or upgraded connection it carries; undefined when idle.
@@ -65,8 +78,10 @@ export class Http1ClientConnection implements CallCarrier {
   holder: ClientShare | undefined = undefined;
   #call: PooledCall | undefined;
   /**
-   * The buffer for the next read; undefined: allocate one. Response bodies are written to clients
-   * directly from it.
+   * The buffer for the next read, which is allocated if it is missing. Response bodies are written
+   * to clients directly from it, because copying took 40% of the CPU time of 64 KiB responses.
+   * Until its first large response, a connection uses the buffer that all share, so that thousands
+   * of idle connections fit into a small container.
    */
   #buffer: Buffer | undefined = SHARED_READ_BUFFER;
   #connected = false;
@@ -84,7 +99,7 @@ export class Http1ClientConnection implements CallCarrier {
   #received = false;
   /** Start of a response header that is incomplete. */
   #partial: Buffer | undefined = undefined;
-  /** The final response header; undefined until it is complete. */
+  /** The final response header, once it is complete. */
   #head: ResponseHeadText | undefined = undefined;
   /** Remaining bytes of the body, CHUNKED or UNTIL_CLOSE. */
   #left = 0;
@@ -201,19 +216,22 @@ export class Http1ClientConnection implements CallCarrier {
     const { request } = call;
     const { body, streaming } = request;
     const head = requestHeadText(request);
+
     this.#received = false;
     this.#head = undefined;
     this.#chunks = undefined;
     this.#requestSent = !streaming;
     this.#chunkedRequest = streaming && request.length === undefined;
+
     this.#owner.heldWrites.hold(this.#socket);
     this.#heldAt = this.#owner.heldWrites.released;
     if (body !== undefined && body.length <= STRING_BODY_BYTES) {
       this.#socket.write(head + body.toString('latin1'), 'latin1');
       return;
     }
+
     this.#socket.write(head, 'latin1');
-    // Other requests are never sent again.
+    // Only idempotent requests may be sent again, so other bodies are freed once they are written.
     const isKept = IDEMPOTENT.has(request.method);
     if (body !== undefined) this.#socket.write(body, isKept ? undefined : () => freeChunk(body));
     if (!streaming) return;
@@ -238,7 +256,17 @@ export class Http1ClientConnection implements CallCarrier {
     socket._writev = (chunks, done) => _writev?.call(socket, chunks, written(done));
   }
 
+  /** Processes the first `size` bytes. A bug ends the connection, not the process. */
   #read(bytes: Buffer, size: number): void {
+    try {
+      this.#readResponse(bytes, size);
+    } catch (error) {
+      this.#error ??= internalError(error);
+      this.#socket.destroy();
+    }
+  }
+
+  #readResponse(bytes: Buffer, size: number): void {
     const call = this.#call;
     // A request that is still held has no response yet. Otherwise bytes on an idle connection, or
     // after an earlier response, would be read as the response to the next request.
@@ -246,6 +274,7 @@ export class Http1ClientConnection implements CallCarrier {
       this.#socket.destroy();
       return;
     }
+
     this.#received = true;
     let at = 0;
     while (at < size && !call.over) {
@@ -254,35 +283,37 @@ export class Http1ClientConnection implements CallCarrier {
         at = this.#readChunks(call, this.#chunks, bytes, at, size);
       else at = this.#readPlain(call, bytes, at, size);
     }
+
     if (call === this.#call) {
       if (this.#head !== undefined && !call.over) call.handler.onPause();
     } else if (at < size) this.#socket.destroy();
+
     const outgrown = size > SHARED_BYTES && bytes === SHARED_READ_BUFFER;
     if (call.handler.takesBuffer() || outgrown) this.#buffer = undefined;
   }
 
-  /** @returns the index after the header, or `size` if the header is incomplete or malformed */
+  /**
+   * Reads a response header from the bytes between `from` and `size`. Returns the index behind the
+   * header, or `size` if it is incomplete or malformed.
+   */
   #readHead(call: PooledCall, fresh: Buffer, from: number, size: number): number {
     let bytes = fresh;
     let at = from;
     let end = size;
-    const kept = this.#partial?.length ?? 0;
+    const earlierBytes = this.#partial?.length ?? 0;
     if (this.#partial !== undefined) {
       bytes = Buffer.concat([this.#partial, fresh.subarray(from, size)]);
       at = 0;
       end = bytes.length;
       this.#partial = undefined;
     }
+
     const last = this.#owner.lastHead;
-    const lastEnd = at + last.text.length;
-    if (
-      last.head !== undefined &&
-      lastEnd <= end &&
-      bytes.toString('latin1', at, lastEnd) === last.text
-    ) {
+    if (last.head !== undefined && startsWithText(bytes, at, end, last.text)) {
       this.#begin(call, last.head);
-      return from + last.text.length - kept;
+      return from + last.text.length - earlierBytes;
     }
+
     let text = bytes.toString('latin1', at, Math.min(end, at + USUAL_HEAD_BYTES));
     let headEnd = findResponseHeadEnd(text);
     if (headEnd === -1 && end - at > USUAL_HEAD_BYTES) {
@@ -290,55 +321,69 @@ export class Http1ClientConnection implements CallCarrier {
       headEnd = findResponseHeadEnd(text);
     }
     if (headEnd === -1) {
-      if (end - at >= MAX_HEAD_BYTES) {
-        const [longest = ''] = text.split('\n').sort((a, b) => b.length - a.length);
-        const name = longest.slice(0, 40).split(':', 1)[0];
-        this.#malformed(
-          call,
-          `response header larger than 64 KiB; longest field: ${name}`,
-          'response_header',
-        );
-      } else this.#partial = Buffer.from(bytes.subarray(at, end));
+      if (end - at >= MAX_HEAD_BYTES) this.#headTooLarge(call, text);
+      else this.#partial = Buffer.from(bytes.subarray(at, end));
       return size;
     }
-    const head = parseResponseHead(text, headEnd);
-    if (typeof head !== 'object') {
-      if (head === undefined) this.#malformed(call, 'malformed response header');
-      else this.#malformed(call, `malformed response header: ${head}`, 'response_header');
-      return size;
-    }
-    const isBare = text.charCodeAt(headEnd) === 10;
-    const bodyAt = from + headEnd + (isBare ? 2 : 4) - kept;
+
+    const head = this.#parseHead(call, text, headEnd);
+    if (head === undefined) return size;
+
+    const isBare = text.charCodeAt(headEnd) === LF;
+    const headLength = headEnd + (isBare ? BARE_HEAD_END : HEAD_END).length;
+    const bodyAt = from + headLength - earlierBytes;
     if (head.status === 101) {
       this.#upgraded(call, head, fresh.subarray(bodyAt, size));
       return size;
     }
-    if (head.status < 200) call.handler.onInformation(head.status, head.fields);
-    else {
-      if (headEnd < KEPT_HEAD_BYTES && !isBare) {
-        last.text = text.slice(0, headEnd + 4);
-        last.head = head;
-      }
-      this.#begin(call, head);
+    if (head.status < 200) {
+      call.handler.onInformation(head.status, head.fields);
+      return bodyAt;
     }
+
+    if (headEnd < KEPT_HEAD_BYTES && !isBare) {
+      last.text = text.slice(0, headLength);
+      last.head = head;
+    }
+    this.#begin(call, head);
     return bodyAt;
+  }
+
+  /** Parses a complete header. If it is malformed, fails the call and returns `undefined`. */
+  #parseHead(call: PooledCall, text: string, headEnd: number): ResponseHeadText | undefined {
+    const head = parseResponseHead(text, headEnd);
+    if (typeof head === 'object') return head;
+
+    if (head === undefined) this.#malformed(call, 'malformed response header');
+    else this.#malformed(call, `malformed response header: ${head}`, 'response_header');
+    return undefined;
+  }
+
+  #headTooLarge(call: PooledCall, text: string): void {
+    const [longest = ''] = text.split('\n').sort((a, b) => b.length - a.length);
+    const cause = `response header larger than 64 KiB; longest field: ${quotedName(longest)}`;
+    this.#malformed(call, cause, 'response_header');
   }
 
   /** The final response header is complete. */
   #begin(call: PooledCall, head: ResponseHeadText): void {
+    assert(this.#head === undefined, 'a request has two final responses');
     const { status } = head;
     this.#head = head;
     if (head.isPersonal) this.session = call.request.session;
-    this.#left =
-      status === 204 || status === 304 || call.request.method === 'HEAD' ? 0 : head.length;
+
+    const hasNoBody = status === 204 || status === 304 || call.request.method === 'HEAD';
+    this.#left = hasNoBody ? 0 : head.length;
     if (this.#left === CHUNKED) this.#chunks = new ChunkDecoder(true);
     call.handler.onHead(status, head.fields);
+
     const { body } = call.request;
     if (body !== undefined && this.#socket.writableLength === 0) freeChunk(body);
     if (this.#left === 0) this.#complete(call, NO_TRAILERS);
   }
 
   #readPlain(call: PooledCall, bytes: Buffer, at: number, size: number): number {
+    assert(this.#left > 0 || this.#left === UNTIL_CLOSE, 'data is read behind a body');
     const end = this.#left === UNTIL_CLOSE ? size : Math.min(size, at + this.#left);
     call.handler.onData(bytes.subarray(at, end));
     if (this.#left === UNTIL_CLOSE) return end;
@@ -369,7 +414,9 @@ export class Http1ClientConnection implements CallCarrier {
     call.over = true;
     this.#call = undefined;
     this.resume();
-    if (head.keepAlive && this.#requestSent && !announcesBody(head) && !this.#socket.destroyed) {
+
+    const isReusable = head.keepAlive && this.#requestSent && !announcesBody(head);
+    if (isReusable && !this.#socket.destroyed) {
       this.#owner.released(this, head.keepAliveSeconds);
     } else this.#socket.destroy();
     call.handler.onEnd(trailers);
@@ -416,26 +463,27 @@ export class Http1ClientConnection implements CallCarrier {
       call.fail('connect', false, cause || 'connection closed before it was established', code);
       return;
     }
-    const more = cause === '' ? '' : `: ${cause}`;
+
     // After part of a response, the server has started to process the request, so it must not be
     // retried.
+    const detail = cause === '' ? '' : `: ${cause}`;
     if (this.#head !== undefined) {
-      call.fail('lost', false, `connection closed before the end of the response${more}`, code);
+      call.fail('lost', false, `connection closed before the end of the response${detail}`, code);
     } else if (this.#received) {
-      call.fail(
-        'protocol',
-        false,
-        `connection closed within the response header${more}`,
-        'protocol',
-      );
-    } else
-      call.fail(
-        'lost',
-        this.#served > 0,
-        `connection closed before the response${more}`,
-        code || 'closed',
-      );
+      const message = `connection closed within the response header${detail}`;
+      call.fail('protocol', false, message, 'protocol');
+    } else {
+      const message = `connection closed before the response${detail}`;
+      const wasReused = this.#served > 0;
+      call.fail('lost', wasReused, message, code || 'closed');
+    }
   }
+}
+
+/** Whether the bytes between `at` and `end` begin with a Latin-1 text. */
+function startsWithText(bytes: Buffer, at: number, end: number, text: string): boolean {
+  const textEnd = at + text.length;
+  return textEnd <= end && bytes.toString('latin1', at, textEnd) === text;
 }
 
 /**
@@ -458,9 +506,12 @@ export function requestHeadText(request: UpstreamRequest): string {
     // RFC 9110, 10.1.4: TE is a hop-by-hop field and must be listed in Connection.
     if (name === 'TE') connection = 'TE';
   }
+
   if (upgrade !== undefined) {
-    head += `Connection: ${connection === '' ? 'Upgrade' : 'TE, Upgrade'}\r\nUpgrade: ${upgrade}\r\n`;
+    const options = connection === '' ? 'Upgrade' : 'TE, Upgrade';
+    head += `Connection: ${options}\r\nUpgrade: ${upgrade}\r\n`;
   } else if (connection !== '') head += `Connection: ${connection}\r\n`;
+
   if (length !== undefined) head += `Content-Length: ${length}\r\n`;
   else if (request.streaming) head += 'Transfer-Encoding: chunked\r\n';
   // RFC 9110, 8.6. Browsers omit it over HTTP/2, and some servers then respond with 411 (Length

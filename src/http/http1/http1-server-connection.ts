@@ -1,7 +1,9 @@
+/** Reads the requests of a client's HTTP/1.x connection, and passes them to the gateway. */
+import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { ArrivalTimer } from '../arrival-timer.ts';
-import { ChunkDecoder } from '../chunked.ts';
+import { HEAD_END } from '../characters.ts';
 import type {
   CarrierUser,
   ClientConnection,
@@ -12,12 +14,13 @@ import type {
 import { readDirectly } from '../direct-reads.ts';
 import type { HttpError } from '../http-errors.ts';
 import { HTTP_ERRORS } from '../http-errors.ts';
-import type { BodyFraming, BodySource } from '../http-message.ts';
+import type { BodySource } from '../http-message.ts';
 import { ClientRequest, COLLECT_BYTES, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
 import { PREFACE } from '../http2/frames.ts';
 import { parseProxyHeader } from '../proxy-protocol.ts';
 import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import { BodyDecoder } from './body-decoder.ts';
 import type { RequestText } from './http1-parser.ts';
 import { parseRequest, requestFraming, startError, startOf } from './http1-parser.ts';
 import { Http1Response } from './http1-response.ts';
@@ -29,6 +32,17 @@ import { Http1Response } from './http1-response.ts';
 const HELD_BYTES = 65_536;
 /** Search the first 4 KiB for the end of the header, to avoid decoding a large body. */
 const USUAL_HEAD_BYTES = 4_096;
+/** This many bytes of an invalid request are searched for its method and target, for the log. */
+const LOGGED_BYTES = 1_024;
+/**
+ * Maximum time for ignoring the rest of a request. Many clients read the response only after a
+ * whole upload.
+ */
+const LINGER_MS = 30_000;
+
+// The first two bytes of a TLS connection (RFC 8446, 5.1).
+const TLS_HANDSHAKE = 22;
+const TLS_MAJOR_VERSION = 3;
 
 /**
  * HTTP/1.x on a client connection. It reads one request at a time: the next one after the response
@@ -77,6 +91,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     if (this.#input?.buffer === SHARED_READ_BUFFER.buffer) this.#input = ownCopy(this.#input);
   };
 
+  /** Handles the end of the client's input. A response in progress is still sent. */
   readonly #finished = (): void => {
     if (this.#request !== undefined) this.#socket.destroy();
     else if (this.#response === undefined) this.#socket.destroySoon();
@@ -131,7 +146,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#user?.clientDisconnected();
   }
 
-  /** @param slackMs the recorded times can be too early by up to this much */
+  /** Ends what has exceeded its time limit. Recorded times may be up to `slackMs` too early. */
   checkTimeouts(now: number, slackMs: number): void {
     const timer = this.#timer;
     const request = this.#request;
@@ -187,6 +202,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#socket.resume();
   }
 
+  /** Continues with the next request after a response has ended. */
   #next(): void {
     this.#response = undefined;
     if (this.#request !== undefined) return;
@@ -194,44 +210,59 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     if (this.#input !== undefined) this.#read();
   }
 
+  /** Processes as much input as possible. A bug ends the connection, not the process. */
   #read(): void {
     if (this.#reading) return;
+
     this.#reading = true;
-    while (this.#input !== undefined && !this.#isReadClosed) {
-      if (this.#request !== undefined) {
-        if (!this.#readBody(this.#request, this.#input)) break;
-      } else if (this.#response !== undefined || !this.#readHead(this.#input)) break;
+    try {
+      this.#parseInput();
+    } catch (error) {
+      this.#isReadClosed = true;
+      this.client.crashed(error, this.#owner);
     }
     this.#reading = false;
-    const held = this.#input?.length ?? 0;
-    if (
-      held > HELD_BYTES &&
-      this.#response !== undefined &&
-      this.#request === undefined &&
-      !this.#isReadClosed
-    ) {
+
+    this.#limitInput();
+  }
+
+  #parseInput(): void {
+    while (this.#input !== undefined && !this.#isReadClosed) {
+      if (this.#request !== undefined) {
+        if (!this.#readBody(this.#request, this.#input)) return;
+      } else if (this.#response !== undefined || !this.#readHead(this.#input)) return;
+    }
+  }
+
+  /** Bounds the unparsed input: pauses the body of a request, or rejects pipelined requests. */
+  #limitInput(): void {
+    const heldBytes = this.#input?.length ?? 0;
+    const awaitsResponse = this.#response !== undefined && this.#request === undefined;
+    if (heldBytes > HELD_BYTES && awaitsResponse && !this.#isReadClosed) {
       // Pausing is not an option: without reading, a disconnect of the client cannot be detected.
       this.#owner.telemetry.connectionClosed('pipelining');
       this.#break(HTTP_ERRORS.pipelining);
     }
-    const pause = !this.#isReadClosed && held >= HELD_BYTES && this.#request !== undefined;
+
+    const pause = !this.#isReadClosed && heldBytes >= HELD_BYTES && this.#request !== undefined;
     if (pause === this.#paused) return;
     this.#paused = pause;
     if (pause) this.#socket.pause();
     else this.#socket.resume();
   }
 
-  /** @returns whether a request was read */
+  /** Begins to serve the next request if its header is complete. Returns whether it was. */
   #readHead(bytes: Buffer): boolean {
     const { maxHeadBytes } = this.#owner.limits;
     let text = bytes.toString('latin1', 0, Math.min(bytes.length, USUAL_HEAD_BYTES));
     let start = startOf(text);
-    let end = text.indexOf('\r\n\r\n', start);
+    let end = text.indexOf(HEAD_END, start);
     if (end === -1 && bytes.length > USUAL_HEAD_BYTES) {
-      text = bytes.toString('latin1', 0, Math.min(bytes.length, maxHeadBytes + 4));
+      text = bytes.toString('latin1', 0, Math.min(bytes.length, maxHeadBytes + HEAD_END.length));
       start = startOf(text);
-      end = text.indexOf('\r\n\r\n', start);
+      end = text.indexOf(HEAD_END, start);
     }
+
     if (end === -1) {
       if (bytes.length >= maxHeadBytes) this.#break(HTTP_ERRORS.headersTooLarge);
       else {
@@ -246,12 +277,15 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
       this.#break(HTTP_ERRORS.headersTooLarge);
       return false;
     }
+
     const parsed = parseRequest(text, start, end);
     if ('status' in parsed) {
       this.#notHttp1(bytes, parsed);
       return false;
     }
-    this.#input = bytes.length === end + 4 ? undefined : bytes.subarray(end + 4);
+
+    const bodyAt = end + HEAD_END.length;
+    this.#input = bytes.length === bodyAt ? undefined : bytes.subarray(bodyAt);
     this.#begin(parsed);
     return true;
   }
@@ -271,10 +305,13 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   }
 
   #begin({ method, target, version, fields }: RequestText): void {
+    assert(this.#body === undefined, 'a request begins within the body of another');
     this.#hasServed = true;
+
     const head = new RequestHead(fields);
     const framing = requestFraming(head, version);
     const request = new ClientRequest(this, method, target, version, head, framing);
+
     // If the end of this request is ambiguous, so is the start of the next.
     const isFramed = framing !== 'malformed' && framing !== 'unsupported';
     const isReusable = isFramed && !this.client.registration.isOverLimit && !mayUpgrade(request);
@@ -287,6 +324,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
       this.#responseEnded,
     );
     this.#response = response;
+
     if (request.complete) this.#arrived(request);
     else {
       if (!this.#timer.arriving) this.#timer.start(this.#owner.coarseNow);
@@ -296,10 +334,12 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#owner.serve(this, request, response);
   }
 
-  /** @returns whether to continue reading */
+  /** Passes on the body if its consumer accepts data. Returns whether to continue reading. */
   #readBody(request: ClientRequest, bytes: Buffer): boolean {
     const body = this.#body;
-    if (!request.isFlowing || body === undefined) return false;
+    assert(body !== undefined, 'an incomplete request has no decoder');
+    if (!request.isFlowing) return false;
+
     // The consumer may close the connection.
     this.#input = undefined;
     const used = body.decode(bytes, this.#take);
@@ -324,6 +364,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#timer.arriving = false;
     if (this.#response === undefined) this.#timer.idle(this.#owner.coarseNow);
     else if (!this.#response.shouldKeepAlive) this.#isReadClosed = true;
+
     if (this.#response === undefined || !mayUpgrade(request)) return;
     request.upgrade = { socket: this.#socket, head: Buffer.from(this.#input ?? []) };
     this.#input = undefined;
@@ -333,14 +374,16 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#socket.pause();
   }
 
+  /** Stops reading for good, and responds with the error if that is still possible. */
   #break(error: HttpError): void {
-    const start = this.#input?.toString('latin1', 0, 1_024);
+    const start = this.#input?.toString('latin1', 0, LOGGED_BYTES);
     this.#isReadClosed = true;
     if (this.#response !== undefined) this.#response.shouldKeepAlive = false;
     this.#isBroken = true;
     const hasResponded = this.#request !== undefined && this.#response === undefined;
     this.#input = undefined;
     this.#request = undefined;
+
     const user = this.#user;
     const reported =
       this.client.registration.isOverLimit && user === undefined ? HTTP_ERRORS.connections : error;
@@ -369,56 +412,9 @@ function mayUpgrade({ head, version }: ClientRequest): boolean {
   return listHas(connection, 'upgrade') && !/(^|[\s,])(h2c?|tls\/[\d.]+)([\s,]|$)/i.test(upgrade);
 }
 
-/** The first byte of a TLS connection. */
-const TLS_HANDSHAKE = 22;
-
 /** Explains a connection that starts with TLS or a PROXY header. */
 function otherProtocolError(bytes: Buffer): HttpError | undefined {
-  if (bytes[0] === TLS_HANDSHAKE && bytes[1] === 3) return HTTP_ERRORS.unexpectedTls;
+  if (bytes[0] === TLS_HANDSHAKE && bytes[1] === TLS_MAJOR_VERSION)
+    return HTTP_ERRORS.unexpectedTls;
   return parseProxyHeader(bytes) === 'invalid' ? undefined : HTTP_ERRORS.untrustedProxyHeader;
-}
-
-/**
- * Maximum time for ignoring the rest of a request. Many clients read the response only after a
- * whole upload.
- */
-const LINGER_MS = 30_000;
-
-const NO_TRAILERS: readonly string[] = [];
-
-/** Decodes the body of one request from the bytes that follow its header. */
-export class BodyDecoder {
-  readonly #chunks: ChunkDecoder | undefined;
-  #left: number;
-
-  /**
-   * @param length the Content-Length, if the framing is `length`. With invalid framing, the body
-   *   never ends
-   */
-  constructor(framing: BodyFraming, length: number | undefined) {
-    this.#chunks = framing === 'chunked' ? new ChunkDecoder(false) : undefined;
-    this.#left = framing === 'length' ? (length ?? 0) : Number.POSITIVE_INFINITY;
-  }
-
-  get done(): boolean {
-    return this.#chunks === undefined ? this.#left === 0 : this.#chunks.done;
-  }
-
-  /** Flat list. Complete once `done`. */
-  get trailers(): readonly string[] {
-    return this.#chunks?.trailers ?? NO_TRAILERS;
-  }
-
-  /**
-   * Passes the data of the body to `take`.
-   *
-   * @returns the number of bytes that belong to the body; -1 if the framing is invalid
-   */
-  decode(bytes: Buffer, take: (chunk: Buffer) => void): number {
-    if (this.#chunks !== undefined) return this.#chunks.decode(bytes, 0, bytes.length, take);
-    const size = Math.min(this.#left, bytes.length);
-    this.#left -= size;
-    take(size === bytes.length ? bytes : bytes.subarray(0, size));
-    return size;
-  }
 }

@@ -6,13 +6,13 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ChunkDecoder, lastChunkText } from '../../../src/http/chunked.ts';
 import { requestHeadText } from '../../../src/http/http1/http1-client-connection.ts';
-import type { ResponseHeadText } from '../../../src/http/http1/http1-parser.ts';
+import type { ResponseHeadText } from '../../../src/http/http1/http1-response-parser.ts';
 import {
   CHUNKED,
   findResponseHeadEnd,
   parseResponseHead,
   UNTIL_CLOSE,
-} from '../../../src/http/http1/http1-parser.ts';
+} from '../../../src/http/http1/http1-response-parser.ts';
 import type {
   UpstreamCall,
   UpstreamClientOptions,
