@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashSlot } from '../../src/sharing/redis/redis-cluster-connection.ts';
+import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
 import { checkOf, forever, gatewayOn, redisKey, reserveIn } from '../integration/redis-gateways.ts';
 import { eventually } from '../support/eventually.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';

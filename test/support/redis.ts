@@ -7,7 +7,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { RedisAccess } from '../../src/sharing/redis/redis-connection.ts';
+import type { RedisAccess } from '../../src/sharing/redis/ioredis-client.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
 import { requireServer } from './servers.ts';

@@ -1,3 +1,4 @@
+/** Carries the messages between leaders over a channel of the cluster. */
 import type { Channel, Peer } from '../../cluster/cluster.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Json, Kind } from './types.ts';
@@ -11,6 +12,7 @@ export class PeerLink {
 
   constructor(channel: Channel) {
     this.#channel = channel;
+
     const handle = (from: Peer, payload: Uint8Array): Json => {
       const [kind, body = null] = listOf(parse(payload));
       const handler = this.#handlers.get(kind);
@@ -24,8 +26,8 @@ export class PeerLink {
   }
 
   /**
-   * Best effort. Large bodies are sent as a request, so that they do not displace messages in the
-   * queue of the peer.
+   * Sends a message that may be lost. Large bodies are sent as a request, so that they do not
+   * displace messages in the queue of the peer.
    */
   send(to: string, kind: Kind, body: Json): void {
     const payload = encode(kind, body);
@@ -33,13 +35,18 @@ export class PeerLink {
     else this.#channel.request(to, payload).catch(() => {});
   }
 
-  /** @throws PeerError; WireError if the response is malformed */
+  /**
+   * Sends a message, and resolves with the response of the peer.
+   * @throws PeerError if the peer does not respond
+   * @throws WireError if the response is not JSON
+   */
   async request(to: string, kind: Kind, body: Json): Promise<Json> {
     return parse(await this.#channel.request(to, encode(kind, body)));
   }
 
   /**
-   * @param handle returns the response to a request. Throws a WireError if the body is malformed
+   * Sets the handler for one kind of message. The handler returns the response to a request, and
+   * throws a `WireError` if the body is malformed.
    */
   on(kind: Kind, handle: Handler): void {
     this.#handlers.set(kind, handle);
@@ -58,7 +65,10 @@ function parse(payload: Uint8Array): Json {
   }
 }
 
-/** @throws WireError if it is not a list */
+/**
+ * Returns a value of a message as a list.
+ * @throws WireError if the value is not a list
+ */
 export function listOf(value: Json | undefined): readonly Json[] {
   if (!Array.isArray(value)) throw new WireError('expected a list');
   return value;

@@ -1,3 +1,4 @@
+/** Determines which instances may lead under the strategy `leader`, by registering in etcd. */
 import type { Membership } from '../../cluster/cluster.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
@@ -30,6 +31,7 @@ export class RegisteredCandidates implements Candidates {
   readonly #options: RegisteredCandidatesOptions;
   readonly #log: OutageLog;
   #addresses: readonly string[] = [];
+  /** The monotonic time until which the registration is certainly valid. */
   #validUntil = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #renewing: Promise<void> | undefined;
@@ -59,15 +61,16 @@ export class RegisteredCandidates implements Candidates {
     await this.#renew();
   }
 
+  /** Stops leading, and removes the registration, so that other instances can lead at once. */
   async stop(): Promise<void> {
     const { store, membership, clock } = this.#options;
     this.#timer?.cancel();
     await this.#renewing;
     this.#validUntil = Number.NEGATIVE_INFINITY;
+
     // If this fails, the registration expires.
-    await withDeadline(clock, TIMEOUT_MS, store.leave(membership.self.address), noReply).catch(
-      () => {},
-    );
+    const left = store.leave(membership.self.address);
+    await withDeadline(clock, TIMEOUT_MS, left, noReply).catch(() => {});
   }
 
   #renew(): Promise<void> {
@@ -81,16 +84,14 @@ export class RegisteredCandidates implements Candidates {
     const { store, membership, clock } = this.#options;
     // An instance that no peer can reach must not lead.
     if (!membership.isReached && membership.peers.length > 0) return;
+
     const sentAt = clock.monotonic();
     try {
-      const { address } = membership.self;
-      const { addresses } = await withDeadline(
-        clock,
-        TIMEOUT_MS,
-        store.beat(address, LEASE_MS),
-        noReply,
-      );
+      const reply = store.beat(membership.self.address, LEASE_MS);
+      const { addresses } = await withDeadline(clock, TIMEOUT_MS, reply, noReply);
       this.#validUntil = sentAt + LEASE_MS * SAFE_PART;
+
+      // The ranking is updated whenever the array is replaced.
       const sorted = [...addresses].sort();
       if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;
       this.#log.works();

@@ -1,12 +1,14 @@
+/** What the parts of `leaders/` share: partitions, candidates, and the contents of messages. */
+
 /** Number of partitions, the same on all instances. */
 export const PARTITIONS = 64;
 
+/** The body of a message. Messages use lists instead of objects. */
 export type Json = null | boolean | number | string | readonly Json[];
 
 /**
- * A counter as exact state, or the permits of a key: the key, the arguments of its policy as for
- * Lua, and its state (`luaState`, or name and end of each permit). The same in messages and in the
- * file.
+ * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
+ * state consists of the integers of a window, or of the name and the end of each permit.
  */
 export type SavedCounter = readonly [
   key: string,
@@ -23,15 +25,15 @@ export type SavedCounter = readonly [
  */
 export interface Candidates {
   /**
-   * Their addresses, including this instance if it may lead. The same array until something
-   * changes.
+   * The addresses of the candidates, including this instance if it may lead. The array is only
+   * replaced when something changes.
    */
   readonly addresses: readonly string[];
   /** Whether this instance may decide now. For `leader`: its registration in etcd is valid. */
   readonly mayHold: boolean;
   /**
-   * Whether a partition without a holder may only be claimed after all of them have answered: for
-   * `leader`.
+   * Whether a partition without a leader may only be claimed after all candidates have answered.
+   * This is true for `leader`.
    */
   readonly mustAnswer: boolean;
 }

@@ -1,5 +1,5 @@
+/** Tells Redis once a second that this instance runs, and hears what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
-import { StoreError } from '../../core/errors.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -12,7 +12,7 @@ export interface HeartbeatOptions {
   readonly instance: string;
   /** Assumed number of live instances until Redis has replied. */
   readonly assumed: number;
-  /** Called after an operator has reset these counters. undefined: unknown ones */
+  /** Called after an operator has reset counters. It gets no list if their names are unknown. */
   readonly onReset: (counters: readonly string[] | undefined) => void;
   /** Called after Redis has lost its data, or this instance was disconnected. */
   readonly onLoss: () => void;
@@ -25,6 +25,21 @@ const INTERVAL_MS = 1_000;
 const RESETS_MS = 60_000;
 /** An instance without a heartbeat for this long does not count as live. */
 const LEASE_MS = 5_000;
+/** After many resets, `lua/announce_reset.lua` replaces their names with this name. */
+const ALL_COUNTERS = '';
+
+/** The reply of `lua/heartbeat.lua`. */
+interface HeartbeatReply {
+  readonly liveInstances: number;
+  /** The time of the last reset by an operator. It grows with each reset. */
+  readonly lastReset: number;
+  /** Whether this instance was not registered. */
+  readonly hasJoined: boolean;
+  /** The limits whose busiest keys were requested. */
+  readonly topWanted: readonly string[];
+  /** The counters that were reset since the reset that this instance knew. */
+  readonly resetCounters: readonly string[];
+}
 
 /**
  * Registers this instance in Redis, and reads the number of live instances, which determines the
@@ -37,10 +52,11 @@ export class Heartbeat {
   #timer: Timer | undefined;
   #live: number;
   #leaseMs = 0;
-  /** Until `#doubtedUntil` (monotonic milliseconds), a number below `#before` is ignored. */
-  #before = 1;
+  /** Until the monotonic time `#doubtedUntil`, a number below `#liveBeforeLoss` is ignored. */
+  #liveBeforeLoss = 1;
   #doubtedUntil = Number.NEGATIVE_INFINITY;
-  #resets: number | undefined;
+  /** The time of the last reset that Redis has reported. It is unknown until the first reply. */
+  #lastReset: number | undefined;
   /** Monotonic time of the last reply. */
   #heardAt = Number.NEGATIVE_INFINITY;
 
@@ -51,14 +67,14 @@ export class Heartbeat {
 
   /** Number of live instances, including this one, as last reported by Redis. At least 1. */
   get live(): number {
-    if (this.#live >= this.#before || this.#options.clock.monotonic() >= this.#doubtedUntil)
-      return this.#live;
-    return this.#before;
+    const isDoubted =
+      this.#live < this.#liveBeforeLoss && this.#options.clock.monotonic() < this.#doubtedUntil;
+    return isDoubted ? this.#liveBeforeLoss : this.#live;
   }
 
   /**
-   * @param isCounted whether this process is an instance. Otherwise, it only reads the number of
-   *   instances
+   * Sends the first heartbeat, and then one each second. A process that is not an instance of its
+   * own passes `isCounted: false`, and only reads the number of instances.
    */
   async start({ isCounted = true } = {}): Promise<void> {
     this.#leaseMs = isCounted ? LEASE_MS : 0;
@@ -66,41 +82,45 @@ export class Heartbeat {
     await this.check();
   }
 
-  /** Checks now whether an operator has reset a counter. */
+  /** Sends a heartbeat now, and calls the listeners for what has happened. */
   async check(): Promise<void> {
-    const { clock, runner, keys, instance, onReset, onLoss, onTopWanted } = this.#options;
-    const before = this.#resets;
-    // Ignores errors, which checks report. The last number remains valid.
-    const reply = await runner
-      .run(
-        this.#script,
-        [keys.instances, keys.resets, keys.topWanted, keys.resetCounters],
-        [instance, this.#leaseMs, before ?? 0],
-      )
-      .catch(() => undefined);
-    const [live, resets, joined, wanted, counters] = Array.isArray(reply)
-      ? (reply as unknown[])
-      : [];
-    if (typeof live !== 'number' || typeof resets !== 'number') return;
+    const { clock, onReset, onLoss, onTopWanted } = this.#options;
+    const knownReset = this.#lastReset;
+    const reply = await this.#send();
+    if (reply === undefined) return;
+
     // If the registration was missing, Redis has lost its data, or this instance was disconnected
     // for longer than its lease.
-    const wasForgotten = before !== undefined && joined === 1;
+    const isFirstReply = knownReset === undefined;
+    const wasForgotten = !isFirstReply && reply.hasJoined;
     if (wasForgotten) {
-      this.#before = this.live;
+      this.#liveBeforeLoss = this.live;
       this.#doubtedUntil = clock.monotonic() + LEASE_MS;
     }
-    this.#live = Math.max(1, live);
-    this.#resets = resets;
+
     const silentMs = clock.monotonic() - this.#heardAt;
     this.#heardAt = clock.monotonic();
-    if (before !== undefined && resets > before) {
-      // The empty name stands for all. Without a name, an older version has announced the reset.
-      const names = Array.isArray(counters) ? counters.map(String) : [];
-      const isComplete =
-        !wasForgotten && silentMs < RESETS_MS && names.length > 0 && !names.includes('');
-      onReset(isComplete ? names : undefined);
-    } else if (before !== undefined && (wasForgotten || resets < before)) onLoss();
-    if (Array.isArray(wanted) && wanted.length > 0) onTopWanted?.(wanted.map(String));
+    this.#live = Math.max(1, reply.liveInstances);
+    this.#lastReset = reply.lastReset;
+
+    if (!isFirstReply && reply.lastReset > knownReset) {
+      const names = reply.resetCounters;
+      const mayHaveMissedNames = wasForgotten || silentMs >= RESETS_MS;
+      // Older versions announce a reset without a name.
+      const isNamed = names.length > 0 && !names.includes(ALL_COUNTERS);
+      onReset(isNamed && !mayHaveMissedNames ? names : undefined);
+    } else if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) {
+      onLoss();
+    }
+    if (reply.topWanted.length > 0) onTopWanted?.(reply.topWanted);
+  }
+
+  /** Resolves with undefined after an error. The checks of requests report such errors. */
+  #send(): Promise<HeartbeatReply | undefined> {
+    const { runner, keys, instance } = this.#options;
+    const scriptKeys = [keys.instances, keys.resets, keys.topWanted, keys.resetCounters];
+    const args = [instance, this.#leaseMs, this.#lastReset ?? 0];
+    return runner.run(this.#script, scriptKeys, args).then(decodeReply, () => undefined);
   }
 
   /** Removes this instance, so that the shares of the others grow immediately. */
@@ -111,39 +131,20 @@ export class Heartbeat {
   }
 }
 
-const UNEXPECTED = new StoreError(
-  'SLUICE_STORE_REPLY',
-  'redis: unexpected reply from the peer registry',
-);
+function decodeReply(reply: unknown): HeartbeatReply | undefined {
+  if (!Array.isArray(reply)) return undefined;
+  const [liveInstances, lastReset, joined, topWanted, resetCounters]: unknown[] = reply;
+  if (typeof liveInstances !== 'number' || typeof lastReset !== 'number') return undefined;
 
-/** Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. */
-export class PeerRegistry {
-  readonly #runner: ScriptRunner;
-  readonly #key: string;
-  readonly #script = loadScript('peer_registry');
+  return {
+    liveInstances,
+    lastReset,
+    hasJoined: joined === 1,
+    topWanted: textsIn(topWanted),
+    resetCounters: textsIn(resetCounters),
+  };
+}
 
-  constructor(runner: ScriptRunner, keys: RedisKeys) {
-    this.#runner = runner;
-    this.#key = keys.peers;
-  }
-
-  /**
-   * Registers `address` for `leaseMs` milliseconds by the clock of Redis. Resolves with all live
-   * addresses, and with whether this one is new.
-   * @throws StoreError
-   */
-  async beat(
-    address: string,
-    leaseMs: number,
-  ): Promise<{ addresses: readonly string[]; joined: boolean }> {
-    const reply = await this.#runner.run(this.#script, [this.#key], [address, leaseMs]);
-    const [joined, addresses] = (Array.isArray(reply) ? reply : []) as unknown[];
-    if (typeof joined !== 'number' || !Array.isArray(addresses)) throw UNEXPECTED;
-    return { addresses: addresses.map(String), joined: joined === 1 };
-  }
-
-  /** @throws StoreError */
-  async leave(address: string): Promise<void> {
-    await this.#runner.run(this.#script, [this.#key], [address, 0]);
-  }
+function textsIn(list: unknown): readonly string[] {
+  return Array.isArray(list) ? list.map(String) : [];
 }

@@ -1,3 +1,4 @@
+/** Loads the Lua scripts, and defines how they are run. */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,6 +27,7 @@ export const LUA_DIRECTORY =
 const INCLUDE = /^[ \t]*--- @include "([a-z0-9_-]+)"[ \t]*$/gm;
 const HEADER = /^--\[\[(.*?)\]\]/s;
 
+/** The scripts that were loaded, by file name. */
 const scripts = new Map<string, LuaScript>();
 
 /**
@@ -38,33 +40,41 @@ export function loadScript(name: string, directory: string = LUA_DIRECTORY): Lua
   const file = join(directory, `${name}.lua`);
   const known = scripts.get(file);
   if (known !== undefined) return known;
+
   const text = read(file);
   const header = HEADER.exec(text)?.[1] ?? '';
   for (const word of ['KEYS', 'ARGV', 'Reply']) {
     if (!header.includes(word)) fail(file, `the header comment does not document ${word}`);
   }
+
   const source = resolveIncludes(text, file, directory, new Set(), []);
   const script = { name, source, sha: createHash('sha1').update(source).digest('hex') };
   scripts.set(file, script);
   return script;
 }
 
+/**
+ * Replaces the include lines of a text with the included files.
+ * @param included the names of the files that the script already contains
+ * @param parents the names of the includes that lead to this text, for finding cycles
+ */
 function resolveIncludes(
   text: string,
   file: string,
   directory: string,
-  done: Set<string>,
-  path: string[],
+  included: Set<string>,
+  parents: string[],
 ): string {
   return text.replaceAll(INCLUDE, (_line, include: string) => {
-    if (path.includes(include)) fail(file, `include "${include}" includes itself`);
-    if (done.has(include)) return '';
+    if (parents.includes(include)) fail(file, `include "${include}" includes itself`);
+    if (included.has(include)) return '';
+
     const includeFile = join(directory, 'include', `${include}.lua`);
-    const body = resolveIncludes(read(includeFile), includeFile, directory, done, [
-      ...path,
+    const body = resolveIncludes(read(includeFile), includeFile, directory, included, [
+      ...parents,
       include,
     ]);
-    done.add(include);
+    included.add(include);
     return body;
   });
 }
@@ -88,7 +98,7 @@ export interface ScriptRunner {
    */
   slotOf(key: string): number;
   /**
-   * Name of the node that currently serves the slot; undefined if it is unknown. Failovers and
+   * Name of the node that currently serves the slot, or undefined if none is known. Failovers and
    * resharding change it.
    */
   nodeOf(slot: number): string | undefined;

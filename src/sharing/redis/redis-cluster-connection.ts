@@ -1,16 +1,19 @@
+/** The connections to the nodes of a Redis Cluster. */
+import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
 import { Cluster } from 'ioredis';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
-import type { LuaScript, ScriptRunner } from './lua-script.ts';
-import type { ConnectionOptions } from './redis-connection.ts';
+import { hashSlot } from './hash-slot.ts';
+import type { ConnectionOptions } from './ioredis-client.ts';
 import {
   ignoreFurtherErrors,
   reconnectDelay,
   runScript,
   startClient,
   strictOptions,
-} from './redis-connection.ts';
+} from './ioredis-client.ts';
+import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import { failureOf, isClosedAfterRedirection, storeError } from './redis-errors.ts';
 
@@ -21,6 +24,10 @@ interface NodeAddress {
 
 /** Interval for refreshing the slot map. Redirections update it as well. */
 const REFRESH_MS = 1_000;
+/** A node that does not send its slot map in this time is skipped, and the next node is asked. */
+const REFRESH_TIMEOUT_MS = 500;
+/** The states of a client of ioredis before its first connection is ready. */
+const STARTING_STATES = ['wait', 'connecting', 'connect'];
 
 /**
  * Connections to the primaries of a Redis Cluster. Follows one redirection (MOVED, ASK) per
@@ -37,16 +44,16 @@ export class RedisClusterConnection implements ScriptRunner {
   /** Names of nodes whose connection was lost. */
   readonly #lost = new Set<string>();
   readonly #sentScripts = new Set<string>();
-  #reconnected: (node: string) => void = () => {};
+  #onReconnect: (node: string) => void = () => {};
   /** Other nodes of the cluster, for reconnecting if all configured ones are unreachable. */
-  #seen: readonly NodeAddress[] = [];
+  #discovered: readonly NodeAddress[] = [];
   #refreshing: Promise<void> | undefined;
   #timer: Timer | undefined;
-  #started = false;
-  #closed = false;
+  #isStarted = false;
+  #isClosed = false;
   #failure: RedisFailure | undefined;
 
-  /** @param options with some nodes of the cluster, from which the others are discovered */
+  /** `options.nodes` are some nodes of the cluster. The other nodes are discovered from them. */
   constructor(options: ConnectionOptions & { readonly nodes: readonly NodeAddress[] }) {
     const { clock, logger } = options;
     this.#clock = clock;
@@ -56,14 +63,15 @@ export class RedisClusterConnection implements ScriptRunner {
       failing: 'redis: cluster unavailable',
       working: 'redis: cluster available',
     });
-    const { enableOfflineQueue, ...node } = strictOptions(options);
+
+    const { enableOfflineQueue, ...redisOptions } = strictOptions(options);
     this.#cluster = new Cluster([...options.nodes], {
-      redisOptions: node,
+      redisOptions,
       lazyConnect: true,
       enableOfflineQueue,
       // Not needed, because the nodes of a cluster that is down reply with CLUSTERDOWN.
       enableReadyCheck: false,
-      slotsRefreshTimeout: 500,
+      slotsRefreshTimeout: REFRESH_TIMEOUT_MS,
       maxRedirections: 1,
       // Zero disables retries, so that onFailure applies immediately.
       retryDelayOnFailover: 0,
@@ -72,27 +80,21 @@ export class RedisClusterConnection implements ScriptRunner {
       retryDelayOnMoved: 0,
       clusterRetryStrategy: (attempt) => {
         // The client reads its startup nodes at each attempt.
-        Object.assign(this.#cluster, { startupNodes: [...options.nodes, ...this.#seen] });
+        Object.assign(this.#cluster, { startupNodes: [...options.nodes, ...this.#discovered] });
         return reconnectDelay(attempt);
       },
       // Keeps the announced names instead of resolving them here, because clients behind NAT must
       // use these names.
       dnsLookup: (address, callback) => callback(null, address),
     });
+    this.#listen(options.nodes);
+  }
+
+  /** Follows the state of the cluster and of its nodes. */
+  #listen(configured: readonly NodeAddress[]): void {
     this.#cluster.on('error', (error: unknown) => this.#failed(error));
     this.#cluster.on('node error', (error: unknown) => this.#nodeFailed(error));
-    this.#cluster.on('+node', (node: Redis) => {
-      ignoreFurtherErrors(node);
-      // The slot map can lose a demoted primary before it has redirected its pending calls. QUIT
-      // waits for their replies.
-      const disconnect = node.disconnect.bind(node);
-      node.disconnect = () => {
-        if (this.#closed || node.status !== 'ready' || node.commandQueue.length === 0) disconnect();
-        else node.quit().catch(() => {});
-      };
-      this.#nodes.set(nameOf(node), node);
-      this.#connect(node);
-    });
+    this.#cluster.on('+node', (node: Redis) => this.#addNode(node));
     this.#cluster.on('-node', (node: Redis) => {
       this.#lost.add(nameOf(node));
       if (this.#nodes.get(nameOf(node)) === node) this.#nodes.delete(nameOf(node));
@@ -100,11 +102,7 @@ export class RedisClusterConnection implements ScriptRunner {
     // ioredis emits no `+node` event for a promoted replica.
     this.#cluster.on('refresh', () => {
       this.#connectAll();
-      const seen = this.#cluster.nodes('all').flatMap(({ options: { host, port } }) => {
-        const isConfigured = options.nodes.some((each) => each.host === host && each.port === port);
-        return host === undefined || port === undefined || isConfigured ? [] : [{ host, port }];
-      });
-      if (seen.length > 0) this.#seen = seen;
+      this.#rememberNodes(configured);
     });
     this.#cluster.on('ready', () => {
       this.#failure = undefined;
@@ -112,7 +110,35 @@ export class RedisClusterConnection implements ScriptRunner {
     });
   }
 
-  /** As {@link RedisConnection.start}. */
+  #addNode(node: Redis): void {
+    ignoreFurtherErrors(node);
+
+    // The slot map can lose a demoted primary before it has redirected its pending calls. ioredis
+    // then calls `disconnect`, and has no option to send QUIT, which waits for the replies.
+    const disconnect = node.disconnect.bind(node);
+    node.disconnect = () => {
+      const awaitsReplies = node.status === 'ready' && node.commandQueue.length > 0;
+      if (awaitsReplies && !this.#isClosed) node.quit().catch(() => {});
+      else disconnect();
+    };
+
+    this.#nodes.set(nameOf(node), node);
+    this.#connect(node);
+  }
+
+  /** Remembers the nodes that are not configured, unless the cluster has reported none. */
+  #rememberNodes(configured: readonly NodeAddress[]): void {
+    const discovered: NodeAddress[] = [];
+    for (const node of this.#cluster.nodes('all')) {
+      const { host, port } = node.options;
+      if (host === undefined || port === undefined) continue;
+      const isConfigured = configured.some((known) => known.host === host && known.port === port);
+      if (!isConfigured) discovered.push({ host, port });
+    }
+    if (discovered.length > 0) this.#discovered = discovered;
+  }
+
+  /** Starts connecting, and resolves at the first success or failure. */
   async start(): Promise<void> {
     // Replaces the refresh timer of ioredis, which keeps the process alive after a disconnect
     // during a refresh.
@@ -121,7 +147,7 @@ export class RedisClusterConnection implements ScriptRunner {
     });
     await startClient(this.#cluster, this.#clock, (error) => this.#failed(error));
     this.#connectAll();
-    this.#started = true;
+    this.#isStarted = true;
     // Logged here, because without a known node, there is no circuit breaker to report the failure.
     if (this.#failure !== undefined && this.#cluster.status !== 'ready')
       this.#log.failed(this.#failure.text);
@@ -136,7 +162,7 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   onReconnect(listener: (node: string) => void): void {
-    this.#reconnected = listener;
+    this.#onReconnect = listener;
   }
 
   together(send: () => void): void {
@@ -154,12 +180,16 @@ export class RedisClusterConnection implements ScriptRunner {
     keys: readonly string[],
     args: readonly (string | number)[],
   ): Promise<unknown> {
-    const slot = hashSlot(keys[0] ?? '');
+    const [firstKey] = keys;
+    assert(firstKey !== undefined, 'a script call has at least one key');
+    const slot = hashSlot(firstKey);
+
     try {
       if (this.#isGone(slot)) await this.#refresh();
       if (this.#connecting.size > 0) await this.#connected(slot);
       // Fails here, because ioredis would try another node, which redirects to the unreachable one.
       if (this.#isGone(slot)) throw new Error('Connection is closed.');
+
       const run = () =>
         runScript(this.#cluster, script, keys, args, this.#sentScripts, this.nodeOf(slot));
       return await run().catch(async (error: unknown) => {
@@ -174,8 +204,9 @@ export class RedisClusterConnection implements ScriptRunner {
     }
   }
 
+  /** Disconnects from all nodes without waiting for pending replies. */
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#timer?.cancel();
     this.#cluster.disconnect();
   }
@@ -191,17 +222,19 @@ export class RedisClusterConnection implements ScriptRunner {
   #connect(node: Redis): void {
     const name = nameOf(node);
     // A pending redirection may add a node after close().
-    if (this.#closed) {
+    if (this.#isClosed) {
       node.disconnect();
       return;
     }
-    if (node.options.readOnly === true || node.status === 'ready' || this.#connecting.has(name))
-      return;
+    const isReplica = node.options.readOnly === true;
+    if (isReplica || node.status === 'ready' || this.#connecting.has(name)) return;
+
     const settled = new Promise<void>((resolve) => {
       node.once('ready', () => {
         this.#sentScripts.clear();
         resolve();
-        if (this.#lost.delete(name)) this.#reconnected(name);
+        const wasLost = this.#lost.delete(name);
+        if (wasLost) this.#onReconnect(name);
       });
       node.once('end', resolve);
     });
@@ -214,7 +247,8 @@ export class RedisClusterConnection implements ScriptRunner {
 
   /** Waits until the connection attempt to the slot's node has succeeded or failed. */
   #connected(slot: number): Promise<void> | undefined {
-    return this.#connecting.get(this.nodeOf(slot) ?? '');
+    const name = this.nodeOf(slot);
+    return name === undefined ? undefined : this.#connecting.get(name);
   }
 
   /** Whether the slot's node is known but neither connected nor connecting. */
@@ -228,11 +262,13 @@ export class RedisClusterConnection implements ScriptRunner {
    * sent to it yet.
    */
   #isNew(slot: number): boolean {
-    const node = this.#nodes.get(this.nodeOf(slot) ?? '');
+    const name = this.nodeOf(slot);
+    const node = name === undefined ? undefined : this.#nodes.get(name);
+    if (node === undefined) return false;
+
     // A promoted replica is in the slot map, but not connected yet.
-    if (node !== undefined && ['wait', 'connecting', 'connect'].includes(node.status))
-      this.#connect(node);
-    return node !== undefined && this.#connecting.has(nameOf(node));
+    if (STARTING_STATES.includes(node.status)) this.#connect(node);
+    return this.#connecting.has(nameOf(node));
   }
 
   /** Refreshes the slot map. Concurrent calls share one refresh. */
@@ -252,7 +288,7 @@ export class RedisClusterConnection implements ScriptRunner {
    */
   #startOver(): void {
     const isReady = [...this.#nodes.values()].some(({ status }) => status === 'ready');
-    if (!isReady && !this.#closed && this.#cluster.status === 'ready')
+    if (!isReady && !this.#isClosed && this.#cluster.status === 'ready')
       this.#cluster.disconnect(true);
   }
 
@@ -269,43 +305,11 @@ export class RedisClusterConnection implements ScriptRunner {
     const failure = failureOf(last ?? error);
     if (failure === undefined) return;
     this.#failure = failure;
-    if (this.#started) this.#log.failed(failure.text);
+    if (this.#isStarted) this.#log.failed(failure.text);
   }
 }
 
 /** The name of a node in the slot map. */
 function nameOf({ options }: Redis): string {
   return `${options.host}:${options.port}`;
-}
-
-const SLOTS = 16_384;
-
-/** Lookup table for CRC-16/XMODEM. */
-const TABLE = Uint16Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte << 8;
-  for (let bit = 0; bit < 8; bit++) crc = crc & 0x8000 ? (crc << 1) ^ 0x1021 : crc << 1;
-  return crc & 0xffff;
-});
-
-/**
- * Hash slot of a key: CRC-16 of the key, or of the part between the first `{` and the next `}` when
- * that is not empty, modulo 16384 (Redis cluster specification). The key must be ASCII, like all
- * keys of Sluice.
- */
-export function hashSlot(key: string): number {
-  let start = 0;
-  let end = key.length;
-  const open = key.indexOf('{');
-  if (open !== -1) {
-    const close = key.indexOf('}', open + 1);
-    if (close > open + 1) {
-      start = open + 1;
-      end = close;
-    }
-  }
-  let crc = 0;
-  for (let i = start; i < end; i++) {
-    crc = ((crc << 8) & 0xffff) ^ (TABLE[(crc >> 8) ^ (key.charCodeAt(i) & 0xff)] ?? 0);
-  }
-  return crc % SLOTS;
 }

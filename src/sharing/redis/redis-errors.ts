@@ -1,3 +1,4 @@
+/** Turns the errors of ioredis and Redis into messages with a cause and a fix. */
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
@@ -10,16 +11,20 @@ export interface RedisFailure {
   readonly isPermanent: boolean;
 }
 
+/** A fixed message, or a function that builds it from the match of its pattern. */
 type Explanation = string | ((match: RegExpExecArray) => string);
 
+/** Errors that persist until an operator acts. The first matching pattern explains an error. */
 const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [
   [
     /^WRONGPASS|^ERR invalid password/,
-    'wrong username or password (WRONGPASS): check username and password under redis, or in the URL',
+    'wrong username or password (WRONGPASS): ' +
+      'check username and password under redis, or in the URL',
   ],
   [
     /^NOAUTH/,
-    'password required (NOAUTH): set username and password under redis, or redis://user:password@host:port',
+    'password required (NOAUTH): ' +
+      'set username and password under redis, or redis://user:password@host:port',
   ],
   [
     /^NOPERM .*'([^']+)' command/,
@@ -31,7 +36,8 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
   ],
   [
     /executing the script can't|^ACL failure in script/,
-    'missing permission for a command or key of the Lua scripts (NOPERM): see docs/redis.md for what to grant',
+    'missing permission for a command or key of the Lua scripts (NOPERM): ' +
+      'see docs/redis.md for what to grant',
   ],
   [/^NOPERM.*/, ([whole]) => `${whole}: see docs/redis.md for what to grant`],
   [
@@ -71,22 +77,31 @@ const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanatio
 ];
 
 /** Errors of ioredis that report a missing connection, but not its cause. */
-const NO_CONNECTION =
-  /^(?:Connection is closed\.|Stream isn't writeable|Reached the max retries|Failed to refresh slots cache|None of startup nodes|Cluster isn't ready|Cluster is ended)/;
+const NO_CONNECTION_MESSAGES = [
+  'Connection is closed.',
+  "Stream isn't writeable",
+  'Reached the max retries',
+  'Failed to refresh slots cache',
+  'None of startup nodes',
+  "Cluster isn't ready",
+  'Cluster is ended',
+];
 
 /** The message of ioredis, followed by the error of the last sentinel. */
 const NO_SENTINEL = /^All sentinels are unreachable\b(?:.*?Last error: (.*))?/;
 
 /**
- * Explains an error to operators; undefined if it only reports a missing connection.
+ * Explains an error to operators. Returns undefined if it only reports a missing connection.
  * @param sentinelError the last error of a connection to a sentinel, which the error may not
  *   contain
  */
 export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure | undefined {
   const reason = reasonOf(error);
-  if (NO_CONNECTION.test(reason)) return undefined;
+  if (isNoConnection(reason)) return undefined;
+
   const noSentinel = NO_SENTINEL.exec(reason);
   if (noSentinel !== null) return sentinelFailure(noSentinel[1], sentinelError);
+
   const permanent = explain(reason, PERMANENT_ERRORS);
   return {
     text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason,
@@ -94,12 +109,19 @@ export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure
   };
 }
 
+function isNoConnection(reason: string): boolean {
+  return NO_CONNECTION_MESSAGES.some((start) => reason.startsWith(start));
+}
+
+/** Explains why no sentinel has named the primary, by the most specific error that is known. */
 function sentinelFailure(lastError: string | undefined, sentinelError: unknown): RedisFailure {
   const error =
-    lastError === undefined || NO_CONNECTION.test(lastError) ? sentinelError : new Error(lastError);
+    lastError === undefined || isNoConnection(lastError) ? sentinelError : new Error(lastError);
   const last = error === undefined ? undefined : failureOf(error);
   if (last === undefined)
     return { text: 'no sentinel is reachable: check redis.sentinel', isPermanent: false };
+
+  // Sentinels have their own credentials, which no URL contains.
   const text = last.text
     .replace('under redis,', 'under redis.sentinel,')
     .replace(/, or (?:in the URL|redis:\/\/.*)$/, '');
@@ -117,7 +139,10 @@ function explain(reason: string, explanations: typeof PERMANENT_ERRORS): string 
   return undefined;
 }
 
-/** @param known the cause of the missing connection, if known */
+/**
+ * Converts the error of a script call to the error that a `CounterStore` rejects with.
+ * @param known the cause of the missing connection, if known
+ */
 export function storeError(error: unknown, known: RedisFailure | undefined): StoreError {
   const reply = replyIn(error);
   if (reply !== undefined && /^(?:TRYAGAIN|MOVED|ASK) /.test(reply)) {
@@ -125,9 +150,10 @@ export function storeError(error: unknown, known: RedisFailure | undefined): Sto
       cause: error,
     });
   }
+
   const failure = failureOf(reply === undefined ? error : new Error(reply)) ?? known;
-  const Kind = replyAfterRedirection(error) === undefined ? StoreError : RedirectedError;
-  return new Kind(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, {
+  const ErrorClass = replyAfterRedirection(error) === undefined ? StoreError : RedirectedError;
+  return new ErrorClass(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, {
     cause: error,
   });
 }
@@ -145,10 +171,12 @@ export function replyIn(error: unknown): string | undefined {
   return isReplyError(error) ? error.message : replyAfterRedirection(error);
 }
 
+/** Returns whether Redis itself has replied with this error. */
 export function isReplyError(error: unknown): error is Error {
   return error instanceof Error && error.name === 'ReplyError';
 }
 
+/** ioredis puts this before the error of the node to which a call was redirected. */
 const REDIRECTED = /^Too many Cluster redirections\. Last error: (?:Reply)?Error: /;
 
 function replyAfterRedirection(error: unknown): string | undefined {

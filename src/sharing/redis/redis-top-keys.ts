@@ -1,3 +1,5 @@
+/** Adds up the busiest keys of all instances that share a Redis, for the admin API. */
+import { sleep } from '../../core/clock.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-keys.ts';
 import { addUpTops, readTop, SharedRequests, writeTop } from '../../telemetry/top-keys.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
@@ -7,7 +9,7 @@ export interface RedisTopKeysOptions
   extends Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> {
   /** Host name of this machine. */
   readonly host: string;
-  /** The busiest keys of a limit on this instance; undefined if the limit does not exist. */
+  /** The busiest keys of a limit on this instance, or undefined for an unknown limit. */
   readonly own: (limit: string) => TopSummary | undefined;
 }
 
@@ -59,8 +61,9 @@ export class RedisTopKeys {
   }
 
   /**
-   * Concurrent calls share one result.
-   * @throws StoreError
+   * Collects the busiest keys of a limit from all live instances, and names the instances that
+   * have not published theirs in time. Concurrent calls share one result.
+   * @throws StoreError if Redis is unavailable
    */
   collect(limit: string): Promise<FleetTop> {
     return this.#collections.get(limit, (name) => this.#startCollecting(name));
@@ -68,7 +71,7 @@ export class RedisTopKeys {
 
   async #startCollecting(limit: string): Promise<FleetTop> {
     const { clock, runner, keys, instance, host, own } = this.#options;
-    const until = clock.monotonic() + MAX_WAIT_MS;
+    const deadline = clock.monotonic() + MAX_WAIT_MS;
     const reply = await runner.run(
       this.#scripts.request,
       [keys.topWanted, keys.instances],
@@ -76,22 +79,22 @@ export class RedisTopKeys {
     );
     const live = Array.isArray(reply) ? reply.map(String).filter((id) => id !== instance) : [];
     const instances = live.slice(0, MAX_INSTANCES);
+
     const found = new Map<string, SentTop>();
-    const mine = own(limit);
-    if (mine !== undefined) found.set(instance, { host, ...mine });
+    const ownSummary = own(limit);
+    if (ownSummary !== undefined) found.set(instance, { host, ...ownSummary });
     for (;;) {
-      const left = instances.filter((id) => !found.has(id));
-      if (left.length > 0) await this.#read(limit, left, found);
-      if (left.every((id) => found.has(id)) || clock.monotonic() >= until) break;
-      await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
+      const awaited = instances.filter((id) => !found.has(id));
+      if (awaited.length > 0) await this.#read(limit, awaited, found);
+      if (awaited.every((id) => found.has(id)) || clock.monotonic() >= deadline) break;
+      await sleep(clock, PAUSE_MS);
     }
-    return addUpTops(
-      found,
-      live.filter((id) => !found.has(id)),
-    );
+
+    const missing = live.filter((id) => !found.has(id));
+    return addUpTops(found, missing);
   }
 
-  /** Retries failed reads until the deadline. */
+  /** Adds the published summaries to `found`. Ignores a failure, because the caller retries. */
   async #read(limit: string, ids: readonly string[], found: Map<string, SentTop>): Promise<void> {
     const { runner, keys } = this.#options;
     const names = ids.map((id) => keys.top(limit, id));

@@ -1,5 +1,7 @@
+/** Stops sending requests to a node that fails, until a probe finds that it works again. */
 import type { Clock, Timer } from '../../core/clock.ts';
 
+/** Requests pass while the circuit is `closed`. It is `half_open` while a probe is running. */
 export type CircuitState = 'closed' | 'open' | 'half_open';
 
 export interface CircuitOptions {
@@ -25,10 +27,10 @@ export interface CircuitOptions {
 export class CircuitBreaker {
   readonly #options: CircuitOptions;
   #state: CircuitState = 'closed';
-  #failed = 0;
+  #failuresInARow = 0;
   #pauseMs: number;
   #timer: Timer | undefined;
-  #closed = false;
+  #isStopped = false;
 
   constructor(options: CircuitOptions) {
     this.#options = options;
@@ -41,14 +43,14 @@ export class CircuitBreaker {
 
   /** Records a successful call to the store. */
   succeeded(): void {
-    this.#failed = 0;
+    this.#failuresInARow = 0;
   }
 
   /** Records a failed call to the store. */
   failed(): void {
-    if (this.#state !== 'closed' || this.#closed) return;
-    this.#failed += 1;
-    if (this.#failed >= this.#options.failures) {
+    if (this.#state !== 'closed' || this.#isStopped) return;
+    this.#failuresInARow += 1;
+    if (this.#failuresInARow >= this.#options.failures) {
       this.#pauseMs = this.#options.pauseMs;
       this.#open();
     }
@@ -56,7 +58,7 @@ export class CircuitBreaker {
 
   /** Stops probing permanently. */
   stop(): void {
-    this.#closed = true;
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
@@ -67,7 +69,7 @@ export class CircuitBreaker {
       this.#options.probe().then(
         () => this.#close(),
         () => {
-          if (this.#closed) return;
+          if (this.#isStopped) return;
           this.#pauseMs = Math.min(this.#pauseMs * 2, this.#options.maxPauseMs);
           this.#open();
         },
@@ -76,8 +78,8 @@ export class CircuitBreaker {
   }
 
   #close(): void {
-    this.#failed = 0;
-    if (!this.#closed) this.#enter('closed');
+    this.#failuresInARow = 0;
+    if (!this.#isStopped) this.#enter('closed');
   }
 
   #enter(state: CircuitState): void {

@@ -10,7 +10,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { PeerRegistry } from '../../../src/sharing/redis/heartbeat.ts';
+import { PeerRegistry } from '../../../src/sharing/redis/peer-registry.ts';
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import type { Etcd } from '../../support/etcd.ts';

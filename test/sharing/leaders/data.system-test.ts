@@ -13,7 +13,7 @@ import { createSharing } from '../peers/create-sharing.ts';
 
 const DAILY: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: 86_400_000 };
 
-test('a daily quota survives a restart of all instances, and a later one of a single instance', async (t) => {
+test('a daily quota survives restarts of all instances, and then of one', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const ports = [await freePort(), await freePort()];

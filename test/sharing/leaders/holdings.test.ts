@@ -344,7 +344,7 @@ it('without etcd, instances do not claim partitions that they may not hold', asy
   assert.deepEqual(await fleet.check(COUNTERS, 1), NONE);
 });
 
-it('while an instance joins and another one hangs, the partitions of all others are decided on', async () => {
+it('other partitions are decided on while one instance joins and one hangs', async () => {
   const { fleet, instances } = await started(4);
   const hanging = instances[1];
   hanging?.machine.pause(4_000);

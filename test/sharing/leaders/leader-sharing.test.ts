@@ -93,7 +93,7 @@ describe('limits that leaders decide on', () => {
     }
   });
 
-  it('use onFailure for the keys of a hanging instance, without a delay for each request', async (t) => {
+  it('use onFailure for a hanging instance, without delaying each request', async (t) => {
     const all = await startLeaders(3, { timeoutMs: 50 });
     t.after(() => Promise.all(all.map((each) => each.crash())));
     const [a, b, c] = all as [LeaderInstance, LeaderInstance, LeaderInstance];

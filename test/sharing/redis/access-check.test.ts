@@ -58,11 +58,13 @@ describe('the check of Redis permissions', () => {
     await assert.rejects(check({ a: () => [['GET', 'PEXPIRE', 'PEXPIRE'], []] }), {
       code: 'SLUICE_STORE_REFUSED',
       message:
-        'redis: missing permission for get, pexpire (NOPERM): grant +get +pexpire, see docs/redis.md',
+        'redis: missing permission for get, pexpire (NOPERM): ' +
+        'grant +get +pexpire, see docs/redis.md',
     });
     await assert.rejects(check({ a: allPermitted, b: () => [[], ['SET']], c: unreachable }), {
       message:
-        'redis: b: missing permission for the keys of set (NOPERM): grant ~team:*, see docs/redis.md',
+        'redis: b: missing permission for the keys of set (NOPERM): ' +
+        'grant ~team:*, see docs/redis.md',
     });
   });
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
-import { hashSlot } from '../../../src/sharing/redis/redis-cluster-connection.ts';
+import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startRedis } from '../../support/redis.ts';
 

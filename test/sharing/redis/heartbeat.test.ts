@@ -54,7 +54,7 @@ async function start(assumed: number, first: Reply | undefined) {
 }
 
 describe('live instances', () => {
-  it('default to the configured number, and keep the last known number during an outage', async () => {
+  it('default to the configured number, and keep the last one in an outage', async () => {
     const { heartbeat, beat } = await start(4, undefined);
     assert.equal(heartbeat.live, 4);
     await beat([2, 0, 1]);
@@ -64,7 +64,7 @@ describe('live instances', () => {
     assert.equal(heartbeat.live, 3);
   });
 
-  it('do not decrease after Redis has lost its data, until all instances had time to register again', async () => {
+  it('do not decrease after a loss of data until all could register again', async () => {
     const { heartbeat, beat, losses } = await start(1, [5, 0, 1]);
     await beat([5, 0, 0]);
     await beat([1, 0, 1]);

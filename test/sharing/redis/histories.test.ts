@@ -71,7 +71,7 @@ describe('after an operator has reset a key', () => {
     assert.equal(remaining(await play({ algorithm: 'fixed-window', rate: '22/20s' }, events)), 21);
   });
 
-  it('an instance that has not heard of it refunds what Redis has charged for requests that it denies', async () => {
+  it('an unaware instance refunds the charges of requests that it denies', async () => {
     const events = [
       request(2_000, 1, 5),
       reset(3_100, 0),
@@ -103,7 +103,7 @@ describe('while Redis is unavailable', () => {
     assert.equal(remaining(await play({ rate: '21/2s' }, events)), 20);
   });
 
-  it('an instance knows what was charged since an earlier outage in which it has denied the client', async () => {
+  it('an instance knows the charges since its denial in an earlier outage', async () => {
     const events = [
       request(2_000, 0, 3),
       outage(3_000, 1_000),
@@ -135,7 +135,7 @@ describe('while Redis is unavailable', () => {
     assert.equal(remaining(await play({ rate: '12/10s' }, events)), 4);
   });
 
-  it('each instance allows its share of the permits, regardless of how many it has held', async () => {
+  it('each instance allows its share of permits, however many it has held', async () => {
     const events: HistoryEvent[] = [outage(5_000, 1_000), read(9_000)];
     for (let on = 0; on < 3; on++) {
       for (let i = 0; i < 6; i++) events.push(request(1_500 + 1_000 * on + i, on, 1, { ms: 300 }));
@@ -209,7 +209,7 @@ describe('a denied client', () => {
     assert.deepEqual(last.map(isAllowed), [true, true, false, true]);
   });
 
-  it('is allowed after `Retry-After`, if the last units were charged at the end of a bucket', async () => {
+  it('is allowed after `Retry-After` despite charges at the end of a bucket', async () => {
     const bucketMs = 1_715;
     const edge = bucketMs - ((EPOCH + 3_000) % bucketMs) + 3_000;
     const events = [
@@ -230,7 +230,7 @@ describe('a busy key with leases', () => {
     assert.ok(checks <= 150, `${checks}`);
   });
 
-  it('never makes a request wait for longer than `redis.timeout`, if Redis is far away', async () => {
+  it('never delays a request beyond `redis.timeout`, if Redis is far away', async () => {
     const events = [
       ...Array.from({ length: 40 }, (_, i) => request(3_000 + 2 * i, 0)),
       ...Array.from({ length: 40 }, (_, i) => request(3_085 + i, 0)),

@@ -22,7 +22,7 @@ describe('the connection to Redis', () => {
     await assertOrdered(gateway);
   });
 
-  it('delivers replies that arrive while the event loop is blocked for longer than the timeout', async () => {
+  it('delivers replies although the event loop is blocked beyond the timeout', async () => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },

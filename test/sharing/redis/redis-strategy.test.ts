@@ -106,7 +106,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     }
   });
 
-  it('rejects checks in time while Redis is frozen, immediately when the circuit is open, and recovers', async () => {
+  it('fails in time if Redis is frozen, then at once, and recovers', async () => {
     await using instance = await instanceOn(redis, { timeoutMs: 50 });
     const c = check(forever(100), { onFailure: 'deny' });
     const decide = (): Promise<Reservation> => reserveIn(instance, c);
@@ -126,7 +126,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     assert.equal((await eventually('it counts again', decide, { within: 10_000 })).allowed, true);
   });
 
-  it('rejects checks immediately if the connection is refused, and connects once Redis is up', async () => {
+  it('fails at once if the connection is refused, and connects later', async () => {
     await using gone = await startRedis();
     await gone.kill9();
     await using instance = await instanceOn(gone);
@@ -145,7 +145,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     });
   });
 
-  it('joins the recovery of a read-only replica without an error, after which it would reconnect at once', async () => {
+  it('joins the recovery of a read-only replica without reconnecting', async () => {
     await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
     await using instance = await instanceOn(replica);
     const run = (): Promise<unknown> =>
@@ -238,7 +238,7 @@ describe('permits', () => {
     return allowed ? decisions[0] : undefined;
   }
 
-  it('are renewed while the request runs, and expire with their lease if the instance has crashed', async () => {
+  it('are renewed while the request runs, and expire after a crash', async () => {
     clock = new VirtualClock();
     await pass(0);
     await using crashing = await virtualInstance();

@@ -59,7 +59,7 @@ async function join(
 }
 
 describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () => {
-  it('are added up over all instances, and Redis stores nothing until they are requested', async () => {
+  it('are added up over all instances, and only stored when requested', async () => {
     await using redis = await startRedis();
     const runner = new RedisConnection({
       ...common,

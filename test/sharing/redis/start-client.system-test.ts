@@ -90,7 +90,7 @@ describe('start', { timeout: 60_000, concurrency: 2 }, () => {
 });
 
 describe('close', { timeout: 60_000 }, () => {
-  it('lets the process exit, even while the client requests the topology of a frozen cluster', async () => {
+  it('lets the process exit while it asks a frozen cluster for its topology', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     const module = fileURLToPath(new URL('../../integration/redis-gateways.ts', import.meta.url));
     const script = `

@@ -100,7 +100,7 @@ describe('a key that Redis has denied', () => {
     assert.deepEqual(scene.calls, []);
   });
 
-  it('is checked again after 0.5 s, then after 1 s and every 2 s, because units may have been refunded', async () => {
+  it('is checked again for refunds after 0.5 s, after 1 s, and then every 2 s', async () => {
     const { scene, strategy, c } = await denied();
     for (let ms = 0; ms < 50_000; ms += 100) {
       await scene.reserve(strategy, c);
@@ -217,7 +217,7 @@ describe('a busy key in a month of the calendar', () => {
     assert.equal((await strategy.peek(c)).remaining, LIMIT - allowed);
   });
 
-  it('cannot use or return them in the next month, even if the clock of the instance is slow', async () => {
+  it('cannot use or return them in the next month, even with a slow clock', async () => {
     for (const slowMs of [0, 200]) {
       const scene = new Scene();
       const strategy = await scene.start();
@@ -257,7 +257,7 @@ describe('a check whose reply is late', () => {
     ['before', 0],
     ['after', 30],
   ] as const) {
-    it(`gets back the units that its request has not used, if it ends ${when} the reply`, async () => {
+    it(`gets back the unused units of a request that ends ${when} the reply`, async () => {
       const scene = new Scene();
       const strategy = await scene.start();
       scene.delayMs = 70;
@@ -297,7 +297,7 @@ describe('while Redis is down', () => {
     return count;
   }
 
-  it('each instance allows its share of what was left, and at least one request for an unused key', async () => {
+  it('each instance allows its share of the rest, at least 1 for an unused key', async () => {
     const c = check({ ...WINDOW, limit: 100 });
     const scene = new Scene();
     const fleet = [await scene.start(2), await scene.start(2)] as const;
@@ -327,7 +327,7 @@ describe('while Redis is down', () => {
     }
   });
 
-  it('charges more units of a request later, also if another one is refunded meanwhile', async () => {
+  it('charges more units of a request later, although another is refunded', async () => {
     const scene = new Scene();
     const strategy = await scene.start(2);
     const c = check({ ...WINDOW, limit: 100 });

@@ -33,7 +33,7 @@ describe('the circuit breaker', () => {
     assert.equal(circuit.state, 'open');
   });
 
-  it('sends one probe at a time with exponential backoff, and closes on the first success', async () => {
+  it('probes one at a time with exponential backoff until the first success', async () => {
     const { clock, circuit, probes, states, settled } = setup();
     for (let i = 0; i < 3; i++) circuit.failed();
     const waits: number[] = [];
@@ -56,7 +56,7 @@ describe('the circuit breaker', () => {
     assert.equal(states.at(-1), 'closed');
   });
 
-  it('starts counting from zero after it closed, and ignores failures of calls sent before it opened', async () => {
+  it('counts from zero after closing, and ignores failures of older calls', async () => {
     const { clock, circuit, probes, settled } = setup();
     for (let i = 0; i < 10; i++) circuit.failed();
     clock.advance(100);

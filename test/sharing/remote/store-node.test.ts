@@ -111,7 +111,7 @@ describe('the nodes of a cluster', () => {
     assert.equal(state(), 'closed');
   });
 
-  it('have a circuit breaker each: if one node is down, checks on the others continue', async () => {
+  it('have a circuit breaker each, so that one failure spares the others', async () => {
     const { strategy, pass, callsOf } = await setup({ down: ['b'] });
     const calls = callsOf('check', 'b').length;
     const answers = Promise.all([strategy.reserve([check(2)]), strategy.reserve([check(1)])]);
@@ -126,7 +126,7 @@ describe('the nodes of a cluster', () => {
     ['a', 'b'],
     ['b', 'a'],
   ] as const) {
-    it(`report the worst state of their circuit breakers: ${first} recovers before ${last}`, async () => {
+    it(`report their worst circuit state if ${first} recovers before ${last}`, async () => {
       const { cluster, pass, state } = await setup({ down: ['a', 'b'] });
       assert.equal(state(), 'open');
       cluster.frozen.add(first);
@@ -166,7 +166,7 @@ describe('the nodes of a cluster', () => {
       assert.deepEqual([answer.allowed, answer.failure], [true, undefined]);
   });
 
-  it('do not block the process when their slots move while an earlier call has no reply', async () => {
+  it('do not block the process if their slots move during a call', async () => {
     const { cluster, strategy, pass } = await setup();
     cluster.frozen.add('a');
     const early = strategy.reserve([check(2)]);

@@ -6,7 +6,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { InstanceLimiter } from '../../../src/limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
-import { hashSlot } from '../../../src/sharing/redis/redis-cluster-connection.ts';
+import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
 import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';

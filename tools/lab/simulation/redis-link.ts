@@ -1,6 +1,6 @@
 import { StoreError } from '../../../src/core/errors.ts';
+import { reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
-import { reconnectDelay } from '../../../src/sharing/redis/redis-connection.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { RedisNode } from './redis-node.ts';
 import type { World } from './world.ts';

@@ -1,0 +1,144 @@
+/**
+ * How Sluice uses a client of ioredis, for a single server and for a cluster alike: which defaults
+ * it replaces, how it starts the client, and how it runs scripts.
+ */
+import type { ConnectionOptions as TlsOptions } from 'node:tls';
+import type { CommonRedisOptions, Redis } from 'ioredis';
+import { Command } from 'ioredis';
+import type { Clock } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
+import type { LuaScript } from './lua-script.ts';
+import { replyIn } from './redis-errors.ts';
+
+export interface ConnectionOptions {
+  readonly access: RedisAccess;
+  /** Timeout that callers apply to commands, in milliseconds. */
+  readonly timeoutMs: number;
+  /** The name of the connection in `CLIENT LIST`. */
+  readonly clientName: string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** The credentials and the encryption of a connection. */
+export interface RedisAccess {
+  /** The ACL user. Without one, Redis uses its default user. */
+  readonly username: string | undefined;
+  readonly password: string | undefined;
+  /** Without these options, the connection is plain TCP. */
+  readonly tls: TlsOptions | undefined;
+}
+
+const CONNECT_TIMEOUT_MS = 2_000;
+/** A connection is replaced if it is silent for this many timeouts while calls are pending. */
+const SILENT_TIMEOUTS = 6;
+const MIN_SILENCE_MS = 300;
+const FIRST_RECONNECT_MS = 50;
+const MAX_RECONNECT_MS = 1_000;
+
+/**
+ * Calls EVAL the first time, so that no later call overtakes this one, and then EVALSHA. If Redis
+ * has lost the script since, calls EVAL again. This never charges twice, because NOSCRIPT means
+ * that nothing was executed.
+ * @param sent the scripts that the node has received on this connection
+ * @param node the name of the node, if the client has several
+ * @throws the error of the client
+ */
+export function runScript(
+  client: Pick<Redis, 'eval' | 'sendCommand'>,
+  script: LuaScript,
+  keys: readonly string[],
+  args: readonly (string | number)[],
+  sent: Set<string>,
+  node = '',
+): Promise<unknown> {
+  const id = node + script.sha;
+  // The script that verifies permissions starts with EVALSHA, to verify that permission, too.
+  const isSent = sent.has(id) || script.name === 'permissions';
+  sent.add(id);
+
+  // `client.evalsha` copies and converts its arguments several times, which takes a few
+  // microseconds per check.
+  const command = new Command(isSent ? 'evalsha' : 'eval', [], { replyEncoding: 'utf8' });
+  command.args = [
+    isSent ? script.sha : script.source,
+    `${keys.length}`,
+    ...keys,
+    ...args.map(String),
+  ];
+  client.sendCommand(command);
+
+  return command.promise.catch((error: unknown) => {
+    if (replyIn(error)?.startsWith('NOSCRIPT') !== true) throw error;
+    return client.eval(script.source, keys.length, ...keys, ...args);
+  });
+}
+
+/**
+ * Settings that report failures immediately and never retry a command that may have been executed,
+ * because a check could then be charged twice. By default, ioredis queues and retries commands.
+ */
+export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptions) {
+  return {
+    connectionName: clientName,
+    connectTimeout: CONNECT_TIMEOUT_MS,
+    socketTimeout: Math.max(MIN_SILENCE_MS, timeoutMs * SILENT_TIMEOUTS),
+    autoResendUnfulfilledCommands: false,
+    maxRetriesPerRequest: 0,
+    enableOfflineQueue: false,
+    enableAutoPipelining: false,
+    ...defined(access),
+  } satisfies CommonRedisOptions;
+}
+
+/** Removes undefined properties, which libraries would treat as set. */
+export function defined<T extends object>(
+  options: T,
+): { [K in keyof T]?: Exclude<T[K], undefined> } {
+  return Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  ) as T;
+}
+
+/** Returns the milliseconds before a reconnect. They double with each attempt, counted from 1. */
+export function reconnectDelay(attempt: number): number {
+  return Math.min(FIRST_RECONNECT_MS * 2 ** (attempt - 1), MAX_RECONNECT_MS);
+}
+
+/**
+ * ioredis handles only the first error of a socket. A TLS socket can report more, which would end
+ * the process.
+ */
+export function ignoreFurtherErrors(client: Redis): void {
+  client.on('error', () => (client.stream as Redis['stream'] | undefined)?.on('error', () => {}));
+}
+
+/** The part of a client that {@link startClient} needs. */
+interface Connectable {
+  connect(): Promise<unknown>;
+  once(event: 'error' | 'close', listener: () => void): unknown;
+}
+
+/** Maximum wait for Redis at startup. After that, the instance starts without it. */
+const START_WAIT_MS = 3_000;
+
+/**
+ * Starts connecting; resolves at the first success or failure. The promise of ioredis may never
+ * settle, because it keeps retrying unreachable sentinels and clusters.
+ */
+export async function startClient(
+  client: Connectable,
+  clock: Clock,
+  failed: (error: unknown) => void,
+): Promise<void> {
+  const connected = client.connect().catch(failed);
+  const failedOnce = new Promise<void>((resolve) => {
+    client.once('error', resolve);
+    client.once('close', resolve);
+  });
+  const firstOutcome = Promise.race([connected, failedOnce]);
+
+  const timeoutError = (): Error => new Error(`no connection within ${START_WAIT_MS} ms`);
+  await withDeadline(clock, START_WAIT_MS, firstOutcome, timeoutError).catch(failed);
+}
