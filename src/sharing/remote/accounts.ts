@@ -32,7 +32,7 @@ export interface AccountsOptions {
   readonly isUsable: (slot: number) => boolean;
   /** The estimated time of the node that serves the slot. */
   readonly timeIn: (slot: number) => number;
-  /** The store has lost a counter. */
+  /** Is called when a reply shows that the store has lost a counter. */
   readonly onLost: () => void;
   /** Requests units for the lease of a busy counter. */
   readonly refill: (check: Check, request: LeaseRequest) => void;
@@ -58,6 +58,7 @@ export class Accounts {
   readonly #options: AccountsOptions;
   readonly #clock: Clock;
   readonly #accounts: CounterMap<Account>;
+  /** The accounts that have a lease. They are never evicted. */
   readonly #leased = new Set<Account>();
   /** The accounts with unsent units or a lost counter, by slot. */
   readonly #pending = new Map<number, Set<Account>>();
@@ -223,7 +224,7 @@ export class Accounts {
     return reply;
   }
 
-  /** Shortly before the end of a bucket, requests wait for units of the next one. */
+  /** Shortly before the end of a bucket, lets requests wait for units of the next bucket. */
   #leaseNext(check: Check, lease: Lease, slot: number): void {
     const beginsIn = lease.nextBucketIn(
       check.policy,
@@ -240,9 +241,9 @@ export class Accounts {
   }
 
   /**
-   * Records the replies to the checks of one request. Returns the reservation to use: a different
-   * one if the store has lost a counter. Monotonic and wall time are those at which the checks were
-   * sent.
+   * Records the replies to the checks of one request, and returns the reservation to use. It
+   * differs from the replies if the store has lost a counter. The checks were sent at `sentAt` by
+   * the monotonic clock, and at `sentWall` by the wall clock.
    */
   observe(
     checks: readonly Check[],

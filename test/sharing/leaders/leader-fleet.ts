@@ -34,7 +34,7 @@ export function checkIn(ledger: Ledger | undefined, counter: string): boolean {
 export class LeaderFleet {
   readonly network: VirtualFleet;
   readonly instances: Leader[];
-  /** Those that are registered in etcd. undefined: no instance uses etcd. */
+  /** The instances that are registered in etcd, or undefined if the fleet does not use etcd. */
   candidates: Candidates | undefined;
 
   constructor(count: number, seed = 1, latencyMs = 0.5) {
@@ -185,7 +185,7 @@ export class Leader {
     this.machine.crash();
   }
 
-  /** undefined: no instance has decided. */
+  /** Resolves with whether the check is allowed, or with undefined if no instance has decided. */
   async check(counter: string): Promise<boolean | undefined> {
     const { holdings, link } = this;
     const partition = partitionOf(counter);

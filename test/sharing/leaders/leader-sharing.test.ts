@@ -1,3 +1,4 @@
+/** Instances that share limits through leaders. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';

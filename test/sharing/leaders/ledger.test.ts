@@ -1,3 +1,4 @@
+/** The ledger of a leader: it decides as Redis does, and its counters can move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
@@ -284,7 +285,8 @@ class TestLedger extends Ledger {
 
 describe('counters of a ledger that move to another instance', () => {
   it('keep their units', () => {
-    const [a, b] = [new TestLedger(), new TestLedger()];
+    const a = new TestLedger();
+    const b = new TestLedger();
     a.charge(7);
     const permits = {
       counter: PERMITS,
@@ -297,7 +299,8 @@ describe('counters of a ledger that move to another instance', () => {
   });
 
   it('replace an older copy, also with fewer units', () => {
-    const [a, b] = [new TestLedger(), new TestLedger()];
+    const a = new TestLedger();
+    const b = new TestLedger();
     a.charge(9);
     b.merge(PARTITION, [...a.read(PARTITION)], true);
     a.refund(5);
@@ -306,7 +309,9 @@ describe('counters of a ledger that move to another instance', () => {
   });
 
   it('do not replace a higher count of an instance that has decided, too', () => {
-    const [a, b, c] = [new TestLedger(), new TestLedger(), new TestLedger()];
+    const a = new TestLedger();
+    const b = new TestLedger();
+    const c = new TestLedger();
     a.charge(6);
     b.charge(4);
     a.moveTo(c);
@@ -318,7 +323,8 @@ describe('counters of a ledger that move to another instance', () => {
   });
 
   it('stay reset, and are not new', () => {
-    const [a, b] = [new TestLedger(), new TestLedger()];
+    const a = new TestLedger();
+    const b = new TestLedger();
     a.charge(10);
     assert.equal(a.reset(KEY), true);
     assert.equal(a.reset(KEY), false);
@@ -335,7 +341,8 @@ describe('counters of a ledger that move to another instance', () => {
   });
 
   it('are reported as changed once', () => {
-    const [a, b] = [new TestLedger(), new TestLedger()];
+    const a = new TestLedger();
+    const b = new TestLedger();
     a.charge(1);
     a.charge(1);
     const changed = a.takeChanged(PARTITION);

@@ -1,3 +1,4 @@
+/** The way of an operation to the leader of its partition, over real connections. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
@@ -147,7 +148,8 @@ describe('calls of the strategy to the instance that decides', () => {
   const partition = partitionOf(key);
 
   it('are executed here, or sent to the holder, all of one turn in one message', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     for (const each of counters('a', 'b', 'c')) {
       a.holdings.holders.set(partitionOf(each), b.address);
@@ -164,7 +166,9 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('follow redirects, and remember them', async () => {
-    const [a, b, c] = [await startPeer(), await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
+    const c = await startPeer();
     meet(a, b, c);
     a.holdings.holders.set(partition, b.address);
     b.holdings.holders.set(partition, c.address);
@@ -174,7 +178,9 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('end after two redirects if instances name each other', async () => {
-    const [a, b, c] = [await startPeer(), await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
+    const c = await startPeer();
     meet(a, b, c);
     a.holdings.holders.set(partition, b.address);
     b.holdings.holders.set(partition, c.address);
@@ -184,7 +190,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('wait for the claim of the asked instance, but not for long', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.claims = async () => void b.holdings.held.add(partition);
@@ -196,7 +203,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('get a reply after an unexpected error', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.claims = async () => {};
@@ -207,7 +215,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('are not executed by the next process at the same address', async () => {
-    const [a, b] = [await startPeer(), await startPeer({ incarnation: 2 })];
+    const a = await startPeer();
+    const b = await startPeer({ incarnation: 2 });
     meet(a, b);
     a.membership.peers = [{ address: b.address, incarnation: 1, state: 'alive', since: 0 }];
     a.holdings.holders.set(partition, b.address);
@@ -218,7 +227,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('may exceed the size of a message', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);
@@ -228,7 +238,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('fail as not charged if the holder has stopped, and otherwise after a second', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.link.on('call', () => null);
@@ -241,7 +252,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('announce a reset to all peers', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     const received = new Promise<Json>((resolve) => {
       b.link.on('reset', (_, body) => {
@@ -254,7 +266,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('charge nothing if a part of their request is malformed', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     b.holdings.held.add(partition);
     const valid: Json[] = [key, 's', 10, 86_400_000, 2, 1, false];
@@ -292,7 +305,8 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('ignore malformed messages', async () => {
-    const [a, b] = [await startPeer(), await startPeer()];
+    const a = await startPeer();
+    const b = await startPeer();
     meet(a, b);
     a.holdings.holders.set(partition, b.address);
     b.holdings.held.add(partition);

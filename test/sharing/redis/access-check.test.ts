@@ -1,3 +1,4 @@
+/** The check of the permissions of the Redis user at the start. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+/** The hash slots of keys in Redis Cluster. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

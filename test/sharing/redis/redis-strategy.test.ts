@@ -1,3 +1,4 @@
+/** The remote strategy with a real Redis. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
@@ -230,7 +231,7 @@ describe('permits', () => {
     await redis.cli('SET', TIME_KEY, String(clock.now() + ms));
     clock.advance(ms);
   }
-  /** The decision with the permit; undefined: denied. */
+  /** Resolves with the decision that has the permit, or with undefined after a denial. */
   async function acquire({ strategy }: TestGateway, c: Check): Promise<Decision | undefined> {
     const reservation = strategy.reserve([c]);
     clock.advance(0);

@@ -119,7 +119,8 @@ describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () 
       clientName: 't',
     });
     await runner.start();
-    const [a, b] = [await join(runner, 'a', { alice: 5 }), await join(runner, 'b', { alice: 2 })];
+    const a = await join(runner, 'a', { alice: 5 });
+    const b = await join(runner, 'b', { alice: 2 });
     try {
       const { requested, instances, missing } = await a.fleetTop.collect('l');
       assert.deepEqual(requested.keys, [{ key: 'alice', count: 7, error: 0 }]);

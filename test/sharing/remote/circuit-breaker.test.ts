@@ -1,3 +1,4 @@
+/** The states and probes of a circuit breaker, on a virtual clock. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
