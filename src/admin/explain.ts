@@ -1,6 +1,7 @@
 import { SluiceError } from '../core/errors.ts';
 import { HTTP_ERRORS } from '../http/http-errors.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
+import { responseToCaller } from '../limiter/response.ts';
 import type { Route, Router } from '../proxy/router.ts';
 import { redirectLocation } from '../proxy/target-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
@@ -43,8 +44,9 @@ export function explainRequest(
   const { error } = request;
   if (error !== undefined && error !== HTTP_ERRORS.noRoute)
     throw new SluiceError('SLUICE_USAGE', error.detail);
-  const denial = route?.limits.denies(request);
-  const denied = denial instanceof Promise ? undefined : denial?.response;
+  const identified = route?.limits.identify(request);
+  const caller = identified instanceof Promise ? undefined : identified;
+  const denied = caller?.refusal && responseToCaller(caller.refusal).response;
   return {
     method,
     host: request.host,
@@ -53,7 +55,7 @@ export function explainRequest(
     route: route?.name,
     upstream: route?.upstream,
     response: denied ? `${denied.status} ${denied.detail}` : route && ownResponseOf(request, route),
-    limits: route === undefined || denied ? [] : route.limits.explain(request),
+    limits: route === undefined || denied ? [] : route.limits.explain(request, caller),
   };
 }
 

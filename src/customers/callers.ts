@@ -1,9 +1,9 @@
+/** Finds out who sends a request: a customer, an exempt client, or a client to turn away. */
 import type { Config, LimitConfig } from '../config/config.ts';
 import { formatPart } from '../config/value-types.ts';
-import type { Denial } from '../limiter/plans.ts';
-import { badRequest, invalidToken, keyBlocked, tooManyTokens } from '../limiter/problem.ts';
-import type { LimitedRequest } from '../request/key.ts';
-import { AmbiguousField, checkCredential, isAuthorization } from '../request/key.ts';
+import { checkCredential, isAuthorization } from '../request/key.ts';
+import type { Identity, LimitedRequest } from '../request/limited-request.ts';
+import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
 import { clientId, clientReader, parseClient } from './client-id.ts';
 import type { Token, Tokens } from './jwt-verifier.ts';
@@ -13,21 +13,42 @@ import type { Customer } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
-export interface Caller {
-  /** The claims of a valid token. */
-  claims?: ReadonlyMap<string, string> | undefined;
+export interface Caller extends Identity {
+  readonly customer: Customer | undefined;
   /**
-   * The keys for tokens have never been loaded, so `onFailure` of the limits that need the token
-   * decides.
+   * Whether the caller has a JWT although no signing key has ever been loaded. `onFailure` then
+   * decides for the limits that need the JWT.
    */
-  isUnverified?: boolean;
-  /** The denial is the 401 for an invalid token, which is charged to the client address. */
-  hasInvalidToken?: boolean;
-  customer: Customer | undefined;
-  /** No limit applies. */
-  isExempt: boolean;
-  /** For blocked clients and invalid tokens. */
-  denial: Denial | undefined;
+  readonly isUnverified: boolean;
+  /** Whether no limit applies to the caller. This does not lift a refusal. */
+  readonly isExempt: boolean;
+  /** Why the caller is turned away before any limit is asked. */
+  readonly refusal: CallerRefusal | undefined;
+}
+
+/** The reasons to turn a caller away. */
+export type CallerRefusal =
+  | { readonly kind: 'blocked' }
+  | { readonly kind: 'invalid-token'; readonly problem: string }
+  // Too many new tokens are waiting for the check of their signature.
+  | { readonly kind: 'too-many-tokens' }
+  // Servers could read the credential differently.
+  | { readonly kind: 'ambiguous'; readonly detail: string }
+  // A bug has interrupted the search.
+  | { readonly kind: 'unidentified' };
+
+/** A caller about whom nothing is known. */
+export const ANONYMOUS: Caller = {
+  claims: undefined,
+  customer: undefined,
+  isUnverified: false,
+  isExempt: false,
+  refusal: undefined,
+};
+
+/** Returns an anonymous caller who is turned away. */
+export function refusedCaller(refusal: CallerRefusal): Caller {
+  return { ...ANONYMOUS, refusal };
 }
 
 /** What the limits of a route need to know about a caller. */
@@ -76,9 +97,9 @@ export class Callers {
     this.#hasCustomersInAuthorization = customers.some(
       (source) => source.kind === 'jwt' || isAuthorization(source),
     );
-    this.#customer = (request) => {
+    this.#customer = (request, identity) => {
       for (const read of readers) {
-        const ids = read(request);
+        const ids = read(request, identity);
         if (ids.length > 0) return ids;
       }
       return [];
@@ -119,19 +140,17 @@ export class Callers {
     return this.#readers.hasCredentials;
   }
 
-  /** Identifies the caller, and sets it on the request. Throws or rejects only after a bug. */
+  /** Identifies the caller. Returns a promise only to verify a new JWT. Throws or rejects only after a bug. */
   find(request: LimitedRequest, needs: CallerNeeds): Caller | Promise<Caller> {
     try {
       const token = this.#readToken(request, needs);
       if (!(token instanceof Promise)) return this.#identify(request, token, needs);
-      return token
-        .then((read) => this.#identify(request, read, needs))
-        .catch((error) => denyAmbiguous(request, error));
+      return token.then((read) => this.#identify(request, read, needs)).catch(refuseAmbiguous);
     } catch (error) {
       // Shadow limits never deny requests.
       const isShadow = needs.readsToken && !needs.enforcesToken;
       if (isShadow) return this.find(request, { ...needs, readsToken: false });
-      return denyAmbiguous(request, error);
+      return refuseAmbiguous(error);
     }
   }
 
@@ -155,43 +174,35 @@ export class Callers {
 
   #identify(request: LimitedRequest, token: Token, needs: CallerNeeds): Caller {
     const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
-    const invalid = typeof token === 'object' && 'problem' in token ? token : undefined;
     const isUnverified = token === 'unavailable';
-    const caller: Caller = {
-      claims,
-      isUnverified,
-      customer: undefined,
-      isExempt: false,
-      denial: undefined,
-    };
-    // Keys by `jwt` and `customer` read it there.
-    request.caller = caller;
+    const hasRecords = this.#deps.records.size > 0;
+    const customer = hasRecords ? this.#findCustomer(request, { claims }) : undefined;
 
-    const { records } = this.#deps;
+    const identity = { claims, customer };
     const { blocked, exempt } = this.#readers;
-    if (records.size > 0) caller.customer = this.#findCustomer(request);
-    if (this.#isListed('block', blocked, request)) {
-      caller.denial = { response: keyBlocked(), headers: [] };
-      return caller;
+    if (this.#isListed('block', blocked, request, identity)) {
+      return { claims, customer, isUnverified, isExempt: false, refusal: { kind: 'blocked' } };
     }
 
-    caller.isExempt = this.#isListed('exemption', exempt, request);
-    // A misspelled token could be that of a blocked user, and the application could accept it.
-    const isEnforced = invalid?.isMisspelled
-      ? this.#dependsOnAuthorization(needs)
-      : needs.enforcesToken;
-    if (invalid !== undefined && isEnforced) {
-      caller.denial = invalidToken(invalid.problem);
-      caller.hasInvalidToken = true;
-    } else if (token === 'busy' && this.#dependsOnAuthorization(needs)) {
-      caller.denial = tooManyTokens();
+    const isExempt = this.#isListed('exemption', exempt, request, identity);
+    return { claims, customer, isUnverified, isExempt, refusal: this.#refusalOf(token, needs) };
+  }
+
+  /** Refuses a JWT that is not known to be valid, if an enforced limit or a block depends on it. */
+  #refusalOf(token: Token, needs: CallerNeeds): CallerRefusal | undefined {
+    if (token === 'busy') {
+      return this.#dependsOnAuthorization(needs) ? { kind: 'too-many-tokens' } : undefined;
     }
-    return caller;
+    if (typeof token !== 'object' || !('problem' in token)) return undefined;
+
+    // A misspelled token could be that of a blocked user, and the application could accept it.
+    const matters = token.isMisspelled ? this.#dependsOnAuthorization(needs) : needs.enforcesToken;
+    return matters ? { kind: 'invalid-token', problem: token.problem } : undefined;
   }
 
   /** Returns the first record of a customer that one of the request's IDs has. */
-  #findCustomer(request: LimitedRequest): Customer | undefined {
-    for (const client of this.#customer(request)) {
+  #findCustomer(request: LimitedRequest, identity: Identity): Customer | undefined {
+    for (const client of this.#customer(request, identity)) {
       const customer = this.#deps.records.ofClient('customer', client);
       if (customer !== undefined) return customer;
     }
@@ -203,9 +214,10 @@ export class Callers {
     list: ListedClient['kind'],
     readers: readonly ClientReader[],
     request: LimitedRequest,
+    identity: Identity,
   ): boolean {
     for (const read of readers) {
-      for (const client of read(request)) {
+      for (const client of read(request, identity)) {
         if (this.#listedIds[list].has(client)) return true;
         if (this.#deps.records.ofClient(list, client) !== undefined) return true;
       }
@@ -225,9 +237,7 @@ export function customerWith(
   return 'value' in client ? records.ofClient('customer', client.value) : undefined;
 }
 
-function denyAmbiguous(request: LimitedRequest, error: unknown): Caller {
+function refuseAmbiguous(error: unknown): Caller {
   if (!(error instanceof AmbiguousField)) throw error;
-  const denial = { response: badRequest('ambiguous_credential', error.message), headers: [] };
-  request.caller = { customer: undefined, isExempt: false, denial };
-  return request.caller;
+  return refusedCaller({ kind: 'ambiguous', detail: error.message });
 }

@@ -8,7 +8,6 @@ import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/value-types.ts';
 import { ipv4Bits } from '../core/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
-import type { LimitedRequest } from '../request/key.ts';
 import {
   CREDENTIALS,
   checkCredential,
@@ -22,6 +21,7 @@ import {
   remembered,
   withoutBearer,
 } from '../request/key.ts';
+import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import type { ClientRecordId } from './records/record.ts';
 
 /** Reads a client as written in `block`, or its ID. */
@@ -46,7 +46,7 @@ function kindOf(source: KeySource): string {
 }
 
 /** Returns the IDs that the client of a request could have. */
-export type ClientReader = (request: LimitedRequest) => readonly string[];
+export type ClientReader = (request: LimitedRequest, identity?: Identity) => readonly string[];
 
 /** The prefix length that keeps all bits of an IPv6 address. */
 const WHOLE_IPV6_ADDRESS = 128;
@@ -62,8 +62,8 @@ export function clientReader(source: KeySource): ClientReader {
     // The keys of a limit by `header:authorization` include `Bearer`.
     return [...new Set([bare, text])].map((each) => kind + key.idOf(each));
   });
-  return (request) => {
-    const value = read(request);
+  return (request, identity) => {
+    const value = read(request, identity);
     return value ? idsOf(value) : NO_IDS;
   };
 }
@@ -72,10 +72,10 @@ const NO_IDS: readonly string[] = [];
 
 /** Reads the IDs of all readers. */
 function combined(readers: readonly ClientReader[]): ClientReader {
-  return (request) => {
+  return (request, identity) => {
     let ids = NO_IDS;
     for (const read of readers) {
-      const more = read(request);
+      const more = read(request, identity);
       if (more.length > 0) ids = ids.length === 0 ? more : [...ids, ...more];
     }
     return ids;

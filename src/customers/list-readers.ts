@@ -54,7 +54,10 @@ function readersByKind(listed: readonly ListedClient[]): Map<string, ClientReade
 function exemptionReader(kind: string, read: ClientReader): ClientReader {
   // Proxies pass on the User-Agent of their clients, so it identifies only their own health checks.
   if (kind === 'header:user-agent') {
-    return (request) => (request.isPeerTrusted && !request.isForwarded ? read(request) : []);
+    return (request) => {
+      const isFromProxy = request.isPeerTrusted && request.clientIp === request.peerIp;
+      return isFromProxy ? read(request) : [];
+    };
   }
 
   const isSentByClient = /^(?:header|query|cookie):/.test(kind);

@@ -155,14 +155,13 @@ export function decideForProxy(
 ): RequestDecision | Promise<RequestDecision> {
   const { fields } = original;
   const request = normalizeDescribed(original, router.trustedProxies);
-  request.isCheck = true;
   const route = router.find(request);
   const applied = route?.limits ?? limits?.set([]);
   const problem = targetProblem(original, request) ?? problemOf(request, applied);
   if (problem !== undefined) {
     return withOwnResponse({ ...UNLIMITED, response: badRequest('bad_request', problem) }, fields);
   }
-  const decision = applied?.decide(request) ?? UNLIMITED;
+  const decision = applied?.decideOnHeader(request) ?? UNLIMITED;
   if (decision instanceof Promise)
     return decision.then((decided) => withOwnResponse(decided, fields));
   return withOwnResponse(decision, fields);

@@ -9,10 +9,13 @@ import { memoryBudget } from '../core/memory-budget.ts';
 import { systemRandom } from '../core/random.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
-import { MAX_COST } from '../limiter/limit.ts';
+import type { KeyCost } from '../limiter/demands.ts';
+import type { Evaluation } from '../limiter/evaluation.ts';
+import type { KeyLimits } from '../limiter/key-limits.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
+import { MAX_COST } from '../limiter/request-cost.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
-import type { LimitedRequest } from '../request/key.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import type { KeyTexts } from './key-texts.ts';
 import { KeyTextReader } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
@@ -25,6 +28,8 @@ const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
  * on a busy machine.
  */
 const START_MS = 5_000;
+/** The wait after a denial without a counter, such as the denial of a blocked key. */
+const DEFAULT_RETRY_MS = 60_000;
 
 /**
  * Limiters with the same Redis or peers share a connection, and the part of a limit that applies
@@ -32,7 +37,6 @@ const START_MS = 5_000;
  */
 const instances = new Map<string | LibraryConfig, Instance>();
 type Instance = ReturnType<typeof createInstance>;
-type Call = NonNullable<LimitedRequest['call']>;
 
 function createInstance({ config, logger }: LibraryConfig) {
   const limiter = InstanceLimiter.create(config, {
@@ -67,6 +71,8 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   readonly #instance: Instance;
   readonly #limits: Promise<CompiledLimits>;
   readonly #sets = new WeakMap<readonly string[], LimitSet>();
+  /** All limits, for `take` and `reserve`. The first call prepares them. */
+  #keyLimits: KeyLimits | undefined = undefined;
 
   /** @throws TypeError if another limiter has the same name and other rates */
   constructor(settings: LibraryConfig) {
@@ -92,30 +98,27 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     limits: readonly string[],
     keys?: KeyTexts,
   ): Promise<RequestDecision> {
-    if (keys !== undefined) request.keys = keys;
-
     let set = this.#sets.get(limits);
     if (set === undefined) {
       set = (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
       this.#sets.set(limits, set);
     }
-    return set.decide(request);
+    return keys === undefined ? set.decide(request) : set.decideWithKeys(request, keys);
   }
 
   take: Limiter['take'] = async (key, { cost = 1 } = {}) => {
-    const call: Call = { cost: whole(cost), isEstimate: false };
-    const decision = await this.#decideCall(call, key);
-    decision.charges?.settle();
-    if (call.evaluation?.hasPermits)
+    const evaluation = await this.#evaluate(key, { units: whole(cost), isEstimate: false });
+    if (evaluation.isAllowed) evaluation.settle();
+    if (evaluation.hasPermits) {
       throw new TypeError('take: a concurrency limit needs reserve and settle');
-    return describe(decision, call);
+    }
+    return describe(evaluation);
   };
 
   reserve: Limiter['reserve'] = async (key, { cost = 1 } = {}) => {
-    const call: Call = { cost: whole(cost), isEstimate: true };
-    const decision = await this.#decideCall(call, key);
+    const evaluation = await this.#evaluate(key, { units: whole(cost), isEstimate: true });
 
-    let unsettled = decision.charges && call.evaluation;
+    let unsettled = evaluation.isAllowed ? evaluation : undefined;
     const settle = (units?: number): void => {
       if (unsettled === undefined) return;
       if (units !== undefined) {
@@ -124,7 +127,7 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
       unsettled.settle();
       unsettled = undefined;
     };
-    return { ...describe(decision, call), settle };
+    return { ...describe(evaluation), settle };
   };
 
   reset: Limiter['reset'] = async (key) => {
@@ -141,12 +144,10 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   };
 
   /** @throws TypeError for an invalid key */
-  #decideCall(call: Call, key: Key): Promise<RequestDecision> {
-    return this.decide(
-      { call } as LimitedRequest,
-      this.#names,
-      this.keyTexts.read(key, this.#names),
-    );
+  async #evaluate(key: Key, cost: KeyCost): Promise<Evaluation> {
+    const keys = this.keyTexts.read(key, this.#names);
+    this.#keyLimits ??= (await this.#limits).forKeys(this.#names);
+    return this.#keyLimits.decide(keys, cost);
   }
 }
 
@@ -168,25 +169,18 @@ function whole(units = 0): number {
   throw new TypeError(`cost: must be a whole number from 0 to ${MAX_COST}`);
 }
 
-function describe(
-  { response, denied, shadowDenied }: RequestDecision,
-  { evaluation }: Call,
-): Decision {
-  const allowed = response === undefined;
-  let [remaining, retryAfterMs] = [Number.POSITIVE_INFINITY, 0];
-  for (const { decision, shadow, planned, cost } of evaluation?.rates ?? []) {
-    if (decision === undefined || shadow) continue;
-    // If another limit denies the call, the cost is refunded.
-    remaining = Math.min(remaining, decision.remaining + (decision.allowed && !allowed ? cost : 0));
-    if (decision.allowed) continue;
-    // For `concurrency`, the time until lost permits expire. Most calls end much earlier.
-    const waitMs = planned.item.timed ? decision.retryAfterMs : 1_000;
-    retryAfterMs = Math.max(
-      retryAfterMs,
-      cost > planned.capacity ? Number.POSITIVE_INFINITY : waitMs,
-    );
-  }
-  // A blocked key has no counter.
-  if (!allowed) retryAfterMs ||= 60_000;
-  return { allowed, retryAfterMs, remaining, denied: [...denied, ...shadowDenied] };
+function describe(evaluation: Evaluation): Decision {
+  const { isAllowed, remaining, denied, shadowDenied } = evaluation;
+  return {
+    allowed: isAllowed,
+    retryAfterMs: retryTimeOf(evaluation),
+    remaining,
+    denied: [...denied, ...shadowDenied],
+  };
+}
+
+function retryTimeOf({ isAllowed, canRetry, retryAfterMs }: Evaluation): number {
+  if (isAllowed) return 0;
+  if (!canRetry) return Number.POSITIVE_INFINITY;
+  return retryAfterMs > 0 ? retryAfterMs : DEFAULT_RETRY_MS;
 }

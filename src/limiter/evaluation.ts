@@ -1,283 +1,15 @@
+/** The second phase of a decision asks the counters. It knows nothing about HTTP. */
 import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { ErrorLog } from '../core/logger.ts';
-import { SHARINGS } from '../core/sharings.ts';
-import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.ts';
-import type { FailurePolicy } from '../core/types.ts';
+import type { DecisionTrace, Telemetry } from '../core/telemetry.ts';
 import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
-import type { Check, Decision, Reservation, Strategy } from '../sharing/strategy.ts';
+import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters } from '../sharing/strategy.ts';
 import type { TopKeys } from '../telemetry/top-keys.ts';
-import type { Metering } from './costs/metering.ts';
-import type { Limit } from './limit.ts';
-import type { Plan, PlannedRate } from './plans.ts';
-import type { Charges } from './request-decision.ts';
-
-/**
- * Checks one request against the limits that apply to it. Charges either all of them or none.
- *
- * Asks one sharing strategy after the other. If one denies the request, the charges of earlier ones
- * are refunded. Until then, their counters are too high, but never too low, so concurrent requests
- * cannot exceed a limit.
- */
-export class Evaluation implements Charges {
-  readonly limits: AppliedLimit[] = [];
-  /** Of all limits. */
-  readonly rates: AppliedRate[] = [];
-  hasPermits = false;
-  /**
-   * Shadow limits that would have denied the request without a check, because its key is missing or
-   * blocked.
-   */
-  readonly shadowDenied: string[] = [];
-  /** Whether an enforced limit has denied the request. */
-  isDenied = false;
-  /** Enforced limits that could not read their key or cost because of an unexpected error. */
-  readonly failed: string[] = [];
-  /** undefined: all costs are known before the response. */
-  meter: Metering | undefined = undefined;
-  readonly #strategies: readonly Strategy[];
-  readonly #context: EvaluationContext;
-  readonly #trace: DecisionTrace | undefined;
-  #next = 0;
-
-  constructor(
-    strategies: readonly Strategy[],
-    context: EvaluationContext,
-    trace: DecisionTrace | undefined,
-  ) {
-    this.#strategies = strategies;
-    this.#context = context;
-    this.#trace = trace;
-  }
-
-  /**
-   * Adds a limit that applies to the request.
-   * @param planned empty: the units only count as usage
-   */
-  add(
-    limit: Limit,
-    plan: Plan,
-    planned: readonly PlannedRate[],
-    key: string,
-    cost: number,
-  ): AppliedLimit {
-    const keyId = limit.key.idOf(key);
-    const rates: AppliedRate[] = [];
-    for (const rate of planned) {
-      const { policy, counterPrefix } = rate;
-      if (policy.algorithm === 'concurrency') this.hasPermits = true;
-      const applied: AppliedRate = {
-        limit: limit.name,
-        counter: counterPrefix + keyId,
-        policy,
-        cost,
-        shadow: limit.shadow,
-        onFailure: limit.onFailure,
-        lease: limit.lease,
-        planned: rate,
-        strategy: limit.strategy,
-        decision: undefined,
-        isCharged: false,
-      };
-      rates.push(applied);
-      this.rates.push(applied);
-    }
-    const applied = { limit, plan, key, keyId, rates, units: cost };
-    this.limits.push(applied);
-    return applied;
-  }
-
-  /**
-   * Reserves the units until a limit denies the request. Returns a promise if a strategy needs I/O.
-   */
-  run(): Promise<void> | undefined {
-    if (this.#strategies.length > 1) this.#findKnownDenials();
-    return this.#reserveNext();
-  }
-
-  /** Whether a limit is used up, as far as this instance knows. Charges nothing. */
-  async expectsDenial(): Promise<boolean> {
-    for (const rate of this.rates) {
-      if (await isUsedUp(rate)) return true;
-    }
-    return false;
-  }
-
-  /**
-   * Finds denials that Redis or a leader would repeat, before other strategies charge the request
-   * in vain.
-   */
-  #findKnownDenials(): void {
-    for (const rate of this.rates) {
-      if (rate.shadow) continue;
-      rate.decision = rate.strategy.knownDenial?.(rate);
-      if (rate.decision !== undefined) this.isDenied = true;
-    }
-  }
-
-  #reserveNext(): Promise<void> | undefined {
-    while (!this.isDenied) {
-      const strategy = this.#strategies[this.#next++];
-      if (strategy === undefined) return undefined;
-      const pending = this.#reserve(strategy);
-      if (pending !== undefined) return pending;
-    }
-    this.refund();
-    return undefined;
-  }
-
-  /** Returns a promise for this and all later strategies if this one needs I/O. */
-  #reserve(strategy: Strategy): Promise<void> | undefined {
-    const isOnly = this.#strategies.length === 1;
-    const rates = isOnly ? this.rates : this.rates.filter((rate) => rate.strategy === strategy);
-    if (rates.length === 0) return undefined;
-    const { clock } = this.#context;
-    const sentAt = clock.monotonic();
-    let result: Reservation | Promise<Reservation>;
-    try {
-      result = strategy.reserve(rates);
-    } catch (error) {
-      result = this.#decideAfter(error, rates);
-    }
-    if (!(result instanceof Promise)) {
-      this.#reserved(strategy, rates, sentAt, result);
-      return undefined;
-    }
-    const decided = (reservation: Reservation): Promise<void> | undefined => {
-      this.#trace?.roundTrip(
-        strategy.sharing,
-        sentAt,
-        clock.monotonic(),
-        codeOf(reservation.failure),
-      );
-      this.#reserved(strategy, rates, sentAt, reservation);
-      return this.#reserveNext();
-    };
-    return result.then(decided, (error: unknown) => decided(this.#decideAfter(error, rates)));
-  }
-
-  /**
-   * Decides after an unexpected error in a strategy. With `onFailure: local`, this process counts
-   * on its own: otherwise, a key that causes the error would have no limit.
-   */
-  #decideAfter(error: unknown, rates: readonly AppliedRate[]): Reservation {
-    const { fallback } = this.#context;
-    const uncounted = decideWithoutCounters(rates, error);
-    if (!uncounted.allowed) return uncounted;
-    const counted = rates.filter(({ onFailure }) => onFailure === 'local');
-    try {
-      const { allowed, decisions } = fallback.reserve(counted);
-      for (const rate of counted) rate.strategy = fallback;
-      const all = rates.map((rate, i): Decision | undefined => {
-        const decision = decisions[counted.indexOf(rate)];
-        return decision === undefined ? uncounted.decisions[i] : { ...decision, by: 'local' };
-      });
-      return { allowed, decisions: all, failure: error };
-    } catch (bug) {
-      this.#context.errors.report('local', bug);
-      return uncounted;
-    }
-  }
-
-  #reserved(
-    strategy: Strategy,
-    rates: readonly AppliedRate[],
-    sentAt: number,
-    reservation: Reservation,
-  ): void {
-    const { allowed, decisions, failure } = reservation;
-    const { clock, telemetry, errors } = this.#context;
-    let isKnown = false;
-    for (let i = 0; i < rates.length; i++) {
-      const rate = rates[i];
-      const decision = decisions[i];
-      if (rate === undefined || decision === undefined) continue;
-      rate.decision = decision;
-      rate.isCharged = allowed && decision.allowed;
-      if (decision.by === 'memory') isKnown = true;
-    }
-    if (!isKnown) telemetry.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
-    if (failure !== undefined) errors.report(strategy.sharing, failure);
-    if (!allowed) this.isDenied = true;
-    // If one rate of a shadow limit denies, refund its other rates, as for an enforced limit.
-    for (const { limit, rates } of this.limits) {
-      if (
-        limit.shadow &&
-        rates.length > 1 &&
-        rates.some(({ decision }) => decision?.allowed === false)
-      )
-        this.refund(rates);
-    }
-  }
-
-  /** Reports the decision of one limit. */
-  report({ name, sharing }: Limit, decision: LimitDecision): void {
-    this.#context.telemetry.decision(name, sharing, decision);
-    this.#trace?.decided(name, sharing, decision);
-  }
-
-  /** Reports that the failure policy of a limit has decided. */
-  reportFallback({ name }: Limit, policy: FailurePolicy): void {
-    this.#context.telemetry.fallback(name, policy);
-    this.#trace?.fallback(name, policy);
-  }
-
-  /** Returns units and permits. */
-  refund(rates: readonly AppliedRate[] = this.rates): void {
-    for (const rate of rates) this.#settle(rate, 0);
-  }
-
-  settle(wasSent = false): void {
-    this.meter?.settle(wasSent);
-    for (const applied of this.limits)
-      if (!applied.limit.isMetered || this.meter === undefined) this.countUsage(applied);
-    if (!this.hasPermits) return;
-    for (const rate of this.rates) this.#settle(rate, rate.cost);
-  }
-
-  /** Counts the final cost of a limit. */
-  countUsage({ limit, plan, keyId, units }: AppliedLimit): void {
-    this.#context.top.used(limit.name, keyId, units);
-    if (plan.total !== undefined && units > 0) this.#context.usage?.add(plan.total, keyId, units);
-  }
-
-  /** Corrects what the request is charged, even above the limit. Can be called again. */
-  correct(applied: AppliedLimit, units: number): void {
-    applied.units = units;
-    for (const rate of applied.rates) {
-      if (!rate.isCharged || rate.policy.algorithm === 'concurrency') continue;
-      this.#settle(rate, units);
-      rate.isCharged = true;
-      rate.cost = units;
-    }
-  }
-
-  #settle(rate: AppliedRate, units: number): void {
-    const { strategy, decision } = rate;
-    if (!rate.isCharged || decision === undefined) return;
-    rate.isCharged = false;
-    try {
-      strategy.settle(rate, decision, units);
-    } catch (error) {
-      this.#context.errors.report(strategy.sharing, error);
-    }
-  }
-}
-
-async function isUsedUp(rate: AppliedRate): Promise<boolean> {
-  const { strategy, cost, policy } = rate;
-  if (isRemote(strategy)) return strategy.knownDenial?.(rate) !== undefined;
-
-  const { remaining } = await strategy.peek(rate);
-  const needed = policy.algorithm === 'concurrency' ? 1 : Math.max(1, cost);
-  return remaining < needed;
-}
-
-function codeOf(failure: unknown): string | undefined {
-  if (failure === undefined) return undefined;
-  return failure instanceof SluiceError ? failure.code : 'internal';
-}
+import type { AppliedLimit, AppliedRate } from './applied-limit.ts';
+import { applyDemand, denies, exceedsCapacity, resultOf, waitOf } from './applied-limit.ts';
+import type { Demands } from './demands.ts';
 
 /** The state that all evaluations of a limiter share. */
 export interface EvaluationContext {
@@ -291,38 +23,335 @@ export interface EvaluationContext {
   readonly usage?: { add(total: string, keyId: string, units: number): void } | undefined;
 }
 
-/** A limit that applies to the request. */
-export interface AppliedLimit {
-  readonly limit: Limit;
-  readonly plan: Plan;
-  readonly key: string;
-  readonly keyId: string;
-  readonly rates: readonly AppliedRate[];
-  /** What the request has used so far. */
-  units: number;
-}
-
-/** One rate of an applied limit: its check, and the decision on it. */
-export interface AppliedRate extends Check {
-  readonly planned: PlannedRate;
-  /** Units charged so far. */
-  cost: number;
-  /** The one that has charged the rate, or will. */
-  strategy: Strategy;
-  decision: Decision | undefined;
-  /** Until it is settled. */
-  isCharged: boolean;
+/** What the evaluations of one route share. */
+export interface RouteContext extends EvaluationContext {
+  /** The strategies of the route's limits, in the order in which they are asked. */
+  readonly strategies: readonly Strategy[];
+  /** The names of the route's limits that let no request pass after a bug. */
+  readonly strictLimits: readonly string[];
 }
 
 /**
- * The strategies of a route. Those in memory come first, because their denials save a network round
- * trip.
+ * The outcome of an evaluation.
+ *
+ * - `allowed`: all limits have allowed and charged the request.
+ * - `denied`: a counter or `onFailure: deny` has denied it.
+ * - `refused`: the demands contain a refusal, so no counter was asked.
+ * - `failed`: a bug has kept an enforced limit from deciding.
+ * - `unchecked`: a bug has interrupted the decision, but all limits have `onFailure: allow`.
  */
-export function strategiesOf(limits: readonly Limit[]): readonly Strategy[] {
-  const strategies = [...new Set(limits.map(({ strategy }) => strategy))];
-  return strategies.sort((a, b) => Number(isRemote(a)) - Number(isRemote(b)));
+export type Verdict = 'allowed' | 'denied' | 'refused' | 'failed' | 'unchecked';
+
+/**
+ * Checks the demands on one request against the counters. Charges either all of them or none.
+ *
+ * Asks one sharing strategy after the other. If one denies the request, the charges of earlier ones
+ * are refunded. Until then, their counters are too high, but never too low, so concurrent requests
+ * cannot exceed a limit. An evaluation runs once. To try again, evaluate the demands anew.
+ */
+export class Evaluation {
+  readonly demands: Demands;
+  readonly limits: AppliedLimit[] = [];
+  /** The rates of all limits. */
+  readonly rates: AppliedRate[] = [];
+  /** Whether a concurrency limit applies, whose permits must be released by {@link settle}. */
+  readonly hasPermits: boolean = false;
+
+  verdict: Verdict = 'allowed';
+  /** The names of the enforced limits that keep the request from passing. */
+  denied: string[] = [];
+  /** The names of the limits in shadow mode that would have denied the request. */
+  shadowDenied: string[] = [];
+  /** The milliseconds until all rates that deny would allow the request, or 0 if none denies. */
+  retryAfterMs = 0;
+  /** It is false if the cost is above a limit, so that waiting does not help. */
+  canRetry = true;
+  /** The fewest units that an enforced rate has left, or Infinity if nothing was counted. */
+  remaining = Number.POSITIVE_INFINITY;
+
+  readonly #context: RouteContext;
+  readonly #trace: DecisionTrace | undefined;
+  #nextStrategy = 0;
+  /** Whether a strategy has denied the request. */
+  #hasDenial = false;
+
+  constructor(demands: Demands, context: RouteContext, trace?: DecisionTrace) {
+    this.demands = demands;
+    this.#context = context;
+    this.#trace = trace;
+
+    for (const demand of demands.list) {
+      const applied = applyDemand(demand);
+      this.limits.push(applied);
+      for (const rate of applied.rates) {
+        this.rates.push(rate);
+        if (rate.policy.algorithm === 'concurrency') this.hasPermits = true;
+      }
+    }
+  }
+
+  /** Whether the request may pass. */
+  get isAllowed(): boolean {
+    return this.verdict === 'allowed' || this.verdict === 'unchecked';
+  }
+
+  /** Decides. Returns a promise only if a strategy needs I/O. Never throws or rejects. */
+  run(): this | Promise<this> {
+    const { refusal } = this.demands;
+    if (refusal !== undefined) {
+      this.verdict = 'refused';
+      if (refusal.kind !== 'invalid') this.denied.push(refusal.limit.name);
+      return this;
+    }
+
+    try {
+      if (this.#context.strategies.length > 1) this.#findKnownDenials();
+      return this.#askRemainingStrategies();
+    } catch (error) {
+      return this.abort(error);
+    }
+  }
+
+  /** Decides after an unexpected error that belongs to no single limit, and so to all of them. */
+  abort(error: unknown): this {
+    const { errors, strictLimits } = this.#context;
+    errors.report('limiter', error);
+
+    if (strictLimits.length > 0 || this.#hasDenial) {
+      this.#fail(strictLimits);
+    } else {
+      // Permits that the request may already hold are released when it is settled.
+      this.verdict = 'unchecked';
+      this.denied = [];
+      this.shadowDenied = [];
+    }
+    return this;
+  }
+
+  /** Finds denials that a store would repeat, before other strategies charge in vain. */
+  #findKnownDenials(): void {
+    for (const rate of this.rates) {
+      if (rate.shadow) continue;
+      rate.decision = rate.strategy.knownDenial?.(rate);
+      if (rate.decision !== undefined) this.#hasDenial = true;
+    }
+  }
+
+  #askRemainingStrategies(): this | Promise<this> {
+    while (!this.#hasDenial) {
+      const strategy = this.#context.strategies[this.#nextStrategy];
+      if (strategy === undefined) break;
+
+      this.#nextStrategy += 1;
+      const pending = this.#ask(strategy);
+      if (pending !== undefined) return pending;
+    }
+
+    this.#conclude();
+    return this;
+  }
+
+  /** Returns a promise for the rest of the evaluation if the strategy needs I/O. */
+  #ask(strategy: Strategy): Promise<this> | undefined {
+    const { clock, strategies } = this.#context;
+    const isOnly = strategies.length === 1;
+    const rates = isOnly ? this.rates : this.rates.filter((rate) => rate.strategy === strategy);
+    if (rates.length === 0) return undefined;
+
+    const sentAt = clock.monotonic();
+    const result = this.#reserve(strategy, rates);
+    if (!(result instanceof Promise)) {
+      this.#record(strategy, rates, sentAt, result);
+      return undefined;
+    }
+
+    const resume = (reservation: Reservation): this | Promise<this> => {
+      try {
+        const code = codeOf(reservation.failure);
+        this.#trace?.roundTrip(strategy.sharing, sentAt, clock.monotonic(), code);
+        this.#record(strategy, rates, sentAt, reservation);
+        return this.#askRemainingStrategies();
+      } catch (error) {
+        return this.abort(error);
+      }
+    };
+    return result.then(resume, (error: unknown) => resume(this.#reserveAfterBug(error, rates)));
+  }
+
+  #reserve(strategy: Strategy, rates: readonly AppliedRate[]): Reservation | Promise<Reservation> {
+    try {
+      return strategy.reserve(rates);
+    } catch (error) {
+      return this.#reserveAfterBug(error, rates);
+    }
+  }
+
+  /**
+   * Decides after an unexpected error in a strategy. With `onFailure: local`, this process counts
+   * on its own: otherwise, a key that causes the error would have no limit.
+   */
+  #reserveAfterBug(error: unknown, rates: readonly AppliedRate[]): Reservation {
+    const { fallback, errors } = this.#context;
+    const uncounted = decideWithoutCounters(rates, error);
+    if (!uncounted.allowed) return uncounted;
+
+    const localRates = rates.filter(({ onFailure }) => onFailure === 'local');
+    try {
+      const local = fallback.reserve(localRates);
+      // Refunds must reach the strategy that has charged.
+      for (const rate of localRates) rate.strategy = fallback;
+
+      const decisions = rates.map((rate, i): Decision | undefined => {
+        const decision = local.decisions[localRates.indexOf(rate)];
+        return decision === undefined ? uncounted.decisions[i] : { ...decision, by: 'local' };
+      });
+      return { allowed: local.allowed, decisions, failure: error };
+    } catch (bug) {
+      errors.report('local', bug);
+      return uncounted;
+    }
+  }
+
+  /** Stores the answer of a strategy in the rates that it was asked about. */
+  #record(
+    strategy: Strategy,
+    rates: readonly AppliedRate[],
+    sentAt: number,
+    { allowed, decisions, failure }: Reservation,
+  ): void {
+    let isCached = false;
+    for (let i = 0; i < rates.length; i++) {
+      const rate = rates[i];
+      const decision = decisions[i];
+      if (rate === undefined || decision === undefined) continue;
+
+      rate.decision = decision;
+      rate.isCharged = allowed && decision.allowed;
+      if (decision.by === 'memory') isCached = true;
+    }
+
+    const { clock, telemetry, errors } = this.#context;
+    if (!isCached) telemetry.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
+    if (failure !== undefined) errors.report(strategy.sharing, failure);
+    if (!allowed) this.#hasDenial = true;
+    this.#refundShadowDenials();
+  }
+
+  /** If one rate of a shadow limit denies, its other rates are refunded, as if it were enforced. */
+  #refundShadowDenials(): void {
+    for (const { demand, rates } of this.limits) {
+      if (!demand.limit.shadow || rates.length < 2) continue;
+      if (rates.some(({ decision }) => decision?.allowed === false)) this.refund(rates);
+    }
+  }
+
+  /** Derives the verdict and its numbers from the decisions on all rates. */
+  #conclude(): void {
+    const { failed, shadowRefusals } = this.demands;
+    if (this.#hasDenial) {
+      this.verdict = 'denied';
+      this.refund();
+    }
+
+    for (const { name } of shadowRefusals) this.shadowDenied.push(name);
+    for (const applied of this.limits) {
+      const { name, shadow } = applied.demand.limit;
+      applied.result = resultOf(applied.rates);
+      if (denies(applied)) (shadow ? this.shadowDenied : this.denied).push(name);
+    }
+
+    // A denial is certain, so it outweighs a limit that could not decide.
+    if (failed.length > 0 && !this.#hasDenial) this.#fail(failed);
+    for (const applied of this.limits) {
+      if (!applied.demand.limit.shadow) this.#addNumbers(applied);
+    }
+  }
+
+  /** Includes an enforced limit in `remaining`, `retryAfterMs` and `canRetry`. */
+  #addNumbers({ demand, rates }: AppliedLimit): void {
+    for (const rate of rates) {
+      const { decision } = rate;
+      if (decision === undefined) continue;
+
+      if (!decision.allowed) rate.retryAfterMs = waitOf(decision, rate, demand);
+      const isRefunded = decision.allowed && !this.isAllowed;
+      rate.remaining = isRefunded ? decision.remaining + rate.cost : decision.remaining;
+
+      this.remaining = Math.min(this.remaining, rate.remaining);
+      this.retryAfterMs = Math.max(this.retryAfterMs, rate.retryAfterMs);
+      if (exceedsCapacity(rate)) this.canRetry = false;
+    }
+  }
+
+  #fail(limits: readonly string[]): void {
+    this.verdict = 'failed';
+    this.denied = [...limits];
+    this.shadowDenied = [];
+    this.refund();
+  }
+
+  /** Gives back the units and permits that the rates have been charged. */
+  refund(rates: readonly AppliedRate[] = this.rates): void {
+    for (const rate of rates) this.#settleRate(rate, 0);
+  }
+
+  /** Ends an allowed request: counts its usage and releases its permits. Call it only once. */
+  settle(): void {
+    for (const applied of this.limits) {
+      if (applied.demand.billedBy !== 'meter') this.countUsage(applied);
+    }
+
+    if (!this.hasPermits) return;
+    for (const rate of this.rates) this.#settleRate(rate, rate.cost);
+  }
+
+  /** Counts the final cost of a limit, for invoices and the list of the busiest keys. */
+  countUsage({ demand, units }: AppliedLimit): void {
+    const { limit, plan, keyId } = demand;
+    this.#context.top.used(limit.name, keyId, units);
+    if (plan.total !== undefined && units > 0) this.#context.usage?.add(plan.total, keyId, units);
+  }
+
+  /** Changes the charge of a limit to `units`, even above the limit. Can be called again. */
+  correct(applied: AppliedLimit, units: number): void {
+    applied.units = units;
+    for (const rate of applied.rates) {
+      if (!rate.isCharged || rate.policy.algorithm === 'concurrency') continue;
+
+      // The strategy needs the old cost to find the difference.
+      this.#settleRate(rate, units);
+      rate.isCharged = true;
+      rate.cost = units;
+    }
+  }
+
+  #settleRate(rate: AppliedRate, units: number): void {
+    const { strategy, decision } = rate;
+    if (!rate.isCharged || decision === undefined) return;
+
+    rate.isCharged = false;
+    try {
+      strategy.settle(rate, decision, units);
+    } catch (error) {
+      this.#context.errors.report(strategy.sharing, error);
+    }
+  }
 }
 
-function isRemote({ sharing }: Strategy): boolean {
-  return SHARINGS[sharing].isRemote;
+/**
+ * Evaluates demands, and charges them if all limits allow them. Returns a promise only if a
+ * strategy needs I/O. Never throws or rejects. Denied demands cost nothing, and no decision is
+ * reported yet, so the demands can be evaluated again after `retryAfterMs`.
+ */
+export function evaluate(
+  demands: Demands,
+  context: RouteContext,
+  trace?: DecisionTrace,
+): Evaluation | Promise<Evaluation> {
+  return new Evaluation(demands, context, trace).run();
+}
+
+function codeOf(failure: unknown): string | undefined {
+  if (failure === undefined) return undefined;
+  return failure instanceof SluiceError ? failure.code : 'internal';
 }

@@ -1,14 +1,17 @@
-import type { LimitedRequest } from '../request/key.ts';
-import { AmbiguousField } from '../request/key.ts';
+/** Explains to operators how a limit applies to a request, for `sluice explain`. */
+import { AmbiguousField } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
-import { findPlan, isPreflight, readCost, sourceOf } from './limit.ts';
 import type { Plan } from './plans.ts';
+import { isPreflight } from './preflight.ts';
+import { readCost, sourceOf } from './request-cost.ts';
 import type { LimitExplanation } from './request-decision.ts';
+import type { Subject } from './subject.ts';
+import { findPlan } from './subject.ts';
 
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
-export function explainLimit(limit: Limit, request: LimitedRequest): LimitExplanation {
+export function explainLimit(limit: Limit, subject: Subject): LimitExplanation {
   try {
-    return explainReadable(limit, request);
+    return explainReadable(limit, subject);
   } catch (error) {
     // A shadow limit skips a request that an enforced limit would reject.
     if (!limit.shadow || !(error instanceof AmbiguousField)) throw error;
@@ -29,16 +32,17 @@ export function explainLimit(limit: Limit, request: LimitedRequest): LimitExplan
 }
 
 /** @throws AmbiguousField */
-function explainReadable(limit: Limit, request: LimitedRequest): LimitExplanation {
+function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
+  const { request, caller } = subject;
   const preflight = isPreflight(request);
-  const { key, plan } = findPlan(limit, request, preflight) ?? {};
+  const { key, plan } = findPlan(limit, subject, preflight) ?? {};
   const cost = preflight ? 1 : readCost(limit.cost.request, request);
   const planned = preflight ? plan?.preflightRates : plan?.rates;
-  const rates = (request.caller?.isExempt === true ? undefined : planned) ?? [];
+  const rates = (caller.isExempt ? undefined : planned) ?? [];
   return {
     limit: limit.name,
     applies: rates.length > 0 && cost !== undefined,
-    reason: preflight && rates.length > 0 ? undefined : reason(limit, request, plan, cost),
+    reason: preflight && rates.length > 0 ? undefined : reason(limit, subject, plan, cost),
     key,
     cost: limit.isMetered ? undefined : (cost ?? 0),
     override: plan?.name,
@@ -54,17 +58,15 @@ function explainReadable(limit: Limit, request: LimitedRequest): LimitExplanatio
 /** Why the limit does not apply; undefined if it does. */
 function reason(
   limit: Limit,
-  request: LimitedRequest,
+  { request, caller }: Subject,
   plan: Plan | undefined,
   cost: number | undefined,
 ): string | undefined {
-  if (request.caller?.isExempt === true) return 'the client is exempt from all limits';
-  const missing = limit.key.missing(request);
+  if (caller.isExempt) return 'the client is exempt from all limits';
+  const missing = limit.key.missing(request, caller);
   if (missing !== undefined) {
     const what = `the request has no ${missing}`;
-    return limit.whenMissing === undefined || limit.shadow
-      ? what
-      : `${what}: denied (whenMissing: deny)`;
+    return !limit.requiresKey || limit.shadow ? what : `${what}: denied (whenMissing: deny)`;
   }
   const by = plan?.name?.startsWith('plan ') ? `the ${plan.name}` : 'an override';
   if (plan?.block !== undefined) return `${by} blocks this key: 403`;

@@ -34,7 +34,7 @@ export class LimitKeys implements KeyAdmin {
     if (limit === undefined) return undefined;
     const key = limit.key.normalize(text);
     return Promise.all(
-      (limit.plans.find(key).rates ?? []).map(async (rate) => {
+      (limit.plans.ofKey(key).rates ?? []).map(async (rate) => {
         const view = await limit.strategy.peek(checkOf(limit, rate, key));
         return { policy: rate.description, limit: rate.policy.limit, ...view };
       }),

@@ -12,15 +12,16 @@ import { compileGlob } from '../core/patterns.ts';
 import { isReplicated } from '../core/sharings.ts';
 import type { CalendarUnit } from '../core/types.ts';
 import { parseRate } from '../core/units.ts';
+import type { Caller } from '../customers/callers.ts';
 import { customerWith } from '../customers/callers.ts';
 import type { Customer, OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
-import type { KeyReader, LimitedRequest } from '../request/key.ts';
+import type { KeyReader } from '../request/key.ts';
 import { escapeValue, hasHash, hashLong, readerOf } from '../request/key.ts';
-import { keyBlocked } from './problem.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
+import { preflightPolicy } from './preflight.ts';
 import type { PolicyItem } from './rate-limit-headers.ts';
 import { policyItem } from './rate-limit-headers.ts';
-import type { RequestDecision } from './request-decision.ts';
 
 /**
  * Finds the plan of a key. The most specific one applies: its record, an override, the plan of the
@@ -59,15 +60,27 @@ export class Plans {
     this.#all = [this.own, ...this.#named.values(), ...overrides.map(({ value }) => value)];
   }
 
-  /** @param request undefined: only the key is known */
-  find(key: string, request?: LimitedRequest): Plan {
+  /** Returns the plan for a request with this key. */
+  ofRequest(key: string, request: LimitedRequest, caller: Caller): Plan {
+    const { customer } = caller;
+    let plan = this.#recordOf(key) ?? this.#overrides(key, request.clientIp);
+    if (plan === undefined && this.#named.size > 0) {
+      plan = this.#planNamed(customer?.plan ?? nameIn(request, caller, this.#config.plan));
+    }
+    return this.#current(plan ?? this.own, customer);
+  }
+
+  /** Returns the plan if only the key is known, as for an application or an operator. */
+  ofKey(key: string): Plan {
     const { records } = this.#deps;
-    const customer = request
-      ? request.caller?.customer
-      : records && customerWith(key, this.#config, records);
-    const specific = this.#recordOf(key) ?? this.#overrides(key, request?.clientIp);
-    const plan = specific ?? (this.#named.size > 0 ? this.#planOf(customer, request) : this.own);
-    return plan(this.#isTeam ? undefined : customer?.firstDay);
+    const customer = records && customerWith(key, this.#config, records);
+    let plan = this.#recordOf(key) ?? this.#overrides(key);
+    if (plan === undefined && this.#named.size > 0) plan = this.#planNamed(customer?.plan);
+    return this.#current(plan ?? this.own, customer);
+  }
+
+  #current(planAt: PlanAt, customer: Customer | undefined): Plan {
+    return planAt(this.#isTeam ? undefined : customer?.firstDay);
   }
 
   /** One rate for each counter that the key may have. */
@@ -85,9 +98,8 @@ export class Plans {
     return { kind: 'override', limit: this.#config.name, key: this.#key.idOf(key) };
   }
 
-  #planOf(customer: Customer | undefined, request: LimitedRequest | undefined): PlanAt {
+  #planNamed(name: string | undefined): PlanAt {
     const { logger, plans } = this.#deps;
-    const name = customer?.plan ?? (request && nameIn(request, this.#config.plan));
     if (name !== undefined && !plans.has(name) && plans.size < MAX_PLANS) {
       plans.add(name);
       logger.warn({ plan: name }, 'no limit has this plan: the numbers without a plan apply');
@@ -130,9 +142,13 @@ const MAX_PLANS = 1_000;
  * The name of the caller's plan. Clients must not choose it, so a header only counts if a trusted
  * proxy sends it.
  */
-function nameIn(request: LimitedRequest, sources: readonly KeySource[] = []): string | undefined {
+function nameIn(
+  request: LimitedRequest,
+  caller: Caller,
+  sources: readonly KeySource[] = [],
+): string | undefined {
   const trusted = sources.filter(({ kind }) => kind !== 'header' || request.isPeerTrusted);
-  return trusted.map((source) => readerOf(source, 0)(request)).find(Boolean);
+  return trusted.map((source) => readerOf(source, 0)(request, caller)).find(Boolean);
 }
 
 /**
@@ -181,9 +197,6 @@ function plansOf(
   };
 }
 
-/** The denial of a request without a check. */
-export type Denial = Pick<RequestDecision, 'response' | 'headers'>;
-
 /**
  * The rates that apply to a key: those of the limit, of an override, or of the plan of a customer.
  */
@@ -191,7 +204,7 @@ export interface Plan {
   /** The pattern of an override, `plan pro` or `record`; undefined: the rates of the limit. */
   readonly name: string | undefined;
   /** Denies the key, regardless of its usage; undefined: `rates` decide. */
-  readonly block: Denial | undefined;
+  readonly block: 'blocked-key' | 'unverified-token' | undefined;
   /** Not empty. undefined: the key is unlimited or blocked. */
   readonly rates: readonly PlannedRate[] | undefined;
   /** The rates for CORS preflights, which have separate counters. */
@@ -225,8 +238,7 @@ function planOf(
   [usage, ...periods]: readonly Period[],
 ): Plan {
   const total = usage && totalName(config.name, usage);
-  const block =
-    numbers?.deny === true ? { response: keyBlocked(config.name), headers: [] } : undefined;
+  const block = numbers?.deny === true ? 'blocked-key' : undefined;
   if (block !== undefined || numbers?.unlimited === true) {
     return { name, block, rates: undefined, preflightRates: undefined, policyField: '', total };
   }
@@ -271,29 +283,6 @@ function plannedRate(
     item,
     description: `${preflight ? 'CORS preflights: ' : ''}${algorithm.describe(policy, isReplicated(sharing))}`,
   };
-}
-
-/**
- * The limit for preflights is this many times higher. If a preflight is denied, the browser hides
- * the response to the actual request from the page. Preflights of throttled requests must therefore
- * still be allowed, so that the page can read the 429.
- */
-const PREFLIGHT_FACTOR = 10;
-/**
- * The largest limit that every strategy counts exactly. If the result is larger, the limit is not
- * multiplied.
- */
-const MAX_PREFLIGHTS = 2 ** 32 - 1;
-
-/** The policy for the preflights of requests to which `policy` applies. */
-export function preflightPolicy(policy: Policy): Policy {
-  const algorithm = algorithmOf(policy);
-  const scaled = algorithm.scale(policy, (units) => units * PREFLIGHT_FACTOR);
-  if (!('windowMs' in scaled)) return scaled;
-  const most = Math.max(scaled.limit, algorithm.capacity(scaled));
-  return most > MAX_PREFLIGHTS || most * scaled.windowMs > Number.MAX_SAFE_INTEGER
-    ? policy
-    : scaled;
 }
 
 /** Finds the value of the first override whose pattern matches a key, or the default. */

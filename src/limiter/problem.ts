@@ -138,20 +138,6 @@ export const INTERNAL_ERROR: RequestDecision = {
 };
 
 /**
- * The 400 response to a request that could exceed a limit on its own.
- * @param input the part of its input
- */
-export function costAboveLimit(
-  limit: string,
-  capacity: number,
-  input: number,
-  units: number,
-): ProblemResponse {
-  const detail = `This request could use ${Math.ceil(units)} units, ${Math.ceil(input)} of them for its input. The limit ${limit} allows ${capacity}. Set a lower maximum for the output.`;
-  return badRequest('cost_above_limit', detail);
-}
-
-/**
  * Creates problem details (RFC 9457), and a page for browsers.
  * @param heading heading of the page
  */

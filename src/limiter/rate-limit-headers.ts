@@ -24,7 +24,6 @@ import { algorithmOf } from '../algorithms/registry.ts';
 import type { HeaderStyle } from '../config/config.ts';
 import { calendarUnitOf, formatDuration } from '../core/units.ts';
 import { escapeValue } from '../request/key.ts';
-import type { Decision } from '../sharing/strategy.ts';
 
 /**
  * Problem types that the draft defines. Their member `violated-policies` names policies as in
@@ -93,16 +92,16 @@ export function wholeSeconds(ms: number): number {
   return ms > 0 ? Math.min(Math.ceil(ms / 1_000), MAX_INTEGER) : 0;
 }
 
+/** Returns the seconds of Retry-After for a wait. They are at least 1. */
+export function retrySeconds(waitMs: number): number {
+  return Math.max(1, wholeSeconds(waitMs));
+}
+
 /** Collects the fields of one response. */
 export class RateLimitFields {
-  /** Names of the policies that deny, as in `violated-policies`. */
-  readonly denied: string[] = [];
-  /** Whole seconds, at least 1, until the policies that deny would allow the request. */
-  retryAfter = 1;
-  /** False if the cost of the request is above a limit. Then the response lacks Retry-After. */
-  canRetry = true;
+  /** The names of the policies that deny, as in `violated-policies`. */
+  readonly violated: string[] = [];
   readonly #style: HeaderStyle;
-  readonly #isDenied: boolean;
   #policies = '';
   #available = '';
   // The most restrictive policy, for the legacy fields: one that denies, or the one with the
@@ -112,10 +111,8 @@ export class RateLimitFields {
   #remaining = 0;
   #seconds = 0;
 
-  /** @param isDenied whether the request is denied, and therefore not charged */
-  constructor(style: HeaderStyle, isDenied: boolean) {
+  constructor(style: HeaderStyle) {
     this.#style = style;
-    this.#isDenied = isDenied;
   }
 
   /** Adds policies that apply: one or more of {@link PolicyItem.policy}, joined with `, `. */
@@ -123,32 +120,15 @@ export class RateLimitFields {
     this.#policies = this.#policies === '' ? policies : `${this.#policies}, ${policies}`;
   }
 
-  /**
-   * Adds the decision of a policy.
-   * @param cost cost of the request
-   */
-  addDecision(
-    item: PolicyItem,
-    { allowed, remaining, retryAfterMs, resetMs }: Decision,
-    cost: number,
-  ): void {
-    if (allowed) {
-      // `remaining` is without the cost of this request. If another policy has denied it, the cost
-      // is refunded.
-      this.#add(
-        item,
-        this.#isDenied ? remaining + cost : remaining,
-        item.timed ? wholeSeconds(resetMs) : 0,
-        true,
-      );
-      return;
-    }
-    // For `concurrency`, `retryAfterMs` is the time until lost permits expire. Most requests end
-    // much earlier.
-    const seconds = item.timed ? Math.max(1, wholeSeconds(retryAfterMs)) : 1;
-    if (seconds > this.retryAfter) this.retryAfter = seconds;
-    this.denied.push(item.name);
-    this.#add(item, remaining, seconds, false);
+  /** Adds a policy that allows the request, with the units left and the time until its reset. */
+  addAllowing(item: PolicyItem, remaining: number, resetMs: number): void {
+    this.#add(item, remaining, item.timed ? wholeSeconds(resetMs) : 0, true);
+  }
+
+  /** Adds a policy that denies the request, with the units left and the time until a retry. */
+  addDenying(item: PolicyItem, remaining: number, retryAfterMs: number): void {
+    this.violated.push(item.name);
+    this.#add(item, remaining, retrySeconds(retryAfterMs), false);
   }
 
   #add(item: PolicyItem, remaining: number, seconds: number, allowed: boolean): void {
@@ -183,7 +163,6 @@ export class RateLimitFields {
       out.push('X-RateLimit-Remaining', String(sfInteger(this.#remaining)));
       out.push('X-RateLimit-Reset', String(this.#seconds));
     }
-    if (this.#isDenied && this.canRetry) out.push('Retry-After', String(this.retryAfter));
     return out;
   }
 }

@@ -1,8 +1,9 @@
 import type { DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
+import type { Caller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
-import type { LimitedRequest } from '../request/key.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
 
 /** The limits of one route. The interface between the limiter and its callers. */
@@ -15,43 +16,54 @@ export interface LimitSet {
    * arrives.
    */
   readonly body?: NeededBody | undefined;
+  /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
+  identify(request: LimitedRequest): Caller | Promise<Caller>;
   /**
    * Checks and charges one request. Returns a promise only if a limit needs I/O. Never throws or
    * rejects.
+   *
+   * @param caller the result of `identify`; without it, the caller is identified first
    */
   decide(
     request: LimitedRequest,
     trace?: DecisionTrace,
+    caller?: Caller,
   ): RequestDecision | Promise<RequestDecision>;
   /**
-   * Finds a denial that no body can change, without asking Redis or a leader. Call it after
-   * `denies`. Charges nothing, and never rejects.
-   *
-   * @returns undefined if no denial is known, so that the request needs `decide`
+   * Decides on a request that another proxy has received, as in forward auth. Limits that need its
+   * body or its response do not apply.
    */
-  deniesWithoutBody(request: LimitedRequest): Promise<RequestDecision | undefined>;
+  decideOnHeader(request: LimitedRequest): RequestDecision | Promise<RequestDecision>;
   /**
-   * These limits and those of another route, each once.
+   * Decides on a request with keys from an application, by the name of each limit. They replace
+   * the configured keys. For a limit without a key, `whenMissing` applies.
+   */
+  decideWithKeys(
+    request: LimitedRequest,
+    keys: ReadonlyMap<string, string>,
+  ): Promise<RequestDecision>;
+  /**
+   * Finds a denial that no body can change, for a caller who is not refused. Resolves with
+   * `undefined` if this instance knows of none, so that the request needs `decide`. Charges
+   * nothing, and never rejects.
+   */
+  deniesWithoutBody(request: LimitedRequest, caller: Caller): Promise<RequestDecision | undefined>;
+  /**
+   * Returns a set with these limits and the limits of another route, each limit once.
+   *
    * @param skipsMissing whether the added limits ignore `whenMissing: deny`
    */
   and(other: LimitSet, skipsMissing: boolean): LimitSet;
   /** Explains how each limit applies. Does not read or charge any counter. */
-  explain(request: LimitedRequest): readonly LimitExplanation[];
+  explain(request: LimitedRequest, caller?: Caller): readonly LimitExplanation[];
   /**
-   * Identifies the caller, and sets it on the request. Never throws or rejects. `decide` does this
-   * itself.
-   * @returns the denial of a blocked client or an invalid token
+   * Creates the response of a route with `usage`, which shows what is left to the caller. Charges
+   * nothing, and never rejects.
    */
-  denies(
-    request: LimitedRequest,
-  ): RequestDecision | undefined | Promise<RequestDecision | undefined>;
-  /**
-   * The response of a route with `usage`: what is left to the caller that `decide` has identified.
-   * Charges nothing. Never rejects.
-   */
-  quota(request: LimitedRequest): Promise<ProblemResponse>;
+  quota(request: LimitedRequest, caller: Caller): Promise<ProblemResponse>;
 }
 
+/** What an entry point must do with a request. */
 export interface RequestDecision {
   /** The response to a denied request; undefined: forward the request. */
   readonly response: ProblemResponse | undefined;

@@ -4,6 +4,8 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
+import type { Caller } from '../customers/callers.ts';
+import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection, RequestCarrier } from '../http/client-connection.ts';
 import { grpcResponse, grpcTrailers, isGrpc } from '../http/grpc.ts';
 import type { HttpError } from '../http/http-errors.ts';
@@ -72,6 +74,8 @@ export class Exchange implements CarrierUser {
   readonly response: ClientResponse;
   readonly trace: RequestTrace | undefined;
   #route: Route | undefined = undefined;
+  /** The sender of the request. It is anonymous until the limits of the route have identified it. */
+  #caller = ANONYMOUS;
   readonly #startedAt: number;
   /** The request body, if it is received before the decision. */
   body: RequestBody | undefined = undefined;
@@ -112,7 +116,7 @@ export class Exchange implements CarrierUser {
     const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
     this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;
-    this.request.isForwarded = isPeerTrusted && clientIp !== peer;
+    this.request.peerIp = peer;
     carrier.beginExchange(this);
     active.add(this);
   }
@@ -150,21 +154,25 @@ export class Exchange implements CarrierUser {
     if (route === undefined) this.respondWithError(error ?? request.error ?? HTTP_ERRORS.noRoute);
     else if (maxBodyBytes !== undefined && (request.head.contentLength ?? 0) > maxBodyBytes) {
       this.respondWithError(HTTP_ERRORS.bodyTooLarge);
-    } else if (route.limits.body === undefined || this.received.complete) this.#decide(route);
-    else this.#identifyCaller(route, route.limits.body);
+    } else this.#identifyCaller(route);
   }
 
-  /** Denies blocked clients and invalid tokens before their body is read. */
-  #identifyCaller(route: Route, needed: NeededBody): void {
-    const proceed = (denial: RequestDecision | undefined): void => {
-      if (this.#over || this.response.started) return;
-      // The decision repeats the denial, and charges the address for an invalid token.
-      if (denial !== undefined) this.#decide(route);
-      else this.#receiveBody(route, needed);
-    };
-    const denial = route.limits.denies(this.request);
-    if (denial instanceof Promise) void denial.then(proceed);
-    else proceed(denial);
+  #identifyCaller(route: Route): void {
+    const needed = this.received.complete ? undefined : route.limits.body;
+    const caller = route.limits.identify(this.request);
+    if (caller instanceof Promise)
+      void caller.then((found) => this.#identified(route, needed, found));
+    else this.#identified(route, needed, caller);
+  }
+
+  /** @param needed the part of the body that limits read, if the body has yet to arrive */
+  #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
+    this.#caller = caller;
+    if (needed !== undefined && (this.#over || this.response.started)) return;
+
+    // Blocked clients and invalid tokens are denied before their body is read.
+    if (needed === undefined || caller.refusal !== undefined) this.#decide(route);
+    else this.#receiveBody(route, needed);
   }
 
   /** Receives the body before the decision, because limits read it. */
@@ -190,7 +198,7 @@ export class Exchange implements CarrierUser {
 
   /** Responds to a client that is known to be denied, so that its body costs no memory or time. */
   async #denyWithoutBody(pending: PendingBody): Promise<void> {
-    const denial = await pending.route.limits.deniesWithoutBody(this.request);
+    const denial = await pending.route.limits.deniesWithoutBody(this.request, this.#caller);
     if (!this.#awaitsBody(pending)) return;
 
     if (denial !== undefined) {
@@ -376,7 +384,7 @@ export class Exchange implements CarrierUser {
   }
 
   #decide(route: Route): void {
-    const decision = route.limits.decide(this.request, this.trace);
+    const decision = route.limits.decide(this.request, this.trace, this.#caller);
     if (!(decision instanceof Promise)) {
       this.#decided(route, decision);
       return;
@@ -440,7 +448,7 @@ export class Exchange implements CarrierUser {
           : undefined,
       );
     } else if (usage !== undefined) {
-      void route.limits.quota(this.request).then((content) => {
+      void route.limits.quota(this.request, this.#caller).then((content) => {
         if (!this.#over) this.#respond(content.status, content, ['Cache-Control', 'no-store']);
       });
     }

@@ -1,5 +1,5 @@
 import type { KeySource, LimitConfig } from '../config/config.ts';
-import type { LimitedRequest } from '../request/key.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import type { LogEntry } from './log-formats.ts';
 import { knowsHeader } from './log-formats.ts';
 

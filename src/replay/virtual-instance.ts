@@ -6,7 +6,7 @@ import { createOfflineLimiter } from '../limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import type { Route } from '../proxy/router.ts';
 import { Router } from '../proxy/router.ts';
-import type { LimitedRequest } from '../request/key.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import { fieldsOf, normalizeDescribed } from '../request/normalized-request.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../sharing/strategy.ts';

@@ -3,14 +3,12 @@ import { unescape as percentDecoded } from 'node:querystring';
 import ipaddr from 'ipaddr.js';
 import type { KeySource } from '../config/config.ts';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
-import { SluiceError } from '../core/errors.ts';
 import { KNOWN_METHODS } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
-import type { Caller } from '../customers/callers.ts';
-import type { Evaluation } from '../limiter/evaluation.ts';
 import { canonicalAuthorization, hasExtraWords } from './authorization.ts';
-import type { JsonFields } from './json-fields.ts';
 import { folded } from './json-fields.ts';
+import type { Identity, LimitedRequest } from './limited-request.ts';
+import { AmbiguousField } from './limited-request.ts';
 
 /**
  * Reads the key of a limit from requests, and converts keys between their two formats.
@@ -28,6 +26,7 @@ import { folded } from './json-fields.ts';
 export class KeyReader {
   readonly #parts: readonly (readonly Alternative[])[];
   readonly #hasCredentials: boolean;
+  readonly #ipv6Prefix: number;
 
   /** @param isRequired whether requests without the key are denied */
   constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number, isRequired = false) {
@@ -46,14 +45,15 @@ export class KeyReader {
         return { source, read, writtenTag: tags[i] ?? '', tag, isShared };
       });
     });
+    this.#ipv6Prefix = ipv6Prefix;
     this.#hasCredentials = parts.flat().some(isSecret);
   }
 
   /** The text of the request's key; undefined if all sources of a part are missing. */
-  read(request: LimitedRequest): string | undefined {
+  read(request: LimitedRequest, identity?: Identity): string | undefined {
     let key: string | undefined;
     for (const part of this.#parts) {
-      const text = readPart(part, request);
+      const text = readPart(part, request, identity);
       if (text === undefined) return undefined;
       key = key === undefined ? text : `${key},${text}`;
     }
@@ -78,9 +78,7 @@ export class KeyReader {
       throw new TypeError(`key: must be a text or whole number${parts}, and not empty`);
     }
     const texts = values.map((value, i) => {
-      const { source, isShared, read } = (
-        this.#parts[i] as readonly Alternative[]
-      )[0] as Alternative;
+      const { source, isShared } = (this.#parts[i] as readonly Alternative[])[0] as Alternative;
       if (source.kind === 'global') return source.kind;
       if (source.kind !== 'ip') {
         const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
@@ -88,7 +86,7 @@ export class KeyReader {
       }
       const clientIp = canonicalIp(value);
       // Anything else, such as the name of a user, may be personal.
-      return clientIp === undefined ? hashText(value) : read({ clientIp } as LimitedRequest);
+      return clientIp === undefined ? hashText(value) : countedAddress(clientIp, this.#ipv6Prefix);
     });
     return texts.join(',');
   }
@@ -97,8 +95,8 @@ export class KeyReader {
    * Describes the first missing part of the key, such as `header x-api-key`; undefined if the key
    * is complete.
    */
-  missing(request: LimitedRequest): string | undefined {
-    const missing = this.#parts.find((part) => readPart(part, request) === undefined);
+  missing(request: LimitedRequest, identity?: Identity): string | undefined {
+    const missing = this.#parts.find((part) => readPart(part, request, identity) === undefined);
     return missing
       ?.map(({ source }) => ('name' in source ? `${source.kind} ${source.name}` : source.kind))
       .join(' or ');
@@ -107,8 +105,10 @@ export class KeyReader {
   /**
    * Whether a part of the request's key is its client address, so that no other client shares it.
    */
-  hasAddress(request: LimitedRequest): boolean {
-    return this.#parts.some((part) => part.find(({ read }) => read(request))?.source.kind === 'ip');
+  hasAddress(request: LimitedRequest, identity?: Identity): boolean {
+    return this.#parts.some(
+      (part) => part.find(({ read }) => read(request, identity))?.source.kind === 'ip',
+    );
   }
 
   /**
@@ -190,7 +190,7 @@ export class KeyReader {
 interface Alternative {
   readonly source: KeySource;
   /** Returns undefined or '' if the value is missing. */
-  readonly read: (request: LimitedRequest) => string | undefined;
+  readonly read: (request: LimitedRequest, identity?: Identity) => string | undefined;
   /** A tag such as `ip=`; '' for the first source of a part. */
   readonly writtenTag: string;
   /**
@@ -290,9 +290,9 @@ export function readerOf(source: KeySource, ipv6Prefix: number): Alternative['re
     case 'query':
       return (request) => request[source.kind](source.name);
     case 'jwt':
-      return ({ caller }) => caller?.claims?.get(source.name);
+      return (_request, identity) => identity?.claims?.get(source.name);
     case 'customer':
-      return ({ caller }) => caller?.customer?.team;
+      return (_request, identity) => identity?.customer?.team;
     default: {
       const { kind } = source;
       return (request) => request[kind];
@@ -333,9 +333,13 @@ function optionalBodyReader(path: string): KeyPartReader {
   };
 }
 
-function readPart(part: readonly Alternative[], request: LimitedRequest): string | undefined {
+function readPart(
+  part: readonly Alternative[],
+  request: LimitedRequest,
+  identity?: Identity,
+): string | undefined {
   for (const { read, tag, isShared } of part) {
-    const value = read(request);
+    const value = read(request, identity);
     if (value) return tag + escapeValue(isShared ? withoutBearer(value) : value);
   }
   return undefined;
@@ -458,97 +462,4 @@ export const MAX_PLAIN = 64;
 /** Hashes texts that are longer than {@link MAX_PLAIN}. */
 export function hashLong(text: string): string {
   return text.length <= MAX_PLAIN ? text : hashText(text);
-}
-
-/** The parts of a request that limits can use. */
-export interface LimitedRequest {
-  /** Upper case. */
-  readonly method: string;
-  /** Normalized path, without the query. */
-  readonly path: string;
-  /** Host without port, lower case; '' if the request has none. */
-  readonly host: string;
-  /** Name of the matched route. */
-  readonly route: string;
-  /**
-   * Client address, behind trusted proxies. In canonical form, and never an IPv4-mapped IPv6
-   * address.
-   */
-  readonly clientIp: string;
-  /** Subject of the client's verified certificate; undefined: it has none. */
-  readonly certificate?: string | undefined;
-  /** The sender is a trusted proxy, so it may determine the cost. */
-  readonly isPeerTrusted: boolean;
-  /** Whether a trusted proxy has named another client than itself. */
-  readonly isForwarded?: boolean;
-  /** Who sends the request, as far as the configuration and records identify it. */
-  caller?: Caller;
-  /**
-   * Another proxy has received the request (forward auth), so limits that need its body or response
-   * do not apply.
-   */
-  readonly isCheck?: boolean;
-  /** undefined: the request has no body, or no limit of the route can read it. */
-  readonly body?: RequestFields | undefined;
-  /** Size of the body; without a Content-Length, what has arrived so far. */
-  readonly bodyBytes?: number;
-  /** The text of the key of each limit, if an application gives them. */
-  keys?: ReadonlyMap<string, string>;
-  /**
-   * What an application charges, and how the limits have decided. Apart from `keys`, nothing else
-   * is set.
-   */
-  readonly call?: { readonly cost: number; readonly isEstimate: boolean; evaluation?: Evaluation };
-  /**
-   * The normalized value of a header; undefined if missing.
-   * @param name in lower case
-   * @throws AmbiguousField if it is repeated
-   */
-  header(name: string): string | undefined;
-  /** The normalized value of the first cookie with this name. */
-  cookie(name: string): string | undefined;
-  /**
-   * The normalized value of a query parameter.
-   *
-   * @throws AmbiguousField if it is repeated or has an ambiguous spelling
-   */
-  query(name: string): string | undefined;
-  /**
-   * Like {@link query}, for a field of the body, whose name has more spellings.
-   *
-   * @throws AmbiguousField
-   */
-  queryField(path: string): string | undefined;
-  /**
-   * The different values of all query parameters that a server could read as one of these names.
-   *
-   * @throws AmbiguousField if there are too many
-   */
-  queryValues(names: readonly string[]): readonly string[];
-}
-
-/** The body of a request: a JSON object or a form. */
-export interface RequestFields {
-  /** undefined: a form. */
-  readonly json: JsonFields | undefined;
-  /** As received. */
-  readonly content: Buffer;
-  /** The size of the content, in which each embedded file counts as a short text. */
-  readonly textBytes: number;
-  /**
-   * A value; of a form, always a string. undefined if missing or `null`.
-   * @param path one of those in `LimitSet.body`
-   * @throws AmbiguousField if it is repeated, an object, or too long
-   */
-  field(path: string): string | number | boolean | undefined;
-}
-
-/**
- * Servers could interpret a header or query parameter of the request differently. Clients see the
- * message.
- */
-export class AmbiguousField extends SluiceError {
-  constructor(message: string) {
-    super('SLUICE_USAGE', message);
-  }
 }

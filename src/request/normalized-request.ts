@@ -9,8 +9,8 @@ import { detached, escapeByte, HOST_NAME, isReadAs } from '../http/http-syntax.t
 import { findCookie, headerValue, parameterText, trimmed } from './credential-spellings.ts';
 import { readingsOf } from './form-fields.ts';
 import { foldedName } from './json-fields.ts';
-import type { LimitedRequest, RequestFields } from './key.ts';
-import { AmbiguousField } from './key.ts';
+import type { LimitedRequest, RequestFields } from './limited-request.ts';
+import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
@@ -44,8 +44,7 @@ export class NormalizedRequest implements LimitedRequest {
   readonly clientIp: string;
   readonly certificate: string | undefined;
   isPeerTrusted = false;
-  isForwarded = false;
-  isCheck = false;
+  peerIp = '';
   body: RequestFields | undefined = undefined;
   /**
    * Set if the request is invalid or has no route. Properties that could not be parsed are empty.
@@ -228,7 +227,7 @@ export function normalizeDescribed(
   const request = new NormalizedRequest({ method, target, version, head }, clientIp);
   if (peer === undefined) request.error ??= CLIENT_ERROR;
   request.isPeerTrusted = isPeerTrusted;
-  request.isForwarded = isPeerTrusted && clientIp !== peer;
+  request.peerIp = peer ?? '';
   return request;
 }
 

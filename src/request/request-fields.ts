@@ -13,8 +13,8 @@ import { measureText } from './embedded-files.ts';
 import { joinedValues } from './flat-fields.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
-import type { RequestFields } from './key.ts';
-import { AmbiguousField } from './key.ts';
+import type { RequestFields } from './limited-request.ts';
+import { AmbiguousField } from './limited-request.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
 

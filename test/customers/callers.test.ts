@@ -9,8 +9,10 @@ import { parseClient } from '../../src/customers/client-id.ts';
 import type { Token } from '../../src/customers/jwt-verifier.ts';
 import { ListedKinds } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
-import { AmbiguousField, hashText } from '../../src/request/key.ts';
+import { responseToCaller } from '../../src/limiter/response.ts';
+import { hashText } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
+import { AmbiguousField } from '../../src/request/limited-request.ts';
 import type { FactParts } from '../limiter/setup.ts';
 import { API_KEY, facts } from '../limiter/setup.ts';
 
@@ -25,6 +27,10 @@ const pattern = (client: string) => {
   assert.ok('value' in read, client);
   return read.value;
 };
+
+function statusOf({ refusal }: Caller): number | undefined {
+  return refusal && responseToCaller(refusal).response?.status;
+}
 
 interface Setup {
   readonly block?: readonly string[];
@@ -48,12 +54,10 @@ function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) 
   const find = async (parts: FactParts | LimitedRequest, needsToken = false): Promise<Caller> => {
     const request = 'method' in parts && 'header' in parts ? parts : facts(parts);
     const needs = { readsToken: needsToken, enforcesToken: needsToken, enforcesCustomer: false };
-    const caller = await callers.find(request, needs);
-    assert.equal(request.caller, caller);
-    return caller;
+    return callers.find(request, needs);
   };
   const status = async (parts: FactParts, needsToken = false): Promise<number | undefined> =>
-    (await find(parts, needsToken)).denial?.response?.status;
+    statusOf(await find(parts, needsToken));
   return { clock, records, find, status };
 }
 
@@ -149,7 +153,7 @@ describe('blocked clients', () => {
     const header = (): never => {
       throw new AmbiguousField('Send one.');
     };
-    assert.equal((await find({ ...facts(), header })).denial?.response?.status, 400);
+    assert.equal(statusOf(await find({ ...facts(), header })), 400);
   });
 });
 
@@ -163,16 +167,18 @@ describe('tokens', () => {
 
   it('are a 401 with the reason if they are invalid and a limit needs them', async () => {
     const { find } = setup({ tokens, block: ['jwt:sub=7'] });
-    const { denial } = await find(by('Bearer old'), true);
-    assert.equal(denial?.response?.status, 401);
+    const { refusal } = await find(by('Bearer old'), true);
+    assert(refusal !== undefined);
+    const denial = responseToCaller(refusal);
+    assert.equal(denial.response?.status, 401);
     assert.match(denial.response.body, /The token has expired/);
     assert.deepEqual(denial.headers, [
       'WWW-Authenticate',
       'Bearer error="invalid_token", error_description="The token has expired."',
     ]);
-    assert.equal((await find(by('Bearer old'))).denial, undefined, 'so that clients can renew it');
+    assert.equal((await find(by('Bearer old'))).refusal, undefined, 'so that clients can renew it');
     assert.equal((await find(by('Bearer new'), true)).isUnverified, true);
-    assert.equal((await find(by('Basic YTpi'), true)).denial, undefined);
+    assert.equal((await find(by('Basic YTpi'), true)).refusal, undefined);
   });
 
   it('identify customers and blocked clients', async () => {

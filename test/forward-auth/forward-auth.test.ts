@@ -5,7 +5,7 @@ import { explainRequest } from '../../src/admin/explain.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import {
   DENIED,

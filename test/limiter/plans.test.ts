@@ -5,11 +5,12 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import { parseRate } from '../../src/core/units.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller, Callers } from '../../src/customers/callers.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
 import { parseClient } from '../../src/customers/client-id.ts';
 import type { OverrideId } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import type { CompiledLimits } from '../../src/limiter/limiter.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { eventually } from '../support/eventually.ts';
 import type { FactParts } from './setup.ts';
 import { API_KEY, bench, facts, limit, OVERRIDE } from './setup.ts';
@@ -42,13 +43,10 @@ function plans(extra: Partial<LimitConfig> = {}) {
     ...extra,
   });
   const all = bench([config], { clock, records, usage });
-  let caller: Caller = { customer: undefined, isExempt: false, denial: undefined };
+  let caller = ANONYMOUS;
   const callers: Pick<Callers, 'isNeeded' | 'find'> = {
     isNeeded: () => true,
-    find(request) {
-      request.caller = caller;
-      return caller;
-    },
+    find: () => caller,
   };
   const set = all.limiter
     .compile([config], 'draft', callers as Callers)
@@ -61,7 +59,7 @@ function plans(extra: Partial<LimitConfig> = {}) {
   const quotaOf = async (
     sent: LimitedRequest,
   ): Promise<{ rate: string; quota: number; remaining: number } | undefined> =>
-    JSON.parse((await set.quota(sent)).body).limits[0];
+    JSON.parse((await set.quota(sent, caller)).body).limits[0];
   return {
     ...all,
     clock,
@@ -75,7 +73,7 @@ function plans(extra: Partial<LimitConfig> = {}) {
      * @returns the capacity of the plan that applies to it
      */
     async quota(key: string, plan?: string, by: Partial<Caller> = {}): Promise<number | undefined> {
-      caller = { customer: undefined, isExempt: false, denial: undefined, ...by };
+      caller = { ...ANONYMOUS, ...by };
       const sent = request(key, plan);
       const { response, charges } = await set.decide(sent);
       charges?.settle(true);
@@ -200,8 +198,8 @@ describe('a monthly quota', () => {
   it('is not shown to clients without limits', async () => {
     const { set, request } = plans(monthly);
     const sent = request('a');
-    sent.caller = { customer: undefined, isExempt: true, denial: undefined };
-    assert.deepEqual((await set.decide(sent)).headers, []);
+    const exempt = { ...ANONYMOUS, isExempt: true };
+    assert.deepEqual((await set.decide(sent, undefined, exempt)).headers, []);
   });
 
   it('counts the usage of every customer, but not denials and preflights', async () => {
@@ -243,8 +241,7 @@ describe('a monthly quota', () => {
 describe('a caller', () => {
   it('is denied before any limit, or exempt from all', async () => {
     const { quota, local } = plans();
-    const denial = { response: { status: 403, detail: '', body: '' }, headers: [] };
-    assert.equal(await quota('a', undefined, { denial }), -403);
+    assert.equal(await quota('a', undefined, { refusal: { kind: 'blocked' } }), -403);
     await quota('partner', undefined, { isExempt: true });
     assert.equal(local.groups.length, 0);
   });

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../src/config/config.ts';
-import { isPreflight } from '../../src/limiter/limit.ts';
-import { preflightPolicy } from '../../src/limiter/plans.ts';
+import { isPreflight, preflightPolicy } from '../../src/limiter/preflight.ts';
 import type { FactParts } from './setup.ts';
 import { API_KEY, bench, concurrency, facts, limit, OVERRIDE } from './setup.ts';
 

@@ -2,9 +2,17 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
 import type { HeaderStyle } from '../../src/config/config.ts';
-import { policyItem, RateLimitFields } from '../../src/limiter/rate-limit-headers.ts';
+import { ErrorLog, silentLogger } from '../../src/core/logger.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { Demands } from '../../src/limiter/demands.ts';
+import { evaluate } from '../../src/limiter/evaluation.ts';
+import { compileLimit } from '../../src/limiter/limit.ts';
+import { policyItem } from '../../src/limiter/rate-limit-headers.ts';
+import { responseTo } from '../../src/limiter/response.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Decision } from '../../src/sharing/strategy.ts';
-import { field } from './setup.ts';
+import { TopKeys } from '../../src/telemetry/top-keys.ts';
+import { bench, field, limit } from './setup.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 const PER_SECOND: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 };
@@ -47,17 +55,44 @@ function denied(remaining: number, seconds: number): Decision {
   return { allowed: false, remaining, retryAfterMs: seconds * 1_000, resetMs: 60_000, at: 0 };
 }
 
-function fieldsOf(style: HeaderStyle, ...decisions: [Policy, Decision][]): string[] {
-  const fields = new RateLimitFields(
-    style,
-    decisions.some(([, decision]) => !decision.allowed),
-  );
-  decisions.forEach(([policy, decision], i) => {
-    const item = policyItem(`limit-${i}`, policy, false);
-    fields.addPolicies(item.policy);
-    fields.addDecision(item, decision, 1);
+/** Returns the headers for a request to limits with these policies, which decide as given. */
+function fieldsOf(style: HeaderStyle, ...decisions: [Policy, Decision][]): readonly string[] {
+  const { clock, local } = bench([]);
+  local.reserve = () => ({
+    allowed: decisions.every(([, decision]) => decision.allowed),
+    decisions: decisions.map(([, decision]) => decision),
   });
-  return fields.list();
+
+  const logger = silentLogger;
+  const demands = new Demands();
+  for (const [i, [policy]] of decisions.entries()) {
+    const config = limit({ name: `limit-${i}` });
+    const compiled = compileLimit(config, local, { clock, logger, plans: new Set() });
+    const item = policyItem(config.name, policy, false);
+    const rate = { policy, item, capacity: policy.limit, counterPrefix: '', description: '' };
+    demands.add(compiled, {
+      limit: compiled,
+      plan: { ...compiled.plans.own(), policyField: item.policy },
+      key: 'key',
+      keyId: 'key',
+      rates: [rate],
+      cost: 1,
+      billedBy: 'nobody',
+    });
+  }
+
+  const telemetry = silentTelemetry;
+  const evaluation = evaluate(demands, {
+    clock,
+    telemetry,
+    errors: new ErrorLog(clock, logger),
+    top: new TopKeys(clock),
+    fallback: new LocalStrategy({ clock, telemetry, maxKeys: 1 }),
+    strategies: [local],
+    strictLimits: [],
+  });
+  assert(!(evaluation instanceof Promise));
+  return responseTo(evaluation, style).headers;
 }
 
 describe('the rate limit headers', () => {

@@ -7,7 +7,7 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
-import type { LimitedRequest, RequestFields } from '../../src/request/key.ts';
+import type { LimitedRequest, RequestFields } from '../../src/request/limited-request.ts';
 import { readFields } from '../../src/request/request-fields.ts';
 import { AsyncStrategy, MemoryStrategy } from './memory-strategy.ts';
 
@@ -78,6 +78,7 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     host: parts.host ?? 'api.example',
     route: parts.route ?? 'route-1',
     clientIp: parts.ip ?? '192.0.2.1',
+    peerIp: parts.ip ?? '192.0.2.1',
     isPeerTrusted: true,
     header: (name) => own(parts.headers, name),
     cookie: (name) => own(parts.cookies, name),

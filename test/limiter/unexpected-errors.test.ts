@@ -1,7 +1,7 @@
 /** A bug that a client can cause is not a way around a limit. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { API_KEY, bench, concurrency, facts, limit } from './setup.ts';
 
 const BROKEN = limit({ name: 'broken', key: [[API_KEY]] });

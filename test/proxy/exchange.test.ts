@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import {
   DENIED,
   echo,

@@ -15,12 +15,13 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import type { RequestEvent, Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
 import type { LimitSet, RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import type { ProxySnapshot } from '../../src/proxy/snapshot.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../src/request/normalized-request.ts';
 
@@ -50,9 +51,11 @@ export function limitSet(
     names: ['test'],
     credentials: undefined,
     decide,
+    decideOnHeader: decide,
+    decideWithKeys: async (request) => decide(request),
     and: (other) => other,
     explain: () => [],
-    denies: () => undefined,
+    identify: () => ANONYMOUS,
     deniesWithoutBody: async () => undefined,
     quota: async () => ({ status: 200, detail: '', body: '' }),
   };

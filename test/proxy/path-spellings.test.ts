@@ -9,7 +9,7 @@ import type { Explanation, RequestDecision } from '../../src/limiter/request-dec
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import { LOGIN_SPELLINGS } from '../support/path-spellings.ts';
 import type { Echoed } from './helpers.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { JsonFields } from '../../src/request/json-fields.ts';
-import type { LimitedRequest } from '../../src/request/key.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from './helpers.ts';
 import {
   DENIED,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runAtOnce, STEP_BYTES } from '../../src/core/steps.ts';
-import { AmbiguousField } from '../../src/request/key.ts';
+import { AmbiguousField } from '../../src/request/limited-request.ts';
 import { formatOf, readFields } from '../../src/request/request-fields.ts';
 
 const FORM = 'application/x-www-form-urlencoded';

@@ -30,13 +30,9 @@ const LAYERS = [
 
 /** Imports that point up. Each marks a seam that is still missing. */
 const MISSING_SEAMS = [
-  'customers/callers.ts imports limiter/plans.ts',
-  'customers/callers.ts imports limiter/problem.ts',
   'forward-auth/check-routes.ts imports http/problem-error.ts',
   'forward-auth/check-service.ts imports http/problem-error.ts',
   'forward-auth/forward-auth.ts imports http/problem-error.ts',
-  'request/key.ts imports customers/callers.ts',
-  'request/key.ts imports limiter/evaluation.ts',
 ];
 
 /** The only file outside src/ that it imports has the version. */

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../core/http.ts';
-import type { LimitedRequest, RequestFields } from '../../request/key.ts';
+import type { LimitedRequest, RequestFields } from '../../request/limited-request.ts';
 import type { ResponseFields } from './response-fields.ts';
 
 const ENDPOINT = /\/(?:completions|responses|embeddings|messages)$/;

@@ -1,13 +1,16 @@
+/** Charges costs that only the response reveals, such as the tokens of an LLM call. */
+import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../core/http.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import type { ProblemResponse } from '../../http/problem-response.ts';
-import type { LimitedRequest } from '../../request/key.ts';
-import type { AppliedLimit, Evaluation } from '../evaluation.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import type { AppliedLimit } from '../applied-limit.ts';
+import type { Demand, InvalidRequest } from '../demands.ts';
+import { smallestCapacity } from '../demands.ts';
+import type { Evaluation } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
 import type { Plan, PlannedRate } from '../plans.ts';
-import { costAboveLimit } from '../problem.ts';
-import type { Meter } from '../request-decision.ts';
+import type { Charges, Meter } from '../request-decision.ts';
 import { Estimates } from './estimates.ts';
 import { LLM_RESPONSE_PATHS, LlmCall, tokensOf, usesTokens } from './llm-tokens.ts';
 import { ResponseFields } from './response-fields.ts';
@@ -23,8 +26,11 @@ const TOKENS_PER_STREAMED_BYTE = 1 / 200;
  * Charges a request whose cost is only known after its response: reserves an estimate, raises it
  * while a longer response streams, and corrects it at the end.
  */
-export class Metering implements Meter {
-  readonly #evaluation: Evaluation;
+export class Metering implements Meter, Charges {
+  /** The evaluation that has allowed the request. It is undefined until {@link follow}. */
+  #evaluation: Evaluation | undefined = undefined;
+  /** The estimates behind the demands of this request. */
+  readonly #estimated = new Map<Demand, Omit<OpenCost, 'applied'>>();
   readonly #request: LimitedRequest;
   readonly #context: MeteringContext;
   readonly #maxOutput: number | undefined;
@@ -39,30 +45,25 @@ export class Metering implements Meter {
   #bytes = 0;
 
   /** @param maxOutput for LLM calls without a maximum; undefined: they stay without one */
-  constructor(
-    evaluation: Evaluation,
-    request: LimitedRequest,
-    context: MeteringContext,
-    maxOutput?: number,
-  ) {
-    this.#evaluation = evaluation;
+  constructor(request: LimitedRequest, context: MeteringContext, maxOutput?: number) {
     this.#request = request;
     this.#context = context;
     this.#maxOutput = maxOutput;
   }
 
   /**
-   * Adds a limit to the evaluation, unless the request cannot cost anything.
+   * Returns the demand of a limit with an estimated cost, or `undefined` if the request cannot cost
+   * anything. Refuses a request that could exceed the limit on its own.
+   *
    * @param known units that are known from the request
-   * @returns an error if the request could exceed the limit on its own
    */
-  add(
+  estimate(
     limit: Limit,
     plan: Plan,
     rates: readonly PlannedRate[],
     key: string,
     known: number,
-  ): ProblemResponse | undefined {
+  ): Demand | InvalidRequest | undefined {
     const { name, cost, reserve, shadow } = limit;
     const { llmTokens: price, response } = cost;
     const isMax = reserve === 'max';
@@ -78,7 +79,7 @@ export class Metering implements Meter {
       if (this.#request.body === undefined) perByte = price.input;
       most = llm.output && llm.output * price.output;
     }
-    const capacity = Math.min(...rates.map((rate) => rate.capacity));
+    const capacity = smallestCapacity(rates);
     const estimates = this.#estimatesOf(limit);
     let units = request;
     if (isMax) units += most ?? 0;
@@ -86,35 +87,55 @@ export class Metering implements Meter {
       units += estimates.predict(limit.key.idOf(key), 0, most);
     if (isMax && units > capacity && !shadow) return costAboveLimit(name, capacity, request, units);
     const reserved = reserve === 0 ? 0 : Math.min(capacity, wholeUnits(units));
-    const applied = this.#evaluation.add(limit, plan, rates, key, reserved);
-    this.#open.add({ applied, estimates, request, perByte, most, reserved });
-    return undefined;
+    const demand = this.#demand(limit, plan, rates, key, reserved);
+    this.#estimated.set(demand, { estimates, request, perByte, most, reserved });
+    return demand;
   }
 
-  /** Adds a limit whose cost is in a body that has not arrived. It denies if no unit is left. */
-  addUnread(limit: Limit, plan: Plan, rates: readonly PlannedRate[], key: string): void {
-    if (limit.cost.llmTokens !== undefined && !usesTokens(this.#request)) return;
+  /** Returns the demand of a limit whose cost is in an unread body. It asks for any unit left. */
+  estimateUnread(
+    limit: Limit,
+    plan: Plan,
+    rates: readonly PlannedRate[],
+    key: string,
+  ): Demand | undefined {
+    if (limit.cost.llmTokens !== undefined && !usesTokens(this.#request)) return undefined;
+    return this.#demand(limit, plan, rates, key, 0);
+  }
+
+  #demand(
+    limit: Limit,
+    plan: Plan,
+    rates: readonly PlannedRate[],
+    key: string,
+    cost: number,
+  ): Demand {
+    const keyId = limit.key.idOf(key);
     const estimates = this.#estimatesOf(limit);
-    const applied = this.#evaluation.add(limit, plan, rates, key, 0);
-    this.#open.add({ applied, estimates, request: 0, perByte: 0, most: undefined, reserved: 0 });
+    const reservedByOthers = (): number => estimates.hold(keyId, 0);
+    return { limit, plan, key, keyId, rates, cost, billedBy: 'meter', reservedByOthers };
   }
 
-  /** The limits have decided. */
-  decided(isDenied: boolean): void {
-    for (const { applied, estimates, reserved } of this.#open) {
-      const held = estimates.hold(applied.keyId, isDenied ? 0 : reserved);
-      for (const rate of applied.rates) {
-        const { decision, cost } = rate;
-        if (
-          decision === undefined ||
-          decision.allowed ||
-          decision.remaining + held < Math.max(1, cost)
-        )
-          continue;
-        // Units that other requests have reserved may return at any moment.
-        rate.decision = { ...decision, retryAfterMs: 1_000 };
-      }
+  /** Takes over the evaluation that has allowed the request, and returns the request's charges. */
+  follow(evaluation: Evaluation): Charges {
+    this.#evaluation = evaluation;
+    for (const applied of evaluation.limits) {
+      const estimated = this.#estimated.get(applied.demand);
+      if (estimated === undefined) continue;
+
+      estimated.estimates.hold(applied.demand.keyId, estimated.reserved);
+      this.#open.add({ applied, ...estimated });
     }
+    return this;
+  }
+
+  get #followed(): Evaluation {
+    assert(this.#evaluation !== undefined, 'a response is metered before its request is allowed');
+    return this.#evaluation;
+  }
+
+  get meter(): Meter {
+    return this;
   }
 
   get body(): Buffer | undefined {
@@ -131,7 +152,7 @@ export class Metering implements Meter {
     this.#editor?.begin(fields);
     const paths: string[] = [];
     for (const open of this.#open) {
-      const { charge, cost } = open.applied.limit;
+      const { charge, cost } = open.applied.demand.limit;
       const { request, response, llmTokens } = cost;
       if (charge?.status.some(({ from, to }) => status >= from && status <= to) === false)
         this.#charge(open, 0);
@@ -146,10 +167,11 @@ export class Metering implements Meter {
     this.#bytes += chunk.length;
     this.#amounts?.write(chunk);
     for (const { applied, estimates, request, most } of this.#open) {
-      const { keyId, units: charged } = applied;
+      const { keyId } = applied.demand;
+      const charged = applied.units;
       if (request + estimates.soFar(keyId, this.#bytes) <= charged) continue;
       const units = wholeUnits(request + estimates.predict(keyId, this.#bytes, most));
-      if (units > charged) this.#evaluation.correct(applied, units);
+      if (units > charged) this.#followed.correct(applied, units);
     }
     return this.#editor?.data(chunk) ?? chunk;
   }
@@ -169,11 +191,12 @@ export class Metering implements Meter {
    * The exchange has ended.
    * @param wasSent without a response: whether an upstream may have received the request
    */
-  settle(wasSent: boolean): void {
+  settle(wasSent = false): void {
     for (const open of this.#open) {
       if (wasSent || this.#status > 0) this.#close(open, false);
       else this.#charge(open, 0);
     }
+    this.#followed.settle();
   }
 
   /**
@@ -181,7 +204,7 @@ export class Metering implements Meter {
    */
   #close(open: OpenCost, isComplete: boolean): void {
     const { applied, estimates, perByte, most = Number.POSITIVE_INFINITY, reserved } = open;
-    const { name, cost, reserve } = applied.limit;
+    const { name, cost, reserve } = applied.demand.limit;
     const isSuccess = this.#status < 400;
     // Streams arrive while they are generated, and need 50 times as many bytes for a token.
     const isStream =
@@ -192,7 +215,7 @@ export class Metering implements Meter {
     // Some servers never report the tokens of streams.
     const isUnknown = isSuccess && units === undefined && reserve !== 'max';
     if (cost.llmTokens && isStream && (isUnknown || !isComplete))
-      units = Math.max(units ?? 0, estimates.soFar(applied.keyId, this.#bytes));
+      units = Math.max(units ?? 0, estimates.soFar(applied.demand.keyId, this.#bytes));
     if (units === undefined) {
       this.#charge(open, isSuccess ? Math.max(reserved, perByte && open.request) : 0);
       return;
@@ -200,7 +223,7 @@ export class Metering implements Meter {
     // A response that was cut off by its own maximum does not show how long others are.
     if (isComplete && isSuccess && units < most && (cost.response ?? cost.llmTokens) !== undefined)
       estimates.learn(
-        applied.keyId,
+        applied.demand.keyId,
         units,
         isStream || cost.llmTokens === undefined ? this.#bytes : undefined,
       );
@@ -209,7 +232,7 @@ export class Metering implements Meter {
 
   /** The units of the response, as far as it reports them. Corrects those of the request. */
   #read(open: OpenCost): number | undefined {
-    const { response = 0, llmTokens: price } = open.applied.limit.cost;
+    const { response = 0, llmTokens: price } = open.applied.demand.limit.cost;
     if (price !== undefined) {
       const tokens = this.#amounts && tokensOf(this.#amounts);
       if (tokens === undefined) return undefined;
@@ -227,9 +250,9 @@ export class Metering implements Meter {
   #charge(open: OpenCost, units: number): void {
     const { applied, estimates, reserved } = open;
     this.#open.delete(open);
-    estimates.hold(applied.keyId, -reserved);
-    this.#evaluation.correct(applied, wholeUnits(units));
-    this.#evaluation.countUsage(applied);
+    estimates.hold(applied.demand.keyId, -reserved);
+    this.#followed.correct(applied, wholeUnits(units));
+    this.#followed.countUsage(applied);
   }
 
   #estimatesOf({ name, cost, plans }: Limit): Estimates {
@@ -241,11 +264,24 @@ export class Metering implements Meter {
     // Sliding windows always contain reservations, so these must be closer to the real costs.
     const { rates = [] } = plans.own();
     const share = /^(fixed|calendar)-/.test(rates[0]?.policy.algorithm ?? '') ? 0.96 : 0.88;
-    const capacity = Math.min(...rates.map((rate) => rate.capacity));
+    const capacity = smallestCapacity(rates);
     const created = new Estimates(perByte, capacity, share);
     estimates.set(name, created);
     return created;
   }
+}
+
+/** Refuses a request that could use `units`, of which `input` are for its input. */
+function costAboveLimit(
+  limit: string,
+  capacity: number,
+  input: number,
+  units: number,
+): InvalidRequest {
+  const detail =
+    `This request could use ${Math.ceil(units)} units, ${Math.ceil(input)} of them for its ` +
+    `input. The limit ${limit} allows ${capacity}. Set a lower maximum for the output.`;
+  return { kind: 'invalid', code: 'cost_above_limit', detail };
 }
 
 function wholeUnits(units: number): number {

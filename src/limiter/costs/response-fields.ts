@@ -3,7 +3,7 @@ import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';
 import { fieldValue } from '../../core/http.ts';
 import { JsonFields } from '../../request/json-fields.ts';
-import { MAX_COST } from '../limit.ts';
+import { MAX_COST } from '../request-cost.ts';
 
 const DECODERS = new Map<string, (() => Transform) | undefined>([
   ['gzip', zlib.createGunzip],

@@ -12,7 +12,7 @@ import type { HttpError } from '../../http/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import { IDEMPOTENT } from '../../http/http-syntax.ts';
 import type { FailureKind, UpstreamFailure } from '../../http/upstream-client.ts';
-import type { LimitedRequest } from '../../request/key.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { Upstream } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
 import type { UpstreamServer } from './upstream-server.ts';

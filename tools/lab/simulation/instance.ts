@@ -130,6 +130,7 @@ export class Instance {
       host: 'api.example',
       route: 'api',
       clientIp,
+      peerIp: clientIp,
       isPeerTrusted: true,
       header: (name: string) => (name === 'x-cost' ? String(cost) : undefined),
       cookie: () => undefined,

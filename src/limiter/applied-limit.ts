@@ -1,0 +1,132 @@
+/** A demand during its evaluation: one check for each rate, and what the decisions on them mean. */
+import type { FailurePolicy } from '../core/types.ts';
+import type { Check, Decision, Strategy } from '../sharing/strategy.ts';
+import type { Demand } from './demands.ts';
+import type { PlannedRate } from './plans.ts';
+
+/** The retry time if units can return at any moment, because requests in flight hold them. */
+const RETRY_SOON_MS = 1_000;
+
+/** A demand with the checks of its rates. */
+export interface AppliedLimit {
+  readonly demand: Demand;
+  readonly rates: readonly AppliedRate[];
+  /** The units that the request has used so far. */
+  units: number;
+  /** It is undefined before the decision, and if another limit has denied the request first. */
+  result: LimitResult | undefined;
+}
+
+/** How a limit has decided. `unavailable` is a denial by `onFailure: deny`. */
+export type LimitResult = 'allowed' | 'denied' | 'cached_denial' | 'unavailable';
+
+/** One rate of a demand. It is itself the check that strategies receive, which saves a copy. */
+export interface AppliedRate extends Check {
+  readonly planned: PlannedRate;
+  /** The units charged so far. */
+  cost: number;
+  /** The strategy that has charged the rate, or will charge it. */
+  strategy: Strategy;
+  /** It is undefined before the decision, and if another limit has denied the request first. */
+  decision: Decision | undefined;
+  /** Whether the strategy holds a charge that has not been settled or refunded. */
+  isCharged: boolean;
+  /** The units that are left after the evaluation, including a refund. Only for enforced limits. */
+  remaining: number;
+  /** The milliseconds until the rate would allow the request, or 0. Only for enforced limits. */
+  retryAfterMs: number;
+}
+
+/** Creates the checks for a demand. */
+export function applyDemand(demand: Demand): AppliedLimit {
+  const { limit, keyId, cost } = demand;
+  const rates: AppliedRate[] = [];
+  for (const planned of demand.rates) {
+    rates.push({
+      limit: limit.name,
+      counter: planned.counterPrefix + keyId,
+      policy: planned.policy,
+      cost,
+      shadow: limit.shadow,
+      onFailure: limit.onFailure,
+      lease: limit.lease,
+      planned,
+      strategy: limit.strategy,
+      decision: undefined,
+      isCharged: false,
+      remaining: Number.POSITIVE_INFINITY,
+      retryAfterMs: 0,
+    });
+  }
+  return { demand, rates, units: demand.billedBy === 'nobody' ? 0 : cost, result: undefined };
+}
+
+/** Combines the decisions on the rates of a limit. A denial by a counter outweighs all others. */
+export function resultOf(rates: readonly AppliedRate[]): LimitResult | undefined {
+  let isUnavailable = false;
+  let isComplete = true;
+  for (const { decision } of rates) {
+    if (decision === undefined) isComplete = false;
+    else if (decision.allowed) continue;
+    else if (decision.by === 'deny') isUnavailable = true;
+    else return decision.by === 'memory' ? 'cached_denial' : 'denied';
+  }
+
+  if (isUnavailable) return 'unavailable';
+  return isComplete ? 'allowed' : undefined;
+}
+
+/** Whether a limit denies the request, by its counters or by its failure policy. */
+export function denies({ result }: AppliedLimit): boolean {
+  return result !== undefined && result !== 'allowed';
+}
+
+/** Whether a limit denies the request by its counters. */
+export function throttles({ result }: AppliedLimit): boolean {
+  return result === 'denied' || result === 'cached_denial';
+}
+
+/** Whether a counter has decided. Otherwise, the decision has no numbers worth reporting. */
+export function isCounted(decision: Decision): boolean {
+  return decision.remaining !== Number.POSITIVE_INFINITY;
+}
+
+/** Whether a rate denies the request because its cost is more than the rate can ever allow. */
+export function exceedsCapacity({ decision, cost, planned }: AppliedRate): boolean {
+  return decision?.allowed === false && cost > planned.capacity;
+}
+
+/** Returns the milliseconds after which a client should retry a request that a rate has denied. */
+export function waitOf(denial: Decision, { policy, cost }: AppliedRate, demand: Demand): number {
+  // The denial has the time until lost permits expire. Most requests end much earlier.
+  if (policy.algorithm === 'concurrency') return RETRY_SOON_MS;
+  if (demand.reservedByOthers === undefined) return denial.retryAfterMs;
+
+  const couldRemain = denial.remaining + demand.reservedByOthers();
+  return couldRemain >= Math.max(1, cost) ? RETRY_SOON_MS : denial.retryAfterMs;
+}
+
+/** Returns the failure policy that has decided on a limit, or `undefined` if its counters have. */
+export function failurePolicyOf({ rates }: AppliedLimit): FailurePolicy | undefined {
+  for (const { decision } of rates) {
+    if (decision?.by !== undefined && decision.by !== 'memory') return decision.by;
+  }
+  return undefined;
+}
+
+/**
+ * Returns the fraction of the limit that the key has used, including this request, or `undefined`
+ * if nothing was counted. It is above 1 for a denied request. Of several rates, the highest counts.
+ */
+export function usedRatio({ rates }: AppliedLimit): number | undefined {
+  let highest: number | undefined;
+  for (const { planned, cost, decision } of rates) {
+    if (decision === undefined || !isCounted(decision)) continue;
+
+    // The cost of a denied request has not been subtracted from `remaining`.
+    const left = decision.allowed ? decision.remaining : decision.remaining - cost;
+    const used = (planned.capacity - left) / planned.capacity;
+    if (highest === undefined || used > highest) highest = used;
+  }
+  return highest;
+}

@@ -1,0 +1,70 @@
+/** Tells operators how limits have decided: in metrics, traces, logs and lists of busiest keys. */
+import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.ts';
+import type { TopKeys } from '../telemetry/top-keys.ts';
+import type { AppliedLimit } from './applied-limit.ts';
+import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';
+import type { Demands } from './demands.ts';
+import type { Evaluation } from './evaluation.ts';
+import type { Limit } from './limit.ts';
+import type { MissingKeyLog } from './missing-key-log.ts';
+
+/** Reports each decision of a limit once, whichever entry point has asked for it. */
+export class DecisionReporter {
+  readonly #telemetry: Telemetry;
+  readonly #top: TopKeys;
+  readonly #missingKeys: MissingKeyLog;
+
+  constructor(telemetry: Telemetry, top: TopKeys, missingKeys: MissingKeyLog) {
+    this.#telemetry = telemetry;
+    this.#top = top;
+    this.#missingKeys = missingKeys;
+  }
+
+  /** Reports the limits that deny a request by a rule, such as a blocked or missing key. */
+  reportRefusals({ refusal, shadowRefusals }: Demands, trace?: DecisionTrace): void {
+    for (const limit of shadowRefusals) this.#count(limit, 'shadow_denied', trace);
+    if (refusal === undefined || refusal.kind === 'invalid') return;
+
+    if (refusal.kind === 'missing-key') {
+      this.#missingKeys.report(refusal.limit.name, refusal.missingPart);
+    }
+    this.#count(refusal.limit, 'denied', trace);
+  }
+
+  /**
+   * Reports what the counters have decided in the final evaluation of a request.
+   *
+   * @param route the name of the request's route; calls of an application have none
+   */
+  reportEvaluation({ verdict, limits }: Evaluation, route?: string, trace?: DecisionTrace): void {
+    if (verdict !== 'allowed' && verdict !== 'denied') return;
+
+    for (const applied of limits) {
+      const { limit, keyId } = applied.demand;
+      this.#top.observe(limit.name, keyId, throttles(applied) ? route : undefined);
+
+      const used = usedRatio(applied);
+      if (used !== undefined) this.#telemetry.limitUsed(limit.name, used);
+
+      const failurePolicy = failurePolicyOf(applied);
+      if (failurePolicy !== undefined) {
+        this.#telemetry.fallback(limit.name, failurePolicy);
+        trace?.fallback(limit.name, failurePolicy);
+      }
+
+      const decision = decisionLabelOf(applied);
+      if (decision !== undefined) this.#count(limit, decision, trace);
+    }
+  }
+
+  #count({ name, sharing }: Limit, decision: LimitDecision, trace?: DecisionTrace): void {
+    this.#telemetry.decision(name, sharing, decision);
+    trace?.decided(name, sharing, decision);
+  }
+}
+
+function decisionLabelOf({ demand, result }: AppliedLimit): LimitDecision | undefined {
+  if (result === undefined || result === 'allowed') return result;
+  if (demand.limit.shadow) return 'shadow_denied';
+  return result === 'unavailable' ? 'denied' : result;
+}

@@ -1,0 +1,248 @@
+/**
+ * Leads an HTTP request through the phases of a decision:
+ *
+ *     identify ──▶ demandsOf ──▶ evaluate ──▶ responseTo
+ *     who sends    which keys,   what the     status, headers
+ *     it?          which costs?  counters say and body
+ *
+ * Each phase returns its result. A promise is only created if a phase needs I/O, because it would
+ * cost more than a whole decision in memory.
+ */
+import type { HeaderStyle } from '../config/config.ts';
+import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
+import type { DecisionTrace } from '../core/telemetry.ts';
+import type { Caller, CallerNeeds, Callers } from '../customers/callers.ts';
+import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
+import type { ProblemResponse } from '../http/problem-response.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
+import type { NeededBody } from '../request/request-fields.ts';
+import { demandsOfAddress } from './address-demands.ts';
+import type { Metering, MeteringContext } from './costs/metering.ts';
+import type { DecisionReporter } from './decision-reporter.ts';
+import { Demands } from './demands.ts';
+import type { EvaluationContext, RouteContext } from './evaluation.ts';
+import { Evaluation, evaluate } from './evaluation.ts';
+import { expectsDenial } from './expected-denial.ts';
+import { explainLimit } from './explain.ts';
+import type { Limit } from './limit.ts';
+import { needsOnlyHeader } from './limit.ts';
+import { isPreflight } from './preflight.ts';
+import { quotaResponse } from './quota.ts';
+import type { LimitExplanation, LimitSet, RequestDecision } from './request-decision.ts';
+import { UNLIMITED } from './request-decision.ts';
+import type { DemandContext } from './request-demands.ts';
+import { demandsOf } from './request-demands.ts';
+import { responseTo, responseToCaller } from './response.ts';
+import {
+  callerNeedsOf,
+  credentialsOf,
+  maxOutputOf,
+  neededBodyOf,
+  routeContextOf,
+} from './route-needs.ts';
+import type { Subject } from './subject.ts';
+
+/** What all routes of one configuration share. */
+export interface RouteLimitsDeps extends EvaluationContext, MeteringContext {
+  readonly reporter: DecisionReporter;
+  readonly headers: HeaderStyle;
+  /** Without it, no client is blocked, exempt or a customer. */
+  readonly callers: Callers | undefined;
+}
+
+type Decided = RequestDecision | Promise<RequestDecision>;
+
+const NO_CREDENTIALS: CredentialNames = { headers: [], cookies: [] };
+const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_NAMES };
+
+/** The limits of one route. {@link LimitSet} describes the public methods. */
+export class RouteLimits implements LimitSet {
+  readonly names: readonly string[];
+  readonly body: NeededBody | undefined;
+  readonly #limits: readonly Limit[];
+  /** The limits that need neither the body nor the response. */
+  readonly #headerLimits: readonly Limit[];
+  /** The limits that can deny a request before its body has arrived. */
+  readonly #earlyLimits: readonly Limit[];
+  /** The limits whose remaining quota the route shows to callers. */
+  readonly #usageLimits: readonly Limit[];
+  readonly #deps: RouteLimitsDeps;
+  readonly #routeContext: RouteContext;
+  readonly #demandContext: DemandContext;
+  readonly #callerNeeds: CallerNeeds;
+  readonly #credentials: CredentialNames | undefined;
+  readonly #credentialsWithApiKeys: CredentialNames | undefined;
+
+  constructor(limits: readonly Limit[], deps: RouteLimitsDeps, usageLimits: readonly Limit[] = []) {
+    this.names = limits.map(({ name }) => name);
+    this.body = neededBodyOf(limits);
+    this.#limits = limits;
+    this.#headerLimits = limits.filter(needsOnlyHeader);
+    this.#earlyLimits = limits.filter(({ shadow, bodyKeys }) => !shadow && bodyKeys.length === 0);
+    this.#usageLimits = usageLimits;
+
+    const { errors, telemetry, estimates } = deps;
+    this.#deps = deps;
+    this.#routeContext = routeContextOf(limits, deps);
+    this.#demandContext = { errors, telemetry, estimates, maxOutput: maxOutputOf(limits) };
+
+    const allLimits = [...limits, ...usageLimits];
+    this.#callerNeeds = callerNeedsOf(allLimits);
+    this.#credentials = credentialsOf(allLimits, NO_CREDENTIALS);
+    this.#credentialsWithApiKeys = credentialsOf(allLimits, API_KEYS);
+  }
+
+  get credentials(): CredentialNames | undefined {
+    // Records can block or exempt an API key at any time.
+    return this.#deps.callers?.hasCredentials ? this.#credentialsWithApiKeys : this.#credentials;
+  }
+
+  and(other: LimitSet, skipsMissing: boolean): LimitSet {
+    if (!(other instanceof RouteLimits)) return this;
+
+    const added = other.#limits
+      .filter(({ name }) => !this.names.includes(name))
+      .map((limit) => (skipsMissing ? { ...limit, requiresKey: false } : limit));
+    return new RouteLimits([...this.#limits, ...added], this.#deps);
+  }
+
+  identify(request: LimitedRequest): Caller | Promise<Caller> {
+    const { callers } = this.#deps;
+    if (callers === undefined || !callers.isNeeded(this.#callerNeeds)) return ANONYMOUS;
+
+    try {
+      const caller = callers.find(request, this.#callerNeeds);
+      if (!(caller instanceof Promise)) return caller;
+      return caller.catch((error: unknown) => this.#refuseUnidentified(error));
+    } catch (error) {
+      return this.#refuseUnidentified(error);
+    }
+  }
+
+  /** After an unexpected error in the search for the caller, the client may be a blocked one. */
+  #refuseUnidentified(error: unknown): Caller {
+    this.#deps.errors.report('limiter', error);
+    return refusedCaller({ kind: 'unidentified' });
+  }
+
+  decide(request: LimitedRequest, trace?: DecisionTrace, known?: Caller): Decided {
+    const caller = known ?? this.identify(request);
+    if (caller instanceof Promise)
+      return caller.then((found) => this.decide(request, trace, found));
+    return this.#decide(this.#limits, { request, caller }, trace);
+  }
+
+  decideOnHeader(request: LimitedRequest): Decided {
+    const caller = this.identify(request);
+    if (!(caller instanceof Promise)) return this.#decide(this.#headerLimits, { request, caller });
+    return caller.then((found) => this.#decide(this.#headerLimits, { request, caller: found }));
+  }
+
+  async decideWithKeys(
+    request: LimitedRequest,
+    keys: ReadonlyMap<string, string>,
+  ): Promise<RequestDecision> {
+    const identified = this.identify(request);
+    const caller = identified instanceof Promise ? await identified : identified;
+    return this.#decide(this.#limits, { request, caller, keys });
+  }
+
+  #decide(limits: readonly Limit[], subject: Subject, trace?: DecisionTrace): Decided {
+    const { request, caller } = subject;
+    if (caller.refusal !== undefined) {
+      const refused = responseToCaller(caller.refusal);
+      const isCharged = caller.refusal.kind === 'invalid-token' && !caller.isExempt;
+      return isCharged ? this.#chargeInvalidToken(refused, subject, trace) : refused;
+    }
+
+    try {
+      const stage = isPreflight(request) ? 'preflight' : 'complete';
+      const demands = demandsOf(limits, subject, stage, this.#demandContext);
+      if (demands.isEmpty) return UNLIMITED;
+      this.#deps.reporter.reportRefusals(demands, trace);
+
+      // Preflights do not use the client's quota, so their responses do not report it.
+      const style = stage === 'preflight' ? 'none' : this.#deps.headers;
+      const evaluation = evaluate(demands, this.#routeContext, trace);
+      if (evaluation instanceof Promise) {
+        return evaluation.then((done) => this.#respond(done, request, style, trace, demands.meter));
+      }
+      return this.#respond(evaluation, request, style, trace, demands.meter);
+    } catch (error) {
+      return responseTo(new Evaluation(new Demands(), this.#routeContext).abort(error), 'none');
+    }
+  }
+
+  /** Reports the final evaluation of a request, and creates the response. Never throws. */
+  #respond(
+    evaluation: Evaluation,
+    request: LimitedRequest,
+    style: HeaderStyle,
+    trace?: DecisionTrace,
+    meter?: Metering,
+  ): RequestDecision {
+    const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
+    try {
+      this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
+      return responseTo(evaluation, style, charges);
+    } catch (error) {
+      return responseTo(evaluation.abort(error), style, charges);
+    }
+  }
+
+  /** Charges the client address. The 401 becomes a 429 when one of its limits is used up. */
+  async #chargeInvalidToken(
+    unauthorized: RequestDecision,
+    subject: Subject,
+    trace: DecisionTrace | undefined,
+  ): Promise<RequestDecision> {
+    try {
+      const demands = demandsOfAddress(this.#limits, subject);
+      const evaluation = await evaluate(demands, this.#routeContext, trace);
+      const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
+
+      if (decision.response?.status === 429) return decision;
+      // The 503 of `onFailure: deny` would suggest that a retry can succeed.
+      if (decision.response !== undefined) return unauthorized;
+      return { ...unauthorized, headers: [...unauthorized.headers, ...decision.headers] };
+    } catch (error) {
+      this.#deps.errors.report('limiter', error);
+      return unauthorized;
+    }
+  }
+
+  async deniesWithoutBody(
+    request: LimitedRequest,
+    caller: Caller,
+  ): Promise<RequestDecision | undefined> {
+    try {
+      if (isPreflight(request)) return undefined;
+
+      const subject = { request, caller };
+      const demands = demandsOf(this.#earlyLimits, subject, 'before-body', this.#demandContext);
+      this.#deps.reporter.reportRefusals(demands);
+      if (demands.refusal === undefined && !(await expectsDenial(demands))) return undefined;
+
+      // Only a real check has the numbers for the response. The check can still allow the request,
+      // if units have just returned.
+      const evaluation = await evaluate(demands, this.#routeContext);
+      if (evaluation.verdict === 'denied' || evaluation.verdict === 'refused') {
+        this.#deps.reporter.reportEvaluation(evaluation, request.route);
+        return responseTo(evaluation, this.#deps.headers);
+      }
+      evaluation.refund();
+    } catch (error) {
+      this.#deps.errors.report('limiter', error);
+    }
+    return undefined;
+  }
+
+  explain(request: LimitedRequest, caller = ANONYMOUS): readonly LimitExplanation[] {
+    return this.#limits.map((limit) => explainLimit(limit, { request, caller }));
+  }
+
+  quota(request: LimitedRequest, caller: Caller): Promise<ProblemResponse> {
+    return quotaResponse(this.#usageLimits, { request, caller }, this.#deps);
+  }
+}

@@ -1,0 +1,85 @@
+/** Sums up what the limits of a route need: from a request, and for their evaluation. */
+import type { CallerNeeds } from '../customers/callers.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
+import type { NeededBody } from '../request/request-fields.ts';
+import { LLM_REQUEST_PATHS } from './costs/llm-tokens.ts';
+import type { EvaluationContext, RouteContext } from './evaluation.ts';
+import type { Limit } from './limit.ts';
+import { allowsAfterError, isRemote } from './limit.ts';
+
+/** Adds what evaluations need to know about the limits of a route to the shared context. */
+export function routeContextOf(limits: readonly Limit[], shared: EvaluationContext): RouteContext {
+  // Strategies in memory come first, because their denials save a network round trip.
+  const strategies = [...new Set(limits.map(({ strategy }) => strategy))];
+  strategies.sort((a, b) => Number(isRemote(a)) - Number(isRemote(b)));
+
+  const strictLimits = limits.filter((limit) => !allowsAfterError(limit)).map(({ name }) => name);
+  return { ...shared, strategies, strictLimits };
+}
+
+/** Returns what the limits need to know about the sender of a request. */
+export function callerNeedsOf(limits: readonly Limit[]): CallerNeeds {
+  const enforced = limits.filter(isEnforced);
+  return {
+    readsToken: limits.some(({ needsToken }) => needsToken),
+    enforcesToken: enforced.some(({ needsToken }) => needsToken),
+    enforcesCustomer: enforced.some(({ needsCustomer }) => needsCustomer),
+  };
+}
+
+/**
+ * Returns the headers and cookies that enforced limits use as keys or costs, together with
+ * `additional`, or `undefined` if there are none.
+ */
+export function credentialsOf(
+  limits: readonly Limit[],
+  additional: CredentialNames,
+): CredentialNames | undefined {
+  const enforced = limits.filter(isEnforced);
+  const keyHeaders = enforced.flatMap(({ credentials }) => credentials.headers);
+  const keyCookies = enforced.flatMap(({ credentials }) => credentials.cookies);
+  const costHeaders = enforced.flatMap(costHeadersOf);
+
+  const headers = [...new Set([...keyHeaders, ...costHeaders, ...additional.headers])];
+  const cookies = [...new Set([...keyCookies, ...additional.cookies])];
+  return headers.length + cookies.length === 0 ? undefined : { headers, cookies };
+}
+
+/** Returns the fields of the request body that the limits read, or `undefined` if there are none. */
+export function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
+  const paths = new Set<string>();
+  let isRequired = false;
+  for (const limit of limits) {
+    const configured = [...limit.bodyKeys, ...costFieldsOf(limit)];
+    const ofLlmCalls = limit.cost.llmTokens === undefined ? [] : LLM_REQUEST_PATHS;
+    for (const path of [...configured, ...ofLlmCalls]) paths.add(path);
+
+    if (isEnforced(limit) && configured.length > 0) isRequired = true;
+    if (boundsLlmOutput(limit)) isRequired = true;
+  }
+  if (paths.size === 0) return undefined;
+
+  return { isRequired, paths: [...paths], keyPaths: limits.flatMap(({ bodyKeys }) => bodyKeys) };
+}
+
+/** Returns the maximum of output tokens to write into LLM calls that set none, if any. */
+export function maxOutputOf(limits: readonly Limit[]): number | undefined {
+  return limits.find(boundsLlmOutput)?.cost.llmTokens?.maxOutput;
+}
+
+/** Whether a limit reserves the most that an LLM call can cost, so that the call needs a maximum. */
+function boundsLlmOutput(limit: Limit): boolean {
+  return isEnforced(limit) && limit.cost.llmTokens !== undefined && limit.reserve === 'max';
+}
+
+function isEnforced({ shadow }: Limit): boolean {
+  return !shadow;
+}
+
+function costHeadersOf({ cost: { request } }: Limit): string[] {
+  return typeof request === 'object' && 'header' in request ? [request.header] : [];
+}
+
+function costFieldsOf({ cost: { request } }: Limit): string[] {
+  return typeof request === 'object' && 'body' in request ? [request.body] : [];
+}

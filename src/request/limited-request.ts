@@ -1,0 +1,88 @@
+/** What limits can read of an HTTP request, whichever entry point has received it. */
+import { SluiceError } from '../core/errors.ts';
+import type { JsonFields } from './json-fields.ts';
+
+/** The parts of a request that limits can use. */
+export interface LimitedRequest {
+  /** The method in upper case. */
+  readonly method: string;
+  /** The normalized path, without the query. */
+  readonly path: string;
+  /** The host in lower case and without its port, or '' if the request has none. */
+  readonly host: string;
+  /** The name of the matched route. */
+  readonly route: string;
+  /**
+   * The address of the client, behind any trusted proxies. It is in canonical form, and never an
+   * IPv4-mapped IPv6 address.
+   */
+  readonly clientIp: string;
+  /** The address of the connection. It differs from `clientIp` if a proxy has named its client. */
+  readonly peerIp: string;
+  /** Whether the connection comes from a trusted proxy, which may determine cost and plan. */
+  readonly isPeerTrusted: boolean;
+  /** The subject of the client's verified certificate, if it has one. */
+  readonly certificate?: string | undefined;
+  /** The body, if the request has one that a limit of the route reads. */
+  readonly body?: RequestFields | undefined;
+  /** The size of the body. Without a Content-Length, it is the part that has arrived so far. */
+  readonly bodyBytes?: number;
+  /**
+   * Returns the normalized value of the header with this name in lower case.
+   *
+   * @throws AmbiguousField if the header is repeated
+   */
+  header(name: string): string | undefined;
+  /** Returns the normalized value of the first cookie with this name. */
+  cookie(name: string): string | undefined;
+  /**
+   * Returns the normalized value of a query parameter.
+   *
+   * @throws AmbiguousField if the parameter is repeated or has an ambiguous spelling
+   */
+  query(name: string): string | undefined;
+  /**
+   * Returns the query parameter that a server could read as this field of the body.
+   *
+   * @throws AmbiguousField if the parameter is repeated or has an ambiguous spelling
+   */
+  queryField(path: string): string | undefined;
+  /**
+   * Returns the values of all query parameters that a server could read as one of these names.
+   *
+   * @throws AmbiguousField if there are too many different values
+   */
+  queryValues(names: readonly string[]): readonly string[];
+}
+
+/** The body of a request, which is a JSON object or a form. */
+export interface RequestFields {
+  /** The fields of a JSON object. It is undefined for a form. */
+  readonly json: JsonFields | undefined;
+  /** The body as it was received. */
+  readonly content: Buffer;
+  /** The size of the content, in which each embedded file counts as a short text. */
+  readonly textBytes: number;
+  /**
+   * Returns a value, or `undefined` if it is missing or `null`. The values of a form are strings.
+   *
+   * @param path one of the paths that the limits of the route have announced
+   * @throws AmbiguousField if the field is repeated, an object, or too long
+   */
+  field(path: string): string | number | boolean | undefined;
+}
+
+/** What keys can use of the sender of a request, once its credentials have been checked. */
+export interface Identity {
+  /** The claims of a valid JWT. */
+  readonly claims?: ReadonlyMap<string, string> | undefined;
+  /** The record of the customer. */
+  readonly customer?: { readonly team?: string } | undefined;
+}
+
+/** Servers could interpret a field of the request differently. Clients see the message. */
+export class AmbiguousField extends SluiceError {
+  constructor(message: string) {
+    super('SLUICE_USAGE', message);
+  }
+}
