@@ -1,27 +1,41 @@
 --[[
-Announces the reset of a counter, so that all instances discard what they know about it.
+Announces the reset of a counter, so that all instances discard what they know about it. Instances
+receive the announcement with their next heartbeat.
 
-KEYS   [1] time of the last announcement by the server's time, Unix ms
-       [2] sorted set of the announced counters by that time; the empty name stands for all
-ARGV   [1] the counter
-Reply  the new time, which is always higher than the previous one
+KEYS[1]  time of the last announcement by the server's time, in Unix ms
+KEYS[2]  sorted set of the announced counters by the time of their announcement
+
+ARGV[1]  the counter
+
+Reply    the time of this announcement, which is always higher than the previous time
 ]]
 --- @include "server_time"
 
-local now = server_time()
-local time = redis.call('INCR', KEYS[1])
-if time < now then
-  -- Unlike a number of resets, a time is also higher than all before if the server has lost its
-  -- data in the meantime.
-  time = now
-  redis.call('SET', KEYS[1], string.format('%d', time))
-end
+local ANNOUNCEMENT_LIFETIME_MS = 60000
+-- More announcements are replaced by a single announcement of ALL_COUNTERS.
+local MAX_ANNOUNCEMENTS = 100
+local ALL_COUNTERS = ''
+
+local time_key = KEYS[1]
+local counters_key = KEYS[2]
 local counter = ARGV[1]
-redis.call('ZREMRANGEBYSCORE', KEYS[2], '-inf', string.format('%d', time - 60000))
-if redis.call('ZCARD', KEYS[2]) >= 100 then
-  redis.call('DEL', KEYS[2])
-  counter = ''
+
+local now = server_time()
+local time = redis.call('INCR', time_key)
+if time < now then
+  -- Unlike a number of resets, a time is higher than all earlier times even if the server has lost
+  -- its data in the meantime.
+  time = now
+  redis.call('SET', time_key, string.format('%d', time))
 end
-redis.call('ZADD', KEYS[2], string.format('%d', time), counter)
-redis.call('PEXPIRE', KEYS[2], 60000)
+
+local expired_until = string.format('%d', time - ANNOUNCEMENT_LIFETIME_MS)
+redis.call('ZREMRANGEBYSCORE', counters_key, '-inf', expired_until)
+if redis.call('ZCARD', counters_key) >= MAX_ANNOUNCEMENTS then
+  redis.call('DEL', counters_key)
+  counter = ALL_COUNTERS
+end
+
+redis.call('ZADD', counters_key, string.format('%d', time), counter)
+redis.call('PEXPIRE', counters_key, ANNOUNCEMENT_LIFETIME_MS)
 return time

@@ -1,133 +1,208 @@
 --[[
-Decides a batch of checks atomically. Each request is a group of checks: if all enforced checks of the group are
-allowed, all its allowed checks are charged; otherwise none is. Groups are decided in order. A counter that several
-groups check is read once and written once.
+Decides a batch of checks atomically. Each request is a group of checks: if all enforced checks of
+the group are allowed, all its allowed checks are charged; otherwise no check of the group is
+charged. Groups are decided in order. A counter that several groups check is read once and written
+once.
 
 KEYS   the counter of each check, in order
-ARGV   [1] the number of policies P
-       then P times: code, limit, window in ms, extra (see src/algorithms/)
-       then for each check: policy * 16 + (it asks for a lease ? 8 : 0) + (a cost follows ? 4 : 0)
-         + (last of its group ? 2 : 0) + (shadow ? 1 : 0), the cost unless it is 1, the permit if the algorithm has
-         permits, and for a lease: wanted units, parts, share. It gets at most 1/parts of what is left, or the share.
-Reply  the server's time in Unix ms, then for each check
-       if allowed: remaining without the lease, plus 2^52 if the counter is new, reset in ms, and leased units if asked
-       if denied:  -1 - remaining, reset in ms, retry after in ms
+
+ARGV   the policies (see `read_policies` in include/algorithms.lua), then for each check:
+         its head, which is the number of its policy * POLICY_FACTOR + its flags
+         with FLAG_HAS_COST: its cost, which is otherwise 1
+         if its algorithm has permits: the permit
+         with FLAG_ASKS_FOR_LEASE: wanted units, parts, share.
+           A lease takes units ahead of demand. It gets
+           at most 1/parts of the remaining units, or the share if that is more.
+
+Reply  the server's time in Unix ms, then for each check:
+         if it is allowed:
+           the remaining units before the lease, plus NEW_COUNTER if the counter is new
+           reset in ms
+           with FLAG_ASKS_FOR_LEASE: the leased units
+         if it is denied:
+           -1 - the remaining units
+           reset in ms
+           retry after in ms
 ]]
 --- @include "server_time"
 --- @include "algorithms"
 
+-- The flags of a check. Lua 5.1 has no bit operators, so they are taken off from the highest down.
+local FLAG_SHADOW = 1
+local FLAG_LAST_OF_GROUP = 2
+local FLAG_HAS_COST = 4
+local FLAG_ASKS_FOR_LEASE = 8
+local POLICY_FACTOR = 16
+
+local LEASE_ARGUMENTS = 3
+local NEW_COUNTER = 4503599627370496 -- 2^52
+
 local now = server_time()
 
 --[[
-Short path: one check, without a lease, of a counter that exists and has the units. It decides and writes as
-include/fixed_window.lua and include/token_bucket.lua do. Creating their functions would take longer than the check.
+The short path decides a single check without a lease, if its counter exists and has the units. It
+decides and writes as include/fixed_window.lua and include/token_bucket.lua do, because creating
+their functions would take longer than the check. All other cases continue below.
+
+With one policy, ARGV is: 1, code, limit, window, extra, head, cost. Arithmetic such as `+ 0`
+converts strings to numbers faster than tonumber.
 ]]
-local is_fixed = ARGV[2] == 'f'
-if #KEYS == 1 and (is_fixed or ARGV[2] == 't') then
-  local flags = ARGV[6] % 16
-  local cost = flags >= 4 and ARGV[7] + 0 or 1
-  local raw = flags < 8 and cost > 0 and redis.pcall('GET', KEYS[1])
-  local first, second
-  if type(raw) == 'string' then first, second = string.match(raw, is_fixed and '^f:(%d+):(%d+)$' or '^t:(%d+):(%d+)$') end
-  if first then
-    -- Arithmetic converts strings to numbers faster than tonumber.
-    first, second = first + 0, second + 0
-    local limit, window = ARGV[3] + 0, ARGV[4] + 0
-    if is_fixed then
-      local left = limit - second - cost
-      if left >= 0 and first == math.floor(now / window) then
-        redis.call('SET', KEYS[1], string.format('f:%d:%d', first, second + cost), 'KEEPTTL')
-        return { now, left, (first + 1) * window - now }
-      end
-    elseif second <= now and first < 9007199254740992 then
-      local full = ARGV[5] * window
-      local level = math.min(full, first + (now - second) * limit) - cost * window
-      if level >= 0 then
-        local reset = math.ceil((full - level) / limit)
-        redis.call('SET', KEYS[1], string.format('t:%d:%d', level, now), 'PX', reset)
-        return { now, math.floor(level / window), math.min(window, reset) }
-      end
+local is_fixed_window = ARGV[2] == 'f'
+local is_token_bucket = ARGV[2] == 't'
+if #KEYS == 1 and (is_fixed_window or is_token_bucket) then
+  local key = KEYS[1]
+  local flags = ARGV[6] % POLICY_FACTOR
+  local cost = flags >= FLAG_HAS_COST and ARGV[7] + 0 or 1
+
+  local value = flags < FLAG_ASKS_FOR_LEASE and cost > 0 and redis.pcall('GET', key)
+  local first
+  local second
+  if type(value) == 'string' then
+    local pattern = is_fixed_window and '^f:(%d+):(%d+)$' or '^t:(%d+):(%d+)$'
+    first, second = string.match(value, pattern)
+  end
+
+  if first and is_fixed_window then
+    local limit = ARGV[3] + 0
+    local window = ARGV[4] + 0
+    local index = first + 0
+    local count = second + cost
+    if count <= limit and index == math.floor(now / window) then
+      redis.call('SET', key, string.format('f:%d:%d', index, count), 'KEEPTTL')
+      return { now, limit - count, (index + 1) * window - now }
+    end
+  elseif first then
+    local FIRST_INEXACT_INTEGER = 9007199254740992 -- 2^53
+    local limit = ARGV[3] + 0
+    local window = ARGV[4] + 0
+    local full = ARGV[5] * window
+    local stored_level = first + 0
+    local stored_at = second + 0
+    local level = math.min(full, stored_level + (now - stored_at) * limit) - cost * window
+    if level >= 0 and stored_at <= now and stored_level < FIRST_INEXACT_INTEGER then
+      local reset = math.ceil((full - level) / limit)
+      redis.call('SET', key, string.format('t:%d:%d', level, now), 'PX', reset)
+      return { now, math.floor(level / window), math.min(window, reset) }
     end
   end
 end
 
 local policies, at, algorithms = read_policies(ARGV, now)
-
 local reply = { now }
-local filled = 1
--- The allowed checks of the current group: position, policy, next state, cost, lease, position, …
-local group = {}
-local size, passes, is_first = 0, true, true
+local reply_length = 1
 
--- `lease`: position of its arguments, followed by the place of its units in the reply; false: none
-local function charge(i, p, next_state, cost, lease)
-  local algorithm = p.algorithm
-  algorithm.charge(i, p, next_state, cost)
-  if not lease then return end
-  local _, left = algorithm.decide(i, p, 0)
-  local share = math.min(left, tonumber(ARGV[lease[1] + 2]))
-  local units = math.min(tonumber(ARGV[lease[1]]), math.max(share, math.floor(left / tonumber(ARGV[lease[1] + 1]))))
-  if units <= 0 then return end
-  local _, _, _, _, leased_state = algorithm.decide(i, p, units)
-  algorithm.charge(i, p, leased_state, units)
-  reply[lease[2]] = units
+-- Charges an allowed check, and then its lease. `lease` is false, or has the positions of the
+-- lease's arguments in ARGV and of its units in the reply.
+local function charge(i, policy, next_state, cost, lease)
+  local algorithm = policy.algorithm
+  algorithm.charge(i, policy, next_state, cost)
+  if not lease then
+    return
+  end
+
+  local wanted = tonumber(ARGV[lease.arguments_at])
+  local parts = tonumber(ARGV[lease.arguments_at + 1])
+  local share = tonumber(ARGV[lease.arguments_at + 2])
+  local _, remaining = algorithm.decide(i, policy, 0)
+  local available = math.max(math.min(remaining, share), math.floor(remaining / parts))
+  local units = math.min(wanted, available)
+  if units > 0 then
+    local _, _, _, _, leased_state = algorithm.decide(i, policy, units)
+    algorithm.charge(i, policy, leased_state, units)
+    reply[lease.reply_at] = units
+  end
 end
 
+-- The allowed checks of the current group wait here for the end of the group. One flat list holds
+-- the arguments of `charge` for all of them, which saves a table per check.
+local CHARGE_ARGUMENTS = 5
+local pending = {}
+local pending_length = 0
+local is_group_allowed = true
+local starts_group = true
+
 for i = 1, #KEYS do
+  -- Read the arguments of the check.
   local head = tonumber(ARGV[at])
-  local flags = head % 16
-  local p = policies[(head - flags) / 16]
-  local algorithm = p.algorithm
   at = at + 1
-  local asks = flags >= 8
-  if asks then flags = flags - 8 end
+  local flags = head % POLICY_FACTOR
+  local policy = policies[(head - flags) / POLICY_FACTOR]
+  local algorithm = policy.algorithm
+
+  local wants_lease = flags >= FLAG_ASKS_FOR_LEASE
+  if wants_lease then
+    flags = flags - FLAG_ASKS_FOR_LEASE
+  end
   local cost = 1
-  if flags >= 4 then
+  if flags >= FLAG_HAS_COST then
+    flags = flags - FLAG_HAS_COST
     cost = tonumber(ARGV[at])
     at = at + 1
-    flags = flags - 4
   end
+  local ends_group = flags >= FLAG_LAST_OF_GROUP
   local permit
   if algorithm.has_permits then
     permit = ARGV[at]
     at = at + 1
   end
-  local allowed, remaining, retry_after, reset, next_state, found = algorithm.decide(i, p, cost, permit)
-  reply[filled + 2] = reset
+
+  -- Decide the check, and add the decision to the reply.
+  local allowed, remaining, retry_after, reset, next_state, found =
+    algorithm.decide(i, policy, cost, permit)
   if allowed then
-    reply[filled + 1] = found and remaining or remaining + 4503599627370496
-    filled = filled + 2
+    reply[reply_length + 1] = found and remaining or remaining + NEW_COUNTER
+    reply[reply_length + 2] = reset
+    reply_length = reply_length + 2
+
     local lease = false
-    if asks then
-      filled = filled + 1
-      reply[filled] = 0
-      lease = { at, filled }
+    if wants_lease then
+      reply_length = reply_length + 1
+      reply[reply_length] = 0
+      lease = { arguments_at = at, reply_at = reply_length }
     end
-    if is_first and flags >= 2 then
-      -- Fast path for groups with a single check.
-      charge(i, p, next_state, cost, lease)
+
+    if starts_group and ends_group then
+      -- The only check of a group need not wait.
+      charge(i, policy, next_state, cost, lease)
     else
-      group[size + 1], group[size + 2], group[size + 3], group[size + 4], group[size + 5] = i, p, next_state, cost, lease
-      size = size + 5
+      pending[pending_length + 1] = i
+      pending[pending_length + 2] = policy
+      pending[pending_length + 3] = next_state
+      pending[pending_length + 4] = cost
+      pending[pending_length + 5] = lease
+      pending_length = pending_length + CHARGE_ARGUMENTS
     end
   else
-    reply[filled + 1] = -1 - remaining
-    reply[filled + 3] = retry_after
-    filled = filled + 3
-    -- flags: 1 = shadow, 2 = last of its group
-    if flags % 2 == 0 then passes = false end
-  end
-  if asks then at = at + 3 end
-  is_first = flags >= 2
-  if is_first then
-    if passes then
-      for m = 1, size, 5 do charge(group[m], group[m + 1], group[m + 2], group[m + 3], group[m + 4]) end
+    reply[reply_length + 1] = -1 - remaining
+    reply[reply_length + 2] = reset
+    reply[reply_length + 3] = retry_after
+    reply_length = reply_length + 3
+
+    local is_shadow = flags % FLAG_LAST_OF_GROUP == FLAG_SHADOW
+    if not is_shadow then
+      is_group_allowed = false
     end
-    size, passes = 0, true
   end
+  if wants_lease then
+    at = at + LEASE_ARGUMENTS
+  end
+
+  -- At the end of a group, charge all its allowed checks or none of them.
+  if ends_group then
+    if is_group_allowed then
+      for n = 1, pending_length, CHARGE_ARGUMENTS do
+        charge(pending[n], pending[n + 1], pending[n + 2], pending[n + 3], pending[n + 4])
+      end
+    end
+    pending_length = 0
+    is_group_allowed = true
+  end
+  starts_group = ends_group
 end
 
 for _, algorithm in pairs(algorithms) do
-  if algorithm.write then algorithm.write() end
+  if algorithm.write then
+    algorithm.write()
+  end
 end
 return reply

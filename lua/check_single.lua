@@ -1,94 +1,146 @@
 --[[
-Decides the most common batch in about half the time of check.lua: each request has a single check of one unit, and all
-have the same sliding-window policy.
+Decides the most common batch in about half the time of check.lua: each request has a single check
+of one unit, and all checks have the same sliding-window policy.
 
-KEYS   the counter of each check, in order
-ARGV   limit, window in ms, number of buckets
-Reply  the server's time in Unix ms
-       for each check: remaining if it is allowed, plus 2^52 if the counter is new, -(retry after in ms) if it is denied
-       for each denied check: reset in ms
+The main loop repeats the common cases of include/sliding_window.lua without creating functions or
+a table per counter. It leaves all other cases to the complete algorithm.
+
+KEYS     the counter of each check, in order
+
+ARGV[1]  limit
+ARGV[2]  window in ms
+ARGV[3]  number of buckets
+
+Reply    the server's time in Unix ms
+         then for each check:
+           if it is allowed: the remaining units, plus NEW_COUNTER if the counter is new
+           if it is denied:  the ms until a retry, as a negative number
+         then for each denied check: reset in ms
 ]]
 --- @include "server_time"
+--- @include "sliding_window_format"
+
+local NEW_COUNTER = 4503599627370496 -- 2^52
+local UNDECIDED = -1
+
+-- These functions are locals, because looking them up in their tables is slow.
+local pack = struct.pack
+local unpack_from = struct.unpack
+local byte_at = string.byte
+
+-- Arithmetic converts strings to numbers faster than tonumber.
+local limit = ARGV[1] + 0
+local window = ARGV[2] + 0
+local buckets = ARGV[3] + 0
 
 local now = server_time()
-local pack, unpack_from, byte_at = struct.pack, struct.unpack, string.byte
-local limit, buckets = ARGV[1] + 0, ARGV[3] + 0
-local length = math.ceil(ARGV[2] / (buckets - 1))
-local here = math.floor(now / length)
+local bucket_ms = math.ceil(window / (buckets - 1))
+local bucket_now = math.floor(now / bucket_ms)
 local reply = { now }
--- Units in the current bucket and in earlier ones, by counter.
-local charged, earlier = {}, {}
--- Positions and counters of the checks that are left for the complete algorithm.
-local left, left_keys
+
+-- `current` and `older` of the counters that this call has charged, by key.
+local current_by_key = {}
+local older_by_key = {}
+-- The checks that are left for the complete algorithm. Most calls have none.
+local undecided_positions
+local undecided_keys
 
 for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
-  local key, remaining = KEYS[i], -1
-  -- include/sliding_window.lua describes the value. `index` of a missing or invalid one: all its
-  -- units have expired.
-  local index, older, current = here - buckets, 0, 0
-  if charged[key] then
-    index, older, current = here, earlier[key], charged[key]
-  elseif value and #value >= 15 and #value % 5 == 0 and byte_at(value) == 115 then
-    index, older, current = unpack_from('>I6I4I4', value, 2)
+  local key = KEYS[i]
+  local remaining = UNDECIDED
+
+  -- A missing or invalid value is treated like a value whose units have all expired.
+  local index = bucket_now - buckets
+  local older = 0
+  local current = 0
+  if current_by_key[key] then
+    index = bucket_now
+    older = older_by_key[key]
+    current = current_by_key[key]
+  elseif value and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0 then
+    if byte_at(value) == TAG then
+      index, older, current = unpack_from(NUMBERS_FORMAT, value, NUMBERS_POSITION)
+    end
   end
-  if index == here then
+
+  if index == bucket_now then
+    -- The bucket has begun already, so only `current` changes.
     remaining = limit - older - current - 1
     if remaining >= 0 then
-      charged[key], earlier[key] = current + 1, older
-      -- Redis converts strings faster than numbers.
-      redis.call('SETRANGE', key, '11', pack('>I4', current + 1))
+      current_by_key[key] = current + 1
+      older_by_key[key] = older
+      redis.call('SETRANGE', key, CURRENT_OFFSET, pack(UNITS_FORMAT, current + 1))
     end
-  elseif index < here then
-    -- Begins a bucket, like `load` and `write` of the complete algorithm.
-    local found, entries = index > here - buckets, ''
-    local is_new_lap = not found or here % buckets < index % buckets
+  elseif index < bucket_now then
+    -- A bucket begins: expired entries are dropped, and the stored bucket becomes an entry.
+    local found = index > bucket_now - buckets
+    local entries = ''
     if found then
-      local first = 16
-      while first < #value and (here - byte_at(value, first)) % 256 >= buckets do
-        older = older - unpack_from('>I4', value, first + 1)
-        first = first + 5
+      local at = FIRST_ENTRY_POSITION
+      while at < #value and (bucket_now - byte_at(value, at)) % BUCKET_MODULUS >= buckets do
+        older = older - unpack_from(UNITS_FORMAT, value, at + 1)
+        at = at + ENTRY_BYTES
       end
       older = (older > 0 and older or 0) + current
-      entries = string.sub(value, first) .. (current > 0 and pack('>BI4', index % 256, current) or '')
+      entries = string.sub(value, at)
+      if current > 0 then
+        entries = entries .. pack(ENTRY_FORMAT, index % BUCKET_MODULUS, current)
+      end
     else
       older = 0
     end
+
     remaining = limit - older - 1
     if remaining >= 0 then
+      -- A lap is a run of `buckets` buckets. The sum and the TTL are renewed once per lap.
+      local is_new_lap = not found or bucket_now % buckets < index % buckets
       if is_new_lap then
         older = 0
-        for at = 2, #entries, 5 do older = older + unpack_from('>I4', entries, at) end
+        for at = 1, #entries, ENTRY_BYTES do
+          older = older + unpack_from(UNITS_FORMAT, entries, at + 1)
+        end
       end
-      charged[key], earlier[key] = 1, older
-      local next_value = pack('>BI6I4I4', 115, here, older, 1) .. entries
+      current_by_key[key] = 1
+      older_by_key[key] = older
+
+      local next_value = pack(HEADER_FORMAT, TAG, bucket_now, older, 1) .. entries
       if is_new_lap then
-        redis.call('SET', key, next_value, 'PX', (here - here % buckets + 2 * buckets) * length - now)
+        local lap_start = bucket_now - bucket_now % buckets
+        redis.call('SET', key, next_value, 'PX', (lap_start + 2 * buckets) * bucket_ms - now)
       else
         redis.call('SET', key, next_value, 'KEEPTTL')
       end
-      if not found then remaining = remaining + 4503599627370496 end
+      if not found then
+        remaining = remaining + NEW_COUNTER
+      end
     end
   end
+
   reply[i + 1] = remaining
   if remaining < 0 then
-    if not left then left, left_keys = {}, {} end
-    left[#left + 1] = i
-    left_keys[#left] = key
+    if not undecided_positions then
+      undecided_positions = {}
+      undecided_keys = {}
+    end
+    undecided_positions[#undecided_positions + 1] = i
+    undecided_keys[#undecided_positions] = key
   end
 end
 
--- These counters have no units left, or the clock was set back. The loop has not charged them after
--- this check.
-if left then
-  local KEYS = left_keys
+-- The counters of the undecided checks have no units left, or the clock was set back. The loop
+-- above has not charged such a counter after its undecided check.
+if undecided_positions then
+  -- The algorithm finds its counters in KEYS.
+  local KEYS = undecided_keys
   --- @include "algorithms"
   local algorithm = load_algorithm('s', now)
-  local policy = { limit = limit, window = ARGV[2] + 0, extra = buckets }
-  for i, position in ipairs(left) do
+  local policy = { limit = limit, window = window, extra = buckets }
+
+  for i, position in ipairs(undecided_positions) do
     local allowed, remaining, retry_after, reset, next_state, found = algorithm.decide(i, policy, 1)
     if allowed then
       algorithm.charge(i, policy, next_state, 1)
-      reply[position + 1] = found and remaining or remaining + 4503599627370496
+      reply[position + 1] = found and remaining or remaining + NEW_COUNTER
     else
       reply[position + 1] = -retry_after
       reply[#reply + 1] = reset

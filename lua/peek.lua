@@ -1,13 +1,20 @@
 --[[
 Reads one counter without charging it.
 
-KEYS   [1] the counter
-ARGV   [1] 1, then code, limit, window in ms, extra of its policy (as in check.lua)
-Reply  present (0 or 1), remaining, reset in ms
+KEYS[1]  the counter
+
+ARGV     a list with the policy of the counter (see `read_policies` in include/algorithms.lua)
+
+Reply    [1] 1 if the counter exists, otherwise 0
+         [2] remaining units
+         [3] reset in ms
 ]]
 --- @include "server_time"
 --- @include "algorithms"
 
-local p = read_policies(ARGV, server_time())[1]
-local _, remaining, _, reset, _, found = p.algorithm.decide(1, p, 0)
-return { found and 1 or 0, remaining, found and reset or 0 }
+local policy = read_policies(ARGV, server_time())[1]
+local _, remaining, _, reset, _, found = policy.algorithm.decide(1, policy, 0)
+if not found then
+  return { 0, remaining, 0 }
+end
+return { 1, remaining, reset }

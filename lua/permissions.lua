@@ -1,20 +1,31 @@
 --[[
-Checks the permissions of the user by running every command of the other scripts. Leaves no data in Redis.
+Checks the permissions of the user by running every command of the other scripts. It leaves no data
+in Redis.
 
-KEYS   [1] a key that is not a counter
-ARGV   none
-Reply  names of the denied commands, then names of the commands without access to the key
+KEYS[1]  a key that is not a counter
+
+ARGV     none
+
+Reply    [1] names of the commands that the user may not run
+         [2] names of the commands that may not access the key
 ]]
 local key = KEYS[1]
-local commands, keys = {}, {}
+local denied_commands = {}
+local commands_without_access = {}
 
+local function contains(text, part)
+  return string.find(text, part, 1, true)
+end
+
+-- Runs a command, and notes its name if Redis denies it. The wording of the errors depends on the
+-- version of Redis.
 local function try(name, ...)
   local reply = redis.pcall(name, ...)
   local message = type(reply) == 'table' and reply.err or ''
-  if string.find(message, 'run this command', 1, true) or string.find(message, 'permissions to run', 1, true) then
-    commands[#commands + 1] = name
-  elseif string.find(message, 'access', 1, true) and string.find(message, 'key', 1, true) then
-    keys[#keys + 1] = name
+  if contains(message, 'run this command') or contains(message, 'permissions to run') then
+    denied_commands[#denied_commands + 1] = name
+  elseif contains(message, 'access') and contains(message, 'key') then
+    commands_without_access[#commands_without_access + 1] = name
   end
 end
 
@@ -34,4 +45,4 @@ try('ZCARD', key)
 try('ZRANGE', key, 0, 0)
 try('ZREMRANGEBYSCORE', key, 2, 3)
 try('ZREM', key, 'm')
-return { commands, keys }
+return { denied_commands, commands_without_access }

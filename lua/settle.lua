@@ -1,52 +1,83 @@
 --[[
-Corrects charges to the units that requests have really used, and releases and renews permits. Best effort: a lost
-refund or release can only deny more.
+Corrects charges to the units that requests have really used, and releases and renews permits. The
+script is best effort: a lost refund or release can only deny more requests.
 
-KEYS   one counter for each operation, in order
-ARGV   [1] the number of policies P, then P times: code, limit, window in ms, extra (as in check.lua)
-       then for each operation its name and operands:
-         g policy cost charged_at   refund units that were charged at this server time (Unix ms)
-         u policy cost charged_at   charge more units for a request that was charged then, even above the limit
-         r permit                   release the permit: the request has ended
-         n policy permit            renew the permit of a request in flight, or register it again if it was lost
-Reply  the number of operations that found a counter or permit
+KEYS   the counter of each operation, in order
+
+ARGV   the policies (see `read_policies` in include/algorithms.lua), then for each operation its
+       code and its operands. `policy` is the number of a policy, and `charged_at` is the server's
+       time of the original charge, in Unix ms.
+
+         REFUND       policy cost charged_at   gives units back
+         CHARGE       policy cost charged_at   charges more units, even above the limit
+         RELEASE      permit                   releases the permit of a request that has ended
+         RENEW        policy permit            renews the permit of a request in flight, or
+                                               registers the permit again if it was lost
+
+Reply  the number of operations that found their counter or permit
 ]]
 --- @include "server_time"
 --- @include "algorithms"
+
+local REFUND = 'g'
+local CHARGE = 'u'
+local RELEASE = 'r'
+local RENEW = 'n'
+
+local CONCURRENCY = 'c'
+local IS_FORCED = true
 
 local now = server_time()
 local policies, at, algorithms = read_policies(ARGV, now)
 local settled = 0
 
 for i = 1, #KEYS do
-  local name = ARGV[at]
-  local found, _
-  if name == 'r' then
-    algorithms.c = algorithms.c or load_algorithm('c', now)
-    found = algorithms.c.release(i, ARGV[at + 1])
+  local operation = ARGV[at]
+  local found
+
+  if operation == RELEASE then
+    local permit = ARGV[at + 1]
     at = at + 2
+
+    -- A release has no policy, so `read_policies` may not have loaded its algorithm.
+    if not algorithms[CONCURRENCY] then
+      algorithms[CONCURRENCY] = load_algorithm(CONCURRENCY, now)
+    end
+    found = algorithms[CONCURRENCY].release(i, permit)
+  elseif operation == RENEW then
+    local policy = policies[tonumber(ARGV[at + 1])]
+    local permit = ARGV[at + 2]
+    at = at + 3
+
+    found = policy.algorithm.renew(i, policy, permit)
   else
-    local p = policies[tonumber(ARGV[at + 1])]
-    if name == 'g' then
-      found = p.algorithm.refund(i, p, tonumber(ARGV[at + 2]), tonumber(ARGV[at + 3]))
-      at = at + 4
-    elseif name == 'u' then
-      local cost, next_state = tonumber(ARGV[at + 2]), nil
-      found = p.algorithm.refund(i, p, -cost, tonumber(ARGV[at + 3]))
+    local policy = policies[tonumber(ARGV[at + 1])]
+    local cost = tonumber(ARGV[at + 2])
+    local charged_at = tonumber(ARGV[at + 3])
+    at = at + 4
+
+    local algorithm = policy.algorithm
+    if operation == REFUND then
+      found = algorithm.refund(i, policy, cost, charged_at)
+    elseif operation == CHARGE then
+      -- The units count at the time of the original charge if possible, and otherwise from now on.
+      found = algorithm.refund(i, policy, -cost, charged_at)
       if not found then
-        _, _, _, _, next_state, found = p.algorithm.decide(i, p, cost, nil, true)
-        p.algorithm.charge(i, p, next_state, cost)
+        local _, _, _, _, next_state, exists = algorithm.decide(i, policy, cost, nil, IS_FORCED)
+        algorithm.charge(i, policy, next_state, cost)
+        found = exists
       end
-      at = at + 4
-    else
-      found = p.algorithm.renew(i, p, ARGV[at + 2])
-      at = at + 3
     end
   end
-  if found then settled = settled + 1 end
+
+  if found then
+    settled = settled + 1
+  end
 end
 
 for _, algorithm in pairs(algorithms) do
-  if algorithm.write then algorithm.write() end
+  if algorithm.write then
+    algorithm.write()
+  end
 end
 return settled

@@ -1,8 +1,15 @@
 --[[
 Publishes the busiest keys of a limit on one instance.
 
-KEYS   [1] key of the summary
-ARGV   [1] the summary  [2] its lifetime in ms
-Reply  OK
+KEYS[1]  key of the summary
+
+ARGV[1]  the summary
+ARGV[2]  its lifetime in ms
+
+Reply    OK
 ]]
-return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+local summary_key = KEYS[1]
+local summary = ARGV[1]
+local lifetime_ms = ARGV[2]
+
+return redis.call('SET', summary_key, summary, 'PX', lifetime_ms)

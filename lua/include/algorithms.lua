@@ -1,21 +1,39 @@
 --[[
-The algorithms. Each include is a block that creates and returns the functions of one algorithm. A call creates only the
-functions that it needs, because creating them takes longer than checking a counter. `i` is the position of a counter in
-KEYS, and `p` its policy { limit, window (ms), extra }.
+Returns the functions of the algorithm with this code. Each include is a block that creates and
+returns the functions of one algorithm. A call creates only the functions that it needs, because
+creating them takes longer than checking a counter.
 
-  decide(i, p, cost, permit, is_forced)
-                                   -> allowed, remaining, retry_after (ms), reset (ms), next_state, found (whether the
-                                   counter exists); changes nothing; cost 0 is allowed if a unit is left; is_forced allows
-                                   the units in any case, except for algorithms with permits
-  charge(i, p, next_state, cost)   applies an allowed decision
-  restore(i, p, numbers)           replaces the state, after decide has read it; `numbers` as the counterpart's luaState
-                                   returns them
-  refund(i, p, cost, charged_at)   -> found; `charged_at` is the server's time of the decision. With a negative cost, it
-                                   charges more units to the same bucket, or returns false if they count from now on
-  write()                          writes all changes, at the end of the call
+`i` is the position of a counter in KEYS, and `policy` is { limit, window (ms), extra }. Each
+algorithm says what `extra` means to it.
 
-For algorithms with permits, next_state is the permit, and release(i, permit) and renew(i, p, permit) replace restore,
-refund and write.
+  decide(i, policy, cost, permit, is_forced)
+    Returns allowed, remaining, retry_after (ms), reset (ms), next_state, and found, which tells
+    whether the counter exists. It charges nothing. A cost of 0 is allowed if a unit is left.
+    `is_forced` allows the units in any case, except in algorithms with permits.
+
+  charge(i, policy, next_state, cost)
+    Applies an allowed decision.
+
+  restore(i, policy, numbers)
+    Replaces the state, after `decide` has read it. `numbers` is what `luaState` of the counterpart
+    in TypeScript returns.
+
+  refund(i, policy, cost, charged_at)
+    Gives units back, and returns whether the counter was found. `charged_at` is the server's time
+    of the decision. With a negative cost, it charges more units to the same bucket, or returns
+    false if the units have to count from now on.
+
+  write()
+    Writes all changes to Redis, at the end of the call.
+
+In an algorithm with `has_permits`, next_state is the permit, and two functions replace `restore`,
+`refund` and `write`. Each returns whether the permit was held.
+
+  release(i, permit)
+    Releases the permit of a request that has ended.
+
+  renew(i, policy, permit)
+    Renews the lease of a request in flight.
 ]]
 local function load_algorithm(code, now)
   --- @include "sliding_window"
@@ -26,27 +44,34 @@ local function load_algorithm(code, now)
 end
 
 --[[
-read_policies(args, now) -> list of policies, index of the first argument after them, algorithms by code
-args[1] is the number of policies. Four arguments follow for each: code, limit, window in ms, extra.
+Reads the policies at the start of a script's arguments. args[1] is the number of policies. Four
+arguments follow for each policy: the code of its algorithm, limit, window in ms, extra. Later
+arguments refer to a policy by its number, which counts from 1.
+
+Returns the list of policies, the position of the first argument after them, and their algorithms
+by code.
 ]]
 local function read_policies(args, now)
-  local policies, algorithms = {}, {}
+  local ARGUMENTS_PER_POLICY = 4
+  local policies = {}
+  local algorithms = {}
   local at = 2
-  for i = 1, tonumber(args[1]) do
+
+  for number = 1, tonumber(args[1]) do
     local code = args[at]
     local algorithm = algorithms[code]
     if not algorithm then
       algorithm = load_algorithm(code, now)
       algorithms[code] = algorithm
     end
-    local p = {
+
+    policies[number] = {
       algorithm = algorithm,
       limit = tonumber(args[at + 1]),
       window = tonumber(args[at + 2]),
       extra = tonumber(args[at + 3]),
     }
-    policies[i] = p
-    at = at + 4
+    at = at + ARGUMENTS_PER_POLICY
   end
   return policies, at, algorithms
 end

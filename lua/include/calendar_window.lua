@@ -1,31 +1,68 @@
 --- @include "number_pair"
--- Counterpart of src/algorithms/calendar-window.ts. State: end of the period in Unix ms, units
--- charged in it. `extra` is the end of the period for which the policy was created.
+--[[
+The calendar window, as the counterpart of src/algorithms/calendar-window.ts. `policy.extra` is the
+end of the period for which the policy was created, in Unix ms.
+
+The state is { end of the period in Unix ms, units charged in that period }. number_pair.lua stores
+it, and documents the three rules.
+]]
 if code == 'm' then
+  local MAX_COUNT = 9007199254740991 -- 2^53 - 1
+  -- Months differ in length, so an end that is later by this share of a window is another period.
+  local NEXT_PERIOD_SHARE = 0.9
+  -- A counter outlives its period by this time.
+  local GRACE_MS = 60000
+
   return number_pair('m', {
-    decide = function(p, state, cost, is_forced)
-      local limit, window = p.limit, p.window
-      local ends, count = p.extra, 0
-      -- Ignores states from a wrong clock.
-      if state and state[1] > math.min(now, ends - 1) and state[1] <= now + 2 * window then
-        ends, count = state[1], state[2]
+    decide = function(policy, state, cost, is_forced)
+      local limit = policy.limit
+      local window = policy.window
+      local ends_at = policy.extra
+      local count = 0
+      if state then
+        local stored_end = state[1]
+        local has_ended = stored_end <= math.min(now, ends_at - 1)
+        local is_from_wrong_clock = stored_end > now + 2 * window
+        if not has_ended and not is_from_wrong_clock then
+          ends_at = stored_end
+          count = state[2]
+        end
       end
-      local left = math.max(1, ends - now)
+
       local free = limit - count
-      local allowed = is_forced or (cost > 0 and cost or 1) <= free
-      if allowed then count = math.min(count + cost, 9007199254740991) end
-      local reset = count > 0 and math.min(window, left) or 0
-      if allowed then return true, math.max(0, free - cost), 0, reset, { ends, count } end
-      return false, math.max(0, free), cost > limit and window or left, reset
+      local needed = cost > 0 and cost or 1
+      local allowed = is_forced or needed <= free
+      if allowed then
+        count = math.min(count + cost, MAX_COUNT)
+      end
+
+      local ends_in = math.max(1, ends_at - now)
+      local reset = count > 0 and math.min(window, ends_in) or 0
+      if allowed then
+        return true, math.max(0, free - cost), 0, reset, { ends_at, count }
+      end
+      local retry_after = cost > limit and window or ends_in
+      return false, math.max(0, free), retry_after, reset
     end,
-    refund = function(p, state, cost, charged_at)
-      if charged_at < p.extra - p.window or state[1] - p.extra > 0.9 * p.window then return state end
-      return { state[1], math.max(0, state[2] - cost) }
+
+    refund = function(policy, state, cost, charged_at)
+      local stored_end = state[1]
+      local count = state[2]
+      local was_charged_earlier = charged_at < policy.extra - policy.window
+      local is_later_period = stored_end - policy.extra > NEXT_PERIOD_SHARE * policy.window
+      if was_charged_earlier or is_later_period then
+        return state
+      end
+      return { stored_end, math.max(0, count - cost) }
     end,
-    ttl = function(_, state, before)
+
+    ttl = function(_, state, stored_state)
+      local ends_at = state[1]
       -- Keeping the TTL is faster than setting it.
-      if before and before[1] == state[1] then return nil end
-      return state[1] + 60000 - now
+      if stored_state and stored_state[1] == ends_at then
+        return nil
+      end
+      return ends_at + GRACE_MS - now
     end,
   })
 end

@@ -1,33 +1,61 @@
 --- @include "number_pair"
--- Counterpart of src/algorithms/fixed-window.ts. State: number of the window since the epoch, units
--- charged in it.
+--[[
+The fixed window, as the counterpart of src/algorithms/fixed-window.ts.
+
+The state is { number of the window since the Unix epoch, units charged in that window }.
+number_pair.lua stores it, and documents the three rules.
+]]
 if code == 'f' then
+  local MAX_COUNT = 9007199254740991 -- 2^53 - 1
+
   return number_pair('f', {
-    decide = function(p, state, cost, is_forced)
-      local limit, window = p.limit, p.window
-      local index, count = math.floor(now / window), 0
+    decide = function(policy, state, cost, is_forced)
+      local limit = policy.limit
+      local window = policy.window
+      local index = math.floor(now / window)
+      local count = 0
       if state then
-        local ahead = state[1] - index
-        -- If the state is one window ahead, the clock was set back slightly: continue that window.
-        -- Further ahead, it is invalid.
-        if ahead == 0 or ahead == 1 then index, count = state[1], state[2] end
+        -- If the state is one window ahead, the clock was set back slightly, and that window
+        -- continues. A state that is further ahead is invalid.
+        local windows_ahead = state[1] - index
+        if windows_ahead == 0 or windows_ahead == 1 then
+          index = state[1]
+          count = state[2]
+        end
       end
-      local left = (index + 1) * window - now
+
       local free = limit - count
-      local allowed = is_forced or (cost > 0 and cost or 1) <= free
-      if allowed then count = math.min(count + cost, 9007199254740991) end
-      local reset = count > 0 and math.min(window, left) or 0
-      if allowed then return true, math.max(0, free - cost), 0, reset, { index, count } end
-      return false, math.max(0, free), cost > limit and window or left, reset
+      local needed = cost > 0 and cost or 1
+      local allowed = is_forced or needed <= free
+      if allowed then
+        count = math.min(count + cost, MAX_COUNT)
+      end
+
+      local ends_in = (index + 1) * window - now
+      local reset = count > 0 and math.min(window, ends_in) or 0
+      if allowed then
+        return true, math.max(0, free - cost), 0, reset, { index, count }
+      end
+      local retry_after = cost > limit and window or ends_in
+      return false, math.max(0, free), retry_after, reset
     end,
-    refund = function(p, state, cost, charged_at)
-      if state[1] ~= math.floor(charged_at / p.window) then return state end
-      return { state[1], math.max(0, state[2] - cost) }
+
+    refund = function(policy, state, cost, charged_at)
+      local index = state[1]
+      local count = state[2]
+      if index ~= math.floor(charged_at / policy.window) then
+        return state
+      end
+      return { index, math.max(0, count - cost) }
     end,
-    ttl = function(p, state, before)
+
+    ttl = function(policy, state, stored_state)
+      local index = state[1]
       -- Keeping the TTL is faster than setting it.
-      if before and before[1] == state[1] then return nil end
-      return (state[1] + 1) * p.window - now
+      if stored_state and stored_state[1] == index then
+        return nil
+      end
+      return (index + 1) * policy.window - now
     end,
   })
 end

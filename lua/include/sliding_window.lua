@@ -1,110 +1,156 @@
 --[[
-Counterpart of src/algorithms/sliding-window.ts, which documents the bounds. `extra` is the number of buckets. The value
-in Redis is a binary string, big-endian:
+The sliding window, as the counterpart of src/algorithms/sliding-window.ts, which documents its
+bounds. `policy.extra` is the number of buckets. sliding_window_format.lua describes the value in
+Redis; its entries are only read after a new bucket has begun.
 
-    's' | index: 6 bytes | older: 4 | current: 4 | entries, oldest first: (bucket number mod 256: 1, units: 4) ...
-
-`index` is the number of the current bucket since the Unix epoch, and `current` the units charged in it. The entries are
-the earlier buckets that have charges, and `older` is their sum. Entries are only read after a new bucket has begun. A
-value in another format counts as missing.
+This block is part of `load_algorithm` in algorithms.lua, which documents the returned functions.
 ]]
 if code == 's' then
-  -- Locals, because table lookups would take a tenth of the time of a check.
-  local pack, unpack_from, byte_at, cut = struct.pack, struct.unpack, string.byte, string.sub
+  --- @include "sliding_window_format"
+  local MAX_UNITS = 4294967295 -- The highest number that fits into four bytes.
 
-  -- The values of all keys, read by the first check.
+  -- These functions are locals, because table lookups would take a tenth of the time of a check.
+  local pack = struct.pack
+  local unpack_from = struct.unpack
+  local byte_at = string.byte
+  local substring = string.sub
+
+  -- The values of all KEYS, which the first check reads.
   local values
+  -- The counters that this call has parsed, by key.
   local counters = {}
 
-  -- Parses the value of a counter, without its expired entries.
-  local function load(key, value, p)
-    local here, buckets = p.here, p.extra
-    -- stored: `index` in Redis; nil if all units have expired
-    -- first: position in `value` of the first unexpired entry
-    -- last: units of the stored bucket if a newer one has begun; they have no entry yet, but
-    -- `older` includes them
-    local index, older, current, stored, first, last = here, 0, 0, nil, 16, 0
-    if value and #value >= 15 and #value % 5 == 0 and byte_at(value) == 115 then
-      local before, sum, units = unpack_from('>I6I4I4', value, 2)
-      local behind = here - before
-      if behind <= 0 and behind > -buckets then
-        -- The same bucket, or the clock was set back. Charges then count in the newest bucket until
-        -- the clock has caught up.
-        index, older, current, stored = before, sum, units, before
-      elseif behind > 0 and behind < buckets then
-        while first < #value and (here - byte_at(value, first)) % 256 >= buckets do
-          sum = sum - unpack_from('>I4', value, first + 1)
-          first = first + 5
-        end
-        older, stored, last = (sum > 0 and sum or 0) + units, before, units
-      end
-    end
+  --[[
+  Parses the value of a counter, without its expired entries. The counter has these fields:
+
+    index, older, current   the header as it is now, which may be later than the stored header
+    value                   the value in Redis
+    stored_index            `index` of the value in Redis; nil if all its units have expired
+    first_entry             the position in `value` of the first entry that has not expired
+    closed_units            the units of the stored bucket if a newer bucket has begun. They have
+                            no entry yet, but `older` includes them.
+    charged_policy          the policy if this call has charged the counter, otherwise false
+  ]]
+  local function load(key, value, policy)
+    local bucket_now = policy.bucket_now
+    local buckets = policy.extra
     local counter = {
-      index = index, older = older, current = current,
-      value = value, stored = stored, first = first, last = last,
-      charged = false,
+      index = bucket_now,
+      older = 0,
+      current = 0,
+      value = value,
+      stored_index = nil,
+      first_entry = FIRST_ENTRY_POSITION,
+      closed_units = 0,
+      charged_policy = false,
     }
     counters[key] = counter
+
+    local has_valid_length = value and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0
+    if not has_valid_length or byte_at(value) ~= TAG then
+      return counter
+    end
+
+    local index, older, current = unpack_from(NUMBERS_FORMAT, value, NUMBERS_POSITION)
+    local age = bucket_now - index
+    if age <= 0 and age > -buckets then
+      -- The bucket is the same, or the clock was set back. Charges then count in the newest bucket
+      -- until the clock has caught up.
+      counter.index = index
+      counter.older = older
+      counter.current = current
+      counter.stored_index = index
+    elseif age > 0 and age < buckets then
+      local at = FIRST_ENTRY_POSITION
+      while at < #value and (bucket_now - byte_at(value, at)) % BUCKET_MODULUS >= buckets do
+        older = older - unpack_from(UNITS_FORMAT, value, at + 1)
+        at = at + ENTRY_BYTES
+      end
+      counter.older = (older > 0 and older or 0) + current
+      counter.stored_index = index
+      counter.first_entry = at
+      counter.closed_units = current
+    end
     return counter
   end
 
-  -- -> ms until `missing` more units are available, ms until all units are (at most the window)
-  local function waits(c, p, missing)
-    local value, stored = c.value, c.stored
-    local newest = c.index
-    if c.current == 0 then
-      if c.last > 0 then
-        newest = stored
-      elseif stored and c.first < #value then
-        newest = stored - (stored - byte_at(value, #value - 4)) % 256
-      else
-        newest = nil
-      end
+  -- Returns the full number of the bucket whose entry is at this position of the stored value.
+  local function bucket_of_entry(counter, at)
+    local index = counter.stored_index
+    return index - (index - byte_at(counter.value, at)) % BUCKET_MODULUS
+  end
+
+  -- Returns the ms until all units are available again, but at most the window.
+  local function reset_of(counter, policy)
+    local newest_bucket
+    if counter.current ~= 0 then
+      newest_bucket = counter.index
+    elseif counter.closed_units > 0 then
+      newest_bucket = counter.stored_index
+    elseif counter.stored_index and counter.first_entry < #counter.value then
+      newest_bucket = bucket_of_entry(counter, #counter.value - ENTRY_BYTES + 1)
+    else
+      return 0
     end
-    -- At least 0, also for a corrupt entry.
-    local reset = newest and math.max(0, math.min(p.window, (newest + p.extra) * p.length - now)) or 0
-    if missing <= 0 then return 0, reset end
-    local bucket = c.index
-    if stored then
-      for at = c.first, #value, 5 do
-        missing = missing - unpack_from('>I4', value, at + 1)
+
+    local expires_in = (newest_bucket + policy.extra) * policy.bucket_ms - now
+    -- A corrupt entry must not make the result negative.
+    return math.max(0, math.min(policy.window, expires_in))
+  end
+
+  -- Returns the ms until `missing` more units are available.
+  local function retry_after_of(counter, policy, missing)
+    local bucket = counter.index
+    if counter.stored_index then
+      for at = counter.first_entry, #counter.value, ENTRY_BYTES do
+        missing = missing - unpack_from(UNITS_FORMAT, counter.value, at + 1)
         if missing <= 0 then
-          bucket = stored - (stored - byte_at(value, at)) % 256
+          bucket = bucket_of_entry(counter, at)
           break
         end
       end
-      if missing > 0 and missing <= c.last then bucket = stored end
+      if missing > 0 and missing <= counter.closed_units then
+        bucket = counter.stored_index
+      end
     end
-    -- At least 1, also for a corrupt entry.
-    return math.max(1, (bucket + p.extra) * p.length - now), reset
+    -- The wait is at least 1 ms, even with a corrupt entry.
+    return math.max(1, (bucket + policy.extra) * policy.bucket_ms - now)
   end
 
-  -- Whether the counter exists, possibly since an earlier check of this call.
-  local function found(c) return c.stored or c.charged end
-
-  -- Within a bucket, this writes four bytes. The key expires between one and two windows after its
-  -- last charge: setting the TTL costs three times as much as keeping it, so it is set only once
-  -- per `buckets` buckets.
+  -- Within a bucket, a write changes four bytes. A key expires between one and two windows after
+  -- its last charge: setting the TTL costs three times as much as keeping it, so it is set only
+  -- once per lap, which is a run of `buckets` buckets.
   local function write()
-    for key, c in pairs(counters) do
-      local p, index, stored = c.charged, c.index, c.stored
-      if p and stored == index then
-        redis.call('SETRANGE', key, 11, pack('>I4', c.current))
-      elseif p then
-        local buckets, older, entries = p.extra, c.older, ''
-        local lap = index - index % buckets
-        local is_new_lap = not stored or stored - stored % buckets ~= lap
-        if stored then
-          entries = cut(c.value, c.first) .. (c.last > 0 and pack('>BI4', stored % 256, c.last) or '')
-          if is_new_lap then
-            -- Recalculate the sum, so that a corrupt one lasts for one window at most.
-            older = 0
-            for at = 2, #entries, 5 do older = older + unpack_from('>I4', entries, at) end
+    for key, counter in pairs(counters) do
+      local policy = counter.charged_policy
+      local index = counter.index
+      local stored_index = counter.stored_index
+
+      if policy and stored_index == index then
+        redis.call('SETRANGE', key, CURRENT_OFFSET, pack(UNITS_FORMAT, counter.current))
+      elseif policy then
+        local buckets = policy.extra
+        local lap_start = index - index % buckets
+        local is_new_lap = not stored_index or stored_index - stored_index % buckets ~= lap_start
+
+        local entries = stored_index and substring(counter.value, counter.first_entry) or ''
+        if counter.closed_units > 0 then
+          local closed_bucket = stored_index % BUCKET_MODULUS
+          entries = entries .. pack(ENTRY_FORMAT, closed_bucket, counter.closed_units)
+        end
+
+        local older = counter.older
+        if is_new_lap then
+          -- The sum is calculated again, so that a corrupt sum lasts for one window at most.
+          older = 0
+          for at = 1, #entries, ENTRY_BYTES do
+            older = older + unpack_from(UNITS_FORMAT, entries, at + 1)
           end
         end
-        local value = pack('>BI6I4I4', 115, index, older, c.current) .. entries
+
+        local value = pack(HEADER_FORMAT, TAG, index, older, counter.current) .. entries
         if is_new_lap then
-          redis.call('SET', key, value, 'PX', (lap + 2 * buckets) * p.length - now)
+          redis.call('SET', key, value, 'PX', (lap_start + 2 * buckets) * policy.bucket_ms - now)
         else
           redis.call('SET', key, value, 'KEEPTTL')
         end
@@ -112,91 +158,135 @@ if code == 's' then
     end
   end
 
-  return {
-    decide = function(i, p, cost, _, is_forced)
-      if not p.here then
-        -- Length of a bucket in ms, and number of the current bucket.
-        p.length = math.ceil(p.window / (p.extra - 1))
-        p.here = math.floor(now / p.length)
-      end
-      local key = KEYS[i]
-      local c = counters[key]
-      if not c then
-        if not values then values = redis.call('MGET', unpack(KEYS)) end
-        c = load(key, values[i], p)
-      end
-      local free = p.limit - c.older - c.current
-      local need = cost > 0 and cost or 1
-      if is_forced or need <= free then
-        local remaining = math.max(0, free - cost)
-        if cost > 0 then return true, remaining, 0, p.window, c, found(c) end
-        local _, reset = waits(c, p, 0)
-        return true, remaining, 0, reset, c, found(c)
-      end
-      local retry_after, reset = waits(c, p, need - free)
-      return false, free > 0 and free or 0, cost > p.limit and p.window or retry_after, reset, c, found(c)
-    end,
+  local function decide(i, policy, cost, _, is_forced)
+    if not policy.bucket_now then
+      policy.bucket_ms = math.ceil(policy.window / (policy.extra - 1))
+      policy.bucket_now = math.floor(now / policy.bucket_ms)
+    end
 
-    charge = function(_, p, c, cost)
-      -- Units above the limit count as long as all of them fit into four bytes.
-      c.current = math.min(c.current + cost, 4294967295 - c.older)
-      c.charged = p
-    end,
+    local key = KEYS[i]
+    local counter = counters[key]
+    if not counter then
+      if not values then
+        values = redis.call('MGET', unpack(KEYS))
+      end
+      counter = load(key, values[i], policy)
+    end
 
-    -- numbers: index, current, then number and units of each earlier bucket, oldest first
-    restore = function(i, p, numbers)
-      local index, older, entries = numbers[1], 0, ''
-      for at = 3, #numbers, 2 do
-        older = older + numbers[at + 1]
-        entries = entries .. pack('>BI4', numbers[at] % 256, numbers[at + 1])
-      end
-      local value = pack('>BI6I4I4', 115, index, older, numbers[2]) .. entries
-      local ttl = (index - index % p.extra + 2 * p.extra) * p.length - now
-      redis.call('SET', KEYS[i], value, 'PX', ttl > 1 and ttl or 1)
-      load(KEYS[i], value, p)
-    end,
+    -- The counter may exist only since an earlier check of this call.
+    local found = counter.stored_index or counter.charged_policy
+    local free = policy.limit - counter.older - counter.current
+    local needed = cost > 0 and cost or 1
+    if is_forced or needed <= free then
+      local reset = cost > 0 and policy.window or reset_of(counter, policy)
+      return true, math.max(0, free - cost), 0, reset, counter, found
+    end
 
-    write = write,
+    local retry_after = policy.window
+    if cost <= policy.limit then
+      retry_after = retry_after_of(counter, policy, needed - free)
+    end
+    local remaining = free > 0 and free or 0
+    return false, remaining, retry_after, reset_of(counter, policy), counter, found
+  end
 
-    -- Refunds units to the bucket in which they were charged. Has no effect if that bucket has
-    -- expired. A negative cost charges more units there, if it counts and is not the current one.
-    -- -> whether it has done so
-    refund = function(i, p, cost, charged_at)
-      -- Charges of this call are written first, because this changes the value in Redis.
-      if values then
-        write()
-        values, counters = nil, {}
+  local function charge(_, policy, counter, cost)
+    -- Units above the limit count as long as the sum of all units fits into four bytes.
+    counter.current = math.min(counter.current + cost, MAX_UNITS - counter.older)
+    counter.charged_policy = policy
+  end
+
+  -- `numbers` has index and current, then the number and the units of each earlier bucket, oldest
+  -- first.
+  local function restore(i, policy, numbers)
+    local index = numbers[1]
+    local current = numbers[2]
+    local older = 0
+    local entries = ''
+    for at = 3, #numbers, 2 do
+      local bucket = numbers[at]
+      local units = numbers[at + 1]
+      older = older + units
+      entries = entries .. pack(ENTRY_FORMAT, bucket % BUCKET_MODULUS, units)
+    end
+
+    local value = pack(HEADER_FORMAT, TAG, index, older, current) .. entries
+    local buckets = policy.extra
+    local lap_start = index - index % buckets
+    local ttl = (lap_start + 2 * buckets) * policy.bucket_ms - now
+    redis.call('SET', KEYS[i], value, 'PX', math.max(1, ttl))
+    load(KEYS[i], value, policy)
+  end
+
+  -- Refunds units to the bucket in which they were charged, unless that bucket has expired. A
+  -- negative cost charges more units to that bucket, if it still counts and has ended; otherwise
+  -- the result is false.
+  local function refund(i, policy, cost, charged_at)
+    -- Charges of this call are written first, because a refund changes the value in Redis.
+    if values then
+      write()
+      values = nil
+      counters = {}
+    end
+
+    -- Unlike GET, MGET does not fail for a key of another type.
+    local key = KEYS[i]
+    local value = redis.call('MGET', key)[1]
+    local has_valid_length = value and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0
+    if not has_valid_length or byte_at(value) ~= TAG then
+      return false
+    end
+
+    local index, older, current = unpack_from(NUMBERS_FORMAT, value, NUMBERS_POSITION)
+    local buckets = policy.extra
+    local bucket_ms = math.ceil(policy.window / (buckets - 1))
+    local bucket = math.floor(charged_at / bucket_ms)
+    local age = index - bucket
+    if age < 0 or age >= buckets then
+      return cost > 0
+    end
+    if cost < 0 then
+      local bucket_now = math.floor(now / bucket_ms)
+      if bucket >= bucket_now or bucket <= bucket_now - buckets then
+        return false
       end
-      local key = KEYS[i]
-      local value = redis.call('MGET', key)[1]
-      if not value or #value < 15 or #value % 5 ~= 0 or byte_at(value) ~= 115 then return false end
-      local index, older, current = unpack_from('>I6I4I4', value, 2)
-      local length = math.ceil(p.window / (p.extra - 1))
-      local bucket, here = math.floor(charged_at / length), math.floor(now / length)
-      local age = index - bucket
-      if age < 0 or age >= p.extra then return cost > 0 end
-      if cost < 0 then
-        if bucket >= here or bucket <= here - p.extra then return false end
-        cost = math.max(cost, older + current - 4294967295)
-      end
-      if age == 0 then
-        redis.call('SETRANGE', key, 11, pack('>I4', math.max(0, current - cost)))
-        return true
-      end
-      -- The position of the bucket, or of the next one if it has no units.
-      local at, units = 16, 0
-      while at < #value and (index - byte_at(value, at)) % 256 > age do at = at + 5 end
-      local rest = at
-      if at < #value and (index - byte_at(value, at)) % 256 == age then
-        units, rest = unpack_from('>I4', value, at + 1), at + 5
-      end
-      local left = math.max(0, units - cost)
-      if left ~= units then
-        local entry = left > 0 and pack('>BI4', bucket % 256, left) or ''
-        local head = pack('>BI6I4I4', 115, index, math.max(0, older - units + left), current)
-        redis.call('SET', key, head .. cut(value, 16, at - 1) .. entry .. cut(value, rest), 'KEEPTTL')
-      end
+      cost = math.max(cost, older + current - MAX_UNITS)
+    end
+
+    if age == 0 then
+      redis.call('SETRANGE', key, CURRENT_OFFSET, pack(UNITS_FORMAT, math.max(0, current - cost)))
       return true
-    end,
+    end
+
+    -- Find the entry of the bucket, or the place for that entry if the bucket has no units.
+    local at = FIRST_ENTRY_POSITION
+    while at < #value and (index - byte_at(value, at)) % BUCKET_MODULUS > age do
+      at = at + ENTRY_BYTES
+    end
+    local units = 0
+    local next_entry = at
+    if at < #value and (index - byte_at(value, at)) % BUCKET_MODULUS == age then
+      units = unpack_from(UNITS_FORMAT, value, at + 1)
+      next_entry = at + ENTRY_BYTES
+    end
+
+    local new_units = math.max(0, units - cost)
+    if new_units ~= units then
+      local new_older = math.max(0, older - units + new_units)
+      local header = pack(HEADER_FORMAT, TAG, index, new_older, current)
+      local earlier = substring(value, FIRST_ENTRY_POSITION, at - 1)
+      local entry = new_units > 0 and pack(ENTRY_FORMAT, bucket % BUCKET_MODULUS, new_units) or ''
+      local later = substring(value, next_entry)
+      redis.call('SET', key, header .. earlier .. entry .. later, 'KEEPTTL')
+    end
+    return true
+  end
+
+  return {
+    decide = decide,
+    charge = charge,
+    restore = restore,
+    refund = refund,
+    write = write,
   }
 end

@@ -1,43 +1,84 @@
 --- @include "number_pair"
 --[[
-Counterpart of src/algorithms/token-bucket.ts. `extra` is the burst. State: level in units × window in ms, so that
-the refill per millisecond is an integer; time of the level.
+The token bucket, as the counterpart of src/algorithms/token-bucket.ts. `policy.extra` is the burst.
+
+The state is { level, time of that level in Unix ms }. The level is measured in units times the
+window in ms, so that the refill per millisecond is an integer: the limit. number_pair.lua stores
+the state, and documents the three rules.
 ]]
 if code == 't' then
+  -- Forced charges can take the level this far below a full bucket, where it is still exact.
+  local MAX_DEFICIT = 4503599627370496 -- 2^52
+
   return number_pair('t', {
-    decide = function(p, state, cost, is_forced)
-      local limit, window, burst = p.limit, p.window, p.extra
+    decide = function(policy, state, cost, is_forced)
+      local limit = policy.limit
+      local window = policy.window
+      local burst = policy.extra
       local full = burst * window
-      local level, at = full, now
+
+      local level = full
+      local level_at = now
       -- A state that is more than one window ahead is invalid.
       if state and state[2] - now <= window then
+        local stored_at = state[2]
         level = state[1]
-        if state[2] > now then
-          at = state[2]
+        if stored_at > now then
+          -- The clock was set back. The refill pauses until the clock has caught up.
+          level_at = stored_at
         else
-          level = level + (now - state[2]) * limit
+          level = level + (now - stored_at) * limit
         end
-        if level > full then level = full end
+        if level > full then
+          level = full
+        end
       end
-      local need = (cost > 0 and cost or 1) * window
-      local allowed = is_forced or need <= level
-      if allowed then level = level - cost * window end
-      level = math.max(level, math.min(0, full - 4503599627370496))
-      local reset = level < full and math.min(window, math.ceil((full - level) / limit) + at - now) or 0
+
+      local needed = (cost > 0 and cost or 1) * window
+      local allowed = is_forced or needed <= level
+      if allowed then
+        level = level - cost * window
+      end
+      level = math.max(level, math.min(0, full - MAX_DEFICIT))
+
       local remaining = math.max(0, math.floor(level / window))
-      if allowed then return true, remaining, 0, reset, { level, at } end
-      return false, remaining, cost > burst and window or math.ceil((need - level) / limit) + at - now, reset
+      local reset = 0
+      if level < full then
+        reset = math.min(window, math.ceil((full - level) / limit) + level_at - now)
+      end
+      if allowed then
+        return true, remaining, 0, reset, { level, level_at }
+      end
+
+      local retry_after = window
+      if cost <= burst then
+        retry_after = math.ceil((needed - level) / limit) + level_at - now
+      end
+      return false, remaining, retry_after, reset
     end,
-    refund = function(p, state, cost, charged_at)
-      local since = state[2] - charged_at
-      -- The state is older than the charge, so it does not contain it.
-      if since < 0 then return state end
-      local back = cost * p.window - since * p.limit
-      if back <= 0 then return state end
-      return { math.min(p.extra * p.window, state[1] + back), state[2] }
+
+    refund = function(policy, state, cost, charged_at)
+      local level = state[1]
+      local level_at = state[2]
+      local elapsed = level_at - charged_at
+      -- A state that is older than the charge does not contain the charge.
+      if elapsed < 0 then
+        return state
+      end
+
+      local not_yet_refilled = cost * policy.window - elapsed * policy.limit
+      if not_yet_refilled <= 0 then
+        return state
+      end
+      local full = policy.extra * policy.window
+      return { math.min(full, level + not_yet_refilled), level_at }
     end,
-    ttl = function(p, state)
-      return math.ceil((p.extra * p.window - state[1]) / p.limit) + state[2] - now
+
+    ttl = function(policy, state)
+      local level = state[1]
+      local level_at = state[2]
+      local full = policy.extra * policy.window
+      return math.ceil((full - level) / policy.limit) + level_at - now
     end,
   })
 end
