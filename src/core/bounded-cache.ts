@@ -8,8 +8,8 @@
  */
 export class BoundedCache<Key, Value extends NonNullable<unknown>> {
   readonly #generationSize: number;
-  #young = new Map<Key, Value>();
-  #old = new Map<Key, Value>();
+  #young = new Map<Key, { readonly key: Key; readonly value: Value }>();
+  #old = new Map<Key, { readonly key: Key; readonly value: Value }>();
 
   /**
    * Creates a cache that never has more than `maxEntries` entries. An entry stays at least until
@@ -22,11 +22,12 @@ export class BoundedCache<Key, Value extends NonNullable<unknown>> {
   /** Returns the value of the key, or `undefined` if it was never set or has been evicted. */
   get(key: Key): Value | undefined {
     const young = this.#young.get(key);
-    if (young !== undefined) return young;
+    if (young !== undefined) return young.value;
 
     const old = this.#old.get(key);
-    if (old !== undefined) this.set(key, old);
-    return old;
+    // The stored key moves on, because the given key may be a slice that pins a much longer text.
+    if (old !== undefined) this.set(old.key, old.value);
+    return old?.value;
   }
 
   /** Adds or replaces the value of the key. This may evict entries that were not used recently. */
@@ -35,6 +36,6 @@ export class BoundedCache<Key, Value extends NonNullable<unknown>> {
       this.#old = this.#young;
       this.#young = new Map();
     }
-    this.#young.set(key, value);
+    this.#young.set(key, { key, value });
   }
 }
