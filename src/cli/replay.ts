@@ -5,7 +5,7 @@ import { progressLines } from '../replay/progress.ts';
 import type { NamedConfig } from '../replay/replay.ts';
 import { replay } from '../replay/replay.ts';
 import { replayText } from '../replay/replay-text.ts';
-import { normalizeHost } from '../request/normalized-request.ts';
+import { normalizeHost } from '../request/host.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import { print, usageError } from './program.ts';
 

@@ -12,7 +12,8 @@ import { PROBLEM_TYPE, ProblemError } from '../http/problem-error.ts';
 import { nameAt, valueAt } from '../request/flat-fields.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import type { Check } from './forward-auth.ts';
-import { originalRequest, statusFor } from './forward-auth.ts';
+import { statusFor } from './forward-auth.ts';
+import { originalRequest } from './original-request.ts';
 
 const Query = Type.Object({
   deniedStatus: Type.Optional(

@@ -13,7 +13,8 @@ import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.t
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { Service } from '../proxy/service.ts';
 import type { Check } from './forward-auth.ts';
-import { originalRequest, statusFor } from './forward-auth.ts';
+import { statusFor } from './forward-auth.ts';
+import { originalRequest } from './original-request.ts';
 
 /**
  * Answers forward auth with the HTTP code of the proxy, which takes a fraction of the CPU time of

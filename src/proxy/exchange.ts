@@ -1,8 +1,31 @@
+/**
+ * The life of one request in the proxy, from its parsed header to its line in the access log.
+ *
+ * ```text
+ *   1 route ──────────────────────────┐ invalid, no route, or too large
+ *      │                              │
+ *   2 identify ───────────┐           │
+ *      │ a limit reads    │           │
+ *      │ the body         │           │
+ *   3 receive body ───────┼───────────┤ unreadable, or denied without the body
+ *      │                  │           │
+ *   4 decide ◀────────────┘           │
+ *      │  └───────────────────────────┤ denied, or a route without an upstream
+ *      │ allowed                      ▼
+ *   5 forward ──────────────────▶ 6 respond
+ *      │          failed before       │
+ *      ▼          the response        │
+ *   7 finish ◀────────────────────────┘
+ * ```
+ *
+ * A phase calls the next one directly unless it has to wait, so a decision in memory needs no
+ * promise. While a phase waits, the exchange can be interrupted by a disconnect, a time limit or a
+ * shutdown. Each phase therefore checks after its wait whether it is still wanted. Every path
+ * reaches "finish" exactly once. The model for the phases is Pingora's "Life of a request".
+ */
 import { Buffer } from 'node:buffer';
 import { STATUS_CODES } from '../core/http.ts';
 import type { ErrorLog } from '../core/logger.ts';
-import type { Steps } from '../core/steps.ts';
-import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
@@ -13,87 +36,86 @@ import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import { READ_BYTES } from '../http/read-buffer.ts';
-import { usesTokens } from '../limiter/costs/llm-tokens.ts';
 import { withCharset } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import { countedAddress } from '../request/key.ts';
-import { loggedPath, NormalizedRequest } from '../request/normalized-request.ts';
-import type { BodyFormat, NeededBody } from '../request/request-fields.ts';
-import { failedFields, formatOf, readFields } from '../request/request-fields.ts';
+import { NormalizedRequest } from '../request/normalized-request.ts';
+import type { NeededBody } from '../request/request-fields.ts';
+import { formatOf } from '../request/request-fields.ts';
+import { loggedPath } from '../request/request-target.ts';
 import type { ActiveList } from './active-list.ts';
+import { AwaitedBody, MAX_READ_BYTES } from './awaited-body.ts';
 import type { ForwardingContext } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
 import { changedFields } from './forwarding/header-changes.ts';
 import { RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
 import type { Snapshot } from './snapshot.ts';
+import { HTTPS_PORT } from './snapshot.ts';
 import type { StepQueue } from './step-queue.ts';
 import { redirectLocation } from './target-path.ts';
 
 /** Heap bytes of a request in progress, without header and body. */
 const EXCHANGE_BYTES = 4_000;
-/** Largest body that limits can read. */
-const MAX_READ_BYTES = 8_388_608;
+const EXPECTS_CONTINUE = /(?:^|\W)100-continue(?:$|\W)/i;
+const NO_CONTENT = 204;
+const NOT_MODIFIED = 304;
+const PERMANENT_REDIRECT = 308;
 const NOTHING: readonly string[] = [];
 
 /** The dependencies that all exchanges of a gateway share. */
 export interface ExchangeContext extends ForwardingContext {
   readonly errors: ErrorLog;
-  /** undefined: requests are not traced. */
+  /** Requests are traced only if there is a tracer. */
   readonly tracer: Tracer | undefined;
   readonly snapshot: Snapshot;
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
 }
 
-/** A request whose decision waits for its body. */
-interface PendingBody {
-  readonly route: Route;
-  readonly needed: NeededBody;
-  readonly format: BodyFormat;
-  /** Reads the fields once the body is complete. It is undefined until then. */
-  steps: Steps<void> | undefined;
-  /** The check without the body. It is undefined in the turn in which the request begins. */
-  earlyCheck: Promise<void> | undefined;
-}
-
-/**
- * One request and its response: from the parsed header until the last byte is flushed and the
- * request is counted.
- */
+/** One request and its response. Its methods follow in the order of the phases. */
 export class Exchange implements CarrierUser {
-  /** Neighbors in the `ActiveList`. */
+  /** The neighbors in the list of requests in flight, which only `ActiveList` uses. */
   previous: Exchange | undefined = undefined;
   next: Exchange | undefined = undefined;
   readonly #context: ExchangeContext;
+  /** The routes and upstreams at the start of the request. A reload does not change them. */
   readonly #snapshot: Snapshot;
   readonly #active: ActiveList;
   readonly #carrier: RequestCarrier;
+  /** The request as the client has sent it. */
   readonly received: ClientRequest;
+  /** The request as routes and limits read it. */
   readonly request: NormalizedRequest;
   readonly response: ClientResponse;
   readonly trace: RequestTrace | undefined;
   #route: Route | undefined = undefined;
-  /** The sender of the request. It is anonymous until the limits of the route have identified it. */
-  #caller = ANONYMOUS;
+  /**
+   * The sender of the request. It is anonymous until the limits of the route have identified it.
+   */
+  caller = ANONYMOUS;
   readonly #startedAt: number;
   /** The request body, if it is received before the decision. */
   body: RequestBody | undefined = undefined;
-  #pendingBody: PendingBody | undefined = undefined;
-  #bodyMovedAt = 0;
+  #awaitedBody: AwaitedBody | undefined = undefined;
   #decision: RequestDecision | undefined = undefined;
   #forwarding: Forwarding | undefined = undefined;
   #error: HttpError | undefined = undefined;
+  /** The status for logs and metrics. It is 0 until it is known. */
   #status = 0;
+  /** How long the decision took, without the wait for the body. */
   #decisionMs = 0;
+  #bodyWaitMs = 0;
+  /** The size of the body of a response that Sluice has generated itself. */
   #responseBytes = 0;
   /**
    * Set once the response is complete: the bytes not flushed yet, and when their number last
    * changed.
    */
   #unflushed: { readonly bytes: number; readonly since: number } | undefined = undefined;
-  #over = false;
+  #isOver = false;
 
+  /** Pins the configuration, finds the client address, and registers the request as in flight. */
   constructor(
     context: ExchangeContext,
     active: ActiveList,
@@ -109,6 +131,7 @@ export class Exchange implements CarrierUser {
     this.response = response;
     this.#startedAt = context.clock.monotonic();
     this.trace = context.tracer?.begin(received.head.raw, this.#startedAt);
+
     const { client } = carrier;
     const { peer } = client;
     const { trustedProxies } = this.#snapshot.router;
@@ -117,166 +140,61 @@ export class Exchange implements CarrierUser {
     this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;
     this.request.peerIp = peer;
+
     carrier.beginExchange(this);
     active.add(this);
   }
 
+  /** The bytes of memory that this request holds, for the bound on all connections. */
   get buffered(): number {
     const forwarding = this.#forwarding;
     let bytes = EXCHANGE_BYTES + this.received.target.length + this.response.bufferBytes;
     bytes += (forwarding ?? this.body)?.buffered ?? 0;
     // The read buffer of the upstream connection, as far as the response has filled it.
-    if (forwarding?.endedAt === 0 && forwarding.status !== 101)
+    if (forwarding?.endedAt === 0 && !forwarding.isUpgraded)
       bytes += Math.min(forwarding.bytesOut, READ_BYTES);
     for (const text of this.received.head.raw) bytes += text.length;
     return bytes;
   }
 
+  /** Whether the request may be silent for long, as the streams of gRPC are. */
   get mayPause(): boolean {
     const upstream = this.#route && this.#snapshot.upstreamOf(this.#route);
     return upstream?.options.http2 === true && isGrpc(this.received.head.raw);
   }
 
+  /** The connection on which the request has arrived. */
   get client(): ClientConnection {
     return this.#carrier.client;
   }
 
+  // Phase 1: route
+
+  /** Finds the route, and rejects a request that no limit needs to see. */
   start(): void {
     const { request } = this;
-    const error = this.#messageError();
-    if (this.client.isRedirected && error === undefined && request.error === undefined) {
-      this.#redirect();
+    const error = this.#messageError() ?? request.error;
+    if (error !== undefined) {
+      this.respondWithError(error);
       return;
     }
-    const route = error === undefined ? this.#snapshot.router.find(request) : undefined;
+    if (this.client.isRedirected) {
+      this.#redirectToHttps();
+      return;
+    }
+
+    const route = this.#snapshot.router.find(request);
     this.#route = route;
-    const { maxBodyBytes } = this.#context.server;
-    if (route === undefined) this.respondWithError(error ?? request.error ?? HTTP_ERRORS.noRoute);
-    else if (maxBodyBytes !== undefined && (request.head.contentLength ?? 0) > maxBodyBytes) {
+    if (route === undefined) this.respondWithError(request.error ?? HTTP_ERRORS.noRoute);
+    else if (this.#announcesMoreThan(this.#context.server.maxBodyBytes)) {
       this.respondWithError(HTTP_ERRORS.bodyTooLarge);
     } else this.#identifyCaller(route);
   }
 
-  #identifyCaller(route: Route): void {
-    const needed = this.received.complete ? undefined : route.limits.body;
-    const caller = route.limits.identify(this.request);
-    if (caller instanceof Promise)
-      void caller.then((found) => this.#identified(route, needed, found));
-    else this.#identified(route, needed, caller);
-  }
-
-  /** @param needed the part of the body that limits read, if the body has yet to arrive */
-  #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
-    this.#caller = caller;
-    if (needed !== undefined && (this.#over || this.response.started)) return;
-
-    // Blocked clients and invalid tokens are denied before their body is read.
-    if (needed === undefined || caller.refusal !== undefined) this.#decide(route);
-    else this.#receiveBody(route, needed);
-  }
-
-  /** Receives the body before the decision, because limits read it. */
-  #receiveBody(route: Route, needed: NeededBody): void {
-    const { head } = this.received;
-    const format = formatOf(head.raw);
-    if (format === undefined || (head.contentLength ?? 0) > MAX_READ_BYTES) {
-      const error = format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge;
-      this.#decideAfterBody(route, error);
-      return;
-    }
-
-    const pending: PendingBody = { route, needed, format, steps: undefined, earlyCheck: undefined };
-    this.#pendingBody = pending;
-    this.bodyMoved();
-    // Most bodies are small and arrive in this turn. Their requests need only one check.
-    this.#context.clock.endOfTurn(() => {
-      if (this.#awaitsBody(pending)) pending.earlyCheck = this.#denyWithoutBody(pending);
-    });
-    this.body = new RequestBody(this, this.#context.server.maxBodyBytes, route);
-    this.body.collect(this, MAX_READ_BYTES);
-  }
-
-  /** Responds to a client that is known to be denied, so that its body costs no memory or time. */
-  async #denyWithoutBody(pending: PendingBody): Promise<void> {
-    const denial = await pending.route.limits.deniesWithoutBody(this.request, this.#caller);
-    if (!this.#awaitsBody(pending)) return;
-
-    if (denial !== undefined) {
-      this.#stopReadingBody();
-      this.#decided(pending.route, denial);
-    } else if (this.response.awaitsContinue) {
-      this.response.writeContinue();
-    }
-  }
-
-  #awaitsBody(pending: PendingBody): boolean {
-    return this.#pendingBody === pending && !this.response.started;
-  }
-
-  #stopReadingBody(): void {
-    const steps = this.#pendingBody?.steps;
-    if (steps !== undefined) this.#context.bodySteps.remove(steps);
-    this.#pendingBody = undefined;
-  }
-
-  bodyMoved(): void {
-    this.#bodyMovedAt = this.#context.coarseNow;
-  }
-
-  bodyBuffered(content: Buffer): void {
-    const pending = this.#pendingBody;
-    if (pending === undefined) return;
-
-    pending.steps = this.#readBody(pending, content);
-    if (content.length <= STEP_BYTES) runAtOnce(pending.steps);
-    else this.#context.bodySteps.add(pending.steps);
-  }
-
-  /** Reads the fields of the complete body, and asks for the decision. */
-  *#readBody(pending: PendingBody, content: Buffer): Steps<void> {
-    const { route, needed, format } = pending;
-    const { request } = this;
-    const isEmpty = content.length === 0;
-    // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-    const fields = usesTokens(request) ? { ...needed, keyPaths: [] } : needed;
-    try {
-      request.body = isEmpty ? undefined : yield* readFields(format, content, fields);
-    } catch (error) {
-      request.body = failedFields(error);
-    }
-
-    const error = isEmpty || request.body !== undefined ? undefined : HTTP_ERRORS.body;
-    const decide = (): void => {
-      if (this.#awaitsBody(pending)) this.#decideAfterBody(route, error);
-    };
-    // Two checks at the same time would count a denial twice.
-    if (pending.earlyCheck === undefined) decide();
-    else void pending.earlyCheck.then(decide);
-  }
-
-  bodyStreams(): void {
-    const pending = this.#pendingBody;
-    if (pending === undefined) return;
-
-    this.body?.pause();
-    this.#decideAfterBody(pending.route, HTTP_ERRORS.bodyTooLarge);
-  }
-
-  /** @param error why limits cannot read the body */
-  #decideAfterBody(route: Route, error: HttpError | undefined): void {
-    this.#stopReadingBody();
-    if (this.#over || this.response.started) return;
-
-    // The decision itself does not include this time.
-    this.#decisionMs = this.#context.clock.monotonic() - this.#startedAt;
-    if (error !== undefined && route.limits.body?.isRequired === true) this.respondWithError(error);
-    else this.#decide(route);
-  }
-
-  /** An error that is independent of the route. */
+  /** Returns what is wrong with the message or its connection, whatever the route is. */
   #messageError(): HttpError | undefined {
     const { framing, head } = this.received;
-    if (this.response.awaitsContinue && !/(?:^|\W)100-continue(?:$|\W)/i.test(head.expect ?? '')) {
+    if (this.response.awaitsContinue && !EXPECTS_CONTINUE.test(head.expect ?? '')) {
       return HTTP_ERRORS.expectation;
     }
     const { registration, refusal } = this.client;
@@ -288,103 +206,80 @@ export class Exchange implements CarrierUser {
     return framing === 'unsupported' ? HTTP_ERRORS.coding : undefined;
   }
 
-  /** Sends an error response. */
-  respondWithError(error: HttpError): void {
-    this.#error = error;
-    this.#respond(error.status, error);
+  /** Whether Content-Length is above a limit. Bodies without it are measured as they arrive. */
+  #announcesMoreThan(maxBytes: number | undefined): boolean {
+    const { contentLength } = this.received.head;
+    return maxBytes !== undefined && contentLength !== undefined && contentLength > maxBytes;
   }
 
-  /**
-   * Checks the timeouts.
-   * @param now monotonic milliseconds
-   */
-  tick(now: number): void {
-    this.#forwarding?.tick(now);
-    const idleMs = this.#context.server.streamIdleTimeoutMs;
-    const isReceiving = this.#pendingBody !== undefined && !this.received.complete;
-    const isIdle =
-      isReceiving && idleMs > 0 && now - this.#bodyMovedAt - this.#context.tickMs > idleMs;
-    if (isIdle && !this.response.started) this.respondWithError(HTTP_ERRORS.streamIdle);
-    if (this.#unflushed === undefined) return;
-    const left = this.response.unflushed;
-    if (left !== this.#unflushed.bytes) this.#unflushed = { bytes: left, since: now };
-    else if (idleMs > 0 && now - this.#unflushed.since > idleMs) {
-      this.#error = HTTP_ERRORS.streamIdle;
-      this.response.destroy();
-      this.#finish();
+  // Phase 2: identify
+
+  /** Finds out who sends the request. It waits only while a token is being verified. */
+  #identifyCaller(route: Route): void {
+    const needed = this.received.complete ? undefined : route.limits.body;
+    const caller = route.limits.identify(this.request);
+    if (caller instanceof Promise)
+      void caller.then((found) => this.#identified(route, needed, found));
+    else this.#identified(route, needed, caller);
+  }
+
+  /** Continues with the body if limits need it and it has yet to arrive, or else decides. */
+  #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
+    this.caller = caller;
+    if (needed !== undefined && (this.#isOver || this.response.started)) return;
+
+    // Blocked clients and invalid tokens are denied before their body is read.
+    if (needed === undefined || caller.refusal !== undefined) this.#decide(route);
+    else this.#receiveBody(route, needed);
+  }
+
+  // Phase 3: receive body
+
+  /** Receives the body before the decision, because limits read it. */
+  #receiveBody(route: Route, needed: NeededBody): void {
+    const format = formatOf(this.received.head.raw);
+    if (format === undefined) {
+      this.bodyRead(route, HTTP_ERRORS.mediaType);
+    } else if (this.#announcesMoreThan(MAX_READ_BYTES)) {
+      this.bodyRead(route, HTTP_ERRORS.bodyTooLarge);
+    } else {
+      this.body = new RequestBody(this, this.#context.server.maxBodyBytes, route);
+      this.#awaitedBody = new AwaitedBody(this, this.#context, route, needed, format);
+      this.#awaitedBody.start(this.body);
     }
   }
 
-  /** The response is complete, but possibly not flushed; or the tunnel has ended. */
-  forwarded(): void {
-    this.#status = this.#forwarding?.status ?? 0;
-    this.#finishWhenFlushed();
-  }
-
-  /** Forwarding failed after the response header was sent. */
-  aborted(error: HttpError): void {
-    this.#cutShort(error);
-    this.#error = error;
-    this.#status = this.#forwarding?.status ?? 0;
-    this.#finish();
-  }
-
-  clientDisconnected(): void {
-    if (this.#over) return;
-    // After an upgrade, closing the connection is the normal end.
-    const error = this.#forwarding?.status === 101 ? undefined : HTTP_ERRORS.clientDisconnected;
-    this.#forwarding?.abort(error);
-    // Keeps the earlier error if the client disconnects before it receives the response.
-    this.#error ??= error;
-    if (this.#status === 0)
-      this.#status = this.#forwarding?.status || HTTP_ERRORS.clientDisconnected.status;
-    this.#finish();
-  }
-
-  requestFailed(error: HttpError): void {
-    if (this.#over) return;
-    this.#forwarding?.abort(error);
-    if (this.response.started) {
-      this.#status = this.#forwarding?.status || this.#status;
-      this.#error ??= error;
-      this.#cutShort(error);
-      this.#finish();
-    } else this.respondWithError(error);
-  }
-
   /**
-   * Ends a response that cannot be completed. gRPC clients get a status, others notice that a part
-   * is missing.
+   * Ends the wait for the body. With an `error`, limits could not read it: the request then fails
+   * if they require the body, and is decided without it otherwise.
    */
-  #cutShort(error: HttpError): void {
-    const { received, response } = this;
-    const isHttp2 = received.version === '2' && response.unflushed === 0;
-    const trailers = isHttp2 ? grpcTrailers(error, received.head.raw) : undefined;
-    if (trailers === undefined) response.destroy();
-    else response.end(trailers);
+  bodyRead(route: Route, error: HttpError | undefined): void {
+    this.#stopAwaitingBody();
+    if (this.#isOver || this.response.started) return;
+
+    this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt;
+    // A request that ends before its decision reports the wait instead.
+    this.#decisionMs = this.#bodyWaitMs;
+    if (error !== undefined && route.limits.body?.isRequired === true) this.respondWithError(error);
+    else this.#decide(route);
   }
 
-  /** Closes the exchange at the end of the shutdown timeout. */
-  abort(): void {
-    if (this.#over) return;
-    this.#forwarding?.abort(HTTP_ERRORS.drained);
-    this.#error ??= HTTP_ERRORS.drained;
-    if (this.#status === 0) this.#status = this.#forwarding?.status || HTTP_ERRORS.drained.status;
-    this.#carrier.cutOff();
-    this.#finish();
+  /** Ends the wait for the body with the denial of a limit that does not need the body. */
+  deniedWithoutBody(route: Route, denial: RequestDecision): void {
+    this.#stopAwaitingBody();
+    this.#decided(route, denial);
   }
 
-  /** Redirects the client to HTTPS. The status keeps the method and the body. */
-  #redirect(): void {
-    const { host, forwardedPath, search } = this.request;
-    const { publicPort } = this.#snapshot;
-    const path = forwardedPath.startsWith('/') ? forwardedPath + search : '/';
-    const location = `https://${host}${publicPort === 443 ? '' : `:${publicPort}`}${path}`;
-    this.#respond(308, undefined, ['Location', location, 'Content-Length', '0']);
+  #stopAwaitingBody(): void {
+    this.#awaitedBody?.stop();
+    this.#awaitedBody = undefined;
   }
 
+  // Phase 4: decide
+
+  /** Checks and charges the limits of the route. It waits only if a store has to be asked. */
   #decide(route: Route): void {
-    const decision = route.limits.decide(this.request, this.trace, this.#caller);
+    const decision = route.limits.decide(this.request, this.trace, this.caller);
     if (!(decision instanceof Promise)) {
       this.#decided(route, decision);
       return;
@@ -393,71 +288,111 @@ export class Exchange implements CarrierUser {
       (decided) => this.#decided(route, decided),
       (error: unknown) => {
         this.#context.errors.report('limiter', error, { route: route.name });
-        if (!this.#over) this.respondWithError(HTTP_ERRORS.internal);
+        if (!this.#isOver) this.respondWithError(HTTP_ERRORS.internal);
       },
     );
   }
 
+  /** Records the decision, and acts on it. */
   #decided(route: Route, decision: RequestDecision): void {
-    if (this.#over) {
+    if (this.#isOver) {
+      // The client has left in the meantime. Its permits must be released nevertheless.
       decision.charges?.settle();
       return;
     }
+
     this.#decision = decision;
     const now = this.#context.clock.monotonic();
-    this.#decisionMs = now - this.#startedAt - this.#decisionMs;
+    this.#decisionMs = now - this.#startedAt - this.#bodyWaitMs;
     this.trace?.decisionEnded(now, route.limits.names, this.#outcome());
+
     const denial = decision.response;
-    if (denial !== undefined) {
-      this.#respond(denial.status, denial);
-      return;
-    }
-    const { head, method } = this.request;
+    if (denial === undefined) this.#forward(route, decision, now);
+    else this.#respond(denial.status, denial);
+  }
+
+  // Phase 5: forward
+
+  /** Sends an allowed request to the upstream, unless Sluice is its final recipient. */
+  #forward(route: Route, decision: RequestDecision, now: number): void {
+    const { head, method, clientIp } = this.request;
     if (head.maxForwards === '0' && (method === 'OPTIONS' || method === 'TRACE')) {
-      // Must not be forwarded (RFC 9110, 7.6.2). TRACE is not supported, because it would reflect
-      // the request.
+      // Such a request must not be forwarded (RFC 9110, 7.6.2). TRACE is not supported, because it
+      // would reflect the request.
       if (method === 'TRACE') this.respondWithError(HTTP_ERRORS.method);
-      else this.#respond(204, undefined);
+      else this.#respond(NO_CONTENT, undefined);
       return;
     }
+
     const upstream = this.#snapshot.upstreamOf(route);
     if (upstream === undefined) {
       this.#respondFor(route);
       return;
     }
-    const client = countedAddress(this.request.clientIp, this.#snapshot.ipv6Prefix);
-    const forwarding = new Forwarding(this, this.#context, route, upstream, client, decision);
-    this.#forwarding = forwarding;
-    forwarding.start(now);
+
+    const client = countedAddress(clientIp, this.#snapshot.ipv6Prefix);
+    this.#forwarding = new Forwarding(this, this.#context, route, upstream, client, decision);
+    this.#forwarding.start(now);
+  }
+
+  /** Ends forwarding after the last byte of the response was written, or a tunnel has closed. */
+  forwarded(): void {
+    this.#status = this.#forwarding?.status ?? 0;
+    this.#finishWhenFlushed();
+  }
+
+  /** Ends forwarding that has failed after the response header was sent. */
+  aborted(error: HttpError): void {
+    this.#cutShort(error);
+    this.#error = error;
+    this.#status = this.#forwarding?.status ?? 0;
+    this.#finish();
+  }
+
+  // Phase 6: respond
+
+  /** Sends an error response. */
+  respondWithError(error: HttpError): void {
+    this.#error = error;
+    this.#respond(error.status, error);
   }
 
   /** Sends the response of a route without an upstream. */
   #respondFor(route: Route): void {
     const { redirect, respond, usage } = route;
     if (redirect !== undefined) {
-      const location = redirectLocation(this.request, route);
-      this.#respond(redirect.status, undefined, ['Location', location, 'Content-Length', '0']);
+      this.#redirect(redirect.status, redirectLocation(this.request, route));
     } else if (respond !== undefined) {
       const { status, body = '' } = respond;
-      const hasBody = status !== 204 && status !== 304;
+      const hasBody = status !== NO_CONTENT && status !== NOT_MODIFIED;
       const detail = STATUS_CODES[status] ?? '';
-      this.#respond(
-        status,
-        hasBody
-          ? { status, detail, body, contentType: withCharset(respond.contentType) }
-          : undefined,
-      );
+      const contentType = withCharset(respond.contentType);
+      this.#respond(status, hasBody ? { status, detail, body, contentType } : undefined);
     } else if (usage !== undefined) {
-      void route.limits.quota(this.request, this.#caller).then((content) => {
-        if (!this.#over) this.#respond(content.status, content, ['Cache-Control', 'no-store']);
+      void route.limits.quota(this.request, this.caller).then((content) => {
+        if (!this.#isOver) this.#respond(content.status, content, ['Cache-Control', 'no-store']);
       });
     }
   }
 
+  /** Redirects the client to HTTPS. The status keeps the method and the body. */
+  #redirectToHttps(): void {
+    const { host, forwardedPath, search } = this.request;
+    const { publicPort } = this.#snapshot;
+    const path = forwardedPath.startsWith('/') ? forwardedPath + search : '/';
+    const port = publicPort === HTTPS_PORT ? '' : `:${publicPort}`;
+    this.#redirect(PERMANENT_REDIRECT, `https://${host}${port}${path}`);
+  }
+
+  #redirect(status: number, location: string): void {
+    this.#respond(status, undefined, ['Location', location, 'Content-Length', '0']);
+  }
+
   /**
-   * Sends a response that Sluice generates.
-   * @param status as reported
-   * @param fields flat
+   * Sends a response that Sluice generates, with the fields of the limiter.
+   *
+   * @param status the status for logs and metrics. A gRPC client gets its equivalent in gRPC.
+   * @param fields further header fields, names and values in turn
    */
   #respond(
     status: number,
@@ -466,11 +401,13 @@ export class Exchange implements CarrierUser {
   ): void {
     const res = this.response;
     if (res.started || res.destroyed) return;
+
     const added = this.#decision?.headers ?? NOTHING;
     const { raw } = this.received.head;
     const response =
       (content && grpcResponse(content, added, raw)) ??
       ownResponse(content ?? { status, body: '' }, added, raw);
+
     const { body } = response;
     if (content !== undefined) {
       fields.push(
@@ -480,20 +417,23 @@ export class Exchange implements CarrierUser {
         String(Buffer.byteLength(body)),
       );
     }
-    fields.push(...response.fields);
+    fields.push(...response.fields, ...added);
+    const changed = changedFields(fields, this.#route?.responseHeaders);
+
     this.#status = status;
     this.#responseBytes = body.length;
-    for (let i = 0; i < added.length; i++) fields.push(added[i] ?? '');
-    const changed = changedFields(fields, this.#route?.responseHeaders);
+    // Responses are written as Latin-1 text, with one character for each byte of UTF-8.
     res.send(response.status, changed, Buffer.from(body).toString('latin1'));
     this.#finishWhenFlushed();
   }
+
+  // Phase 7: finish
 
   /** A response ends when the operating system has accepted all of its bytes. */
   #finishWhenFlushed(): void {
     const res = this.response;
     const bytes = res.unflushed;
-    if (bytes === 0 || res.destroyed || this.#forwarding?.status === 101) {
+    if (bytes === 0 || res.destroyed || this.#forwarding?.isUpgraded) {
       this.#finish(this.#forwarding?.endedAt ?? 0);
       return;
     }
@@ -506,13 +446,18 @@ export class Exchange implements CarrierUser {
     });
   }
 
-  /** @param at now, in monotonic milliseconds; 0: unknown */
+  /**
+   * Settles the charges and reports the request, once.
+   *
+   * @param at the current monotonic time if the caller has it, or 0 to read the clock
+   */
   #finish(at = 0): void {
-    if (this.#over) return;
-    this.#over = true;
-    this.#stopReadingBody();
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#stopAwaitingBody();
     this.#carrier.endExchange(this);
     this.#decision?.charges?.settle(this.#forwarding?.wasSent);
+
     const now = at || this.#context.clock.monotonic();
     const event = this.#event(now);
     this.#context.telemetry.requestFinished(event);
@@ -525,6 +470,7 @@ export class Exchange implements CarrierUser {
     this.#active.remove(this);
   }
 
+  /** Describes the finished request for the access log, metrics and traces. */
   #event(now: number): RequestEvent {
     const { method, spellings, clientIp } = this.request;
     const decision = this.#decision;
@@ -559,10 +505,91 @@ export class Exchange implements CarrierUser {
   #outcome(): RequestEvent['outcome'] {
     if (this.#error !== undefined) return 'error';
     const decision = this.#decision;
-    // Those with a code are not decisions of a limit: the key or the cost of the request could not
-    // be read.
-    if (decision?.response !== undefined)
-      return decision.response.code !== undefined ? 'error' : 'denied';
-    return decision !== undefined && decision.shadowDenied.length > 0 ? 'shadow_denied' : 'allowed';
+    if (decision === undefined) return 'allowed';
+    if (decision.response === undefined) {
+      return decision.shadowDenied.length > 0 ? 'shadow_denied' : 'allowed';
+    }
+    // A response with a code is not a denial: the key or the cost could not be read.
+    return decision.response.code === undefined ? 'denied' : 'error';
+  }
+
+  // Interruptions, in any phase
+
+  /** Ends the request if a time limit has passed. `now` is in monotonic milliseconds. */
+  tick(now: number): void {
+    this.#forwarding?.tick(now);
+
+    const idleMs = this.#context.server.streamIdleTimeoutMs;
+    if (idleMs <= 0) return;
+    this.#checkBodyArrives(now, idleMs);
+    this.#checkClientReads(now, idleMs);
+  }
+
+  #checkBodyArrives(now: number, idleMs: number): void {
+    if (this.#awaitedBody === undefined || this.received.complete || this.response.started) return;
+
+    // The time of the last movement can be one tick too early.
+    const pausedMs = now - this.#awaitedBody.movedAt - this.#context.tickMs;
+    if (pausedMs > idleMs) this.respondWithError(HTTP_ERRORS.streamIdle);
+  }
+
+  #checkClientReads(now: number, idleMs: number): void {
+    if (this.#unflushed === undefined) return;
+
+    const bytes = this.response.unflushed;
+    if (bytes !== this.#unflushed.bytes) {
+      this.#unflushed = { bytes, since: now };
+    } else if (now - this.#unflushed.since > idleMs) {
+      this.#error = HTTP_ERRORS.streamIdle;
+      this.response.destroy();
+      this.#finish();
+    }
+  }
+
+  /** Stops all work for a client that has closed its connection or reset its stream. */
+  clientDisconnected(): void {
+    if (this.#isOver) return;
+    // After an upgrade, closing the connection is the normal end.
+    const error = this.#forwarding?.isUpgraded ? undefined : HTTP_ERRORS.clientDisconnected;
+    this.#forwarding?.abort(error);
+    // Keeps the earlier error if the client disconnects before it receives the response.
+    this.#error ??= error;
+    if (this.#status === 0)
+      this.#status = this.#forwarding?.status || HTTP_ERRORS.clientDisconnected.status;
+    this.#finish();
+  }
+
+  /** Ends a request whose body is invalid, too large or too slow. */
+  requestFailed(error: HttpError): void {
+    if (this.#isOver) return;
+    this.#forwarding?.abort(error);
+    if (this.response.started) {
+      this.#status = this.#forwarding?.status || this.#status;
+      this.#error ??= error;
+      this.#cutShort(error);
+      this.#finish();
+    } else this.respondWithError(error);
+  }
+
+  /** Closes the exchange at the end of the shutdown timeout. */
+  abort(): void {
+    if (this.#isOver) return;
+    this.#forwarding?.abort(HTTP_ERRORS.drained);
+    this.#error ??= HTTP_ERRORS.drained;
+    if (this.#status === 0) this.#status = this.#forwarding?.status || HTTP_ERRORS.drained.status;
+    this.#carrier.cutOff();
+    this.#finish();
+  }
+
+  /**
+   * Ends a response that cannot be completed. gRPC clients get a status, others notice that a part
+   * is missing.
+   */
+  #cutShort(error: HttpError): void {
+    const { received, response } = this;
+    const isHttp2 = received.version === '2' && response.unflushed === 0;
+    const trailers = isHttp2 ? grpcTrailers(error, received.head.raw) : undefined;
+    if (trailers === undefined) response.destroy();
+    else response.end(trailers);
   }
 }

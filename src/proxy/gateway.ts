@@ -28,7 +28,7 @@ import { listen } from '../http/listener.ts';
 import { ProxyProtocol } from '../http/proxy-protocol.ts';
 import { TlsAcceptor } from '../http/tls-acceptor.ts';
 import { countedAddress } from '../request/key.ts';
-import { loggedPath } from '../request/normalized-request.ts';
+import { loggedPath } from '../request/request-target.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import { ActiveList } from './active-list.ts';
 import type { ExchangeContext } from './exchange.ts';

@@ -1,18 +1,26 @@
-import ipaddr from 'ipaddr.js';
 import { canonicalIp } from '../core/ip-address.ts';
 import type { PathMode } from '../core/patterns.ts';
 import type { HttpError } from '../http/http-errors.ts';
 import { CLIENT_ERROR, HTTP_ERRORS } from '../http/http-errors.ts';
 import type { HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
-import { detached, escapeByte, HOST_NAME, isReadAs } from '../http/http-syntax.ts';
-import { findCookie, headerValue, parameterText, trimmed } from './credential-spellings.ts';
+import { detached, isReadAs } from '../http/http-syntax.ts';
+import {
+  findCookie,
+  headerValue,
+  isCookieField,
+  parameterText,
+  trimmed,
+} from './credential-spellings.ts';
+import { nameAt, valueAt } from './flat-fields.ts';
 import { readingsOf } from './form-fields.ts';
+import { readHost } from './host.ts';
 import { foldedName } from './json-fields.ts';
 import type { LimitedRequest, RequestFields } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
+import { parseTarget } from './request-target.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
 /** Bounds the work for one request, because each value is hashed in several spellings. */
@@ -43,8 +51,10 @@ export class NormalizedRequest implements LimitedRequest {
   readonly head: RequestHead;
   readonly clientIp: string;
   readonly certificate: string | undefined;
+  /** Whether the connection comes from a trusted proxy. */
   isPeerTrusted = false;
   peerIp = '';
+  /** The fields of the body, once it has been read for the limits that need it. */
   body: RequestFields | undefined = undefined;
   /**
    * Set if the request is invalid or has no route. Properties that could not be parsed are empty.
@@ -52,6 +62,7 @@ export class NormalizedRequest implements LimitedRequest {
   error: HttpError | undefined;
   /** Host and port as received, for the upstream's Host field; '' if missing. */
   authority = '';
+  /** The host in lower case, without a port. It is empty if the request names none. */
   host = '';
   /** All spellings of the path. */
   spellings = NO_PATH;
@@ -64,7 +75,12 @@ export class NormalizedRequest implements LimitedRequest {
   /** Name of the route as a key for limits; '' until it is known. */
   route = '';
 
-  /** @param clientIp see {@link TrustedProxies.clientOf} */
+  /**
+   * Normalizes a request. It does not throw for an invalid request, but sets `error`.
+   *
+   * @param clientIp the address of the client, behind any trusted proxies
+   * @param certificate the subject of the client's TLS certificate
+   */
   constructor(received: ReceivedRequest, clientIp: string, certificate?: string) {
     const { method, target, version, head } = received;
     this.#received = received;
@@ -92,10 +108,7 @@ export class NormalizedRequest implements LimitedRequest {
     return undefined;
   }
 
-  /**
-   * Called by the router.
-   * @param paths how the upstream of the route compares paths
-   */
+  /** Records the route that the router has found, and how its upstream compares paths. */
   routeTo(name: string, paths: PathMode): void {
     this.route = name;
     this.#path = pathFor(paths, this.spellings);
@@ -107,6 +120,7 @@ export class NormalizedRequest implements LimitedRequest {
     this.#path = { ...this.#path, decoded: pathFor('loose', path).decoded };
   }
 
+  /** The announced size of the body, or else the bytes received so far. */
   get bodyBytes(): number {
     return this.head.contentLength ?? this.#received.received ?? 0;
   }
@@ -121,11 +135,16 @@ export class NormalizedRequest implements LimitedRequest {
     return this.#path.forward;
   }
 
+  /**
+   * Returns the normalized value of a header, whose `name` is in lower case.
+   *
+   * @throws AmbiguousField if the header is repeated
+   */
   header(name: string): string | undefined {
     const { raw } = this.head;
     let found: string | undefined;
     for (let i = 0; i < raw.length; i += 2) {
-      const given = raw[i] ?? '';
+      const given = nameAt(raw, i);
       if (given.length !== name.length || (given !== name && given.toLowerCase() !== name))
         continue;
       if (found !== undefined) {
@@ -133,30 +152,46 @@ export class NormalizedRequest implements LimitedRequest {
           `The request has several ${name} headers. Send one: a rate limit depends on it.`,
         );
       }
-      found = raw[i + 1] ?? '';
+      found = valueAt(raw, i);
     }
     return found === undefined ? undefined : detached(headerValue(name, found));
   }
 
+  /** Returns the normalized value of the first cookie with this name. */
   cookie(name: string): string | undefined {
     const { raw } = this.head;
     for (let i = 0; i < raw.length; i += 2) {
-      const field = raw[i] ?? '';
-      if (field.length !== 6 || field.toLowerCase() !== 'cookie') continue;
-      const value = findCookie(raw[i + 1] ?? '', name);
+      const field = nameAt(raw, i);
+      if (!isCookieField(field)) continue;
+      const value = findCookie(valueAt(raw, i), name);
       if (value !== undefined) return detached(value);
     }
     return undefined;
   }
 
+  /**
+   * Returns the decoded value of a parameter of the query.
+   *
+   * @throws AmbiguousField if servers could disagree about the value
+   */
   query(name: string): string | undefined {
     return this.#parameter(name, isReadAs);
   }
 
+  /**
+   * Returns the parameter that a server could take for a field of the body, such as `user.name`.
+   *
+   * @throws AmbiguousField if servers could disagree about the value
+   */
   queryField(path: string): string | undefined {
     return this.#parameter(path, isReadAsField);
   }
 
+  /**
+   * Returns every value that some server could read under one of the names.
+   *
+   * @throws AmbiguousField if there are more than {@link MAX_QUERY_VALUES}
+   */
   queryValues(names: readonly string[]): readonly string[] {
     if (this.search === '') return [];
 
@@ -175,7 +210,7 @@ export class NormalizedRequest implements LimitedRequest {
     throw new AmbiguousField(`The query must have ${most}: a rate limit depends on them.`);
   }
 
-  /** @param isSpelling whether a server could read the given name as `name` */
+  /** Finds the only parameter for which `isSpelling` says that a server could read it as `name`. */
   #parameter(
     name: string,
     isSpelling: (given: string, name: string) => boolean,
@@ -194,7 +229,8 @@ export class NormalizedRequest implements LimitedRequest {
       const separated = text.charAt(start - 1) !== ';' && text.charAt(end) !== ';';
       if (found !== undefined || given !== name || !separated) {
         throw new AmbiguousField(
-          `The query must have the parameter ${name} only once, in this spelling, and separated by "&": a rate limit depends on it.`,
+          `The query must have the parameter ${name} only once, in this spelling, ` +
+            'and separated by "&": a rate limit depends on it.',
         );
       }
       found = trimmed(parameterText(text.slice(nameEnd + 1, end)));
@@ -214,6 +250,7 @@ export interface DescribedRequest {
   readonly peer: string;
 }
 
+/** Normalizes a described request as if the gateway had received it. Problems are in `error`. */
 export function normalizeDescribed(
   described: DescribedRequest,
   trustedProxies: TrustedProxies,
@@ -231,7 +268,7 @@ export function normalizeDescribed(
   return request;
 }
 
-/** The flat list of some headers. */
+/** Converts the headers of Node.js to a flat list, in which names and values alternate. */
 export function fieldsOf(
   headers: Readonly<Record<string, string | readonly string[] | undefined>>,
 ): string[] {
@@ -242,141 +279,15 @@ export function fieldsOf(
 
 const NO_PATH: NormalPath = { forward: '', match: '', decoded: '', loose: undefined };
 
+const AMPERSAND = '&'.charCodeAt(0);
+const SEMICOLON = ';'.charCodeAt(0);
+
+/** Whether some server ends a parameter of the query at this character. */
+function isSeparator(code: number): boolean {
+  return code === AMPERSAND || code === SEMICOLON;
+}
+
+/** Whether a server could read the parameter `given` as the field at `path`. */
 function isReadAsField(given: string, path: string): boolean {
   return isReadAs(given, path) || readingsOf(given).includes(foldedName(path));
-}
-
-function isSeparator(code: number): boolean {
-  return code === 38 || code === 59;
-}
-
-/**
- * The host of a request (RFC 9112, 3.2). HTTP/1.1 requires exactly one valid Host field, HTTP/1.0
- * allows at most one. The authority of an absolute-form target takes precedence.
- */
-function readHost(
-  head: RequestHead,
-  version: HttpVersion,
-  authority: string | undefined,
-): string | undefined {
-  if (head.hostCount > 1 || (head.hostCount === 0 && version !== '1.0')) return undefined;
-  const named = head.hostCount === 0 ? '' : normalizeHost(head.host);
-  if (named === undefined) return undefined;
-  return authority === undefined ? named : normalizeHost(authority);
-}
-
-/** A parsed request target (RFC 9112, 3.2). */
-export interface Target {
-  /** From an absolute-form target. Overrides the Host field. */
-  readonly authority: string | undefined;
-  /** Begins with `/`, or is `*` (only for OPTIONS). */
-  readonly path: string;
-  /** With its question mark; '' if missing. Only bytes outside ASCII are escaped. */
-  readonly query: string;
-}
-
-/**
- * Accepts the origin-form, the absolute-form with http or https, and `*` for OPTIONS.
- * @returns undefined for others
- */
-export function parseTarget(method: string, text: string): Target | undefined {
-  if (text.charCodeAt(0) === 47) return split(undefined, text);
-  if (text === '*')
-    return method === 'OPTIONS' ? { authority: undefined, path: '*', query: '' } : undefined;
-  const start = schemeEnd(text);
-  if (start === -1) return undefined;
-  let end = text.length;
-  for (let i = start; i < text.length; i++) {
-    const c = text.charCodeAt(i);
-    if (c === 47 || c === 63) {
-      end = i;
-      break;
-    }
-  }
-  const authority = text.slice(start, end);
-  const rest = text.slice(end);
-  if (rest === '') return { authority, path: method === 'OPTIONS' ? '*' : '/', query: '' };
-  return split(authority, rest.charCodeAt(0) === 47 ? rest : `/${rest}`);
-}
-
-/**
- * The path of a target that is not valid, for the log: without user information, host and query, as
- * far as possible.
- */
-export function loggedPath(target: string): string {
-  return target.replace(/[?#].*/, '').replace(/^(?:[a-z]+:\/\/[^/]*|[^/]*@)/i, '');
-}
-
-function split(authority: string | undefined, rest: string): Target | undefined {
-  const mark = rest.indexOf('?');
-  const received = mark === -1 ? '' : rest.slice(mark);
-  // Some clients send what users type. Escaped like the path, `é` and `%C3%A9` are one key.
-  const query = /[\x80-\xff]/.test(received)
-    ? received.replace(/[\x80-\xff]/g, (byte) => escapeByte(byte.charCodeAt(0)))
-    : received;
-  // Requests must not contain fragments (RFC 9110, 4.2.5). An upstream that removes one would see
-  // another query.
-  if (query.includes('#')) return undefined;
-  return { authority, path: mark === -1 ? rest : rest.slice(0, mark), query };
-}
-
-function schemeEnd(text: string): number {
-  const scheme = text.slice(0, 8).toLowerCase();
-  if (scheme === 'https://') return 8;
-  return scheme.startsWith('http://') ? 7 : -1;
-}
-
-const HOST_CACHE_LIMIT = 1_000;
-/**
- * Caches parsed Host fields, because most requests have one of a few. Its size is limited, so that
- * random values cannot fill the memory.
- */
-const cache = new Map<string, string>();
-
-/**
- * The host of a Host field or authority: in lower case, without port and trailing dot, so that
- * `Example.com.:80` and `example.com` are equal. IPv6 literals keep their brackets.
- *
- * @returns undefined unless the field is `uri-host [":" port]` (RFC 9112, 3.2). User information,
- *   paths, lists and percent-encoding are invalid
- */
-export function normalizeHost(field: string): string | undefined {
-  const known = cache.get(field);
-  if (known !== undefined) return known;
-  const read = readHostField(field);
-  if (read === undefined) return undefined;
-  const host = detached(read);
-  if (cache.size >= HOST_CACHE_LIMIT) cache.clear();
-  cache.set(detached(field), host);
-  return host;
-}
-
-function readHostField(field: string): string | undefined {
-  if (field.length > 255 + 6) return undefined;
-  let end = field.length;
-  if (field.charCodeAt(0) === 91) {
-    end = field.indexOf(']') + 1;
-    const literal = field.slice(1, end - 1);
-    if (end === 0 || literal.includes('%') || !ipaddr.IPv6.isValid(literal)) return undefined;
-  } else {
-    const colon = field.indexOf(':');
-    if (colon !== -1) end = colon;
-    for (let i = 0; i < end; i++) if (HOST_NAME[field.charCodeAt(i)] !== 1) return undefined;
-  }
-  if (!validPort(field, end)) return undefined;
-  const name = field.slice(0, end).toLowerCase();
-  if (name.startsWith('[')) return `[${ipaddr.IPv6.parse(name.slice(1, -1)).toRFC5952String()}]`;
-  const host = name.endsWith('.') ? name.slice(0, -1) : name;
-  return host === '' || host.endsWith('.') ? undefined : host;
-}
-
-/** Whether the rest of the field is empty, or a colon and at most five digits. */
-function validPort(field: string, from: number): boolean {
-  if (from === field.length) return true;
-  if (field.charCodeAt(from) !== 58 || field.length - from > 6) return false;
-  for (let i = from + 1; i < field.length; i++) {
-    const c = field.charCodeAt(i);
-    if (c < 48 || c > 57) return false;
-  }
-  return true;
 }

@@ -211,7 +211,9 @@ describe('forward auth with the documented configuration', () => {
     const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
       (name) => `${name}_temp_path DIR/temp/${name};`,
     );
-    const around = `daemon off; pid DIR/pid; error_log DIR/error.log; events {} http { access_log off; ${temp.join(' ')}`;
+    const around =
+      'daemon off; pid DIR/pid; error_log DIR/error.log; events {} ' +
+      `http { access_log off; ${temp.join(' ')}`;
     const named = servers.replace('location / {', 'server_name example.com; location / {');
     const files = { 'nginx.conf': `${around} ${named} ${documented('default_server', port)} }` };
     return startProxy(t, requireServer('nginx'), port, files, [

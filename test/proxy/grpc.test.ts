@@ -57,7 +57,8 @@ describe('gRPC calls', { concurrency: true }, () => {
     const metadata = new Metadata();
     metadata.set('sent-bin', Buffer.from([0, 255, 10, 13]));
     await assert.rejects(client.unary('hello', metadata), (error: ServiceError) => {
-      assert.deepEqual([error.code, error.details], [status.FAILED_PRECONDITION, 'hello: 100 % é']);
+      assert.equal(error.code, status.FAILED_PRECONDITION);
+      assert.equal(error.details, 'hello: 100 % é');
       assert.deepEqual(error.metadata.get('seen-bin'), [Buffer.from([0, 255, 10, 13])]);
       return true;
     });

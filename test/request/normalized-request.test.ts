@@ -7,11 +7,9 @@ import type { HttpVersion } from '../../src/http/http-message.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { fieldKind, HOP_BY_HOP, PLAIN } from '../../src/http/http-syntax.ts';
 import { requestFraming } from '../../src/http/http1/http1-parser.ts';
-import {
-  NormalizedRequest,
-  normalizeHost,
-  parseTarget,
-} from '../../src/request/normalized-request.ts';
+import { normalizeHost } from '../../src/request/host.ts';
+import { NormalizedRequest } from '../../src/request/normalized-request.ts';
+import { parseTarget } from '../../src/request/request-target.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 
 describe('hosts', () => {

@@ -5,6 +5,8 @@ import { runAtOnce, STEP_BYTES } from '../../src/core/steps.ts';
 import { AmbiguousField } from '../../src/request/limited-request.ts';
 import { formatOf, readFields } from '../../src/request/request-fields.ts';
 
+const TWO_CHARSETS = '\r\nContent-Type: text/plain; charset=utf-16; charset=utf-8';
+
 const FORM = 'application/x-www-form-urlencoded';
 const MULTIPART = 'multipart/form-data; boundary=XX';
 
@@ -122,7 +124,7 @@ test('rejects bodies that are not what Content-Type says', () => {
     `${part('x', 'ann', '\r\n name="username"')}--XX--`,
     `${part('username', 'YW5u', '\r\nContent-Transfer-Encoding: base64')}--XX--`,
     `${part('username', 'ann', '\r\nContent-Type: text/plain; charset=utf-16')}--XX--`,
-    `${part('username', 'ann', '\r\nContent-Type: text/plain; charset=utf-16; charset=utf-8')}--XX--`,
+    `${part('username', 'ann', TWO_CHARSETS)}--XX--`,
   ]) {
     assert.equal(read(MULTIPART, body), 400, body);
   }
@@ -259,7 +261,8 @@ test('reads bodies that only resemble those with a decoy', () => {
       next,
     );
   }
-  const body = `${part('file', '--\r\n', '; filename="my name.txt"')}${part('username', 'ann')}--XX--`;
+  const file = part('file', '--\r\n', '; filename="my name.txt"');
+  const body = `${file}${part('username', 'ann')}--XX--`;
   assert.equal(read('multipart/form-data; boundary=--=_1', body.replaceAll('XX', '--=_1')), 'ann');
   assert.equal(read(FORM, 'a=1;2&username=ann'), 'ann');
   assert.equal(read(FORM, `username=${'%61'.repeat(1_000)}`), 'a'.repeat(1_000));

@@ -31,6 +31,7 @@ import {
   informationFields,
   switchingFields,
 } from './proxy-headers.ts';
+import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
 
@@ -88,11 +89,11 @@ const MAX_UNSENT_BYTES = 262_144;
 /**
  * Forwards one request to an upstream, with retries, and its response to the client.
  *
- * The methods `body…` receive the events of the request body, and the methods `on…` the events of
+ * The methods `body*` receive the events of the request body, and the methods `on*` the events of
  * the connection to the server. Unless `abort` is called, forwarding ends with exactly one call of
  * `forwarded`, `respondWithError` or `aborted` of the exchange.
  */
-export class Forwarding implements UpstreamHandler {
+export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #exchange: Exchange;
   readonly #context: ForwardingContext;
   readonly #route: Route;
@@ -140,21 +141,21 @@ export class Forwarding implements UpstreamHandler {
 
   /** Prepares forwarding, which `start` begins. `client` is the address by which it is counted. */
   constructor(
-    owner: Exchange,
+    exchange: Exchange,
     context: ForwardingContext,
     route: Route,
     upstream: Upstream,
     client: string,
     decision: RequestDecision,
   ) {
-    this.#exchange = owner;
+    this.#exchange = exchange;
     this.#context = context;
     this.#route = route;
     this.#upstream = upstream;
-    this.attempts = new Attempts(upstream, context, owner.trace, owner.request);
+    this.attempts = new Attempts(upstream, context, exchange.trace, exchange.request);
     this.#client = client;
-    this.#request = owner.received;
-    this.#response = owner.response;
+    this.#request = exchange.received;
+    this.#response = exchange.response;
     this.#limitFields = decision.headers;
     this.#meter = decision.charges?.meter;
     this.#lastMovedAt = context.coarseNow;

@@ -7,13 +7,22 @@ import { forwardableTrailers } from '../../http/http-syntax.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
-import type { Forwarding } from './forwarding.ts';
 
 /**
  * Chunks are joined in groups of this size, because each costs 100 bytes, and clients can send
  * single bytes.
  */
 const JOINED_CHUNKS = 128;
+
+/** Follows the arrival of a request body. */
+export interface BodyReader {
+  /** A part of the body, or its end, has arrived. */
+  bodyMoved(): void;
+  /** The body that was being collected is complete. */
+  bodyBuffered(content: Buffer): void;
+  /** The body is too large to be collected. */
+  bodyStreams(): void;
+}
 
 /**
  * The body of a request: buffered first, or streamed. Its first part is kept for retries until the
@@ -22,8 +31,10 @@ const JOINED_CHUNKS = 128;
 export class RequestBody implements BodyConsumer {
   readonly #exchange: Exchange;
   readonly #request: ClientRequest;
-  /** Gets the events of the body: the exchange while limits wait for it, then the forwarding. */
-  #reader: Exchange | Forwarding;
+  /**
+   * Gets the events of the body. It changes when limits have read the body and forwarding begins.
+   */
+  #reader: BodyReader | undefined = undefined;
   readonly #maxBytes: number;
   readonly #route: Route;
   /** Everything received so far. It is dropped once no retry can use it. */
@@ -35,10 +46,9 @@ export class RequestBody implements BodyConsumer {
   #call: UpstreamCall | undefined;
 
   /** Creates the body. If it grows beyond `maxBytes`, the request fails with a 413. */
-  constructor(owner: Exchange, maxBytes: number | undefined, route: Route) {
-    this.#exchange = owner;
-    this.#request = owner.received;
-    this.#reader = owner;
+  constructor(exchange: Exchange, maxBytes: number | undefined, route: Route) {
+    this.#exchange = exchange;
+    this.#request = exchange.received;
     this.#maxBytes = maxBytes ?? Number.POSITIVE_INFINITY;
     this.#route = route;
   }
@@ -57,7 +67,7 @@ export class RequestBody implements BodyConsumer {
    * Buffers the body and passes it to `reader.bodyBuffered`. If it has more than `maxBytes`, calls
    * `reader.bodyStreams` instead.
    */
-  collect(reader: Exchange | Forwarding, maxBytes: number): void {
+  collect(reader: BodyReader, maxBytes: number): void {
     this.#reader = reader;
     this.#collectBytes = maxBytes;
     if (this.#request.complete) this.bodyEnd();
@@ -71,7 +81,7 @@ export class RequestBody implements BodyConsumer {
   }
 
   /** Streams the body to the upstream, with backpressure. A retry gets it from the beginning. */
-  pumpTo(call: UpstreamCall, reader: Forwarding): void {
+  pumpTo(call: UpstreamCall, reader: BodyReader): void {
     this.#call = call;
     this.#reader = reader;
     this.#collectBytes = 0;
@@ -100,7 +110,7 @@ export class RequestBody implements BodyConsumer {
       return;
     }
 
-    this.#reader.bodyMoved();
+    this.#reader?.bodyMoved();
     const chunks = this.#chunks;
     if (chunks !== undefined) {
       if (this.#request.received > COLLECT_BYTES && this.#collectBytes === 0)
@@ -109,7 +119,7 @@ export class RequestBody implements BodyConsumer {
     }
 
     if (this.#collectBytes > 0) {
-      if (this.#request.received > this.#collectBytes) this.#reader.bodyStreams();
+      if (this.#request.received > this.#collectBytes) this.#reader?.bodyStreams();
     } else if (this.#call?.write(chunk) === false) this.#request.pause();
   }
 
@@ -123,7 +133,7 @@ export class RequestBody implements BodyConsumer {
 
   /** Ends the streamed request with its trailers, or hands over the collected body. */
   bodyEnd(): void {
-    this.#reader.bodyMoved();
+    this.#reader?.bodyMoved();
     const { trailers } = this.#request;
     if (this.#collectBytes === 0) {
       const { requestHeaders, limits } = this.#route;
@@ -134,7 +144,7 @@ export class RequestBody implements BodyConsumer {
       const content =
         this.#chunks.length === 1 && only !== undefined ? only : Buffer.concat(this.#chunks);
       this.#chunks = [content];
-      this.#reader.bodyBuffered(content);
+      this.#reader?.bodyBuffered(content);
     }
   }
 }

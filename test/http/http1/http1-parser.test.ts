@@ -12,7 +12,7 @@ import type { HttpError } from '../../../src/http/http-errors.ts';
 import { RequestHead } from '../../../src/http/http-message.ts';
 import type { RequestText } from '../../../src/http/http1/http1-parser.ts';
 import { parseRequest, requestFraming, startError } from '../../../src/http/http1/http1-parser.ts';
-import { parseTarget } from '../../../src/request/normalized-request.ts';
+import { parseTarget } from '../../../src/request/request-target.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 function parse(text: string): Partial<RequestText & HttpError> {

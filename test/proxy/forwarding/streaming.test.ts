@@ -271,7 +271,8 @@ describe('streaming', () => {
         String.fromCharCode(33 + ((i * 7) % 90)),
       ).join('');
       const sized = `Content-Length: ${size}\r\n\r\n${body}`;
-      const chunked = `Transfer-Encoding: chunked\r\n\r\n${size === 0 ? '' : `${size.toString(16)}\r\n${body}\r\n`}0\r\n\r\n`;
+      const chunk = size === 0 ? '' : `${size.toString(16)}\r\n${body}\r\n`;
+      const chunked = `Transfer-Encoding: chunked\r\n\r\n${chunk}0\r\n\r\n`;
       for (const path of ['/length', '/chunks']) {
         for (const framed of [sized, chunked]) {
           const response = await exchange(t, port, `POST ${path} HTTP/1.1\r\nHost: h\r\n${framed}`);

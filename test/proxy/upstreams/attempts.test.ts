@@ -145,7 +145,8 @@ describe('upstream failures', () => {
       req.on('end', () => res.end(String(size)));
     });
     const { port } = await startGateway(t, { servers: [DEAD, upstream.origin] });
-    const big = `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n${'x'.repeat(100_000)}`;
+    const bigHead = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n';
+    const big = bigHead + 'x'.repeat(100_000);
     for (let i = 0; i < 2; i++) assert.equal((await exchange(t, port, big)).body, '100000');
   });
 

@@ -1,0 +1,52 @@
+/** Splits the target of a request into authority, path and query (RFC 9112, 3.2). */
+import { escapeByte } from '../http/http-syntax.ts';
+
+/** A parsed request target (RFC 9112, 3.2). */
+export interface Target {
+  /** From an absolute-form target. Overrides the Host field. */
+  readonly authority: string | undefined;
+  /** Begins with `/`, or is `*` (only for OPTIONS). */
+  readonly path: string;
+  /** With its question mark; '' if missing. Only bytes outside ASCII are escaped. */
+  readonly query: string;
+}
+
+/** Captures the authority of a target in absolute-form, and what follows it. */
+const ABSOLUTE_FORM = /^https?:\/\/([^/?]*)(.*)$/is;
+
+/**
+ * Parses the origin-form, the absolute-form with http or https, and `*` for OPTIONS. Returns
+ * undefined for any other target.
+ */
+export function parseTarget(method: string, text: string): Target | undefined {
+  if (text.startsWith('/')) return splitAtQuery(undefined, text);
+  if (text === '*') {
+    return method === 'OPTIONS' ? { authority: undefined, path: '*', query: '' } : undefined;
+  }
+
+  const [, authority, rest] = ABSOLUTE_FORM.exec(text) ?? [];
+  if (rest === undefined) return undefined;
+  if (rest === '') return { authority, path: method === 'OPTIONS' ? '*' : '/', query: '' };
+  return splitAtQuery(authority, rest.startsWith('/') ? rest : `/${rest}`);
+}
+
+/**
+ * The path of a target that is not valid, for the log: without user information, host and query, as
+ * far as possible.
+ */
+export function loggedPath(target: string): string {
+  return target.replace(/[?#].*/, '').replace(/^(?:[a-z]+:\/\/[^/]*|[^/]*@)/i, '');
+}
+
+function splitAtQuery(authority: string | undefined, rest: string): Target | undefined {
+  const mark = rest.indexOf('?');
+  const received = mark === -1 ? '' : rest.slice(mark);
+  // Some clients send what users type. Escaped like the path, `é` and `%C3%A9` are one key.
+  const query = /[\x80-\xff]/.test(received)
+    ? received.replace(/[\x80-\xff]/g, (byte) => escapeByte(byte.charCodeAt(0)))
+    : received;
+  // Requests must not contain fragments (RFC 9110, 4.2.5). An upstream that removes one would see
+  // another query.
+  if (query.includes('#')) return undefined;
+  return { authority, path: mark === -1 ? rest : rest.slice(0, mark), query };
+}
