@@ -85,8 +85,8 @@ export interface ProxyHeader {
   /** In bytes. */
   readonly length: number;
   /**
-   * Canonical address. undefined: the load balancer sends requests of its own, or does not know the
-   * address.
+   * The canonical address of the client. It is missing if the load balancer sends requests of its
+   * own, or does not know the address.
    */
   readonly client: string | undefined;
 }
@@ -96,6 +96,21 @@ const MAX_TEXT = 107;
 const BINARY_START = '\r\n\r\n\0\r\nQUIT\n';
 /** With version, command, family and length, but without addresses. */
 const BINARY_START_BYTES = 16;
+// Positions in a binary header. One byte has the address family and the transport protocol.
+const COMMAND_AT = 12;
+const PROTOCOL_AT = 13;
+const LENGTH_AT = 14;
+// The commands of version 2: for the load balancer's own requests, and for those of a client.
+const LOCAL = 0x20;
+const PROXY = 0x21;
+/** The transport protocols are: unspecified, stream, datagram. */
+const UNSPECIFIED = 0;
+const MAX_TRANSPORT = 2;
+const IPV4_BYTES = 4;
+const IPV6_BYTES = 16;
+const PORT_BYTES = 2;
+/** The bytes of an IP address in each family: unspecified, IPv4, IPv6, Unix socket. */
+const ADDRESS_BYTES = [0, IPV4_BYTES, IPV6_BYTES, 0];
 
 /**
  * Parses a header of version 1 or 2 at the start of a connection
@@ -132,21 +147,24 @@ function parseText(text: string): ProxyHeader | 'incomplete' | 'invalid' {
 
 function parseBinary(input: Buffer): ProxyHeader | 'incomplete' | 'invalid' {
   if (input.length < BINARY_START_BYTES) return 'incomplete';
-  const command = input.readUInt8(12);
-  const family = input.readUInt8(13) >> 4;
-  const transport = input.readUInt8(13) & 15;
-  const length = BINARY_START_BYTES + input.readUInt16BE(14);
-  const isLocal = command === 0x20;
-  if (!isLocal && (command !== 0x21 || family > 3 || transport > 2)) return 'invalid';
-  // Family 3 is a Unix socket.
-  const addressBytes = isLocal || transport === 0 ? 0 : ([0, 4, 16, 0][family] ?? 0);
+  const command = input.readUInt8(COMMAND_AT);
+  const family = input.readUInt8(PROTOCOL_AT) >> 4;
+  const transport = input.readUInt8(PROTOCOL_AT) & 0x0f;
+  const length = BINARY_START_BYTES + input.readUInt16BE(LENGTH_AT);
+
+  const isLocal = command === LOCAL;
+  const isKnown = command === PROXY && family < ADDRESS_BYTES.length && transport <= MAX_TRANSPORT;
+  if (!isLocal && !isKnown) return 'invalid';
+
+  const addressBytes = isLocal || transport === UNSPECIFIED ? 0 : (ADDRESS_BYTES[family] ?? 0);
   const end = BINARY_START_BYTES + addressBytes;
   // Two addresses and two ports.
-  if (addressBytes > 0 && length < end + addressBytes + 4) return 'invalid';
+  if (addressBytes > 0 && length < end + addressBytes + 2 * PORT_BYTES) return 'invalid';
   if (input.length < length) return 'incomplete';
+
   const address = input.subarray(BINARY_START_BYTES, end);
   const text =
-    addressBytes === 4
+    addressBytes === IPV4_BYTES
       ? address.join('.')
       : (address.toString('hex').match(/.{4}/g) ?? []).join(':');
   return { length, client: canonicalIp(text) };

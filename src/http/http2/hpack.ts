@@ -10,6 +10,31 @@ export const DEFAULT_TABLE_SIZE = 4_096;
 /** What an entry counts in addition to its name and value (RFC 7541, 4.1). */
 const ENTRY_BYTES = 32;
 
+// The first bits of a field select its representation (RFC 7541, 6). The remaining bits of that
+// byte, given as a mask, are the prefix of an integer.
+const INDEXED = 0x80;
+const INDEXED_PREFIX = 0x7f;
+const LITERAL_TO_INDEX = 0x40;
+const LITERAL_TO_INDEX_PREFIX = 0x3f;
+const SIZE_UPDATE = 0x20;
+const SIZE_UPDATE_PREFIX = 0x1f;
+const LITERAL = 0x00;
+const LITERAL_PREFIX = 0x0f;
+// The first byte of a string (5.2).
+const HUFFMAN = 0x80;
+const LENGTH_PREFIX = 0x7f;
+// Each further byte of an integer has seven bits of it, and a flag that more bytes follow (5.1).
+const CONTINUES = 0x80;
+const DIGIT_BITS = 7;
+const DIGIT_MASK = 0x7f;
+/** Four further bytes are enough for any valid length or index. */
+const MAX_SHIFT = 3 * DIGIT_BITS;
+
+/** The decoder compacts its table once this many entries are evicted. */
+const MAX_EVICTED = 256;
+/** The start of a literal field with the name of entry 8, `:status`, and a value of 3 bytes. */
+const LITERAL_STATUS = '\x08\x03';
+
 /** Longer header blocks are not kept for comparison. */
 const MAX_REPEATED_BYTES = 512;
 
@@ -20,7 +45,7 @@ const MAX_REPEATED_BYTES = 512;
 export class HeaderField {
   readonly name: string;
   readonly value: string;
-  /** For the receiver: what it knows of the field; 0: nothing yet. */
+  /** The receiver's classification of the field, which is 0 until it has checked the field. */
   kind = 0;
 
   constructor(name: string, value: string) {
@@ -34,20 +59,69 @@ export class HeaderField {
 }
 
 /** RFC 7541, appendix A: names, some with values. The index of the first entry is 1. */
-const STATIC_TABLE = `
-:authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|:status=204|:status=206
-:status=304|:status=400|:status=404|:status=500|accept-charset|accept-encoding=gzip, deflate|accept-language|accept-ranges|accept
-access-control-allow-origin|age|allow|authorization|cache-control|content-disposition|content-encoding|content-language
-content-length|content-location|content-range|content-type|cookie|date|etag|expect|expires|from|host|if-match
-if-modified-since|if-none-match|if-range|if-unmodified-since|last-modified|link|location|max-forwards|proxy-authenticate
-proxy-authorization|range|referer|refresh|retry-after|server|set-cookie|strict-transport-security|transfer-encoding|user-agent
-vary|via|www-authenticate`
-  .trim()
-  .split(/[|\n]/)
-  .map((entry) => {
-    const [name = '', value = ''] = entry.split('=');
-    return new HeaderField(name, value);
-  });
+const STATIC_TABLE = [
+  new HeaderField(':authority', ''),
+  new HeaderField(':method', 'GET'),
+  new HeaderField(':method', 'POST'),
+  new HeaderField(':path', '/'),
+  new HeaderField(':path', '/index.html'),
+  new HeaderField(':scheme', 'http'),
+  new HeaderField(':scheme', 'https'),
+  new HeaderField(':status', '200'),
+  new HeaderField(':status', '204'),
+  new HeaderField(':status', '206'),
+  new HeaderField(':status', '304'),
+  new HeaderField(':status', '400'),
+  new HeaderField(':status', '404'),
+  new HeaderField(':status', '500'),
+  new HeaderField('accept-charset', ''),
+  new HeaderField('accept-encoding', 'gzip, deflate'),
+  new HeaderField('accept-language', ''),
+  new HeaderField('accept-ranges', ''),
+  new HeaderField('accept', ''),
+  new HeaderField('access-control-allow-origin', ''),
+  new HeaderField('age', ''),
+  new HeaderField('allow', ''),
+  new HeaderField('authorization', ''),
+  new HeaderField('cache-control', ''),
+  new HeaderField('content-disposition', ''),
+  new HeaderField('content-encoding', ''),
+  new HeaderField('content-language', ''),
+  new HeaderField('content-length', ''),
+  new HeaderField('content-location', ''),
+  new HeaderField('content-range', ''),
+  new HeaderField('content-type', ''),
+  new HeaderField('cookie', ''),
+  new HeaderField('date', ''),
+  new HeaderField('etag', ''),
+  new HeaderField('expect', ''),
+  new HeaderField('expires', ''),
+  new HeaderField('from', ''),
+  new HeaderField('host', ''),
+  new HeaderField('if-match', ''),
+  new HeaderField('if-modified-since', ''),
+  new HeaderField('if-none-match', ''),
+  new HeaderField('if-range', ''),
+  new HeaderField('if-unmodified-since', ''),
+  new HeaderField('last-modified', ''),
+  new HeaderField('link', ''),
+  new HeaderField('location', ''),
+  new HeaderField('max-forwards', ''),
+  new HeaderField('proxy-authenticate', ''),
+  new HeaderField('proxy-authorization', ''),
+  new HeaderField('range', ''),
+  new HeaderField('referer', ''),
+  new HeaderField('refresh', ''),
+  new HeaderField('retry-after', ''),
+  new HeaderField('server', ''),
+  new HeaderField('set-cookie', ''),
+  new HeaderField('strict-transport-security', ''),
+  new HeaderField('transfer-encoding', ''),
+  new HeaderField('user-agent', ''),
+  new HeaderField('vary', ''),
+  new HeaderField('via', ''),
+  new HeaderField('www-authenticate', ''),
+];
 
 /** A decoded header block. The same block again has the same array of fields. */
 export interface DecodedBlock {
@@ -75,10 +149,9 @@ export class HpackDecoder {
   #last: DecodedBlock | undefined = undefined;
 
   /**
-   * @param maxSize most bytes of fields as RFC 9113 counts them (6.5.2). The table stays correct
-   *   beyond it, but further fields are dropped
-   * @returns undefined if the block is malformed, after which no other can be decoded.
-   *   `isTooLarge`: fields are missing
+   * Decodes a block. Returns `undefined` if it is malformed; no further block can be decoded then.
+   * @param maxSize the maximum bytes of fields as RFC 9113 counts them (6.5.2). The table stays
+   *   correct beyond it, but further fields are dropped and `isTooLarge` is set
    */
   decode(bytes: Buffer, maxSize: number): DecodedBlock | undefined {
     const { length } = bytes;
@@ -103,14 +176,14 @@ export class HpackDecoder {
     while (this.#at < bytes.length) {
       const first = bytes[this.#at] ?? 0;
       let field: HeaderField | undefined;
-      if (first >= 0x80) field = this.#entry(this.#integer(bytes, 0x7f));
-      else if (first >= 0x40) {
-        field = this.#literal(bytes, 0x3f);
+      if (first >= INDEXED) field = this.#entry(this.#integer(bytes, INDEXED_PREFIX));
+      else if (first >= LITERAL_TO_INDEX) {
+        field = this.#literal(bytes, LITERAL_TO_INDEX_PREFIX);
         if (field !== undefined) this.#insert(field);
-      } else if (first < 0x20) field = this.#literal(bytes, 0x0f);
+      } else if (first < SIZE_UPDATE) field = this.#literal(bytes, LITERAL_PREFIX);
       else {
         // A new table size: only at the start of a block.
-        const capacity = this.#integer(bytes, 0x1f);
+        const capacity = this.#integer(bytes, SIZE_UPDATE_PREFIX);
         if (!isStart || capacity < 0 || capacity > DEFAULT_TABLE_SIZE) return undefined;
         this.#capacity = capacity;
         this.#evict();
@@ -139,8 +212,8 @@ export class HpackDecoder {
 
   /** @returns undefined if it is malformed or incomplete */
   #string(bytes: Buffer): string | undefined {
-    const isHuffman = (bytes[this.#at] ?? 0) >= 0x80;
-    const length = this.#integer(bytes, 0x7f);
+    const isHuffman = (bytes[this.#at] ?? 0) >= HUFFMAN;
+    const length = this.#integer(bytes, LENGTH_PREFIX);
     const start = this.#at;
     const end = start + length;
     if (length < 0 || end > bytes.length) return undefined;
@@ -156,11 +229,11 @@ export class HpackDecoder {
     let value = (bytes[this.#at++] ?? 0) & prefix;
     if (this.#at > bytes.length) return -1;
     if (value < prefix) return value;
-    for (let shift = 0; shift <= 21; shift += 7) {
+    for (let shift = 0; shift <= MAX_SHIFT; shift += DIGIT_BITS) {
       const byte = bytes[this.#at++];
       if (byte === undefined) return -1;
-      value += (byte & 0x7f) << shift;
-      if (byte < 0x80) return value;
+      value += (byte & DIGIT_MASK) << shift;
+      if (byte < CONTINUES) return value;
     }
     return -1;
   }
@@ -177,7 +250,7 @@ export class HpackDecoder {
       this.#size -= this.#table[this.#first]?.size ?? 0;
       this.#first++;
     }
-    if (this.#first < 256) return;
+    if (this.#first < MAX_EVICTED) return;
     this.#table = this.#table.slice(this.#first);
     this.#first = 0;
   }
@@ -230,11 +303,13 @@ export class HpackEncoder {
     const smallest = this.#smallest;
     if (smallest === undefined) return '';
     this.#smallest = undefined;
-    const current = integer(0x20, 0x1f, this.#capacity);
-    return smallest < this.#capacity ? integer(0x20, 0x1f, smallest) + current : current;
+    const current = integer(SIZE_UPDATE, SIZE_UPDATE_PREFIX, this.#capacity);
+    return smallest < this.#capacity
+      ? integer(SIZE_UPDATE, SIZE_UPDATE_PREFIX, smallest) + current
+      : current;
   }
 
-  /** @param name in any case */
+  /** Encodes a field, whose name may be in any case. */
   field(name: string, value: string): string {
     const known = this.#names.get(name) ?? this.#know(name);
     if (known.value !== value) {
@@ -244,15 +319,17 @@ export class HpackEncoder {
     }
     const age = this.#inserted - known.entry;
     if (known.entry > 0 && age < this.#sizes.length)
-      return integer(0x80, 0x7f, STATIC_TABLE.length + 1 + age);
+      return integer(INDEXED, INDEXED_PREFIX, STATIC_TABLE.length + 1 + age);
     known.entry = this.#insert(name.length + value.length + ENTRY_BYTES);
     return known.literalToIndex + text(value);
   }
 
-  /** A field that is not added to the table, although it is repeated. */
+  /** Encodes `:status`, which is not added to the dynamic table although it is repeated. */
   status(status: number): string {
     const index = STATUS_INDEXES.get(status);
-    return index === undefined ? `\x08\x03${status}` : String.fromCharCode(0x80 | index);
+    return index === undefined
+      ? `${LITERAL_STATUS}${status}`
+      : String.fromCharCode(INDEXED | index);
   }
 
   #know(name: string): KnownName {
@@ -260,8 +337,8 @@ export class HpackEncoder {
     const index = STATIC_TABLE.findIndex((field) => field.name === lower) + 1;
     const suffix = index === 0 ? text(lower) : '';
     const known = {
-      literal: integer(0, 0x0f, index) + suffix,
-      literalToIndex: integer(0x40, 0x3f, index) + suffix,
+      literal: integer(LITERAL, LITERAL_PREFIX, index) + suffix,
+      literalToIndex: integer(LITERAL_TO_INDEX, LITERAL_TO_INDEX_PREFIX, index) + suffix,
       value: '',
       entry: 0,
     };
@@ -296,10 +373,11 @@ function integer(flags: number, prefix: number, value: number): string {
   if (value < prefix) return String.fromCharCode(flags | value);
   let encoded = String.fromCharCode(flags | prefix);
   let rest = value - prefix;
-  for (; rest >= 0x80; rest >>>= 7) encoded += String.fromCharCode((rest & 0x7f) | 0x80);
+  for (; rest >= CONTINUES; rest >>>= DIGIT_BITS)
+    encoded += String.fromCharCode((rest & DIGIT_MASK) | CONTINUES);
   return encoded + String.fromCharCode(rest);
 }
 
 function text(value: string): string {
-  return integer(0, 0x7f, value.length) + value;
+  return integer(0, LENGTH_PREFIX, value.length) + value;
 }

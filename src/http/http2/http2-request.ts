@@ -1,3 +1,4 @@
+import { isBlank, isFieldChar, isUpperCase } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
 import { decimal, isTarget, isToken, TOKEN } from '../http-syntax.ts';
 import type { HeaderField } from './hpack.ts';
@@ -11,6 +12,7 @@ export interface RequestHeader {
 }
 
 // What is known of a field, kept in `HeaderField.kind`.
+const UNCHECKED = 0;
 const MALFORMED = 1;
 const ORDINARY = 2;
 const METHOD = 3;
@@ -42,48 +44,82 @@ const CONNECTION_FIELDS = new Set([
  * @returns undefined if it is malformed, or if HTTP/1.1 could not express it unambiguously
  */
 export function readRequest(received: readonly HeaderField[]): RequestHeader | undefined {
-  let method: string | undefined;
-  let scheme: string | undefined;
-  let authority: string | undefined;
-  let target: string | undefined;
+  const pseudo: PseudoFields = {
+    method: undefined,
+    scheme: undefined,
+    authority: undefined,
+    target: undefined,
+  };
   let host: string | undefined;
-  let cookieAt = 0;
+  let cookieAt: number | undefined;
+  // The first field is reserved for Host.
   const fields = ['host', ''];
+
   for (const field of received) {
     const { name, value } = field;
-    if (field.kind === 0) field.kind = kindOf(name, value);
-    const { kind } = field;
+    const kind = cachedKindOf(field);
     if (kind === ORDINARY) fields.push(name, value);
-    else if (kind === COOKIE) {
-      // Clients may send each cookie in a field of its own (RFC 9113, 8.2.3).
-      if (cookieAt === 0) cookieAt = fields.push(name, value) - 1;
-      else fields[cookieAt] += `; ${value}`;
-    } else if (kind === HOST) {
-      if (host !== undefined) return undefined;
-      host = value;
-    } else if (kind === MALFORMED || fields.length > 2 || host !== undefined) return undefined;
-    else if (kind === METHOD && method === undefined) method = value;
-    else if (kind === SCHEME && scheme === undefined) scheme = value;
-    else if (kind === PATH && target === undefined) target = value;
-    else if (kind === AUTHORITY && authority === undefined) authority = value;
-    else return undefined;
+    else if (kind === COOKIE) cookieAt = addCookie(fields, cookieAt, value);
+    else if (kind === HOST && host === undefined) host = value;
+    else {
+      // Pseudo-fields come before all other fields.
+      const isTooLate = fields.length > 2 || host !== undefined;
+      if (isTooLate || !setPseudoField(pseudo, kind, value)) return undefined;
+    }
   }
-  // Servers disagree about which one counts (RFC 9113, 8.3.1).
-  if (
-    host !== undefined &&
-    authority !== undefined &&
-    host.toLowerCase() !== authority.toLowerCase()
-  )
-    return undefined;
+  return requestOf(pseudo, host, fields);
+}
+
+interface PseudoFields {
+  method: string | undefined;
+  scheme: string | undefined;
+  authority: string | undefined;
+  target: string | undefined;
+}
+
+/** Returns false if the field is repeated, or is not a pseudo-field of requests. */
+function setPseudoField(pseudo: PseudoFields, kind: number, value: string): boolean {
+  if (kind === METHOD && pseudo.method === undefined) pseudo.method = value;
+  else if (kind === SCHEME && pseudo.scheme === undefined) pseudo.scheme = value;
+  else if (kind === PATH && pseudo.target === undefined) pseudo.target = value;
+  else if (kind === AUTHORITY && pseudo.authority === undefined) pseudo.authority = value;
+  else return false;
+  return true;
+}
+
+/**
+ * Joins cookies, because clients may send each in a field of its own (RFC 9113, 8.2.3). Returns the
+ * index of the joined value in `fields`.
+ */
+function addCookie(fields: string[], cookieAt: number | undefined, value: string): number {
+  if (cookieAt !== undefined) {
+    fields[cookieAt] += `; ${value}`;
+    return cookieAt;
+  }
+  fields.push('cookie', value);
+  return fields.length - 1;
+}
+
+/** Checks that the pseudo-fields are complete, and fills in or removes the reserved Host field. */
+function requestOf(
+  { method, scheme, authority, target }: PseudoFields,
+  host: string | undefined,
+  fields: string[],
+): RequestHeader | undefined {
+  // If Host and :authority differ, servers disagree about which of them counts (RFC 9113, 8.3.1).
+  const hasBoth = host !== undefined && authority !== undefined;
+  if (hasBoth && host.toLowerCase() !== authority.toLowerCase()) return undefined;
   if (method === undefined) return undefined;
-  if (method === 'CONNECT')
-    return scheme === undefined && target === undefined
-      ? { method, target: '', head: new RequestHead(fields) }
-      : undefined;
+
+  if (method === 'CONNECT') {
+    if (scheme !== undefined || target !== undefined) return undefined;
+    return { method, target: '', head: new RequestHead(fields) };
+  }
   if (scheme === undefined || target === undefined) return undefined;
-  authority ??= host;
-  if (authority === undefined) fields.splice(0, 2);
-  else fields[1] = authority;
+
+  const hostValue = authority ?? host;
+  if (hostValue === undefined) fields.splice(0, 2);
+  else fields[1] = hostValue;
   return { method, target, head: new RequestHead(fields) };
 }
 
@@ -95,15 +131,14 @@ export interface ResponseFields {
   readonly contentLength: number | undefined;
 }
 
-/** @returns undefined if it is malformed (RFC 9113, 8.3.2) */
+/** Reads the header of a response (RFC 9113, 8.3.2). Returns `undefined` if it is malformed. */
 export function readResponse(received: readonly HeaderField[]): ResponseFields | undefined {
   let status = 0;
   let contentLength: number | undefined;
   const fields: string[] = [];
   for (const field of received) {
     const { name, value } = field;
-    if (field.kind === 0) field.kind = kindOf(name, value);
-    const { kind } = field;
+    const kind = cachedKindOf(field);
     if (kind === STATUS && status === 0 && fields.length === 0) status = Number(value);
     else if (kind !== ORDINARY && kind !== COOKIE) return undefined;
     else {
@@ -117,15 +152,21 @@ export function readResponse(received: readonly HeaderField[]): ResponseFields |
   return status === 0 ? undefined : { status, fields, contentLength };
 }
 
-/** @returns flat; undefined if they are malformed */
+/** Returns the alternating names and values of trailers, or `undefined` if they are malformed. */
 export function readTrailers(received: readonly HeaderField[]): readonly string[] | undefined {
   const fields: string[] = [];
   for (const field of received) {
-    if (field.kind === 0) field.kind = kindOf(field.name, field.value);
-    if (field.kind !== ORDINARY && field.kind !== HOST && field.kind !== COOKIE) return undefined;
+    const kind = cachedKindOf(field);
+    if (kind !== ORDINARY && kind !== HOST && kind !== COOKIE) return undefined;
     fields.push(field.name, field.value);
   }
   return fields;
+}
+
+/** Fields of the HPACK tables are shared by many messages, and are checked only once. */
+function cachedKindOf(field: HeaderField): number {
+  if (field.kind === UNCHECKED) field.kind = kindOf(field.name, field.value);
+  return field.kind;
 }
 
 function kindOf(name: string, value: string): number {
@@ -133,12 +174,14 @@ function kindOf(name: string, value: string): number {
   if (pseudo !== undefined) return isPseudoValue(pseudo, value) ? pseudo : MALFORMED;
   if (name === '' || CONNECTION_FIELDS.has(name) || !isFieldValue(value)) return MALFORMED;
   for (let i = 0; i < name.length; i++) {
-    const c = name.charCodeAt(i);
-    if (TOKEN[c] !== 1 || (c >= 65 && c <= 90)) return MALFORMED;
+    const code = name.charCodeAt(i);
+    if (TOKEN[code] !== 1 || isUpperCase(code)) return MALFORMED;
   }
   if (name === 'te' && value !== 'trailers') return MALFORMED;
   if (name === 'content-length' && decimal(value) < 0) return MALFORMED;
-  return name === 'host' ? HOST : name === 'cookie' ? COOKIE : ORDINARY;
+
+  if (name === 'host') return HOST;
+  return name === 'cookie' ? COOKIE : ORDINARY;
 }
 
 function isPseudoValue(kind: number, value: string): boolean {
@@ -154,12 +197,8 @@ function isPseudoValue(kind: number, value: string): boolean {
 /** No control characters, and no whitespace around the value (RFC 9113, 8.2.1). */
 function isFieldValue(value: string): boolean {
   for (let i = 0; i < value.length; i++) {
-    const c = value.charCodeAt(i);
-    if ((c < 32 && c !== 9) || c === 127) return false;
+    if (!isFieldChar(value.charCodeAt(i))) return false;
   }
-  const last = value.charCodeAt(value.length - 1);
-  return (
-    value === '' ||
-    !(value.charCodeAt(0) === 32 || value.charCodeAt(0) === 9 || last === 32 || last === 9)
-  );
+  if (value === '') return true;
+  return !isBlank(value.charCodeAt(0)) && !isBlank(value.charCodeAt(value.length - 1));
 }

@@ -18,6 +18,14 @@ const CODE_LENGTHS = [
   24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26, 30,
 ];
 const END_OF_STRING = 256;
+const SHORTEST_CODE_BITS = 5;
+const MAX_PADDING_BITS = 7;
+
+// The bits of input per transition, and the bits of a transition that hold its symbol.
+const STEP_BITS = 4;
+const STEP_MASK = (1 << STEP_BITS) - 1;
+const SYMBOL_BITS = 9;
+const SYMBOL_MASK = (1 << SYMBOL_BITS) - 1;
 
 /**
  * The code as a state machine that reads four bits at a time. A state is the part of a code read so
@@ -31,60 +39,72 @@ const MAY_END: boolean[] = [];
 const TRANSITIONS = buildTransitions();
 
 function buildTransitions(): Int32Array {
-  const nodes: Node[] = [{ next: [undefined, undefined], symbol: undefined, mayEnd: true }];
-  const [root] = nodes as [Node];
-  const symbols = CODE_LENGTHS.map((bits, symbol) => ({ bits, symbol })).sort(
-    (a, b) => a.bits - b.bits,
-  );
+  const root = createNode(true);
+  const states = buildTree(root);
+  const table = new Int32Array(states.length << STEP_BITS);
+  for (const [state, node] of states.entries()) {
+    MAY_END.push(node.mayEnd);
+    for (let bits = 0; bits <= STEP_MASK; bits++) {
+      table[(state << STEP_BITS) | bits] = transitionOf(root, node, bits);
+    }
+  }
+  return table;
+}
+
+/** Adds all codes to the binary tree. Returns its inner nodes, indexed by their state. */
+function buildTree(root: Node): readonly Node[] {
+  const states = [root];
+  const symbols = CODE_LENGTHS.map((bits, symbol) => ({ bits, symbol }));
+  symbols.sort((a, b) => a.bits - b.bits);
+
   let code = 0;
   let length = 0;
   for (const { bits, symbol } of symbols) {
     code <<= bits - length;
     length = bits;
+
     let node = root;
     for (let bit = bits - 1; bit >= 0; bit--) {
       const branch = (code >> bit) & 1;
       let next = node.next[branch];
       if (next === undefined) {
-        next = {
-          next: [undefined, undefined],
-          symbol: undefined,
-          mayEnd: node.mayEnd && branch === 1 && bits - bit < 8,
-        };
+        next = createNode(node.mayEnd && branch === 1 && bits - bit <= MAX_PADDING_BITS);
+        next.state = states.length;
         node.next[branch] = next;
-        if (bit > 0) nodes.push(next);
+        if (bit > 0) states.push(next);
       }
       node = next;
     }
     node.symbol = symbol;
     code++;
   }
-  const states = new Map(nodes.map((node, state) => [node, state]));
-  const table = new Int32Array(nodes.length * 16);
-  for (const [state, start] of nodes.entries()) {
-    MAY_END.push(start.mayEnd);
-    for (let bits = 0; bits < 16; bits++) {
-      let node: Node | undefined = start;
-      let symbol = NO_SYMBOL;
-      for (let bit = 3; bit >= 0 && node !== undefined; bit--) {
-        node = node.next[(bits >> bit) & 1];
-        if (node?.symbol === END_OF_STRING) node = undefined;
-        else if (node?.symbol !== undefined) {
-          symbol = node.symbol;
-          node = root;
-        }
-      }
-      table[state * 16 + bits] =
-        node === undefined ? INVALID : ((states.get(node) ?? 0) << 9) | symbol;
-    }
+  return states;
+}
+
+/** Follows four bits from a node, and returns the entry for `TRANSITIONS`. */
+function transitionOf(root: Node, start: Node, bits: number): number {
+  let node = start;
+  let symbol = NO_SYMBOL;
+  for (let bit = STEP_BITS - 1; bit >= 0; bit--) {
+    const next = node.next[(bits >> bit) & 1];
+    if (next === undefined || next.symbol === END_OF_STRING) return INVALID;
+
+    symbol = next.symbol ?? symbol;
+    node = next.symbol === undefined ? next : root;
   }
-  return table;
+  return (node.state << SYMBOL_BITS) | symbol;
+}
+
+function createNode(mayEnd: boolean): Node {
+  return { next: [undefined, undefined], symbol: undefined, state: 0, mayEnd };
 }
 
 interface Node {
   readonly next: [Node | undefined, Node | undefined];
   /** Set for the end of a code. */
   symbol: number | undefined;
+  /** The number of an inner node in the state machine. */
+  state: number;
   readonly mayEnd: boolean;
 }
 
@@ -95,20 +115,21 @@ let scratch = Buffer.allocUnsafeSlow(4_096);
  * @returns Latin-1; undefined if it is malformed
  */
 export function decodeHuffman(bytes: Buffer, start: number, end: number): string | undefined {
-  // The shortest code has 5 bits.
-  const longest = Math.ceil(((end - start) * 8) / 5);
+  const longest = Math.ceil(((end - start) * 8) / SHORTEST_CODE_BITS);
   if (scratch.length < longest) scratch = Buffer.allocUnsafeSlow(longest);
+
   let state = 0;
   let length = 0;
   for (let i = start; i < end; i++) {
     const byte = bytes[i] ?? 0;
-    const high = TRANSITIONS[(state << 4) | (byte >> 4)] ?? INVALID;
+    const high = TRANSITIONS[(state << STEP_BITS) | (byte >> STEP_BITS)] ?? INVALID;
     if (high === INVALID) return undefined;
-    if ((high & 0x1ff) !== NO_SYMBOL) scratch[length++] = high & 0xff;
-    const low = TRANSITIONS[((high >> 9) << 4) | (byte & 15)] ?? INVALID;
+    if ((high & SYMBOL_MASK) !== NO_SYMBOL) scratch[length++] = high & 0xff;
+
+    const low = TRANSITIONS[((high >> SYMBOL_BITS) << STEP_BITS) | (byte & STEP_MASK)] ?? INVALID;
     if (low === INVALID) return undefined;
-    if ((low & 0x1ff) !== NO_SYMBOL) scratch[length++] = low & 0xff;
-    state = low >> 9;
+    if ((low & SYMBOL_MASK) !== NO_SYMBOL) scratch[length++] = low & 0xff;
+    state = low >> SYMBOL_BITS;
   }
   return MAY_END[state] === true ? scratch.toString('latin1', 0, length) : undefined;
 }
