@@ -20,12 +20,14 @@ export interface CalendarWindowState {
 }
 
 /**
- * An instance whose clock is slower by less finds the counter of the previous period, instead of
- * starting it again.
+ * A counter outlives its period by this time, so that an instance with a slow clock finds it
+ * instead of starting the period again.
  */
 const GRACE_MS = 60_000;
-/** Each period ends with a bucket, because time zones differ by multiples of it. */
+/** All time zones differ by multiples of 15 minutes, so each period ends with a bucket. */
 const BUCKET_MS = 900_000;
+/** No period is shorter than this part of another one; February has 28 of 31 days. */
+const MIN_PERIOD_RATIO = 0.9;
 
 /**
  * Counts units in days, weeks or months of a calendar. Only instances know the calendar, so the end
@@ -50,15 +52,18 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     code === 'm' ? { algorithm: 'calendar-window', limit, windowMs, end } : undefined,
   decide(policy, state, cost, now, forcedAt) {
     const { limit, windowMs } = policy;
-    let { end, count } = { end: policy.end, count: 0 };
+    let end = policy.end;
+    let count = 0;
     // Ignores states from a wrong clock.
     if (
       state !== undefined &&
       state.end > Math.min(now, end - 1) &&
       state.end <= now + 2 * windowMs
     ) {
-      ({ end, count } = state);
+      end = state.end;
+      count = state.count;
     }
+
     // Decides like the fixed window 0, with as much time left.
     const window = { algorithm: 'fixed-window', limit, windowMs } as const;
     const time = windowMs - Math.max(1, end - now);
@@ -66,9 +71,9 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     return { ...decision, at: now, next: { end, count: decision.next.count } };
   },
   refund({ windowMs, end }, state, cost, chargedAt) {
-    // Periods differ in length by less than a tenth. If the ends differ by less than a period, the
-    // calendar has changed.
-    const isOtherPeriod = chargedAt < end - windowMs || state.end - end > 0.9 * windowMs;
+    // If the ends differ by less than a period, the calendar has changed.
+    const isOtherPeriod =
+      chargedAt < end - windowMs || state.end - end > MIN_PERIOD_RATIO * windowMs;
     return isOtherPeriod ? state : { end: state.end, count: Math.max(0, state.count - cost) };
   },
   used: (_policy, { end, count }, now) => (end > now ? count : 0),

@@ -74,14 +74,17 @@ function decide(
       count = state.count;
     }
   }
+
   const left = (index + 1) * windowMs - now;
   const free = limit - count;
   const allowed = forcedAt !== undefined || Math.max(1, cost) <= free;
   if (allowed) count = Math.min(count + cost, Number.MAX_SAFE_INTEGER);
+
+  const waitMs = cost > limit ? windowMs : left;
   return {
     allowed,
     remaining: Math.max(0, allowed ? free - cost : free),
-    retryAfterMs: allowed ? 0 : cost > limit ? windowMs : left,
+    retryAfterMs: allowed ? 0 : waitMs,
     resetMs: count === 0 ? 0 : Math.min(windowMs, left),
     at: Math.max(now, index * windowMs),
     next: { index, count },

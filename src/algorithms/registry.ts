@@ -21,9 +21,10 @@ export const ALGORITHMS = {
   concurrency,
 };
 
-/** Includes the one that rates select by their unit. */
+/** Also includes `calendar-window`, which is selected by the unit of a rate, not by its name. */
 export const ALL_ALGORITHMS = { ...ALGORITHMS, 'calendar-window': calendarWindow };
 
+/** The values of the setting `algorithm`. */
 export const ALGORITHM_NAMES = Object.keys(ALGORITHMS) as AlgorithmName[];
 
 /**
@@ -36,6 +37,11 @@ export function algorithmOf(
 export function algorithmOf(policy: Policy): Algorithm<Policy>;
 export function algorithmOf(policy: Policy): Algorithm<Policy> {
   return ALL_ALGORITHMS[policy.algorithm];
+}
+
+/** Whether all units of the policy become available at once, at the end of its window. */
+export function resetsAtOnce(policy: Policy): boolean {
+  return policy.algorithm !== 'concurrency' && algorithmOf(policy).resetsAtOnce;
 }
 
 /** The policy with these arguments; undefined if they are invalid. */

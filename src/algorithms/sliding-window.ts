@@ -33,13 +33,16 @@ export interface SlidingWindowState {
  *
  *     allowed: units in the last `buckets` buckets + cost ≤ limit
  *
+ * Weighting the oldest bucket instead is correct only for even traffic; bursts got almost twice the
+ * limit.
+ *
  * Bounds (half-open intervals of whole milliseconds):
  * - at most `limit` in any interval of one window length. Such an interval overlaps at most
- *   `buckets` buckets, because
- *   (buckets − 1) × s ≥ window, so the check of its last units counted all earlier ones;
+ *   `buckets` buckets, because (buckets − 1) × s ≥ window, so the check of its last units counted
+ *   all earlier units;
  * - a request is allowed if its cost and all charges of the last `buckets` × s add up to at most
- *   `limit`. A client that
- *   always uses up its quota therefore gets (buckets − 1) / buckets of it: 97.2% with 36 buckets.
+ *   `limit`. A client that always uses up its quota therefore gets (buckets − 1) / buckets of it:
+ *   97.2% with 36 buckets.
  *
  * After the clock was set back, charges count in the newest bucket until the clock has caught up.
  * Both bounds therefore hold in real time.
@@ -54,8 +57,10 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
       windowMs,
       buckets: fewestBuckets(windowMs, buckets),
     })),
-  describe: ({ limit, windowMs, buckets }, isReplicated) =>
-    `${formatRate({ count: limit, windowMs })} sliding-window${isReplicated ? '' : `, ${buckets} buckets`}`,
+  describe({ limit, windowMs, buckets }, isReplicated) {
+    const text = `${formatRate({ count: limit, windowMs })} sliding-window`;
+    return isReplicated ? text : `${text}, ${buckets} buckets`;
+  },
   // The prefix `s` is taken by an earlier format, in which the oldest bucket counted partially.
   stateId: ({ windowMs, buckets }) => `w${buckets}.${formatDuration(windowMs)}`,
   capacity: ({ limit }) => limit,
@@ -64,7 +69,9 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
     if (limit <= MAX_UNITS) return undefined;
     return {
       message: `${formatRate({ count: limit, windowMs })} is too large for a sliding window`,
-      hint: `a sliding window counts up to ${MAX_UNITS} units; use a smaller count, or algorithm: fixed-window`,
+      hint:
+        `a sliding window counts up to ${MAX_UNITS} units; ` +
+        'use a smaller count, or algorithm: fixed-window',
     };
   },
   luaArguments: ({ limit, windowMs, buckets }) => ['s', limit, windowMs, buckets],
@@ -99,9 +106,13 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
     // An interval of one window length overlaps at most one bucket more than fit into it.
     return { bucketMs, bucketCount: Math.ceil(windowMs / bucketMs) + 1 };
   },
-  extraBytes: ({ entries }) => (entries.length > 0 ? 130 + 8 * entries.length : 0),
+  extraBytes: ({ entries }) =>
+    entries.length > 0 ? ARRAY_BYTES + NUMBER_BYTES * entries.length : 0,
 };
 
+// The heap size of an array, and of each of its numbers.
+const ARRAY_BYTES = 130;
+const NUMBER_BYTES = 8;
 /** Redis stores the units of a bucket in four bytes. */
 const MAX_UNITS = 2 ** 32 - 1;
 /**
@@ -148,16 +159,7 @@ function decide(
   const behind = state === undefined ? buckets : here - state.index;
   if (state === undefined || behind >= buckets || behind <= -buckets) {
     // The counter is new, all its units have expired, or its state is from a wrong clock.
-    const allowed = forcedAt !== undefined || cost <= limit;
-    const current = allowed ? Math.min(cost, MAX_UNITS) : 0;
-    return {
-      allowed,
-      remaining: Math.max(0, limit - current),
-      retryAfterMs: allowed ? 0 : windowMs,
-      resetMs: current > 0 ? windowMs : 0,
-      at: now,
-      next: { index: here, current, older: 0, entries: NO_ENTRIES, first: 0, end: 0 },
-    };
+    return decideOnEmpty(policy, cost, now, here, forcedAt !== undefined);
   }
 
   const { entries, end } = state;
@@ -165,11 +167,12 @@ function decide(
   let { first } = state;
   if (behind > 0) {
     const expired = here - buckets;
-    while (first < end && unitsAt(entries, first) <= expired) {
-      used -= unitsAt(entries, first + 1);
+    while (first < end && numberAt(entries, first) <= expired) {
+      used -= numberAt(entries, first + 1);
       first += 2;
     }
   }
+
   const free = limit - used;
   const at = behind < 0 ? state.index * length : now;
   const need = Math.max(1, cost);
@@ -188,6 +191,7 @@ function decide(
         : charged(state, first, behind, used, Math.min(cost, MAX_UNITS - used)),
     };
   }
+
   return {
     allowed: false,
     remaining: Math.max(0, free),
@@ -198,6 +202,26 @@ function decide(
     resetMs: resetAfter(state, first, policy, length, now),
     at,
     next: state,
+  };
+}
+
+/** Decides on a counter without units. `here` is the number of the bucket that contains `now`. */
+function decideOnEmpty(
+  { limit, windowMs }: SlidingWindowPolicy,
+  cost: number,
+  now: number,
+  here: number,
+  isForced: boolean,
+): CounterDecision<SlidingWindowState> {
+  const allowed = isForced || cost <= limit;
+  const current = allowed ? Math.min(cost, MAX_UNITS) : 0;
+  return {
+    allowed,
+    remaining: Math.max(0, limit - current),
+    retryAfterMs: allowed ? 0 : windowMs,
+    resetMs: current > 0 ? windowMs : 0,
+    at: now,
+    next: { index: here, current, older: 0, entries: NO_ENTRIES, first: 0, end: 0 },
   };
 }
 
@@ -225,6 +249,7 @@ function observe(
   ) {
     return { ...state, current: used - state.older };
   }
+
   const known =
     state === undefined
       ? []
@@ -234,17 +259,21 @@ function observe(
   // Newest first: if there are fewer units than known, the oldest are available again.
   for (
     let i = known.length - 2;
-    i >= 0 && unitsAt(known, i) > here - buckets && sum < used;
+    i >= 0 && numberAt(known, i) > here - buckets && sum < used;
     i -= 2
   ) {
-    const units = Math.min(unitsAt(known, i + 1), used - sum);
-    if (units > 0) entries.unshift(Math.min(unitsAt(known, i), newest), units);
+    const units = Math.min(numberAt(known, i + 1), used - sum);
+    if (units > 0) entries.unshift(Math.min(numberAt(known, i), newest), units);
     sum += units;
   }
   return { index: newest, current: used - sum, older: sum, entries, first: 0, end: entries.length };
 }
 
-function unitsAt(entries: readonly number[], place: number): number {
+/**
+ * Returns an element of `entries`: the number of a bucket at even places, and its units at odd
+ * places. A state from a peer or a file may lack its last units.
+ */
+function numberAt(entries: readonly number[], place: number): number {
   return entries[place] ?? 0;
 }
 
@@ -282,8 +311,8 @@ function releasingBucket(
 ): number {
   let missing = units;
   for (let i = first; i < end; i += 2) {
-    missing -= unitsAt(entries, i + 1);
-    if (missing <= 0) return unitsAt(entries, i);
+    missing -= numberAt(entries, i + 1);
+    if (missing <= 0) return numberAt(entries, i);
   }
   return index;
 }
@@ -297,7 +326,7 @@ function resetAfter(
   now: number,
 ): number {
   if (current === 0 && first >= end) return 0;
-  const newest = current > 0 ? index : unitsAt(entries, end - 2);
+  const newest = current > 0 ? index : numberAt(entries, end - 2);
   return Math.min(windowMs, (newest + buckets) * length - now);
 }
 
@@ -322,9 +351,9 @@ function add(state: SlidingWindowState, bucket: number, change: number): Sliding
   if (bucket === index)
     return { index, current: Math.max(0, current + change), older, entries, first, end };
   let i = first;
-  while (i < end && unitsAt(entries, i) < bucket) i += 2;
+  while (i < end && numberAt(entries, i) < bucket) i += 2;
   const isFound = i < end && entries[i] === bucket;
-  const units = isFound ? unitsAt(entries, i + 1) : 0;
+  const units = isFound ? numberAt(entries, i + 1) : 0;
   const left = Math.max(0, units + change);
   if (left === units) return state;
   const changed = entries.slice(first, end);
@@ -346,10 +375,10 @@ function used(policy: SlidingWindowPolicy, state: SlidingWindowState, now: numbe
   let sum = current;
   for (
     let i = end - 2;
-    i >= first && (here <= index || unitsAt(entries, i) > here - policy.buckets);
+    i >= first && (here <= index || numberAt(entries, i) > here - policy.buckets);
     i -= 2
   ) {
-    sum += unitsAt(entries, i + 1);
+    sum += numberAt(entries, i + 1);
   }
   return sum;
 }

@@ -54,8 +54,9 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
     const max = Math.max(limit, burst);
     if (max * windowMs <= Number.MAX_SAFE_INTEGER) return undefined;
     const rate = formatRate({ count: limit, windowMs });
+    const subject = max > limit ? `a burst of ${max} on ${rate}` : rate;
     return {
-      message: `${max > limit ? `a burst of ${max} on ${rate}` : rate} is too large to be counted exactly`,
+      message: `${subject} is too large to be counted exactly`,
       hint: 'count × window in milliseconds has to stay below 2^53; use a smaller count or window',
     };
   },
@@ -90,6 +91,8 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
 };
 
 const MIN_REPLICA_BUCKET_MS = 1_000;
+/** Forced charges lower the level by at most this much, which keeps all calculations exact. */
+const MAX_DEFICIT = 2 ** 52;
 
 function decide(
   policy: TokenBucketPolicy,
@@ -112,19 +115,20 @@ function decide(
       level = Math.min(full, state.level + (now - state.at) * limit);
     }
   }
+
   const need = Math.max(1, cost) * windowMs;
   const allowed = forcedAt !== undefined || need <= level;
   if (allowed) level -= cost * windowMs;
-  // Keeps the calculations below exact.
-  level = Math.max(level, Math.min(0, full - 2 ** 52));
+  level = Math.max(level, Math.min(0, full - MAX_DEFICIT));
+
+  let retryAfterMs = 0;
+  if (!allowed) {
+    retryAfterMs = cost > burst ? windowMs : Math.ceil((need - level) / limit) + at - now;
+  }
   return {
     allowed,
     remaining: Math.max(0, Math.floor(level / windowMs)),
-    retryAfterMs: allowed
-      ? 0
-      : cost > burst
-        ? windowMs
-        : Math.ceil((need - level) / limit) + at - now,
+    retryAfterMs,
     resetMs: level === full ? 0 : Math.min(windowMs, Math.ceil((full - level) / limit) + at - now),
     at,
     next: { level, at },

@@ -18,15 +18,21 @@ export class PatternIndex<T> {
     this.#create = create;
   }
 
-  /** The value of a pattern, created if it is new. undefined: any host or path. */
+  /**
+   * Returns the value of a pattern, and creates it if it is new. A missing part matches anything.
+   */
   at(host: string | undefined, path: string | undefined): T {
     const [pattern, end] = splitPattern(path ?? '/*');
     let node = this.#tree(host);
     for (const [i, text] of pattern.split(ANY_SEGMENT).entries()) {
-      if (i > 0) node = node.afterAny ??= new PathNode('', 0);
+      if (i > 0) {
+        node.afterAny ??= new PathNode('', 0);
+        node = node.afterAny;
+      }
       node = node.insert(text);
     }
-    const kind = end === '' ? 'exact' : end === '*' ? 'starting' : 'below';
+
+    const kind = kindOfEnd(end);
     node[kind] ??= this.#create();
     return node[kind];
   }
@@ -193,7 +199,7 @@ export class FirstByMethod<R extends Ordered> {
   /** The first route for all methods. */
   any: R | undefined;
 
-  /** @param methods undefined: any */
+  /** Without `methods`, the route matches all methods. */
   add(route: R, methods: readonly string[] | undefined): void {
     if (this.any !== undefined) return;
     if (methods === undefined) this.any = route;
@@ -212,4 +218,10 @@ export class FirstByMethod<R extends Ordered> {
 export function earlier<R extends Ordered>(a: R | undefined, b: R | undefined): R | undefined {
   if (a === undefined) return b;
   return b === undefined || a.order < b.order ? a : b;
+}
+
+/** Names the paths that a pattern matches, by the wildcard at its end. */
+function kindOfEnd(end: string): 'exact' | 'starting' | 'below' {
+  if (end === '') return 'exact';
+  return end === '*' ? 'starting' : 'below';
 }

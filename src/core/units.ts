@@ -55,7 +55,8 @@ export function formatRate({ count, windowMs, calendar }: Rate): string {
 
 /** The unit of a period. Clock changes can make it an hour longer. */
 export function calendarUnitOf(windowMs: number): CalendarUnit {
-  return windowMs < 2 * DAY_MS ? 'd' : windowMs < 8 * DAY_MS ? 'w' : 'mo';
+  if (windowMs < 2 * DAY_MS) return 'd';
+  return windowMs < 8 * DAY_MS ? 'w' : 'mo';
 }
 
 /**
