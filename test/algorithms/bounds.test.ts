@@ -78,7 +78,7 @@ describe('the documented bounds are tight', () => {
     assert.equal(unitsIn(log, start + 999, start + 1_001), 20);
   });
 
-  it('token-bucket: the burst immediately, then each unit in the first millisecond in which it is complete', () => {
+  it('token-bucket: the burst at once, then each unit as soon as it is complete', () => {
     const policy = { algorithm: 'token-bucket', limit: 3, windowMs: 1_000, burst: 7 } as const;
     const log = chargesOf(
       drain(
@@ -96,7 +96,7 @@ describe('the documented bounds are tight', () => {
     }
   });
 
-  it('sliding-window: a client with constant demand gets (buckets − 1) / buckets of its quota', () => {
+  it('sliding-window: constant demand gets (buckets − 1) / buckets of the quota', () => {
     for (const buckets of [2, 12, 36]) {
       const policy = {
         algorithm: 'sliding-window',

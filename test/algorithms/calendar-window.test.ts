@@ -46,7 +46,7 @@ const histories = fc
   });
 
 describe('calendar-window', () => {
-  it('allows at most the limit in each period, and begins none twice, if clocks differ by seconds', () => {
+  it('keeps the limit and begins no period twice if clocks differ by seconds', () => {
     fc.assert(
       fc.property(histories, (steps) => {
         let state: CalendarWindowState | undefined;
@@ -58,13 +58,12 @@ describe('calendar-window', () => {
             state = undefined;
           const { allowed, next } = calendarWindow.decide(policy, state, rest.cost, now);
           if (!allowed) continue;
-          assert.ok(
-            next.end >= (state?.end ?? 0) &&
-              Math.abs(next.end - now) <= 25 * 3_600_000 + MAX_SKEW_MS,
-          );
+          assert.ok(next.end >= (state?.end ?? 0));
+          assert.ok(Math.abs(next.end - now) <= 25 * 3_600_000 + MAX_SKEW_MS);
           state = next;
-          units.set(next.end, (units.get(next.end) ?? 0) + rest.cost);
-          assert.ok((units.get(next.end) ?? 0) <= LIMIT);
+          const unitsOfPeriod = (units.get(next.end) ?? 0) + rest.cost;
+          units.set(next.end, unitsOfPeriod);
+          assert.ok(unitsOfPeriod <= LIMIT);
         }
       }),
       { numRuns: randomRuns(3_000) },

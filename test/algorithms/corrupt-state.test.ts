@@ -66,7 +66,7 @@ describe('a corrupt value in Redis', () => {
     );
   });
 
-  it('is ignored if it is other text, from another algorithm, or has numbers above 2^53', async () => {
+  it('is ignored if it is other text, of another algorithm, or exceeds 2^53', async () => {
     const whole = '9007199254740992';
     const texts = [
       '',

@@ -100,7 +100,7 @@ describe('each algorithm matches its definition', () => {
     );
   });
 
-  it('windows: requests whose cost is corrected again and again count like ones with the last cost', () => {
+  it('windows: requests whose cost is corrected repeatedly count with their last cost', () => {
     const windowMs = 1_000;
     const times = fc.integer({ min: 0, max: windowMs - 1 });
     const units = fc.integer({ min: 0, max: 20 });
@@ -137,10 +137,9 @@ describe('each algorithm matches its definition', () => {
         }
         assert.ok(state);
         const log = [...charged.values()];
+        const older = olderBucketsMs(policy);
         for (let now = windowMs; now < 3 * windowMs; now += 7) {
           const begins = Math.floor(now / bucketMsOf(policy)) * bucketMsOf(policy);
-          const older =
-            policy.algorithm === 'sliding-window' ? (policy.buckets - 1) * bucketMsOf(policy) : 0;
           assert.equal(
             algorithm.used(policy, state, now),
             unitsIn(log, begins - older, Number.POSITIVE_INFINITY),
@@ -151,3 +150,8 @@ describe('each algorithm matches its definition', () => {
     );
   });
 });
+
+/** Returns the length of the buckets before the current bucket that still count. */
+function olderBucketsMs(policy: WindowedPolicy): number {
+  return policy.algorithm === 'sliding-window' ? (policy.buckets - 1) * bucketMsOf(policy) : 0;
+}

@@ -117,7 +117,7 @@ test('every algorithm detects an obvious case', () => {
   }
 });
 
-test('a rate that the stricter one can just reach is redundant for fixed windows, but not for sliding ones', () => {
+test('a rate that a stricter rate just reaches is redundant in fixed, not sliding windows', () => {
   const loose = { count: 600, windowMs: 60_000 };
   const strict = { count: 10, windowMs: 1_000 };
   assert.equal(isRedundant(loose, strict, 'fixed-window', 2), true);

@@ -234,7 +234,7 @@ describe('a sliding window', () => {
     });
   }
 
-  it(`of 100/1m allows at most 100 in every 60 s, in memory and in Redis, over ${HISTORIES} histories`, async () => {
+  it(`of 100/1m allows at most 100 in every 60 s, in memory and in Redis`, async () => {
     for (let seed = 0; seed < HISTORIES; seed++) {
       const { events } = await new History(seed).run(50);
       const replies = await resultsInRedis(events);

@@ -17,7 +17,7 @@ describe('algorithms with a counter, in TypeScript and Lua', () => {
   });
   after(() => lua.close());
 
-  it('make the same decisions and store the same state, despite clock changes, refunds and reloads', async () => {
+  it('agree on decisions and state, despite clock changes, refunds and reloads', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(anyHistory, { minLength: BATCH, maxLength: BATCH, size: 'max' }),

@@ -116,7 +116,7 @@ test('the symlink swap of a Kubernetes ConfigMap is detected', async (t) => {
   assert.deepEqual(seen, ['two', 'three']);
 });
 
-test('a file that is deleted and created again is detected; the deletion is reported once', async (t) => {
+test('a deleted file is reported once, and detected when it is created again', async (t) => {
   const { file, seen, warnings, watcher, until } = await watched(t);
   unlinkSync(file);
   await watcher.look();
@@ -220,7 +220,7 @@ test('changes are handled one at a time, and watching continues after an error',
   assert.deepEqual(events, ['begin two', 'end two', 'error', 'begin three', 'end three']);
 });
 
-test('new, changed and removed files of a folder are detected, also if a link leads to another folder', async (t) => {
+test('new, changed and removed files of a folder are detected, also behind links', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
   for (const version of ['1', '2'])
     configMap(mkdirSync(join(root, version), { recursive: true }) ?? root, 'a', version);

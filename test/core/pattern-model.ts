@@ -20,13 +20,15 @@ export function hostCovers(outer: string | undefined, inner: string | undefined)
 /** Whether `pattern` (undefined = any) matches `path` (normalized). */
 export function matchesPath(pattern: string | undefined, path: string): boolean {
   if (pattern === undefined || pattern === '/*') return true;
-  const [prefix, end] = pattern.endsWith('/*')
-    ? [pattern.slice(0, -2), '(?:/.*)?$']
-    : pattern.endsWith('*')
-      ? [pattern.slice(0, -1), '']
-      : [pattern, '$'];
+  const prefix = pattern.replace(/\/?\*$/, '');
   const escaped = prefix.replace(/[.*+?^$()|[\]\\]/g, '\\$&').replace(/\{[\w-]*\}/g, '[^/]+');
-  return new RegExp(`^${escaped}${end}`).test(path);
+  return new RegExp(`^${escaped}${endOf(pattern)}`).test(path);
+}
+
+/** Returns the regular expression for what may follow the prefix of a path pattern. */
+function endOf(pattern: string): string {
+  if (pattern.endsWith('/*')) return '(?:/.*)?$';
+  return pattern.endsWith('*') ? '' : '$';
 }
 
 /** Whether every path that `inner` matches is matched by `outer` too. Undefined = any. */

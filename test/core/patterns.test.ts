@@ -197,28 +197,33 @@ test('a pattern matches everything that patterns below it match', () => {
  */
 const FILLS = ['', 'c', 'a', 'b', 'ca', 'bc'];
 
+/** Returns examples of each kind of host that the pattern matches. */
+function hostsMatching(pattern: string | undefined): readonly string[] {
+  if (pattern === undefined) return ['zz', 'z.com'];
+  if (!pattern.startsWith('*.')) return [pattern];
+  return [`z${pattern.slice(1)}`, `z.y${pattern.slice(1)}`];
+}
+
+/** Returns examples of each kind of path that the pattern matches. */
+function pathsMatching(pattern = '/*'): readonly string[] {
+  if (!pattern.endsWith('*')) return [pattern];
+
+  const base = pattern.replace(/\/?\*$/, '');
+  const below = [base || '/', `${base}/z`, `${base}/z/z`];
+  return pattern.endsWith('/*') ? below : [...below, `${base}z`];
+}
+
 test('a pattern that does not cover another one misses something that the other matches', () => {
   fc.assert(
     fc.property(hostPattern, hostPattern, (outer, inner) => {
-      const witnesses =
-        inner === undefined
-          ? ['zz', 'z.com']
-          : inner.startsWith('*.')
-            ? [`z${inner.slice(1)}`, `z.y${inner.slice(1)}`]
-            : [inner];
+      const witnesses = hostsMatching(inner);
       if (!hostCovers(outer, inner)) assert.ok(witnesses.some((h) => !matchesHost(outer, h)));
     }),
     { numRuns: randomRuns(3_000) },
   );
   fc.assert(
     fc.property(pathPattern, pathPattern, (outer, inner) => {
-      const base = (inner ?? '/*').replace(/\/?\*$/, '');
-      const below = [base || '/', `${base}/z`, `${base}/z/z`];
-      const witnesses = !(inner ?? '*').endsWith('*')
-        ? [base]
-        : inner === `${base}*`
-          ? [...below, `${base}z`]
-          : below;
+      const witnesses = pathsMatching(inner);
       if (!pathCovers(outer, inner)) assert.ok(witnesses.some((p) => !matchesPath(outer, p)));
     }),
     { numRuns: randomRuns(3_000) },

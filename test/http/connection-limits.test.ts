@@ -44,7 +44,7 @@ const open = (t: TestContext, port: number, count: number, address: string): Pro
   Promise.all(Array.from({ length: count }, () => RawClient.open(t, port, address)));
 
 describe('when client connections exceed the memory limit', { concurrency: true }, () => {
-  test('connections of the client that uses the most memory get a 503 and are closed', async (t) => {
+  test('the client that uses the most memory gets a 503 and is disconnected', async (t) => {
     const { port, closed, respond, events } = await setup(t);
     const [modest] = await open(t, port, 1, '127.0.0.1');
     const greedy = await open(t, port, 40, GREEDY);

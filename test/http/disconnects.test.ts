@@ -17,7 +17,7 @@ import {
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 describe('during a request', { concurrency: true }, () => {
-  test('a client that pipelines more than 64 KiB is disconnected, and its request ends', async (t) => {
+  test('pipelining more than 64 KiB ends the connection and its request', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
     const closed: ConnectionCloseReason[] = [];
     let permits = 0;

@@ -174,7 +174,7 @@ describe('the PROXY protocol', () => {
     );
   });
 
-  test('is required from trusted proxies, and connections with an invalid header are closed', async (t) => {
+  test('is required from trusted proxies; an invalid header ends the connection', async (t) => {
     const { port, event } = await setup(t);
     for (const [i, bytes] of INVALID.entries()) {
       const raw = await RawClient.open(t, port, BALANCER);
@@ -269,7 +269,7 @@ describe('parseProxyHeader', () => {
     .tuple(starts, fc.uint8Array({ maxLength: 120 }))
     .map(([start, rest]) => Buffer.concat([Buffer.from(start, 'latin1'), rest]));
 
-  test('reads one canonical address or none from any input, and never more bytes than there are', () => {
+  test('reads at most one canonical address from any input, and never past its end', () => {
     fc.assert(
       fc.property(input, (bytes) => {
         const header = parseProxyHeader(bytes);
@@ -281,7 +281,7 @@ describe('parseProxyHeader', () => {
     );
   });
 
-  test('has the same result for a header alone and with what follows, and waits for all of it', () => {
+  test('waits for the whole header, and is not affected by what follows it', () => {
     const headers = fc.oneof(
       fc.constantFrom(...VALID.map(([header]) => Buffer.from(header, 'latin1'))),
       input,

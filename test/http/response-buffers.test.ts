@@ -145,7 +145,7 @@ describe('response bodies reach slow clients unchanged', () => {
   });
 });
 
-test('data in the shared read buffer is copied if the client does not read it immediately', async (t) => {
+test('data in the shared read buffer is copied if the client reads it later', async (t) => {
   const server = createNetServer().listen(0, '127.0.0.1');
   t.after(() => server.close());
   await once(server, 'listening');

@@ -168,7 +168,7 @@ describe('a TLS listener', () => {
     }
   });
 
-  it('closes connections whose handshake fails, and counts them unless the client has disconnected', async (t) => {
+  it('closes and counts failed handshakes, but does not count disconnects', async (t) => {
     const closed: string[] = [];
     const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
     const { port, gateway } = await start(t, { telemetry });
@@ -204,7 +204,7 @@ describe('a TLS listener', () => {
     assert.equal((await event(0)).clientIp, '203.0.113.9');
   });
 
-  it('verifies client certificates, which limits can count by and the upstream receives', async (t) => {
+  it('verifies client certificates, and passes them to limits and the upstream', async (t) => {
     const alice = await files.issue('alice', 'DNS:alice.test');
     const keys: (string | undefined)[] = [];
     const limits = limitSet(({ certificate }) => {
@@ -353,7 +353,8 @@ describe('a TLS listener', () => {
     const upstream = await startRawUpstream(t, (socket) => {
       socket.once('data', () => {
         socket.write(
-          'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello',
+          'HTTP/1.1 101 Switching Protocols\r\n' +
+            'Connection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello',
         );
         socket.pipe(socket);
       });

@@ -9,7 +9,7 @@ import { echo, startUpstream } from '../proxy/helpers.ts';
 
 const CONNECT_TIMEOUT_MS = 20;
 
-test('a connection that was accepted while the event loop was blocked does not time out', async (t) => {
+test('a connection accepted while the event loop was blocked does not time out', async (t) => {
   const upstream = await startUpstream(t, echo);
   const origin = originOf({
     origin: upstream.origin,

@@ -188,17 +188,24 @@ function stepsOf(first: WindowedPolicy, start: number, events: readonly Event[])
     const chargedAt =
       event.kind === 'force' && cost > 0 ? (charges[event.whole]?.now ?? now) : undefined;
     const decision = algorithmOf(policy).decide(policy, state, cost, now, chargedAt);
-    steps.push(
-      chargedAt === undefined
-        ? { op: 'check', policy, now, cost }
-        : { op: 'force', policy, now, cost, chargedAt },
-    );
+    steps.push(chargeStep(policy, now, cost, chargedAt));
     retryAfterMs = decision.retryAfterMs;
     if (!decision.allowed) continue;
     state = decision.next;
     if (cost > 0) charges.push({ now: chargedAt ?? decision.at, cost });
   }
   return steps;
+}
+
+/** Returns a check, or a forced charge for a request that was counted at `chargedAt`. */
+function chargeStep(
+  policy: WindowedPolicy,
+  now: number,
+  cost: number,
+  chargedAt: number | undefined,
+): Step {
+  if (chargedAt === undefined) return { op: 'check', policy, now, cost };
+  return { op: 'force', policy, now, cost, chargedAt };
 }
 
 function latestOf(policy: WindowedPolicy): number {
@@ -292,7 +299,8 @@ function arbitraryState(
     case 'token-bucket':
       return stateOf(
         policy,
-        `t:${Math.floor(fraction * most * policy.windowMs)}:${Math.max(0, Math.floor(now + (fraction * 4 - 2) * policy.windowMs))}`,
+        `t:${Math.floor(fraction * most * policy.windowMs)}:` +
+          `${Math.max(0, Math.floor(now + (fraction * 4 - 2) * policy.windowMs))}`,
       );
     default:
       return algorithmOf(policy).decide(policy, undefined, 1, now + nudge * bucketMs).next;

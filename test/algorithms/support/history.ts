@@ -61,7 +61,8 @@ export function textOf(policy: WindowedPolicy, state: WindowedState): string {
   if (!('entries' in state))
     return [algorithmOf(policy).luaArguments(policy)[0], ...Object.values(state)].join(':');
   const buckets = [...state.entries.slice(state.first, state.end), state.index, state.current];
-  return `s:${buckets.map((number, i) => (i % 2 === 0 ? number : `=${number}${i + 1 < buckets.length ? ',' : ''}`)).join('')}`;
+  const parts = buckets.map((number, i) => (i % 2 === 0 ? number : `=${number},`));
+  return `s:${parts.join('').replace(/,$/, '')}`;
 }
 
 export function stateOf(policy: WindowedPolicy, text: string): WindowedState {

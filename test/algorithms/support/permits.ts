@@ -12,31 +12,48 @@ export interface PermitStep {
 /** A lease that ends this much later than a new one was granted by a wrong clock. */
 const BOGUS_MS = 3_600_000;
 
-/** The decision (`-`: none) and the number of permits after each step. */
+/** The end of each permit’s lease. */
+type LeaseEnds = Map<string, number>;
+
+/** Returns the decision, or `-` if there is none, and the number of permits after each step. */
 export function replayPermits(steps: readonly PermitStep[]): string[] {
-  /** The end of each permit’s lease. */
-  const ends = new Map<string, number>();
-  const drop = (isOver: (end: number) => boolean): void => {
-    for (const [permit, end] of ends) if (isOver(end)) ends.delete(permit);
-  };
-  return steps.map(({ op, policy: { limit, leaseMs }, permit, now }) => {
-    if (op === 'corrupt') ends.clear();
-    drop((end) => end <= now);
-    const held = op !== 'peek' && ends.has(permit);
-    let result = '-';
-    if (op === 'acquire' || op === 'peek') {
-      if (!held && ends.size >= limit) drop((end) => end > now + leaseMs + BOGUS_MS);
-      const allowed = held || ends.size < limit;
-      const remaining = allowed ? Math.max(0, limit - ends.size - (held ? 0 : 1)) : 0;
-      // The time at which enough leases have expired for one more permit.
-      const freeAt = [...ends.values()].sort((a, b) => a - b)[ends.size - limit] ?? now + leaseMs;
-      result = `${allowed ? 'yes' : 'no'} ${remaining} ${allowed ? 0 : freeAt - now} ${leaseMs}`;
-      if (allowed && op === 'acquire') ends.set(permit, now + leaseMs);
-    } else if (op === 'renew' || op === 'release') {
-      result = held ? 'yes' : 'no';
-      if (op === 'renew') ends.set(permit, now + leaseMs);
-      else ends.delete(permit);
-    }
+  const ends: LeaseEnds = new Map();
+  return steps.map((step) => {
+    if (step.op === 'corrupt') ends.clear();
+    drop(ends, (end) => end <= step.now);
+
+    const result = apply(ends, step);
     return `${result} ${ends.size}`;
   });
+}
+
+function apply(ends: LeaseEnds, step: PermitStep): string {
+  const { op, policy, permit, now } = step;
+  if (op === 'acquire' || op === 'peek') return decide(ends, step);
+  if (op !== 'renew' && op !== 'release') return '-';
+
+  const wasHeld = ends.has(permit);
+  if (op === 'renew') ends.set(permit, now + policy.leaseMs);
+  else ends.delete(permit);
+  return wasHeld ? 'yes' : 'no';
+}
+
+function decide(ends: LeaseEnds, { op, policy, permit, now }: PermitStep): string {
+  const { limit, leaseMs } = policy;
+  const isHeld = op === 'acquire' && ends.has(permit);
+  if (!isHeld && ends.size >= limit) drop(ends, (end) => end > now + leaseMs + BOGUS_MS);
+
+  if (!isHeld && ends.size >= limit) {
+    // The time at which enough leases have expired for one more permit.
+    const freeAt = [...ends.values()].sort((a, b) => a - b)[ends.size - limit] ?? now + leaseMs;
+    return `no 0 ${freeAt - now} ${leaseMs}`;
+  }
+
+  const remaining = Math.max(0, limit - ends.size - (isHeld ? 0 : 1));
+  if (op === 'acquire') ends.set(permit, now + leaseMs);
+  return `yes ${remaining} 0 ${leaseMs}`;
+}
+
+function drop(ends: LeaseEnds, isOver: (end: number) => boolean): void {
+  for (const [permit, end] of ends) if (isOver(end)) ends.delete(permit);
 }

@@ -126,10 +126,10 @@ export function permitCases(): Case<PermitStep>[] {
         result = decisionText(line);
       } else if ('renew' in line) {
         steps.push({ op: 'renew', policy, permit: line.renew, now: line.at });
-        result = line.held ? 'yes' : 'no';
+        result = yesOrNo(line.held);
       } else if ('release' in line) {
         steps.push({ op: 'release', policy, permit: line.release, now: line.at });
-        result = line.held ? 'yes' : 'no';
+        result = yesOrNo(line.held);
       } else if ('corrupt' in line) {
         steps.push({ op: 'corrupt', policy, permit: line.corrupt, now: line.at });
       } else {
@@ -139,4 +139,8 @@ export function permitCases(): Case<PermitStep>[] {
     }
     return { name: vector.name, steps, expected };
   });
+}
+
+function yesOrNo(isTrue: boolean): string {
+  return isTrue ? 'yes' : 'no';
 }

@@ -19,7 +19,8 @@ export function virtualScripts(): VirtualScripts {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
   try {
     cpSync(LUA_DIRECTORY, directory, { recursive: true });
-    const clock = `local function server_time() return tonumber(redis.call('GET', '${TIME_KEY}')) end\n`;
+    const time = `tonumber(redis.call('GET', '${TIME_KEY}'))`;
+    const clock = `local function server_time() return ${time} end\n`;
     writeFileSync(join(directory, 'include', 'server_time.lua'), clock);
     const load = (name: string): LuaScript => loadScript(name, directory);
     return {

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { parseHostList } from '../../../src/cluster/discovery/host-list.ts';
 import { anyCharacter } from '../../support/any-character.ts';
 
-it('accepts one host per line, and ignores comments, blank lines, line endings and duplicates', () => {
+it('accepts one host per line, without comments, blank lines, CRs and duplicates', () => {
   const text = [
     '\uFEFF# all of them',
     '10.1.2.3:7946',

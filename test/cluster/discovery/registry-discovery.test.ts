@@ -120,7 +120,7 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
         { within: 10_000 },
       );
 
-    it('instances find each other, and disappear immediately when they stop, after their lease when they crash', async () => {
+    it('instances meet, and vanish at a stop, or after their lease at a crash', async () => {
       const a = await start('10.0.0.1:7946');
       assert.deepEqual(a.found(), [a.address], 'immediately');
       const b = await start('10.0.0.2:7946');
@@ -138,7 +138,7 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       await all([a, again], a.address, c.address);
     });
 
-    it('the known peers are kept during an outage, and until all have registered again', async () => {
+    it('known peers are kept in an outage, until all have registered again', async () => {
       const instances = await Promise.all(['a:1', 'b:1', 'c:1'].map((address) => start(address)));
       await all(instances, 'a:1', 'b:1', 'c:1');
       const unexpected: string[] = [];
@@ -186,7 +186,7 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
   });
 }
 
-it('of two instances that register in etcd at the same time, at least one sees the other', async () => {
+it('of two instances that register in etcd at once, at least one sees the other', async () => {
   await using etcd = await startEtcd();
   const names = ['a:1', 'b:1', 'c:1', 'd:1'];
   const joined = await Promise.all(names.map(() => joinEtcd(etcd.port)));

@@ -30,7 +30,7 @@ async function errorOf(access: EtcdAccess): Promise<string> {
 }
 
 describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
-  it('does not fail the start, is logged once, and instances register once it is available', async () => {
+  it('does not fail the start, is logged once, and is used when it is available', async () => {
     await using etcd = await startEtcd();
     await etcd.kill9();
     await using a = await startCandidate(etcd, 'a');

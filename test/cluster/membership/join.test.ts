@@ -32,7 +32,7 @@ it('instances with different seeds find each other', async () => {
   assert.ok(fleet.agrees());
 });
 
-it('a chain of 40 instances, each with its predecessor as the only seed, forms one cluster', async () => {
+it('40 instances, each with its predecessor as the only seed, form one cluster', async () => {
   const fleet = new VirtualFleet({ seed: 12, loss: 0.05 });
   const instances = fleet.machines(40);
   for (const [i, instance] of instances.entries())
@@ -64,7 +64,7 @@ it('an instance that only its peers list is found again after an outage', async 
   await agree(14_000);
 });
 
-it('a changed list takes effect: new instances are found, and removed ones no longer count as missing', async () => {
+it('after a list changes, new instances are found and removed ones not missed', async () => {
   const { fleet, a, b, c, agree } = threeMachines();
   const swim = a.start([b.address]);
   b.start([]);
@@ -89,7 +89,7 @@ it('a changed list takes effect: new instances are found, and removed ones no lo
   assert.equal(swim.visibleShare, 2 / 3);
 });
 
-it('a running instance that is removed from the list remains a peer until it is unreachable', async () => {
+it('an instance that is removed from the list is a peer until it is unreachable', async () => {
   const { fleet, a, b, c, agree } = threeMachines();
   const list = [a.address, b.address, c.address];
   for (const instance of [a, b, c]) instance.start(list);
@@ -131,7 +131,7 @@ it('a machine that comes back without the process no longer counts as missing', 
   assert.deepEqual(swim.all, []);
 });
 
-it('all instances forget a dead peer after a while, and do not count it as missing again', async () => {
+it('all instances eventually forget a dead peer, and do not miss it again', async () => {
   const { fleet, a, b, c, agree } = threeMachines({ forgetAfterMs: 60_000 });
   const list = [a.address, b.address, c.address];
   for (const instance of [a, b, c]) instance.start(list);
@@ -236,7 +236,7 @@ it('an address of the instance itself is ignored, in any spelling', async () => 
   assert.ok(fleet.agrees());
 });
 
-it('a shared address that first resolves to the instance itself is retried until a peer is found', async () => {
+it('a shared address that leads to the instance itself is retried to find a peer', async () => {
   const { fleet, a, b } = threeMachines();
   fleet.aliases.set('all.example:7946', a.address);
   a.start(['all.example:7946']);

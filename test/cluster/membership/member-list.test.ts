@@ -65,7 +65,7 @@ it('the number of known peers is limited, whether they come from updates or mess
   assert.equal(suspicion.apply({ ...update, address: address(0), state: 'suspect' }), true);
 });
 
-it('the number of known peers is limited even if seeds are unreachable, which count as missing peers', async () => {
+it('known peers are limited, although unreachable seeds count as missing peers', async () => {
   const { list, join, pass } = almostFull();
   join.discovered(Array.from({ length: 20 }, (_, i) => address(MAX_MEMBERS + i)));
   await pass(60);

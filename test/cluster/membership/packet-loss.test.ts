@@ -36,7 +36,7 @@ for (const [loss, requestLoss] of [
   [0.05, 0.1],
   [0.3, 0],
 ] as const) {
-  it(`with ${100 * loss}% of messages and ${100 * requestLoss}% of requests lost, no instance is declared dead`, async () => {
+  it(`no death at ${100 * loss}% message and ${100 * requestLoss}% request loss`, async () => {
     for (const instances of [2, 5, 40]) {
       for (let seed = 1; seed <= randomRuns(10); seed++) {
         const { lost } = await countLosses({ instances, loss, requestLoss, hours: 2, seed });
@@ -46,7 +46,7 @@ for (const [loss, requestLoss] of [
   });
 }
 
-it('with 5% packet loss and without the reliable transport, suspicions are rare and are refuted', async () => {
+it('with 5% packet loss and only UDP, suspicions are rare and are refuted', async () => {
   for (let seed = 1; seed <= randomRuns(10); seed++) {
     const { lost, suspected } = await countLosses({
       instances: 10,
@@ -62,7 +62,7 @@ it('with 5% packet loss and without the reliable transport, suspicions are rare 
   }
 });
 
-it('with 30% packet loss and without the reliable transport, few instances are declared dead, and they recover', async () => {
+it('with 30% packet loss and only UDP, few instances are declared dead, and recover', async () => {
   const fleet = new VirtualFleet({ seed: 5, loss: 0.3 });
   const instances = await fleet.start(10);
   await fleet.until('all know each other', () => fleet.agrees(), 30_000);

@@ -1,6 +1,7 @@
 /** After any sequence of failures, the running instances eventually agree on who is running. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { reasonOf } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 import type { VirtualInstance } from './virtual-cluster.ts';
@@ -30,6 +31,20 @@ async function run(seed: number): Promise<void> {
   const start = (instance: VirtualInstance): void =>
     void instance.start(lists[instances.indexOf(instance)] ?? []);
   for (const instance of instances) if (random.next() < 0.7) start(instance);
+
+  const disturb = (event: string, instance: VirtualInstance): void => {
+    if (event === 'stop') instance.stop();
+    if (event === 'crash') instance.crash();
+    if (event === 'off') instance.powerOff();
+    if (event === 'pause') instance.pause(500 + random.below(80_000));
+    if (event === 'heal') fleet.heal();
+    if (event === 'cut') {
+      fleet.partition(
+        instances.filter((_, at) => at % 2 === 0),
+        instances.filter((_, at) => at % 2 === 1),
+      );
+    }
+  };
   const log: string[] = [];
   for (let i = 0; i < 12; i++) {
     await fleet.run(random.below(15_000));
@@ -38,16 +53,7 @@ async function run(seed: number): Promise<void> {
     const event = pick(instance, random.below(7));
     log.push(`${fleet.agenda.now} ${event} ${instance.address}`);
     if (event === 'start') start(instance);
-    if (event === 'stop') instance.stop();
-    if (event === 'crash') instance.crash();
-    if (event === 'off') instance.powerOff();
-    if (event === 'pause') instance.pause(500 + random.below(80_000));
-    if (event === 'cut')
-      fleet.partition(
-        instances.filter((_, at) => at % 2 === 0),
-        instances.filter((_, at) => at % 2 === 1),
-      );
-    if (event === 'heal') fleet.heal();
+    else disturb(event, instance);
   }
   fleet.heal();
   // The first instance, a seed of all others, must run. Otherwise, some might not find each other.
@@ -60,7 +66,7 @@ async function run(seed: number): Promise<void> {
     await fleet.until('all running instances agree', () => fleet.agrees(), 40_000);
     for (const instance of instances) assert.equal(instance.malformed, 0);
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = reasonOf(error);
     assert.fail(`SLUICE_SEED=${seed}: ${reason}\n${log.join('\n')}`);
   }
 }
@@ -72,6 +78,6 @@ function pick(instance: VirtualInstance, chance: number): string {
   return ['stop', 'crash', 'off', 'pause', 'pause'][chance] ?? 'pause';
 }
 
-it(`${SEEDS.length} random runs with joins, stops, crashes, pauses, network partitions and packet loss`, async () => {
+it(`${SEEDS.length} random runs with stops, crashes, pauses, partitions and loss`, async () => {
   for (const seed of SEEDS) await run(seed);
 });

@@ -23,12 +23,16 @@ it('returns each item exactly once per round while items are added and removed',
       const pool = new RoundRobin<number>(seededRandom(seed));
       const members = new Set<number>();
       let waiting = new Set<number>();
+      const takeNext = (): void => {
+        if (waiting.size === 0) waiting = new Set(members);
+        const item = pool.next();
+        if (members.size === 0) assert.equal(item, undefined);
+        else assert.ok(item !== undefined && waiting.delete(item), `${item}`);
+      };
+
       for (const what of steps) {
         if (what === 'next') {
-          if (waiting.size === 0) waiting = new Set(members);
-          const item = pool.next();
-          if (members.size === 0) assert.equal(item, undefined);
-          else assert.ok(item !== undefined && waiting.delete(item), `${item}`);
+          takeNext();
         } else if ('add' in what) {
           if (!members.has(what.add)) waiting.add(what.add);
           members.add(what.add);

@@ -61,7 +61,7 @@ function among(count: number) {
   return { clock, swim, pings, sizes, addresses, response, receiver };
 }
 
-it('each of 10,000 peers is probed once in 10,000 periods, with a few small messages a second', () => {
+it('each of 10,000 peers is probed once in 10,000 periods, with few small messages', () => {
   const { clock, swim, pings, sizes, addresses, response } = among(10_000);
   assert.equal(swim.peers.length, 10_000);
   assert.ok(response.length > 0.99 * MAX_EXCHANGE && response.length <= MAX_EXCHANGE);

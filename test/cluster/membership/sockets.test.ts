@@ -66,7 +66,7 @@ for (const name of ['udp', 'tcp'] as const) {
     for (const { rejected } of [a, b, c]) assert.deepEqual(rejected, []);
   });
 
-  it(`over ${name}: an instance ignores its own addresses, and recognizes a peer by any of its names`, async (t) => {
+  it(`over ${name}: an instance knows itself and its peers by all their names`, async (t) => {
     const [a, b] = [await startMember(t, name), await startMember(t, name)];
     a.swim.discovered([`localhost:${a.port}`]);
     // A request and a response, each sent and received by this instance.

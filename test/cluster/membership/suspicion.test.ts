@@ -84,7 +84,7 @@ it('the final state is the same for any order and number of updates', () => {
   );
 });
 
-it('a peer that is alive here becomes suspect, not dead, by an update, and has time to refute it', () => {
+it('an update makes a living peer suspect, not dead, and it has time to refute it', () => {
   const { suspicion, wait, state } = observer();
   suspicion.seen({ address: ADDRESS, incarnation: 1 });
   wait(10);
@@ -142,7 +142,7 @@ it('a peer that was just seen becomes suspect, not gone, by an update', () => {
   assert.equal(state(), 'gone');
 });
 
-it('outdated reports of a dead peer are ignored, and so are reports that an unknown peer has stopped', () => {
+it('outdated reports of a dead peer, and stops of unknown peers, are ignored', () => {
   const { suspicion, state } = observer();
   const ended: Update = {
     address: ADDRESS,

@@ -99,7 +99,7 @@ for (const size of SIZES) {
       assert.ok(fleet.agrees());
     });
 
-    it('an instance that resumes after 75 s is alive again soon, and does not declare others dead', async () => {
+    it('an instance that resumes after 75 s is soon alive, and declares no death', async () => {
       const { fleet, instances, victim, witness, agree } = await settled(size);
       victim.pause(75_000);
       await fleet.run(74_900);
@@ -111,7 +111,7 @@ for (const size of SIZES) {
       assert.deepEqual(lost(instances), []);
     });
 
-    it('both sides of a network partition count the other as missing, and merge without new deaths', async () => {
+    it('the sides of a partition miss each other, and merge without new deaths', async () => {
       const { fleet, instances, agree } = await settled(size);
       const half = size >> 1;
       const sides = [instances.slice(0, half), instances.slice(half)];
@@ -146,7 +146,7 @@ function lost(
   );
 }
 
-it('100 instances: one stops, one becomes unreachable, one pauses for 75 s, one joins', async () => {
+it('100 instances: one stops, one is cut off, one pauses for 75 s, one joins', async () => {
   const { fleet, instances, list, victim, witness, agree } = await settled(100);
   const [, ended, silent] = instances;
   assert.ok(ended !== undefined && silent !== undefined);
@@ -206,7 +206,7 @@ it('runs with the same seed are identical', async () => {
   assert.notEqual(await run(3), await run(4));
 });
 
-it('after a pause, an instance reads pending messages before it declares a suspect dead', async () => {
+it('after a pause, pending messages are read before a suspect is declared dead', async () => {
   let pauses = 0;
   for (let seed = 1; seed <= randomRuns(30); seed++) {
     const { fleet, victim, witness } = await settled(5, seed);

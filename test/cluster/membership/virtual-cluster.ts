@@ -350,7 +350,8 @@ export class VirtualInstance {
     const all = this.swim?.all.map(
       ({ address, state, incarnation }) => `${address} ${state} ${incarnation - EPOCH}`,
     );
-    return `  ${this.address}: ${all === undefined ? 'not running' : `${all.slice(0, 12).join(', ')} (${all.length})`}`;
+    if (all === undefined) return `  ${this.address}: not running`;
+    return `  ${this.address}: ${all.slice(0, 12).join(', ')} (${all.length})`;
   }
 }
 

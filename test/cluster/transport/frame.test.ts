@@ -106,7 +106,7 @@ describe('frames of a stream', () => {
     assert.equal(count, 2);
   });
 
-  it('are held until their handler returns, so that a connection that it closes can release them', () => {
+  it('are held until their handler returns, so that it can release them by closing', () => {
     const held: number[] = [];
     const target: FrameReader = new FrameReader(
       false,

@@ -74,7 +74,7 @@ describe('messages over TCP', () => {
     assert.equal(accepted.length, 1);
   });
 
-  it('to a peer that does not read use limited memory, do not delay others, and are counted if dropped', async (t) => {
+  it('to a peer that does not read are bounded, delay nobody, and count if dropped', async (t) => {
     const other = await startInstance(network('tcp'));
     t.after(() => other.transport.stop());
     const before = heldBytes();
@@ -136,7 +136,7 @@ describe('messages over TCP', () => {
     await other.transport.stop();
   });
 
-  it('to an unreachable peer are retried with exponential backoff, and old ones are dropped', async () => {
+  it('to an unreachable peer are retried with backoff, and old ones are dropped', async () => {
     peer.close();
     const tries: number[] = [];
     const start = clock.monotonic();

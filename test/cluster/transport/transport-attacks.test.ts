@@ -91,7 +91,7 @@ for (const name of ['udp', 'tcp'] as const) {
       assert.equal(rejections.length, 2);
     });
 
-    it('closes the oldest unauthenticated connections if there are many, and none of a peer', async () => {
+    it('closes the oldest of many unauthenticated connections, and none of a peer', async () => {
       const crowd = await Promise.all(Array.from({ length: 128 }, () => open()));
       await works();
       assert.equal(rejections.filter((reason) => reason === 'overloaded').length, 1);

@@ -112,7 +112,7 @@ describe('an envelope is rejected', () => {
     assert.equal(reason(b.open(stranger.seal('message', 1, PAYLOAD).bytes)), 'unauthenticated');
   });
 
-  it('if any bit is changed, or any part removed or added, and the original is still accepted afterwards', () => {
+  it('if any bit or part is changed, and the original is still accepted afterwards', () => {
     const { a, b } = pair();
     const { bytes } = a.seal('message', 1, PAYLOAD);
     for (let bit = 0; bit < bytes.length * 8; bit++) {

@@ -10,7 +10,7 @@ import { startInstance } from './instances.ts';
 
 for (const name of ['udp', 'tcp'] as const) {
   describe(`the messenger over ${name}`, () => {
-    it('delivers messages to their channel, reports the sender, and counts the traffic', async () => {
+    it('delivers messages to their channel with the sender, and counts traffic', async () => {
       const [a, b] = [await startInstance(name), await startInstance(name)];
       const subjects = ['membership', 'mesh', 'gossip', 'leader', 'random-leaders'] as const;
       const [ofA, ofB] = [subjects.map(a.channel), subjects.map(b.channel)];
@@ -109,7 +109,7 @@ for (const name of ['udp', 'tcp'] as const) {
       );
     });
 
-    it('rejects a peer whose clock is off by more than 10 s, and logs its address once a minute', async () => {
+    it('rejects a peer whose clock is over 10 s off, and logs it once a minute', async () => {
       const clock = new VirtualClock(systemClock.now() + 11_000);
       const [a, late] = [await startInstance(name), await startInstance(name, { clock })];
       const of = a.channel('mesh');

@@ -179,7 +179,9 @@ describe('chunks', () => {
     );
   });
   test('are passed on together if they are small', () => {
-    const text = `${'1\r\nx\r\n'.repeat(1_000)}7d0\r\n${'y'.repeat(2_000)}\r\n${'2\r\nzz\r\n'.repeat(1_000)}0\r\n\r\n`;
+    const text =
+      `${'1\r\nx\r\n'.repeat(1_000)}7d0\r\n${'y'.repeat(2_000)}\r\n` +
+      `${'2\r\nzz\r\n'.repeat(1_000)}0\r\n\r\n`;
     const parts: string[] = [];
     new ChunkDecoder(true).decode(Buffer.from(text), 0, text.length, (part) =>
       parts.push(part.toString()),

@@ -27,7 +27,8 @@ describe('a client connection', { concurrency: true }, () => {
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const requests =
       `\r\n${GET}POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello\r\n\r\n` +
-      'PUT /c HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5;x=y\r\nhello\r\n0\r\nX-T: v\r\n\r\n' +
+      'PUT /c HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
+      '5;x=y\r\nhello\r\n0\r\nX-T: v\r\n\r\n' +
       'GET /d HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
     for (const size of [1, 2, 7, 64, 1_000]) {
       const raw = await RawClient.open(t, port);
@@ -55,7 +56,9 @@ describe('a client connection', { concurrency: true }, () => {
     const body = (name: string): string => name.repeat(50_000);
     const requests = ['a', 'b', 'c'].map((name) => ({
       name,
-      text: `POST /${name} HTTP/1.1\r\nHost: h\r\nContent-Length: 50000\r\nConnection: close\r\n\r\n${body(name)}`,
+      text:
+        `POST /${name} HTTP/1.1\r\nHost: h\r\nContent-Length: 50000\r\n` +
+        `Connection: close\r\n\r\n${body(name)}`,
     }));
     const clients = await Promise.all(requests.map(() => RawClient.open(t, port)));
     // The parts end in the request line, in the header, and in the body.
@@ -97,7 +100,7 @@ describe('a client connection', { concurrency: true }, () => {
     for (const client of clients) assert.equal(parseResponse(await client.closed()).status, 200);
   });
 
-  test('ignores all data after the last request, or after a request whose end is ambiguous', async (t) => {
+  test('ignores data after the last request, or after an ambiguous end', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port, events } = await startGateway(t, { servers: [upstream.origin] });
     const smuggled = 'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -106,7 +109,8 @@ describe('a client connection', { concurrency: true }, () => {
       'GET / HTTP/1.0\r\n\r\n',
       'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nTransfer-Encoding: chunked\r\n\r\n',
       'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nContent-Length: 37\r\n\r\n',
-      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n0\r\n\r\n',
+      'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n' +
+        'Transfer-Encoding: identity\r\n\r\n0\r\n\r\n',
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding:\u000bchunked\r\n\r\n0\r\n\r\n',
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding : chunked\r\n\r\n0\r\n\r\n',
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\n\r\n\r\n',
@@ -185,7 +189,8 @@ describe('a client connection', { concurrency: true }, () => {
     const size = 8_388_608;
     const body = 'x'.repeat(size);
     const withLength = `Content-Length: ${size}\r\n\r\n${body}`;
-    const chunked = `Transfer-Encoding: chunked\r\n\r\n${size.toString(16)}\r\n${body}\r\n0\r\n\r\n`;
+    const chunked =
+      `Transfer-Encoding: chunked\r\n\r\n${size.toString(16)}\r\n` + `${body}\r\n0\r\n\r\n`;
     for (const [{ port }, message, status] of [
       [missing, withLength, 404],
       [missing, chunked, 404],

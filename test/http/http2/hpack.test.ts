@@ -97,24 +97,29 @@ describe('a header block', () => {
     );
     assert.deepEqual(
       decode(
-        `${TABLE_OF_256} 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133 3a32 3120
+        `${TABLE_OF_256} 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63
+         7420 3230 3133 2032 303a 3133 3a32 3120
          474d 546e 1768 7474 7073 3a2f 2f77 7777 2e65 7861 6d70 6c65 2e63 6f6d`.replaceAll(
           /\s/g,
           '',
         ),
         '4803 3330 37c1 c0bf',
-        `88c1 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133 3a32 3220 474d 54c0 5a04 677a 6970 7738 666f 6f3d 4153
-         444a 4b48 514b 425a 584f 5157 454f 5049 5541 5851 5745 4f49 553b 206d 6178 2d61 6765 3d33 3630 303b 2076 6572 7369 6f6e
+        `88c1 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133 3a32 3220 474d
+         54c0 5a04 677a 6970 7738 666f 6f3d 4153
+         444a 4b48 514b 425a 584f 5157 454f 5049 5541 5851 5745 4f49 553b 206d 6178 2d61
+         6765 3d33 3630 303b 2076 6572 7369 6f6e
          3d31`.replaceAll(/\s/g, ''),
       ),
       RESPONSES,
     );
     assert.deepEqual(
       decode(
-        `${TABLE_OF_256} 4882 6402 5885 aec3 771a 4b61 96d0 7abe 9410 54d4 44a8 2005 9504 0b81 66e0 82a6 2d1b ff6e 919d 29ad 1718
+        `${TABLE_OF_256} 4882 6402 5885 aec3 771a 4b61 96d0 7abe 9410 54d4 44a8 2005 9504
+         0b81 66e0 82a6 2d1b ff6e 919d 29ad 1718
          63c7 8f0b 97c8 e9ae 82ae 43d3`.replaceAll(/\s/g, ''),
         '4883 640e ffc1 c0bf',
-        `88c1 6196 d07a be94 1054 d444 a820 0595 040b 8166 e084 a62d 1bff c05a 839b d9ab 77ad 94e7 821d d7f2 e6c7 b335 dfdf cd5b
+        `88c1 6196 d07a be94 1054 d444 a820 0595 040b 8166 e084 a62d 1bff c05a 839b d9ab
+         77ad 94e7 821d d7f2 e6c7 b335 dfdf cd5b
          3960 d5af 2708 7f36 72c1 ab27 0fb5 291f 9587 3160 65c0 03ed 4ee5 b106 3d50 07`.replaceAll(
           /\s/g,
           '',
@@ -226,9 +231,7 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
       invalidFrame: (_, reason) => assert.fail(reason),
       frame: (type, flags, stream, payload) => {
         if (type === SETTINGS && (flags & 1) === 0) {
-          for (let at = 0; at < payload.length; at += 6) {
-            if (payload.readUInt16BE(at) === 1) encoder.limit(payload.readUInt32BE(at + 2));
-          }
+          applyTableSize(encoder, payload);
           socket.write('\0\0\0\x04\x01\0\0\0\0', 'latin1');
         }
         if (type !== HEADERS) return;
@@ -275,3 +278,10 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
   );
   await fc.assert(property, { numRuns: randomRuns(600) });
 });
+
+/** Tells the encoder each SETTINGS_HEADER_TABLE_SIZE in the payload of a SETTINGS frame. */
+function applyTableSize(encoder: HpackEncoder, payload: Buffer): void {
+  for (let at = 0; at < payload.length; at += 6) {
+    if (payload.readUInt16BE(at) === 1) encoder.limit(payload.readUInt32BE(at + 2));
+  }
+}

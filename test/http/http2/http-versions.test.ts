@@ -143,7 +143,7 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
     }
   });
 
-  test('with characters outside ASCII, which are escaped and count like their escapes', async (t) => {
+  test('with characters outside ASCII, which are escaped and counted that way', async (t) => {
     const upstream = await startUpstream(t, echo);
     const seen: unknown[] = [];
     const limits = limitSet((request) => {

@@ -312,7 +312,7 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
   });
 });
 
-test('when memory is full, a trusted proxy loses its largest requests, not those of other clients', async (t) => {
+test('when memory is full, a trusted proxy loses only its largest requests', async (t) => {
   const limits = limitSet(() => new Promise(() => {}));
   const { client, gateway } = await start(t, {
     limits,
@@ -394,7 +394,7 @@ describe('an HTTP/2 client is not disconnected', () => {
     assert.deepEqual([closed, client.ended], [[], false]);
   });
 
-  test('if it is a trusted proxy, and one of its clients sends a header that is much too large', async (t) => {
+  test('if it is a trusted proxy, and one of its clients sends a huge header', async (t) => {
     const { client, closed } = await start(t, { trustedProxies: ['127.0.0.1'], routes: [] });
     const block = headerBlock(GET) + LARGE_BLOCK;
     const rest = frame(FRAMES.continuation, 0, 1, headerBlock(['x', 'y'.repeat(16_000)]));
@@ -419,7 +419,7 @@ describe('an HTTP/2 client is not disconnected', () => {
     assert.deepEqual([closed, client.ended], [[], false]);
   });
 
-  test('if it answers each message of a stream with a WINDOW_UPDATE and a PING frame', async (t) => {
+  test('if it answers each message of a stream with WINDOW_UPDATE and PING', async (t) => {
     let stream: ServerResponse | undefined;
     const upstream = await startUpstream(t, (_, response) => {
       stream = response;

@@ -210,7 +210,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     assert.equal(await client.goawayError(), 11);
   });
 
-  test('completes responses for HTTP/1.1 clients after their last byte, also if the server ends its stream later', async (t) => {
+  test('completes HTTP/1.1 responses at their last byte, before the stream ends', async (t) => {
     const streams: ServerHttp2Stream[] = [];
     const upstream = await startServer(t, (stream) => {
       stream.resume().on('end', () => {
@@ -277,7 +277,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     assert.equal(await response.text(), '20000000');
   });
 
-  test('sends a request again that the server has not processed, whatever its method', async (t) => {
+  test('repeats a request of any method that the server has not processed', async (t) => {
     let count = 0;
     const upstream = await startServer(t, (stream) => {
       if (++count === 1) stream.close(7);
@@ -295,7 +295,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     assert.deepEqual([response.status, response.body, count], [200, 'ok', 2]);
   });
 
-  test('sends a request again if the server closes a connection whose earlier request failed', async (t) => {
+  test('repeats a request if the server closes the connection after a failure', async (t) => {
     let count = 0;
     const upstream = await startServer(t, (stream) => {
       count++;
@@ -373,7 +373,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     assert.match(upstreamError?.hint ?? '', /remove upstreams\.main\.http2/);
   });
 
-  test('gets no further requests after 10 seconds without data, but keeps the earlier ones', async (t) => {
+  test('gets no new requests after 10 s without data, but keeps earlier ones', async (t) => {
     let finish: (() => void) | undefined;
     const upstream = await startServer(t, (stream, headers) => {
       const respond = (): void => stream.respond({}, { endStream: true });

@@ -35,7 +35,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
     assert.ok(returned <= sent && returned > sent - 524_288, `${returned} of ${sent}`);
   });
 
-  test('accepts further content from a trusted proxy while requests of some clients are not read', async (t) => {
+  test('accepts content from a trusted proxy while some requests are not read', async (t) => {
     const limits = limitSet(() => new Promise(() => {}));
     const { port, gateway } = await startGateway(t, { limits, trustedProxies: ['127.0.0.1'] });
     const client = await RawHttp2Client.connect(t, port);

@@ -88,7 +88,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     );
   });
 
-  test('a body that does not arrive in time gets a 408, and the connection stays open', async (t) => {
+  test('a body that is too late gets a 408, and the connection stays open', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
     const { client, gateway, event, skip } = await start(t, {
       servers: [upstream.origin],
@@ -169,7 +169,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     assert.equal(gateway.connections, 1);
   });
 
-  test('a client that closes its window loses the stream, and the upstream connection is free', async (t) => {
+  test('a client that closes its window loses the stream and frees the upstream', async (t) => {
     const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(4_000_000)));
     const { client, event, skip } = await start(t, {
       servers: [upstream.origin],
@@ -207,7 +207,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
 });
 
 describe('a graceful shutdown', () => {
-  test('announces the end, serves requests that were on their way, and names the last one', async (t) => {
+  test('announces the end, serves requests in transit, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
     const gateway = await startGateway(t, {

@@ -59,7 +59,7 @@ async function abortRequests(
   await client.frame(FRAMES.ping);
 }
 
-test('clients that abort requests do not affect others on the same upstream connection', async (t) => {
+test('aborted requests do not affect others on the same upstream connection', async (t) => {
   const server = createServer((request, response) => {
     if (request.url === '/slow') slow.push(response);
   });

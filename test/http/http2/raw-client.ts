@@ -120,7 +120,8 @@ export class RawHttp2Client extends RawClient {
     await until(
       () => this.ofType(type, stream).length > 0,
       () =>
-        `frame ${type} on stream ${stream}; got ${this.frames.map((each) => `${each.type}/${each.stream}`)}`,
+        `frame ${type} on stream ${stream}; ` +
+        `got ${this.frames.map((each) => `${each.type}/${each.stream}`)}`,
     );
     const [first] = this.ofType(type, stream);
     assert.ok(first);
