@@ -1,6 +1,8 @@
 /** Charges costs that only the response reveals, such as the tokens of an LLM call. */
+
 import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
+import { resetsAtOnce } from '../../algorithms/registry.ts';
 import { fieldValue } from '../../core/http.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
@@ -263,7 +265,8 @@ export class Metering implements Meter, Charges {
       cost.response === 'bytes' ? 1 : (cost.llmTokens?.output ?? 0) * TOKENS_PER_STREAMED_BYTE;
     // Sliding windows always contain reservations, so these must be closer to the real costs.
     const { rates = [] } = plans.own();
-    const share = /^(fixed|calendar)-/.test(rates[0]?.policy.algorithm ?? '') ? 0.96 : 0.88;
+    const [firstRate] = rates;
+    const share = firstRate !== undefined && resetsAtOnce(firstRate.policy) ? 0.96 : 0.88;
     const capacity = smallestCapacity(rates);
     const created = new Estimates(perByte, capacity, share);
     estimates.set(name, created);
