@@ -28,13 +28,6 @@ const LAYERS = [
   'main.ts',
 ];
 
-/** Imports that point up. Each marks a seam that is still missing. */
-const MISSING_SEAMS = [
-  'forward-auth/check-routes.ts imports http/problem-error.ts',
-  'forward-auth/check-service.ts imports http/problem-error.ts',
-  'forward-auth/forward-auth.ts imports http/problem-error.ts',
-];
-
 /** The only file outside src/ that it imports has the version. */
 const OUTSIDE = ['../package.json'];
 
@@ -48,10 +41,7 @@ describe('the layers of src/', () => {
   function assertNoImport(isForbidden: (found: SourceImport) => boolean): void {
     const forbidden = imports.filter(isForbidden);
     const messages = forbidden.map(({ file, target }) => `${file} imports ${target}`);
-    assert.deepEqual(
-      messages.filter((message) => !MISSING_SEAMS.includes(message)),
-      [],
-    );
+    assert.deepEqual(messages, []);
   }
 
   it('are all listed', () => {
