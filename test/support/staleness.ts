@@ -23,8 +23,6 @@ const GOSSIP_TAIL = 4;
 export function staleness({ sharing, instances, intervalMs, delayMs }: Spread): number {
   const roundMs = intervalMs + delayMs;
   switch (sharing) {
-    case 'local':
-      return Number.POSITIVE_INFINITY;
     case 'redis':
     case 'leader':
     case 'random-leaders':
@@ -36,5 +34,8 @@ export function staleness({ sharing, instances, intervalMs, delayMs }: Spread): 
       const rounds = Math.log(instances) / Math.log(FANOUT + 1) + Math.log(instances) / FANOUT + 1;
       return (Math.ceil(rounds) + GOSSIP_TAIL) * roundMs;
     }
+    default:
+      // Counts of `local` are never shared, and no bound is known for any other strategy.
+      return Number.POSITIVE_INFINITY;
   }
 }
