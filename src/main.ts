@@ -18,6 +18,7 @@ const { version } = manifest;
 /** Whether the program was started as `/bin/ratelimit`, like envoyproxy/ratelimit. */
 const isRateLimit = basename(process.argv[1] ?? '') === 'ratelimit';
 
+/** Adds a value of a repeatable flag to its earlier values. */
 function collect(value: string, previous: readonly string[]): readonly string[] {
   return [...previous, value];
 }
@@ -28,6 +29,19 @@ function commandLine(): Command {
     .description('Rate-limiting HTTP reverse proxy. All instances enforce the same limits.')
     .version(`sluice ${version}`, '-V, --version', 'print the version');
 
+  addRun(program);
+  addCheck(program);
+  addExplain(program);
+  addSchema(program);
+  addHealthcheck(program);
+  addTop(program);
+  addBlock(program);
+  addReplay(program);
+  addSuggest(program);
+  return program;
+}
+
+function addRun(program: Command): void {
   program
     .command('run [file]', { isDefault: true })
     .description(
@@ -77,25 +91,29 @@ function commandLine(): Command {
         'silent',
       ]),
     )
-    .action(async (file: string | undefined, flags: RunFlags) =>
-      exit(
-        await (await import('./cli/run.ts')).runCommand(
+    .action(async (file: string | undefined, flags: RunFlags) => {
+const { runCommand } = await import('./cli/run.ts');
+exit(await runCommand(
           file,
           isRateLimit ? { ratelimit: true } : flags,
           version,
-        ),
-      ),
-    );
+        ));
+});
+}
 
+function addCheck(program: Command): void {
   program
     .command('check [file]')
     .description('validate a configuration file (default: sluice.yaml)')
     .option('-c, --config <file>', 'configuration file, same as the argument')
     .option('--strict', 'exit with code 1 if there are warnings')
-    .action(async (file: string | undefined, flags: CheckFlags) =>
-      exit(await (await import('./cli/check.ts')).checkCommand(file, flags)),
-    );
+    .action(async (file: string | undefined, flags: CheckFlags) => {
+const { checkCommand } = await import('./cli/check.ts');
+exit(await checkCommand(file, flags));
+});
+}
 
+function addExplain(program: Command): void {
   program
     .command('explain <url>')
     .description('show the route, limits and keys of a request')
@@ -104,15 +122,23 @@ function commandLine(): Command {
     .option('-H, --header <line>', "header, such as 'name: value'; repeatable", collect, [])
     .option('--client-ip <address>', 'address of the client', '127.0.0.1')
     .option('--json', 'print JSON')
-    .action(async (url: string, flags: ExplainFlags) =>
-      exit(await (await import('./cli/explain.ts')).explainCommand(url, flags)),
-    );
+    .action(async (url: string, flags: ExplainFlags) => {
+const { explainCommand } = await import('./cli/explain.ts');
+exit(await explainCommand(url, flags));
+});
+}
 
+function addSchema(program: Command): void {
   program
     .command('schema')
     .description('print the JSON Schema of the configuration')
-    .action(async () => exit(await (await import('./cli/schema.ts')).schemaCommand()));
+    .action(async () => {
+const { schemaCommand } = await import('./cli/schema.ts');
+exit(await schemaCommand());
+});
+}
 
+function addHealthcheck(program: Command): void {
   program
     .command('healthcheck')
     .description('check whether a running instance accepts requests; exit code 1 if not')
@@ -123,10 +149,13 @@ function commandLine(): Command {
       ).conflicts('config'),
     )
     .option('-c, --config <file>', 'configuration file with this address')
-    .action(async (flags: HealthcheckFlags) =>
-      exit(await (await import('./cli/healthcheck.ts')).healthcheckCommand(flags)),
-    );
+    .action(async (flags: HealthcheckFlags) => {
+const { healthcheckCommand } = await import('./cli/healthcheck.ts');
+exit(await healthcheckCommand(flags));
+});
+}
 
+function addTop(program: Command): void {
   program
     .command('top')
     .description(
@@ -138,26 +167,35 @@ function commandLine(): Command {
     .option('--once', 'print once and exit')
     .option('--json', 'print JSON, one line for each limit')
     .option('--interval <duration>', 'refresh interval', '2s')
-    .action(async (flags: TopFlags) =>
-      exit(await (await import('./cli/top.ts')).topCommand(flags)),
-    );
+    .action(async (flags: TopFlags) => {
+const { topCommand } = await import('./cli/top.ts');
+exit(await topCommand(flags));
+});
+}
 
-  for (const method of ['PUT', 'DELETE'] as const) {
-    const command = program
-      .command(method === 'PUT' ? 'block <client>' : 'unblock <client>')
-      .description(
-        `${method === 'PUT' ? 'block' : 'unblock'} a client on all routes (token: SLUICE_ADMIN_TOKEN)`,
-      )
-      .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
-      .action(async (client: string, flags: BlockFlags) =>
-        exit(await (await import('./cli/block.ts')).blockCommand(method, client, flags)),
-      );
-    if (method === 'PUT')
-      command
-        .option('--for <duration>', 'such as 1h')
-        .option('--reason <text>', 'for other operators');
-  }
+function addBlock(program: Command): void {
+  program
+    .command('block <client>')
+    .description('block a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .option('--for <duration>', 'such as 1h')
+    .option('--reason <text>', 'for other operators')
+    .action(async (client: string, flags: BlockFlags) => {
+const { blockCommand } = await import('./cli/block.ts');
+exit(await blockCommand('PUT', client, flags));
+});
 
+  program
+    .command('unblock <client>')
+    .description('unblock a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .action(async (client: string, flags: BlockFlags) => {
+const { blockCommand } = await import('./cli/block.ts');
+exit(await blockCommand('DELETE', client, flags));
+});
+}
+
+function addReplay(program: Command): void {
   program
     .command('replay')
     .description('show which requests of an access log a limit or a configuration would throttle')
@@ -178,26 +216,26 @@ function commandLine(): Command {
     .option('--host <name>', 'host of the requests, if the log does not contain it')
     .option('--seed <number>', 'seed for the distribution over instances', '1')
     .option('--json', 'print JSON')
-    .action(async (logs: readonly string[], flags: ReplayFlags) =>
-      exit(
-        await (await import('./cli/replay.ts')).replayCommand({
+    .action(async (logs: readonly string[], flags: ReplayFlags) => {
+const { replayCommand } = await import('./cli/replay.ts');
+exit(await replayCommand({
           ...flags,
           log: [...flags.log, ...logs],
-        }),
-      ),
-    );
+        }));
+});
+}
 
+function addSuggest(program: Command): void {
   program
     .command('suggest <logs...>')
     .description(
       'propose a limit for each client address, from access logs (formats: as for replay)',
     )
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
-    .action(async (logs: readonly string[], flags: { readonly trustedProxies?: string }) =>
-      exit(await (await import('./cli/suggest.ts')).suggestCommand(logs, flags.trustedProxies)),
-    );
-
-  return program;
+    .action(async (logs: readonly string[], flags: { readonly trustedProxies?: string }) => {
+const { suggestCommand } = await import('./cli/suggest.ts');
+exit(await suggestCommand(logs, flags.trustedProxies));
+});
 }
 
 function exit(code: number): never {

@@ -1,37 +1,62 @@
+/** The limits of Envoy's service: a tree of descriptors for each domain, in which the entries of a
+ * request are looked up level by level. */
+import assert from 'node:assert/strict';
 import { SluiceError } from '../../core/errors.ts';
 import { cutIfLong, hashIfLong } from '../../core/long-text.ts';
 import { compileGlob } from '../../core/patterns.ts';
 
+/** The limits of one file, or of one resource of an xDS server. */
 export interface DomainConfig {
   readonly domain: string;
   readonly descriptors: readonly DescriptorConfig[];
 }
 
+/** A rule for one entry of a request. Its `descriptors` are the rules for the next entry. */
 export interface DescriptorConfig {
   readonly key: string;
-  /** `*` matches any text; '': any value */
+  /** In the value, `*` matches any text. An empty value matches every value. */
   readonly value: string;
   readonly limit: RateLimit | undefined;
   readonly descriptors: readonly DescriptorConfig[];
+  /** Whether exceeding the limit is only reported. */
   readonly shadow: boolean;
+  /** Whether the limit denies a request only if all other quotas of the request are used up. */
   readonly quota: boolean;
+  /** Whether metrics show the values of all entries of the request. */
   readonly detailedMetric: boolean;
+  /** Whether metrics show the value of this entry. */
   readonly valueToMetric: boolean;
+  /** Whether all values that match a pattern share one counter. */
   readonly shareThreshold: boolean;
 }
 
+/** The limit that applies to the entries of a request. */
+export interface LimitMatch {
+  readonly limit: RateLimit;
+  readonly windowMs: number;
+  readonly shadow: boolean;
+  readonly quota: boolean;
+  /** The name of the counter, without the start of its window. */
+  readonly counter: string;
+  /** The names of the limit in metrics. */
+  readonly paths: readonly [withValues: string, withoutValues: string];
+}
+
+/** A rate of `units` in `multiplier` times `unit`. */
 export interface RateLimit {
   readonly units: number;
-  /** As in the protocol: the index in {@link UNITS}. */
+  /** The unit of time, as its number in the protocol, which is its index in {@link UNITS}. */
   readonly unit: number;
   readonly multiplier: number;
   readonly isUnlimited: boolean;
   readonly name: string;
+  /** The names of limits that do not apply to a request to which this limit applies. */
   readonly replaces: readonly string[];
 }
 
+/** The names of the units of time, in the order of their numbers in the protocol. */
 export const UNITS = ['UNKNOWN', 'SECOND', 'MINUTE', 'HOUR', 'DAY', 'MONTH', 'YEAR', 'WEEK'];
-/** Months have 30 days, years 365. */
+/** The length of each of {@link UNITS}. Months have 30 days, and years have 365. */
 const SECONDS = [0, 1, 60, 3_600, 86_400, 2_592_000, 31_536_000, 604_800];
 
 /**
@@ -51,6 +76,8 @@ export class LimitTree {
   readonly #domains = new Map<string, Level>();
 
   /**
+   * Builds the tree, and validates the limits.
+   *
    * @param merge whether a domain may exist several times
    * @throws SluiceError if a limit is invalid
    */
@@ -58,6 +85,11 @@ export class LimitTree {
     for (const domain of domains) this.add(domain, merge);
   }
 
+  /**
+   * Adds the limits of a domain.
+   *
+   * @throws SluiceError if a limit is invalid, or the domain exists and `merge` is false
+   */
   add({ domain, descriptors }: DomainConfig, merge: boolean): void {
     if (domain === '') throw new SluiceError('SLUICE_CONFIG_INVALID', 'domain is missing');
     if (this.#domains.has(domain) && !merge) {
@@ -84,9 +116,11 @@ export class LimitTree {
       const path = `${parent}.${name}`;
       const error = children.has(name) ? 'this descriptor exists twice' : errorOf(config);
       if (error !== undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `${path}: ${error}`);
+
       const level: Level = { config, children: new Map(), patterns: [] };
       children.set(name, level);
       if (value.includes('*')) patterns.push({ matches: compileGlob(name), level });
+
       if (limit !== undefined) {
         const numbers = `unit=${UNITS[limit.unit]} requests_per_unit=${limit.units}`;
         this.text += `${path}: ${numbers}, shadow_mode: ${shadow}, quota_mode: ${quota}\n`;
@@ -96,10 +130,12 @@ export class LimitTree {
   }
 
   /**
-   * Returns undefined if no limit applies. Long values are cut or hashed in the result.
+   * Returns the limit of a descriptor, or undefined if no limit applies. Long values are cut or
+   * hashed in the result.
+   *
    * @param sent the limit that the request has for these entries
    */
-  find(domain: string, entries: readonly Entry[], sent: RateLimit | undefined) {
+  find(domain: string, entries: readonly DescriptorEntry[], sent: RateLimit | undefined): LimitMatch | undefined {
     let level = this.#domains.get(domain);
     if (level === undefined) return undefined;
 
@@ -109,6 +145,7 @@ export class LimitTree {
       if (level === undefined) return undefined;
       steps.push({ entry, config: level.config });
     }
+
     const {
       limit = sent,
       shadow = false,
@@ -117,7 +154,8 @@ export class LimitTree {
     } = level.config ?? {};
     if (limit === undefined) return undefined;
 
-    const windowMs = (SECONDS[limit.unit] ?? 0) * limit.multiplier * 1_000;
+    const unitSeconds = SECONDS[limit.unit] ?? assert.fail('the unit was not validated');
+    const windowMs = unitSeconds * limit.multiplier * 1_000;
     const counter = counterOf(domain, steps);
     return { limit, windowMs, shadow, quota, counter, paths: metricPathsOf(steps, detailedMetric) };
   }
@@ -125,7 +163,7 @@ export class LimitTree {
 
 /** An entry of a request, and the descriptor that it matches unless it has its own limit. */
 interface Step {
-  readonly entry: Entry;
+  readonly entry: DescriptorEntry;
   readonly config: DescriptorConfig | undefined;
 }
 
@@ -154,9 +192,9 @@ function metricPathsOf(steps: readonly Step[], isDetailed: boolean): readonly [s
   return [withValues.join('.'), withoutValues.join('.')];
 }
 
-type Entry = Pick<DescriptorConfig, 'key' | 'value'>;
+type DescriptorEntry = Pick<DescriptorConfig, 'key' | 'value'>;
 
-/** A descriptor with those in it, or the descriptors of a domain. */
+/** A node of the tree. The root of a domain has no `config`. */
 interface Level {
   readonly config: DescriptorConfig | undefined;
   readonly children: Map<string, Level>;
@@ -164,30 +202,35 @@ interface Level {
 }
 
 /** Tries the value, then the patterns in the order of the file, then the key alone. */
-function childFor({ key, value }: Entry, { children, patterns }: Level): Level | undefined {
+function childFor({ key, value }: DescriptorEntry, { children, patterns }: Level): Level | undefined {
   const name = `${key}_${value}`;
   return (
     children.get(name) ?? patterns.find(({ matches }) => matches(name))?.level ?? children.get(key)
   );
 }
 
-function nameOf({ key, value }: Entry): string {
+function nameOf({ key, value }: DescriptorEntry): string {
   return value === '' ? key : `${key}_${value}`;
 }
 
+/** Returns what is wrong with a descriptor, or undefined if it is valid. */
 function errorOf({ key, value, limit, shareThreshold }: DescriptorConfig): string | undefined {
   if (key === '') return 'key is missing';
   if (shareThreshold && !value.includes('*')) return 'share_threshold requires a value with *';
   if (limit === undefined) return undefined;
+
   const { units, unit, multiplier, isUnlimited, name, replaces } = limit;
   const hasUnit = unit > 0 && unit < UNITS.length;
-  if (hasUnit === isUnlimited)
+  if (hasUnit === isUnlimited) {
     return 'set a valid unit (second, minute, hour, day, week, month, year) or unlimited';
-  const isNumber = [units, multiplier - 1].every(
-    (value) => value >= 0 && value < 2 ** 32 && value % 1 === 0,
-  );
-  if (!isNumber) return 'requests_per_unit and unit_multiplier must be whole numbers below 2^32';
-  return replaces.some((other) => other === '' || other === name)
-    ? 'replaces must name other limits'
-    : undefined;
+  }
+  if (!isUint32(units) || !isUint32(multiplier - 1)) {
+    return 'requests_per_unit and unit_multiplier must be whole numbers below 2^32';
+  }
+  if (replaces.includes('') || replaces.includes(name)) return 'replaces must name other limits';
+  return undefined;
+}
+
+function isUint32(value: number): boolean {
+  return Number.isInteger(value) && value >= 0 && value < 2 ** 32;
 }

@@ -1,3 +1,4 @@
+/** Reads the YAML files in which envoyproxy/ratelimit has its limits, one domain in each file. */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
@@ -5,16 +6,20 @@ import { isBug, reasonOf, SluiceError } from '../../core/errors.ts';
 import type { DescriptorConfig, DomainConfig, RateLimit } from './limit-tree.ts';
 import { LimitTree, UNITS } from './limit-tree.ts';
 
-/** As in the reference, they may be anywhere. */
+/** The known keys. Like envoyproxy/ratelimit, Sluice accepts each key at any level. */
 const KEYS =
-  `domain descriptors key value rate_limit unit unit_multiplier requests_per_unit unlimited name replaces
-  shadow_mode quota_mode detailed_metric value_to_metric share_threshold metadata`.split(/\s+/);
+  ['domain', 'descriptors', 'key', 'value', 'rate_limit', 'unit', 'unit_multiplier', 'requests_per_unit', 'unlimited', 'name', 'replaces', 'shadow_mode', 'quota_mode', 'detailed_metric', 'value_to_metric', 'share_threshold', 'metadata'];
 
+/** Kubernetes has the files of a ConfigMap a second time in hidden directories. */
+const HIDDEN_PATH = /(?:^|[/\\])\./;
+/** The library's default of 100 is too low for files that reuse one limit in many descriptors. */
+const MAX_ALIASES = 100_000;
 /** An alias can nest descriptors without end. Real files have only a few levels. */
 const MAX_DEPTH = 100;
 
 /**
  * Reads the limits in a directory of configuration files for envoyproxy/ratelimit.
+ *
  * @param merge whether several files may have the same domain
  * @throws SluiceError with one line, which names the file
  */
@@ -25,8 +30,8 @@ export function readDomains(directory: string, merge: boolean): readonly DomainC
   try {
     for (name of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
       const file = join(directory, name);
-      // Kubernetes has the files of a ConfigMap a second time in hidden directories.
-      if (/(?:^|[/\\])\./.test(name) || !statSync(file).isFile()) continue;
+      if (HIDDEN_PATH.test(name) || !statSync(file).isFile()) continue;
+
       const domain = readDomain(readFileSync(file, 'utf8'));
       tree.add(domain, merge);
       domains.push(domain);
@@ -58,7 +63,7 @@ function parseYaml(text: string): unknown {
   if (document.errors[0] !== undefined) throw invalid(reasonOf(document.errors[0]));
 
   try {
-    return document.toJS({ maxAliasCount: 100_000 });
+    return document.toJS({ maxAliasCount: MAX_ALIASES });
   } catch (error) {
     // Wrong aliases and merge keys cause errors without a code, which would look like bugs.
     throw invalid(reasonOf(error));
@@ -67,7 +72,7 @@ function parseYaml(text: string): unknown {
 
 type YamlMap = Readonly<Record<string, unknown>>;
 
-/** @param depth the number of descriptors around the list */
+/** Reads the descriptors of `parent`, which is nested in `depth` other descriptors. */
 function readDescriptors(parent: YamlMap, depth: number): readonly DescriptorConfig[] {
   if (depth > MAX_DEPTH) {
     const hint = 'check for an alias inside its own anchor';
@@ -79,17 +84,13 @@ function readDescriptors(parent: YamlMap, depth: number): readonly DescriptorCon
 function readDescriptor(map: YamlMap, depth: number): DescriptorConfig {
   const limit = map['rate_limit'];
   return {
-    ...{
-      key: textOf(map, 'key'),
+    key: textOf(map, 'key'),
       value: textOf(map, 'value'),
       limit: limit ? readLimit(mapOf(limit)) : undefined,
-    },
     descriptors: readDescriptors(map, depth + 1),
-    ...{ shadow: isOn(map, 'shadow_mode'), quota: isOn(map, 'quota_mode') },
-    ...{
-      detailedMetric: isOn(map, 'detailed_metric'),
+    shadow: isOn(map, 'shadow_mode'), quota: isOn(map, 'quota_mode'),
+    detailedMetric: isOn(map, 'detailed_metric'),
       valueToMetric: isOn(map, 'value_to_metric'),
-    },
     shareThreshold: isOn(map, 'share_threshold'),
   };
 }
@@ -99,14 +100,15 @@ function readLimit(map: YamlMap): RateLimit {
     units: Number(textOf(map, 'requests_per_unit').replaceAll('_', '')),
     unit: UNITS.indexOf(textOf(map, 'unit').toUpperCase() || 'UNKNOWN'),
     multiplier: Number(textOf(map, 'unit_multiplier') || 1),
-    ...{ isUnlimited: isOn(map, 'unlimited'), name: textOf(map, 'name') },
+    isUnlimited: isOn(map, 'unlimited'), name: textOf(map, 'name'),
     replaces: listOf(map, 'replaces').map((replaced) => textOf(replaced, 'name')),
   };
 }
 
 function mapOf(value: unknown): YamlMap {
-  if (!(value instanceof Object) || Array.isArray(value))
-    throw invalid('expected keys with values');
+  if (!(value instanceof Object) || Array.isArray(value)) {
+    throw invalid('expected keys with values');}
+
   const unknown = Object.keys(value).find((key) => !KEYS.includes(key));
   if (unknown !== undefined) throw invalid(`unknown key ${unknown}`);
   return value as YamlMap;

@@ -10,16 +10,13 @@ import { validateConfig } from '../../config/load-config.ts';
 import type { QuickResult } from '../../config/quick-config.ts';
 import { DOMAINS_EXTENSION } from './domains-extension.ts';
 
-/** Without their effect, limits or access would differ. */
+/** These variables are errors, because ignoring them would change limits or access. */
 const UNSUPPORTED =
-  `BACKEND_TYPE STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT RESPONSE_DYNAMIC_METADATA GRPC_CLIENT_TLS_SAN
-  LIMIT_PER_UNIT_HEADERS_ENABLED LIMIT_REQUEST_HEADERS_ENABLED USE_CALENDAR_MONTH_RATE_LIMIT USE_CALENDAR_YEAR_RATE_LIMIT
-  WEEK_RATE_LIMIT_RESET_DAY REDIS_AUTH_FILE REDIS_AWS_IAM_AUTH REDIS_TLS_SKIP_HOSTNAME_VERIFICATION
-  CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS CONFIG_GRPC_XDS_NODE_METADATA LIMIT_LIMIT_HEADER LIMIT_REMAINING_HEADER
-  LIMIT_RESET_HEADER NEAR_LIMIT_RATIO`.split(/\s+/);
+  ['BACKEND_TYPE', 'STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT', 'RESPONSE_DYNAMIC_METADATA', 'GRPC_CLIENT_TLS_SAN', 'LIMIT_PER_UNIT_HEADERS_ENABLED', 'LIMIT_REQUEST_HEADERS_ENABLED', 'USE_CALENDAR_MONTH_RATE_LIMIT', 'USE_CALENDAR_YEAR_RATE_LIMIT', 'WEEK_RATE_LIMIT_RESET_DAY', 'REDIS_AUTH_FILE', 'REDIS_AWS_IAM_AUTH', 'REDIS_TLS_SKIP_HOSTNAME_VERIFICATION', 'CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS', 'CONFIG_GRPC_XDS_NODE_METADATA', 'LIMIT_LIMIT_HEADER', 'LIMIT_REMAINING_HEADER', 'LIMIT_RESET_HEADER', 'NEAR_LIMIT_RATIO'];
 const DEFAULT_REDIS_SOCKET = '/var/run/nutcracker/ratelimit.sock';
-/** Values that change nothing. */
+/** The default values of the unsupported variables, which are harmless. */
 const DEFAULTS = /^(?:|0|f|false|redis|thursday|0\.8)$/i;
+/** The log levels of envoyproxy/ratelimit that have another name in Sluice. */
 const LEVELS: Readonly<Record<string, string>> = {
   trace: 'debug',
   warning: 'warn',
@@ -29,104 +26,159 @@ const LEVELS: Readonly<Record<string, string>> = {
 
 /** Creates the configuration from the variables. Errors and warnings have one line each. */
 export function configFromEnv(given: Env): QuickResult {
-  const { file, env, errors, warnings } = readRateLimitEnv(given);
+  const errors = UNSUPPORTED.filter((name) => !DEFAULTS.test(given[name] ?? '')).map(
+    (name) => `${name}: not supported (see docs/envoy-rate-limit.md)`,
+  );
   if (errors.length > 0) return { errors };
 
+  const variables = new Variables(given);
+  const file = settingsOf(variables);
+  const env = variables.referenced;
   const extensions = [DOMAINS_EXTENSION];
   const result = validateConfig(file, 'environment', { env, extensions });
   if ('errors' in result) return { errors: result.errors.map(lineOf) };
-  return { config: result.config, warnings: [...warnings, ...result.warnings.map(lineOf)] };
+  return { config: result.config, warnings: [...telemetryWarnings(given), ...result.warnings.map(lineOf)] };
 }
 
 function lineOf({ message, hint }: ConfigError): string {
   return hint === undefined ? message : `${message} (${hint})`;
 }
 
-/** The file refers to variables in the returned `env`, so errors name them. */
-function readRateLimitEnv(given: Env) {
-  const env: Record<string, string | undefined> = { ...given };
-  /** Returns a reference, or undefined if the variable is not set. */
-  const refer = (name: string, value = given[name]): string | undefined => {
-    env[name] = value;
-    return value ? `\${${name}}` : undefined;
-  };
-  const isOn = (name: string): boolean => isTrue(given[name]);
-  const isUsed = (name: string): boolean => !DEFAULTS.test(given[name] ?? '');
-  const ifOn = <T>(name: string, value: T): T | undefined => (isOn(name) ? value : undefined);
-  const address = (prefix: string, port: string): string => {
-    const host = given[`${prefix}HOST`] || '0.0.0.0';
-    const name = refer(`${prefix}HOST`, host.includes(':') ? `[${host}]` : host);
-    return `${name}:${refer(`${prefix}PORT`, given[`${prefix}PORT`] || port)}`;
-  };
-  const pair = (prefix: string) => ({ cert: refer(`${prefix}_CERT`), key: refer(`${prefix}_KEY`) });
-  const user = (name: string) => {
-    const [, username, password] = /^(?:([^:]*):)?(.*)$/s.exec(given[name] ?? '') ?? [];
-    return { username: refer(`${name}_USER`, username), password: refer(name, password) };
-  };
+/** Turns variables into references, `${NAME}`, so that an error in a setting names its variable. */
+class Variables {
+  readonly given: Env;
+  /** The values that the references stand for, converted to the notation of Sluice. */
+  readonly referenced: Record<string, string | undefined>;
 
-  const nodes = (given['REDIS_URL'] || DEFAULT_REDIS_SOCKET).split(',');
-  const urls = nodes.map((node, i) => refer(`REDIS_URL${i || ''}`, redisUrlOf(node, given)));
-  const servers = {
-    single: { url: urls[0] },
-    cluster: { cluster: urls },
-    sentinel: {
-      sentinel: { name: nodes[0], nodes: nodes.slice(1), ...user('REDIS_SENTINEL_AUTH') },
+  constructor(given: Env) {
+    this.given = given;
+    this.referenced = { ...given };
+  }
+
+  /** Returns a reference that stands for `value`, or undefined if the value is empty. */
+  refer(name: string, value = this.given[name]): string | undefined {
+    this.referenced[name] = value;
+    return value ? `\${${name}}` : undefined;
+  }
+
+  isOn(name: string): boolean {
+    return isTrue(this.given[name]);
+  }
+
+  /** Returns `value` if the variable is true. */
+  ifOn<Value>(name: string, value: Value): Value | undefined {
+    return this.isOn(name) ? value : undefined;
+  }
+
+  /** Joins the variables that end in `HOST` and `PORT`. */
+  address(prefix: string, defaultPort: string): string {
+    const host = this.given[`${prefix}HOST`] || '0.0.0.0';
+    const port = this.given[`${prefix}PORT`] || defaultPort;
+    const bracketed = host.includes(':') ? `[${host}]` : host;
+    return `${this.refer(`${prefix}HOST`, bracketed)}:${this.refer(`${prefix}PORT`, port)}`;
+  }
+
+  certificate(prefix: string): object {
+    return { cert: this.refer(`${prefix}_CERT`), key: this.refer(`${prefix}_KEY`) };
+  }
+
+  /** Splits a variable that contains `password` or `username:password`. */
+  credentials(name: string): object {
+    const [, username, password] = /^(?:([^:]*):)?(.*)$/s.exec(this.given[name] ?? '') ?? [];
+    return { username: this.refer(`${name}_USER`, username), password: this.refer(name, password) };
+  }
+}
+
+/** Returns the content of the equivalent configuration file. */
+function settingsOf(variables: Variables): object {
+  const { given } = variables;
+  const level = given['LOG_LEVEL']?.toLowerCase() || 'warn';
+  const metricsAddress = given['PROMETHEUS_ADDR'] || variables.ifOn('USE_PROMETHEUS', ':9090');
+
+  return {
+    admin: {
+      listen: variables.refer('PROMETHEUS_ADDR', metricsAddress?.replace(/^:/, '0.0.0.0:')),
+      token: variables.refer('SLUICE_ADMIN_TOKEN'),
     },
-  }[given['REDIS_TYPE']?.toLowerCase() || 'single'];
-  const folders = [
-    given['RUNTIME_ROOT'] || '/srv/runtime_data/current',
-    given['RUNTIME_SUBDIRECTORY'] || '.',
-  ];
-  const config = [...folders, given['RUNTIME_APPDIRECTORY'] || 'config'].join('/');
-  const isXds = given['CONFIG_TYPE'] === 'GRPC_XDS_SOTW';
-  const xds = {
-    server: refer('CONFIG_GRPC_XDS_SERVER_URL') ?? 'localhost:18000',
-    node: refer('CONFIG_GRPC_XDS_NODE_ID'),
-    tls: ifOn('CONFIG_GRPC_XDS_SERVER_USE_TLS', {
-      ca: refer('CONFIG_GRPC_XDS_SERVER_TLS_CACERT'),
-      ...pair('CONFIG_GRPC_XDS_CLIENT_TLS'),
-      servername: refer('CONFIG_GRPC_XDS_SERVER_TLS_SAN'),
+    log: { level: variables.refer('LOG_LEVEL', LEVELS[level] ?? level) },
+    redis: {
+      ...redisServersOf(variables),
+      ...variables.credentials('REDIS_AUTH'),
+      tls: variables.ifOn('REDIS_TLS', {
+        ca: variables.refer('REDIS_TLS_CACERT'),
+        ...variables.certificate('REDIS_TLS_CLIENT'),
+      }),
+    },
+    rateLimitService: serviceSettingsOf(variables),
+  };
+}
+
+/** Returns undefined for an unknown `REDIS_TYPE`, so that the validation misses the servers. */
+function redisServersOf(variables: Variables): object | undefined {
+  const { given } = variables;
+  const nodes = (given['REDIS_URL'] || DEFAULT_REDIS_SOCKET).split(',');
+  const urls = nodes.map((node, i) => {
+    const name = i === 0 ? 'REDIS_URL' : `REDIS_URL${i}`;
+    return variables.refer(name, redisUrlOf(node, given));
+  });
+
+  switch (given['REDIS_TYPE']?.toLowerCase() || 'single') {
+    case 'single':
+      return { url: urls[0] };
+    case 'cluster':
+      return { cluster: urls };
+    case 'sentinel': {
+      const [name, ...sentinels] = nodes;
+      const credentials = variables.credentials('REDIS_SENTINEL_AUTH');
+      return { sentinel: { name, nodes: sentinels, ...credentials } };
+    }
+    default:
+      return undefined;
+  }
+}
+
+function serviceSettingsOf(variables: Variables): object {
+  const socket = variables.refer('GRPC_UDS');
+  const isXds = variables.given['CONFIG_TYPE'] === 'GRPC_XDS_SOTW';
+  const waitsForXds = isXds && !variables.isOn('FORCE_START_WITHOUT_INITIAL_CONFIG');
+
+  return {
+    listen: socket ? `unix:${socket}` : variables.address('GRPC_', '8081'),
+    http: [variables.address('', '8080'), variables.address('DEBUG_', '6070')],
+    tls: variables.ifOn('GRPC_SERVER_USE_TLS', {
+      certificates: [variables.certificate('GRPC_SERVER_TLS')],
+      clientCa: variables.refer('GRPC_CLIENT_TLS_CACERT'),
+    }),
+    xds: isXds ? xdsSettingsOf(variables) : undefined,
+    config: isXds ? undefined : variables.refer('RUNTIME_ROOT', limitsFolderOf(variables.given)),
+    requireConfig: variables.isOn('HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED') || waitsForXds,
+    mergeDomains: variables.isOn('MERGE_DOMAIN_CONFIG'),
+    counting: variables.refer('SLUICE_COUNTING'),
+    onFailure: variables.refer('SLUICE_ON_FAILURE'),
+    mode: variables.ifOn('SHADOW_MODE', 'shadow') ?? variables.ifOn('QUOTA_MODE', 'quota'),
+    keyPrefix: variables.refer('CACHE_KEY_PREFIX'),
+    headers: variables.isOn('LIMIT_RESPONSE_HEADERS_ENABLED'),
+    metricsPath: variables.refer('PROMETHEUS_PATH'),
+  };
+}
+
+function xdsSettingsOf(variables: Variables): object {
+  return {
+    server: variables.refer('CONFIG_GRPC_XDS_SERVER_URL') ?? 'localhost:18000',
+    node: variables.refer('CONFIG_GRPC_XDS_NODE_ID'),
+    tls: variables.ifOn('CONFIG_GRPC_XDS_SERVER_USE_TLS', {
+      ca: variables.refer('CONFIG_GRPC_XDS_SERVER_TLS_CACERT'),
+      ...variables.certificate('CONFIG_GRPC_XDS_CLIENT_TLS'),
+      servername: variables.refer('CONFIG_GRPC_XDS_SERVER_TLS_SAN'),
     }),
   };
-  const clientCa = refer('GRPC_CLIENT_TLS_CACERT');
-  const level = given['LOG_LEVEL']?.toLowerCase() || 'warn';
-  const metrics = given['PROMETHEUS_ADDR'] || ifOn('USE_PROMETHEUS', ':9090');
-  const file = {
-    admin: {
-      listen: refer('PROMETHEUS_ADDR', metrics?.replace(/^:/, '0.0.0.0:')),
-      token: refer('SLUICE_ADMIN_TOKEN'),
-    },
-    log: { level: refer('LOG_LEVEL', LEVELS[level] ?? level) },
-    redis: {
-      ...servers,
-      ...user('REDIS_AUTH'),
-      tls: ifOn('REDIS_TLS', { ca: refer('REDIS_TLS_CACERT'), ...pair('REDIS_TLS_CLIENT') }),
-    },
-    rateLimitService: {
-      listen: given['GRPC_UDS'] ? `unix:${refer('GRPC_UDS')}` : address('GRPC_', '8081'),
-      http: [address('', '8080'), address('DEBUG_', '6070')],
-      tls: ifOn('GRPC_SERVER_USE_TLS', { certificates: [pair('GRPC_SERVER_TLS')], clientCa }),
-      ...(isXds ? { xds } : { config: refer('RUNTIME_ROOT', config) }),
-      requireConfig:
-        isOn('HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED') ||
-        (isXds && !isOn('FORCE_START_WITHOUT_INITIAL_CONFIG')),
-      mergeDomains: isOn('MERGE_DOMAIN_CONFIG'),
-      counting: refer('SLUICE_COUNTING'),
-      onFailure: refer('SLUICE_ON_FAILURE'),
-      mode: isOn('SHADOW_MODE') ? 'shadow' : ifOn('QUOTA_MODE', 'quota'),
-      keyPrefix: refer('CACHE_KEY_PREFIX'),
-      headers: isOn('LIMIT_RESPONSE_HEADERS_ENABLED'),
-      metricsPath: refer('PROMETHEUS_PATH'),
-    },
-  };
-  return {
-    file,
-    env,
-    errors: UNSUPPORTED.filter(isUsed).map(
-      (name) => `${name}: not supported (see docs/envoy-rate-limit.md)`,
-    ),
-    warnings: telemetryWarnings(given),
-  };
+}
+
+function limitsFolderOf(given: Env): string {
+  const root = given['RUNTIME_ROOT'] || '/srv/runtime_data/current';
+  const subdirectory = given['RUNTIME_SUBDIRECTORY'] || '.';
+  const appDirectory = given['RUNTIME_APPDIRECTORY'] || 'config';
+  return `${root}/${subdirectory}/${appDirectory}`;
 }
 
 /** Whether a variable is true, as Go's strconv.ParseBool reads it. */

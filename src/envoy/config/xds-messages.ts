@@ -34,6 +34,7 @@ interface DiscoveryRequest {
   readonly errors: readonly string[];
 }
 
+/** Encodes a subscription, or the answer that accepts or rejects a response. */
 export function writeDiscoveryRequest(request: DiscoveryRequest): Uint8Array {
   const { node, version, nonce, errors } = request;
   const message = create(DiscoveryRequestSchema, {

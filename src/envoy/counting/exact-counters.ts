@@ -1,6 +1,8 @@
+/** The counters of Envoy's service with `counting: exact`. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import type { Policy } from '../../algorithms/algorithm.ts';
+import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Check, Reservation } from '../../sharing/strategy.ts';
 import type { Counted, Hits } from './hit-counters.ts';
 import { HitCounters } from './hit-counters.ts';
@@ -9,7 +11,7 @@ const DAY_MS = 86_400_000;
 /** The number of buckets into which a sliding window is divided. */
 const BUCKETS = 36;
 /** Requests can bring their own rates, so the configuration does not bound their number. */
-const MAX_POLICIES = 10_000;
+const MAX_POLICIES = 20_000;
 
 /**
  * Counts in sliding windows, and charges only requests that no limit denies. Longer windows than a
@@ -17,9 +19,10 @@ const MAX_POLICIES = 10_000;
  * quota.
  */
 export class ExactCounters extends HitCounters {
-  /** One policy per rate, as strategies compare policies by identity. The last used comes last. */
-  readonly #policies = new Map<string, Policy>();
+  /** One policy per rate, because strategies compare policies by identity. */
+  readonly #policies = new BoundedCache<string, Policy>(MAX_POLICIES);
 
+  /** Returns one count for each descriptor, in the order of `hits`. */
   override async add(hits: readonly Hits[], timeoutMs?: number): Promise<readonly Counted[]> {
     const { strategy } = this.options;
     const sliding = hits.filter(isSliding);
@@ -31,14 +34,14 @@ export class ExactCounters extends HitCounters {
     ]);
 
     const results = inOrderOf(hits, reservation?.decisions ?? [], counted);
-    const isDenied = hits.some(
-      (hit, i) => !hit.shadow && !hit.isRefund && (results[i]?.count ?? 0) > hit.limit,
-    );
+    const isDenied = hits.some((hit, i) => {
+      const { count } = results[i] ?? assert.fail('a descriptor has no count');
+      return !hit.shadow && !hit.isRefund && count > hit.limit;
+    });
+
     if (reservation !== undefined) this.#settle(sliding, checks, reservation, isDenied);
-    const refunds = isDenied
-      ? fixed.filter(({ isForced, isRefund }) => !isForced && !isRefund)
-      : [];
-    void super.add(refunds.map((hit) => ({ ...hit, isRefund: true })));
+    const refundable = isDenied ? fixed.filter((hit) => !hasOwnCost(hit)) : [];
+    void super.add(refundable.map((hit) => ({ ...hit, isRefund: true })));
     return results;
   }
 
@@ -65,12 +68,14 @@ export class ExactCounters extends HitCounters {
     }
   }
 
-  #checkOf({ counter, limit, windowMs, units, isForced, isRefund, shadow }: Hits): Check {
+  #checkOf(hit: Hits): Check {
+    const { counter, limit, windowMs, units, shadow } = hit;
     const { keyPrefix = '', onFailure } = this.settings;
-    const isOwn = isForced || isRefund;
+    // An own cost is not reserved, because it must not be denied. `#settle` applies it.
+    const isOwn = hasOwnCost(hit);
     return {
       limit: '',
-      // Without credentials that the name may contain.
+      // The name is hashed, because it may contain credentials.
       counter: `envoy:${windowMs}:${hash('sha256', keyPrefix + counter, 'base64url')}`,
       policy: this.#policyOf(limit, windowMs),
       cost: isOwn ? 0 : units,
@@ -83,15 +88,17 @@ export class ExactCounters extends HitCounters {
   #policyOf(limit: number, windowMs: number): Policy {
     const rate = `${limit}/${windowMs}`;
     const known = this.#policies.get(rate);
-    const policy = known ?? { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
-    this.#policies.delete(rate);
+    if (known !== undefined) return known;
+
+    const policy: Policy = { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
     this.#policies.set(rate, policy);
-    if (this.#policies.size > MAX_POLICIES) {
-      const [leastRecent = rate] = this.#policies.keys();
-      this.#policies.delete(leastRecent);
-    }
     return policy;
   }
+}
+
+/** Returns whether the units of a descriptor apply whether or not the request is allowed. */
+function hasOwnCost({ isForced, isRefund }: Hits): boolean {
+  return isForced || isRefund;
 }
 
 /** Sliding windows need a limit of at least 1. */

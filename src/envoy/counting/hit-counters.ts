@@ -1,3 +1,4 @@
+/** The counters of Envoy's service in Redis, which `lua/count.lua` increments. */
 import type { RateLimitSettings } from '../../config/config.ts';
 import { Deadlines } from '../../core/clock.ts';
 import type { StoreError } from '../../core/errors.ts';
@@ -19,23 +20,25 @@ export interface Hits {
   readonly isRefund: boolean;
   /** The descriptor has its own cost, which is charged even above the limit. */
   readonly isForced: boolean;
-  /** Whether the descriptor does not deny the others: shadow mode, or a quota. */
+  /** Whether exceeding the limit does not deny the request, as in shadow mode or for a quota. */
   readonly shadow: boolean;
 }
 
+/** The state of a counter after the units of a descriptor were added. */
 export interface Counted {
-  /** Units of the window, including these. The descriptor is over its limit if they exceed it. */
+  /** The units in the window, including the new units. A count above the limit means a denial. */
   readonly count: number;
   /** Time until the window ends. */
   readonly resetMs: number;
 }
 
+/** What the service needs of its counters. */
 export type HitCounter = Pick<HitCounters, 'add'>;
 
 /** What this instance knows about a counter. It expires with its window. */
 interface Counter extends CounterEntry {
   readonly key: string;
-  /** In the last reply. */
+  /** The count in the last reply of Redis. */
   count: number;
   /** Units that Redis certainly has not received. */
   unsent: number;
@@ -43,6 +46,13 @@ interface Counter extends CounterEntry {
   isGone: boolean;
 }
 
+interface Total {
+  readonly count: number;
+  /** Whether Redis has confirmed the count. Otherwise, the count is an estimate. */
+  readonly isCounted: boolean;
+}
+
+/** The count of each key, which is negative if that key failed, or why the whole call failed. */
 type Reply = readonly number[] | StoreErrorKind;
 
 /** A script call for counters of one slot. */
@@ -51,18 +61,35 @@ interface Call extends PromiseWithResolvers<Reply> {
   readonly args: number[];
 }
 
+/** The memory of a counter without its key. */
 const COUNTER_BYTES = 200;
-const MAX_KEYS = 256;
+const MAX_KEYS_PER_CALL = 256;
+const NO_COUNT = -1;
+
+/** A call waits for Redis this many times as long as replies take on average. */
+const WAIT_FACTOR = 2;
 const MIN_WAIT_MS = 10;
+/** The rest of the client's timeout is left for the response to reach the client. */
+const MAX_WAIT_FRACTION = 0.75;
+/** The number of replies over which their duration is smoothed. */
+const AVERAGED_REPLIES = 16;
+
+/** Keys outlive their window, because the clocks of instances differ. */
+const TTL_MARGIN_SECONDS = 60;
+/** The lifetimes of keys vary, so that Redis does not expire all counters at once. */
+const TTL_JITTER_SECONDS = 240;
+
 const SWEEP_MS = 100;
+/** The maximum number of counters that one sweep examines for expiry, or sends again. */
 const SWEEP_STEPS = 2_000;
+/** The advice in a permission error, which names the keys and the page of ordinary limits. */
+const PERMISSION_ADVICE = /(grant ~.*)?see docs.redis/;
 
 /**
  * Counts in fixed windows, in the keys of envoyproxy/ratelimit, so that both can run side by side.
  * While Redis is unavailable, continues with the last known counts, and sends the units afterwards.
  */
 export class HitCounters {
-  readonly close: () => void;
   protected readonly settings: Pick<RateLimitSettings, 'onFailure' | 'keyPrefix'>;
   protected readonly options: RedisAccess;
   readonly #script = loadScript('count');
@@ -70,8 +97,10 @@ export class HitCounters {
   readonly #deadlines: Deadlines;
   readonly #counters: CounterMap<Counter>;
   readonly #unsent = new Set<Counter>();
-  /** The next ones, by slot. */
+  readonly #sweeper: { cancel(): void };
+  /** The calls that are sent at the end of this turn of the event loop, by slot. */
   #calls = new Map<number, Call>();
+  /** How long the most recent client waits, if it has said so. */
   #timeoutMs: number | undefined;
   /** Moving average of the time until Redis replies, also if that is too late. */
   #replyMs: number | undefined;
@@ -91,17 +120,18 @@ export class HitCounters {
       this.#unsent.delete(counter);
     };
     this.#counters = new CounterMap(maxKeys, () => {}, onGone, memory);
-    const sweeper = clock.every(SWEEP_MS, () => {
-      this.#counters.dropExpired(clock.now(), SWEEP_STEPS);
-      for (const counter of [...this.#unsent.values().take(SWEEP_STEPS)])
-        void this.#add(counter, 0);
-    });
-    this.close = () => sweeper.cancel();
+    this.#sweeper = clock.every(SWEEP_MS, () => this.#sweep());
+  }
+
+  /** Stops the background work. Units that Redis has not received yet are lost. */
+  close(): void {
+    this.#sweeper.cancel();
   }
 
   /**
-   * Never rejects. Returns one result for each entry.
-   * @param timeoutMs how long the caller waits; undefined: unknown
+   * Adds the units of each descriptor, and returns the counts in the same order. Never rejects.
+   *
+   * @param timeoutMs how long the client waits, if that is known
    */
   add(hits: readonly Hits[], timeoutMs?: number): Promise<readonly Counted[]> {
     this.#timeoutMs = timeoutMs;
@@ -110,8 +140,16 @@ export class HitCounters {
 
   /** When a client that waits for `timeoutMs` needs a reply of Redis, on the monotonic clock. */
   protected deadline(timeoutMs = this.options.timeoutMs): number {
-    const waitMs = Math.max(MIN_WAIT_MS, 2 * (this.#replyMs ?? timeoutMs));
-    return this.options.clock.monotonic() + Math.min(waitMs, 0.75 * timeoutMs);
+    const waitMs = Math.max(MIN_WAIT_MS, WAIT_FACTOR * (this.#replyMs ?? timeoutMs));
+    return this.options.clock.monotonic() + Math.min(waitMs, MAX_WAIT_FRACTION * timeoutMs);
+  }
+
+  /** Drops expired counters, and sends the units that Redis has missed. */
+  #sweep(): void {
+    this.#counters.dropExpired(this.options.clock.now(), SWEEP_STEPS);
+
+    const behind = this.#unsent.values().take(SWEEP_STEPS).toArray();
+    for (const counter of behind) void this.#add(counter, 0);
   }
 
   async #count({ counter: name, limit, windowMs, units, isRefund }: Hits): Promise<Counted> {
@@ -120,9 +158,11 @@ export class HitCounters {
     const start = now - (now % windowMs);
     const expiresAt = start + windowMs;
     const resetMs = expiresAt - now;
+
     const key = `${keyPrefix}${name}${start / 1_000}`;
     const counter = this.#counters.get(key) ?? this.#createCounter(key, expiresAt);
     const { count, isCounted } = await this.#add(counter, isRefund ? -units : units);
+
     if (isCounted || onFailure === 'local') return { count, resetMs };
     return { count: onFailure === 'deny' ? limit + Math.max(1, units) : 0, resetMs };
   }
@@ -148,39 +188,45 @@ export class HitCounters {
    * Adds units and what Redis has not received before. Without a reply in time, estimates the
    * count.
    */
-  async #add(
-    counter: Counter,
-    units: number,
-  ): Promise<{ readonly count: number; readonly isCounted: boolean }> {
+  async #add(counter: Counter, units: number): Promise<Total> {
     const sent = units + counter.unsent;
     counter.unsent = 0;
     this.#unsent.delete(counter);
+
     const { keys, args, promise } = this.#callFor(counter.key);
     const now = this.options.clock.now();
-    // Some minutes more, because clocks differ, and so that not all counters expire at once.
-    args.push(Math.ceil((counter.expiresAt - now) / 1_000) + 60 + (now % 240), sent);
-    const index = keys.push(counter.key) - 1;
+    const secondsLeft = Math.ceil((counter.expiresAt - now) / 1_000);
+    const ttlSeconds = secondsLeft + TTL_MARGIN_SECONDS + (now % TTL_JITTER_SECONDS);
+    const index = keys.length;
+    keys.push(counter.key);
+    args.push(ttlSeconds, sent);
+
     const reply = await promise;
-    const count = typeof reply === 'string' ? -1 : (reply[index] ?? -1);
+    const count = typeof reply === 'string' ? NO_COUNT : (reply[index] ?? NO_COUNT);
     if (count >= 0) {
       counter.count = count;
       return { count, isCounted: true };
     }
-    // After a timeout, Redis may still count the units.
-    if (reply === 'timeout') counter.count += sent;
-    else {
+
+    if (reply === 'timeout') {
+      // Redis may still count the units, so they must not be sent again.
+      counter.count += sent;
+    } else {
       counter.unsent += sent;
       if (!counter.isGone) this.#unsent.add(counter);
     }
-    const alone = counter.unsent * this.options.liveInstances();
-    return { count: Math.max(0, counter.count + alone), isCounted: false };
+    // The other instances have probably failed to send as many units.
+    const unsentByFleet = counter.unsent * this.options.liveInstances();
+    return { count: Math.max(0, counter.count + unsentByFleet), isCounted: false };
   }
 
+  /** Returns a call that has room for the key. A full call is sent at once. */
   #callFor(key: string): Call {
     const { clock, runner } = this.options;
     const slot = runner.slotOf(key);
     const known = this.#calls.get(slot);
-    if (known !== undefined && known.keys.length < MAX_KEYS) return known;
+    if (known !== undefined && known.keys.length < MAX_KEYS_PER_CALL) return known;
+
     if (known !== undefined) this.#send(known);
     else if (this.#calls.size === 0) clock.endOfTurn(this.#flush);
     const call = { keys: [], args: [], ...Promise.withResolvers<Reply>() };
@@ -203,19 +249,23 @@ export class HitCounters {
       telemetry.storeError(kind);
       resolve(kind);
     };
+
     const late = (): void => failed('timeout');
     this.#deadlines.add(late, this.deadline(this.#timeoutMs));
+
     const replied = (counts: unknown): void => {
       const ms = clock.monotonic() - sentAt;
-      this.#replyMs = ((this.#replyMs ?? ms) * 15 + ms) / 16;
+      const averageMs = this.#replyMs ?? ms;
+      this.#replyMs = (averageMs * (AVERAGED_REPLIES - 1) + ms) / AVERAGED_REPLIES;
       this.#log.works();
       if (!this.#deadlines.remove(late)) return;
       telemetry.storeRoundtrip(ms / 1_000, keys.length);
       resolve(counts as readonly number[]);
     };
+
     runner.run(this.#script, keys, args).then(replied, (error: StoreError) => {
       const reason = error.message.replace(
-        /(grant ~.*)?see docs.redis/,
+PERMISSION_ADVICE,
         'see docs/envoy-rate-limit',
       );
       if (kindOf(error) === 'reply') this.#log.failed(reason);

@@ -1,3 +1,5 @@
+/** A minimal gRPC server on top of the gateway's HTTP/2 listener: calls without streaming or
+ * compression (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md). */
 import { Buffer } from 'node:buffer';
 import { isIP } from 'node:net';
 import { canonicalHost } from '../../config/addresses.ts';
@@ -13,7 +15,7 @@ import type { PendingRequest, Respond, Service } from '../../proxy/service.ts';
 export class GrpcError extends Error {
   readonly code: number;
 
-  /** @param code see https://grpc.io/docs/guides/status-codes */
+  /** Takes one of the codes in https://grpc.io/docs/guides/status-codes. */
   constructor(code: number, message: string) {
     super(message);
     this.code = code;
@@ -21,8 +23,9 @@ export class GrpcError extends Error {
 }
 
 /**
- * @param timeoutMs how long the client waits
- * @returns a message as Latin-1 text
+ * Answers one message with another, which it returns as Latin-1 text.
+ *
+ * @param timeoutMs how long the client waits, if it has said so
  * @throws GrpcError
  */
 export type UnaryMethod = (
@@ -30,8 +33,10 @@ export type UnaryMethod = (
   timeoutMs: number | undefined,
 ) => string | Promise<string>;
 
+/** Answers a plain HTTP request to one path. */
 export type HttpEndpoint = (method: string, body: Buffer) => HttpReply | Promise<HttpReply>;
 
+/** The complete response of an {@link HttpEndpoint}. */
 export interface HttpReply {
   readonly status: number;
   readonly contentType: string;
@@ -60,7 +65,7 @@ export const PREFIX_BYTES = 5;
 const MAX_MESSAGE_BYTES = 4 * 1024 ** 2;
 /** The status of gRPC for a malformed message. */
 export const INTERNAL = 13;
-const GRPC = ['Content-Type', 'application/grpc'];
+const GRPC_FIELDS = ['Content-Type', 'application/grpc'];
 const CROSS_SITE = 'Cross-site requests are not allowed. Use curl or a script.\n';
 const UNREAD_REASONS = new Map<HttpError, string>([
   [HTTP_ERRORS.bodyTooLarge, `the call has more than ${MAX_MESSAGE_BYTES} bytes`],
@@ -176,12 +181,12 @@ class Call implements BodyConsumer, PendingRequest {
       this.#respond(status, ['Content-Type', contentType], Buffer.from(body).toString('latin1'));
       return;
     }
-    this.#respond(200, GRPC, withMessagePrefix(answer), ['grpc-status', '0']);
+    this.#respond(200, GRPC_FIELDS, withMessagePrefix(answer), ['grpc-status', '0']);
   }
 
   #sendError(error: unknown): void {
     if (error instanceof GrpcError) {
-      this.#respond(200, [...GRPC, ...statusFields(error.code, error.message)], '');
+      this.#respond(200, [...GRPC_FIELDS, ...statusFields(error.code, error.message)], '');
       return;
     }
     this.#handlers.reportError?.(error);

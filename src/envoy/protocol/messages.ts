@@ -29,6 +29,7 @@ import { GrpcError, INTERNAL } from './grpc-service.ts';
 const MAX_DESCRIPTORS = 1_000;
 const TOO_MANY_DESCRIPTORS = `the call has more than ${MAX_DESCRIPTORS} descriptors`;
 
+/** A call of `ShouldRateLimit`, which Envoy makes for one request of a client. */
 export interface Request {
   readonly domain: string;
   readonly descriptors: readonly Descriptor[];
@@ -36,6 +37,7 @@ export interface Request {
   readonly hits: number;
 }
 
+/** The attributes of a request that select one limit, such as its address and its path. */
 export interface Descriptor {
   readonly entries: readonly { readonly key: string; readonly value: string }[];
   /** Replaces the limit of the configuration. */
@@ -45,9 +47,12 @@ export interface Descriptor {
   readonly isRefund: boolean;
 }
 
+/** The result for one descriptor. */
 export type Status = MessageInitShape<typeof DescriptorStatusSchema>;
+/** A header field that Envoy adds to its response. */
 export type Header = MessageInitShape<typeof HeaderValueSchema>;
 
+/** The answer to a {@link Request}. */
 export interface Response {
   readonly overallCode: RateLimitResponse_Code;
   /** Is missing if the call was not counted. */
@@ -114,7 +119,7 @@ export function writeResponse(response: Response): string {
   return encode(RateLimitResponseSchema, response);
 }
 
-/** Throws if a number does not fit into its field. */
+/** Returns the body for `POST /json`. Throws if a number does not fit into its field. */
 export function writeJsonResponse(response: Response): string {
   return toJsonString(RateLimitResponseSchema, create(RateLimitResponseSchema, response));
 }
