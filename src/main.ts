@@ -92,13 +92,9 @@ function addRun(program: Command): void {
       ]),
     )
     .action(async (file: string | undefined, flags: RunFlags) => {
-const { runCommand } = await import('./cli/run.ts');
-exit(await runCommand(
-          file,
-          isRateLimit ? { ratelimit: true } : flags,
-          version,
-        ));
-});
+      const { runCommand } = await import('./cli/run.ts');
+      exit(await runCommand(file, isRateLimit ? { ratelimit: true } : flags, version));
+    });
 }
 
 function addCheck(program: Command): void {
@@ -108,9 +104,9 @@ function addCheck(program: Command): void {
     .option('-c, --config <file>', 'configuration file, same as the argument')
     .option('--strict', 'exit with code 1 if there are warnings')
     .action(async (file: string | undefined, flags: CheckFlags) => {
-const { checkCommand } = await import('./cli/check.ts');
-exit(await checkCommand(file, flags));
-});
+      const { checkCommand } = await import('./cli/check.ts');
+      exit(await checkCommand(file, flags));
+    });
 }
 
 function addExplain(program: Command): void {
@@ -123,9 +119,9 @@ function addExplain(program: Command): void {
     .option('--client-ip <address>', 'address of the client', '127.0.0.1')
     .option('--json', 'print JSON')
     .action(async (url: string, flags: ExplainFlags) => {
-const { explainCommand } = await import('./cli/explain.ts');
-exit(await explainCommand(url, flags));
-});
+      const { explainCommand } = await import('./cli/explain.ts');
+      exit(await explainCommand(url, flags));
+    });
 }
 
 function addSchema(program: Command): void {
@@ -133,9 +129,9 @@ function addSchema(program: Command): void {
     .command('schema')
     .description('print the JSON Schema of the configuration')
     .action(async () => {
-const { schemaCommand } = await import('./cli/schema.ts');
-exit(await schemaCommand());
-});
+      const { schemaCommand } = await import('./cli/schema.ts');
+      exit(await schemaCommand());
+    });
 }
 
 function addHealthcheck(program: Command): void {
@@ -150,9 +146,9 @@ function addHealthcheck(program: Command): void {
     )
     .option('-c, --config <file>', 'configuration file with this address')
     .action(async (flags: HealthcheckFlags) => {
-const { healthcheckCommand } = await import('./cli/healthcheck.ts');
-exit(await healthcheckCommand(flags));
-});
+      const { healthcheckCommand } = await import('./cli/healthcheck.ts');
+      exit(await healthcheckCommand(flags));
+    });
 }
 
 function addTop(program: Command): void {
@@ -168,9 +164,9 @@ function addTop(program: Command): void {
     .option('--json', 'print JSON, one line for each limit')
     .option('--interval <duration>', 'refresh interval', '2s')
     .action(async (flags: TopFlags) => {
-const { topCommand } = await import('./cli/top.ts');
-exit(await topCommand(flags));
-});
+      const { topCommand } = await import('./cli/top.ts');
+      exit(await topCommand(flags));
+    });
 }
 
 function addBlock(program: Command): void {
@@ -181,18 +177,18 @@ function addBlock(program: Command): void {
     .option('--for <duration>', 'such as 1h')
     .option('--reason <text>', 'for other operators')
     .action(async (client: string, flags: BlockFlags) => {
-const { blockCommand } = await import('./cli/block.ts');
-exit(await blockCommand('PUT', client, flags));
-});
+      const { blockCommand } = await import('./cli/block.ts');
+      exit(await blockCommand('PUT', client, flags));
+    });
 
   program
     .command('unblock <client>')
     .description('unblock a client on all routes (token: SLUICE_ADMIN_TOKEN)')
     .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
     .action(async (client: string, flags: BlockFlags) => {
-const { blockCommand } = await import('./cli/block.ts');
-exit(await blockCommand('DELETE', client, flags));
-});
+      const { blockCommand } = await import('./cli/block.ts');
+      exit(await blockCommand('DELETE', client, flags));
+    });
 }
 
 function addReplay(program: Command): void {
@@ -217,12 +213,14 @@ function addReplay(program: Command): void {
     .option('--seed <number>', 'seed for the distribution over instances', '1')
     .option('--json', 'print JSON')
     .action(async (logs: readonly string[], flags: ReplayFlags) => {
-const { replayCommand } = await import('./cli/replay.ts');
-exit(await replayCommand({
+      const { replayCommand } = await import('./cli/replay.ts');
+      exit(
+        await replayCommand({
           ...flags,
           log: [...flags.log, ...logs],
-        }));
-});
+        }),
+      );
+    });
 }
 
 function addSuggest(program: Command): void {
@@ -233,9 +231,9 @@ function addSuggest(program: Command): void {
     )
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
     .action(async (logs: readonly string[], flags: { readonly trustedProxies?: string }) => {
-const { suggestCommand } = await import('./cli/suggest.ts');
-exit(await suggestCommand(logs, flags.trustedProxies));
-});
+      const { suggestCommand } = await import('./cli/suggest.ts');
+      exit(await suggestCommand(logs, flags.trustedProxies));
+    });
 }
 
 function exit(code: number): never {

@@ -9,7 +9,7 @@ import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
-import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
+import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import type { LimitSummary } from './problems.ts';
 
 /** The functions and data of an instance that the admin API needs. */

@@ -1,6 +1,6 @@
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
-import type { FleetTop, Summary } from '../telemetry/top-keys.ts';
+import type { FleetTop, Summary } from '../telemetry/top-summary.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { AdminDeps } from './admin-deps.ts';
 

@@ -3,7 +3,7 @@ import { Type } from 'typebox';
 import { customerWith } from '../customers/callers.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
-import type { Summary, TopSummary } from '../telemetry/top-keys.ts';
+import type { Summary, TopSummary } from '../telemetry/top-summary.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';

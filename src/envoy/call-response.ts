@@ -57,7 +57,12 @@ export function responseTo(
   };
 }
 
-function statusOf(check: DescriptorCheck, count: number, remaining: number, resetSeconds: number): Status {
+function statusOf(
+  check: DescriptorCheck,
+  count: number,
+  remaining: number,
+  resetSeconds: number,
+): Status {
   const { match, limit, isRefund, currentLimit } = check;
   const isOver = !isRefund && count > limit;
   return {
@@ -88,4 +93,3 @@ function countHits({ match, series, units, limit }: DescriptorCheck, count: numb
   const nearFrom = Math.max(count - units, Math.floor(limit * NEAR_LIMIT));
   series.near_limit.add(Math.max(0, Math.min(count, limit) - nearFrom));
 }
-

@@ -44,11 +44,17 @@ export interface PreparedCall {
  *
  * @throws GrpcError if the domain or the descriptors are empty, or no limits are loaded yet
  */
-export function prepare(request: Request, tree: LimitTree | undefined, mode: RateLimitSettings['mode'] | undefined, metrics: ServiceMetrics): PreparedCall {
+export function prepare(
+  request: Request,
+  tree: LimitTree | undefined,
+  mode: RateLimitSettings['mode'] | undefined,
+  metrics: ServiceMetrics,
+): PreparedCall {
   const { domain, descriptors, hits } = request;
   if (domain === '') throw new GrpcError(UNKNOWN, 'rate limit domain must not be empty');
   if (descriptors.length === 0) {
-    throw new GrpcError(UNKNOWN, 'rate limit descriptor list must not be empty');}
+    throw new GrpcError(UNKNOWN, 'rate limit descriptor list must not be empty');
+  }
   if (tree === undefined) throw new GrpcError(UNKNOWN, 'no rate limit configuration loaded');
 
   const matches = descriptors.map(({ entries, limit }) => tree.find(domain, entries, limit));
@@ -108,4 +114,3 @@ function quotaOf(entries: Descriptor['entries']): string {
   const name = JSON.stringify(naming.map(({ key, value }) => [key, value]));
   return hashIfLong(name, MAX_QUOTA_BYTES);
 }
-

@@ -3,15 +3,15 @@
 import type { Buffer } from 'node:buffer';
 import type { RateLimitSettings } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
+import { LogThrottle } from '../core/log-throttle.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
-import { LogThrottle } from '../core/log-throttle.ts';
 import { responseTo } from './call-response.ts';
-import type { PreparedCall } from './prepared-call.ts';
-import { prepare } from './prepared-call.ts';
 import type { DomainConfig } from './config/limit-tree.ts';
 import { LimitTree } from './config/limit-tree.ts';
 import type { HitCounter } from './counting/hit-counters.ts';
+import type { PreparedCall } from './prepared-call.ts';
+import { prepare } from './prepared-call.ts';
 import { TooLargeError } from './protocol/bounded-decoding.ts';
 import { RateLimitResponse_Code } from './protocol/generated/rls_pb.ts';
 import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from './protocol/grpc-service.ts';
@@ -101,7 +101,8 @@ export class RateLimitService {
 
   #checkHealth(service: string): string {
     if (service !== '' && service !== 'ratelimit') {
-      throw new GrpcError(NOT_FOUND, 'unknown service');}
+      throw new GrpcError(NOT_FOUND, 'unknown service');
+    }
     return writeHealthResponse(this.#isHealthy);
   }
 

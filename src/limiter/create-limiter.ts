@@ -23,8 +23,8 @@ import type { DataFile } from '../sharing/data-file.ts';
 import type { InstanceSharingOptions } from '../sharing/instance-sharing.ts';
 import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import type { TopSummary } from '../telemetry/top-keys.ts';
-import { mergeTops } from '../telemetry/top-keys.ts';
+import type { TopSummary } from '../telemetry/top-summary.ts';
+import { mergeTops } from '../telemetry/top-summary.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
 

@@ -11,7 +11,7 @@ import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import type { TopSummary } from '../telemetry/top-keys.ts';
+import type { TopSummary } from '../telemetry/top-summary.ts';
 import { ALL_LIMITS, TopKeys } from '../telemetry/top-keys.ts';
 import { DecisionReporter } from './decision-reporter.ts';
 import type { EvaluationContext } from './evaluation.ts';

@@ -1,4 +1,4 @@
-import { SpaceSaving } from '../telemetry/top-keys.ts';
+import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { TimedRequest } from './access-log.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 

@@ -1,6 +1,6 @@
 import type { Config } from '../config/config.ts';
 import type { Mode } from '../core/types.ts';
-import { SpaceSaving } from '../telemetry/top-keys.ts';
+import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
 export type TallyReport = ReturnType<Tally['report']>;

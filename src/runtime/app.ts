@@ -7,7 +7,7 @@ import { createAdmin } from '../admin/admin.ts';
 import type { ReloadReport, StoreReport } from '../admin/admin-deps.ts';
 import { explainRequest } from '../admin/explain.ts';
 import { summarizeLimits } from '../admin/limit-routes.ts';
-import type { Address } from '../config/config.ts';
+import type { Address, RedisConfig } from '../config/config.ts';
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
@@ -22,9 +22,10 @@ import { Reloader } from './reloader.ts';
 import { warmUp } from './warm-up.ts';
 import type { WorkerPool } from './workers/worker-pool.ts';
 
+/** What an instance is created from. */
 export interface AppOptions
   extends Pick<DataPlaneOptions, 'config' | 'version' | 'clock' | 'random' | 'logs'> {
-  /** Read again at each reload. */
+  /** Where the configuration comes from. It is read again at each reload. */
   readonly source: ConfigSource;
 }
 
@@ -49,6 +50,7 @@ export class App {
     const { config } = options;
     const count = config.workers === 'auto' ? availableParallelism() : config.workers;
     if (count === 1) return new App(options, await DataPlane.create(options), undefined);
+
     const dataPlane = await DataPlane.create({
       ...options,
       processes: count + 1,
@@ -85,18 +87,21 @@ export class App {
    *   commands
    */
   async start(): Promise<{ readonly gateway: Address; readonly admin: Address }> {
-    // Before peers wait for decisions of this instance.
+    // Warm up first, because peers wait for decisions as soon as the data plane has started.
     if (this.#workers === undefined) await warmUp(this.#options);
     await this.#dataPlane.start();
+
     this.#admin = await this.#createAdmin();
     const admin = await this.#admin.listen(this.#options.config.admin.listen);
     await removeUnusedSocket(this.#options.config.listen);
     await removeUnusedSocket(this.#options.config.rateLimitService?.listen);
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
+
     await this.#reloader.start();
     await this.#dataPlane.envoy?.followXdsServer((description, change) =>
       this.#reloader.amend(description, change),
     );
+
     // Start the heartbeat last, because every live instance gets a share of each limit.
     await this.#dataPlane.limiter.sharing.redis?.heartbeat.start({
       isCounted: this.#workers === undefined,
@@ -141,12 +146,7 @@ export class App {
         records: limiter.records,
         recordId: (limit, key) => limiter.limits.recordId(limit, key),
         config: () => this.#dataPlane.config,
-        readiness: () => {
-          if (this.#state !== 'ready') return { ready: false, reasons: [this.#state] };
-          if (this.#workers?.isServing === false)
-            return { ready: false, reasons: ['no worker is running'] };
-          return { ready: true, reasons: [] };
-        },
+        readiness: () => this.#readiness(),
         limits: () => summarizeLimits(this.#dataPlane.config),
         explain: async (request) => {
           // A token is verified once. After that, it is known without I/O.
@@ -170,11 +170,19 @@ export class App {
     );
   }
 
+  #readiness(): { readonly ready: boolean; readonly reasons: string[] } {
+    if (this.#state !== 'ready') return { ready: false, reasons: [this.#state] };
+    if (this.#workers?.isServing === false) {
+      return { ready: false, reasons: ['no worker is running'] };
+    }
+    return { ready: true, reasons: [] };
+  }
+
   #store(): StoreReport | undefined {
     const { redis } = this.#options.config;
     if (redis === undefined) return undefined;
     return {
-      kind: redis.url ? 'single' : redis.cluster ? 'cluster' : 'sentinel',
+      kind: topologyOf(redis),
       instances: this.#dataPlane.limiter.sharing.redis?.heartbeat.live ?? 1,
     };
   }
@@ -191,4 +199,9 @@ export class App {
       logs.logger.debug({ reason: reasonOf(error) }, 'admin listener closed with open connections');
     });
   }
+}
+
+function topologyOf(redis: RedisConfig): StoreReport['kind'] {
+  if (redis.url) return 'single';
+  return redis.cluster ? 'cluster' : 'sentinel';
 }

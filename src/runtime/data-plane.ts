@@ -34,6 +34,7 @@ import type { LogSink } from '../telemetry/log.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
 
+/** What the data plane of one process is created from. */
 export interface DataPlaneOptions {
   readonly config: Config;
   readonly version: string;
@@ -52,6 +53,7 @@ export interface DataPlaneOptions {
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
 }
 
+/** Connects the parts that serve clients. Each process of an instance has one data plane. */
 export class DataPlane {
   /** Name of this process, unique among those that share limits. */
   readonly instance: string;
@@ -69,6 +71,7 @@ export class DataPlane {
   #isListening = false;
   #isStopping = false;
 
+  /** Creates the parts. They neither connect nor listen before {@link start} and {@link listen}. */
   static async create(options: DataPlaneOptions): Promise<DataPlane> {
     const { config, clock, random, logs, version, processes = 1, supervisorStrategies } = options;
     const accessLog = createAccessLog({ ...config.log, write: logs.writeAccess, clock, random });
@@ -84,11 +87,13 @@ export class DataPlane {
       counterBytes: memory.counters,
       supervisorStrategies,
     });
+
     let tracing: TracingEngine | undefined;
     if (config.tracing !== undefined) {
       const { TracingEngine } = await import('../telemetry/tracing/tracer.ts');
       tracing = new TracingEngine(config.tracing, { ...deps, instance, version });
     }
+
     const gateway = new Gateway({
       ...deps,
       tracer: tracing,
@@ -155,18 +160,22 @@ export class DataPlane {
     const address =
       service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
     await gateway.redirectFrom(tls?.redirect);
-    if (forwardAuth !== undefined) {
-      const check: Check = (original) =>
-        decideForProxy(gateway.router, original, this.limiter.limits);
-      const deps = { clock: this.#clock, logger: this.#logger };
-      const errors = new ErrorLog(this.#clock, this.#logger);
-      const safeCheck = denyingAfterErrors(check, errors);
-      const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
-      const options = { headerBytes: MAX_CHECK_HEADER_BYTES };
-      await gateway.serveAt(forwardAuth.listen, service, 'forwardAuth.listen', options);
-    }
+    if (forwardAuth !== undefined) await this.#listenForChecks(forwardAuth.listen);
+
     this.#isListening = true;
     return address;
+  }
+
+  /** Answers the proxies that ask whether to allow a request, which is called forward auth. */
+  async #listenForChecks(address: Address): Promise<void> {
+    const { gateway, limiter } = this;
+    const deps = { clock: this.#clock, logger: this.#logger };
+    const check: Check = (original) => decideForProxy(gateway.router, original, limiter.limits);
+    const safeCheck = denyingAfterErrors(check, new ErrorLog(this.#clock, this.#logger));
+    const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
+
+    const options = { headerBytes: MAX_CHECK_HEADER_BYTES };
+    await gateway.serveAt(address, service, 'forwardAuth.listen', options);
   }
 
   /**
@@ -179,6 +188,7 @@ export class DataPlane {
     return this.gateway.drain(this.#config.shutdownTimeoutMs, this.#config.shutdownDelayMs);
   }
 
+  /** Sends the last spans, and closes the connections to stores. Call it after {@link drain}. */
   async close(): Promise<void> {
     this.envoy?.close();
     await Promise.all([this.#tracing?.stop(), this.limiter.close()]);
@@ -195,6 +205,7 @@ export class DataPlane {
     );
     deepFreeze(config);
     const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
+
     if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
     // Throws if limits of an xDS server are invalid.

@@ -48,22 +48,20 @@ export async function planInThread(
     const thread = new Worker(program, { eval: isSea(), workerData: task });
     thread.once('message', resolve);
     thread.once('error', reject);
-    thread.once('exit', (code) =>
-      reject(
-        new SluiceError(
-          'SLUICE_WORKER',
-          `the thread that loads the configuration exited with code ${code}`,
-        ),
-      ),
-    );
-    // It must not delay a shutdown.
+    thread.once('exit', (code) => {
+const message = `the thread that loads the configuration exited with code ${code}`;
+reject(new SluiceError('SLUICE_WORKER', message));
+});
+    // The thread must not delay a shutdown.
     thread.unref();
   });
   if ('errors' in result) return result;
+
   const loaded = joinParts(await mapInSteps(clock, result.loaded, deserialize));
   return { loaded, plan: planReload(running, loaded, result.changes), warnings: result.warnings };
 }
 
+/** Runs in the thread. Configurations travel in parts, so that the main thread can pause. */
 function run({ source, lastLoaded }: Task) {
   const result = load(source);
   if ('errors' in result) return result;

@@ -1,3 +1,4 @@
+/** Replaces the configuration of a running instance, and reports the result. */
 import type { ReloadReport, TimedReload } from '../admin/admin-deps.ts';
 import type { Config } from '../config/config.ts';
 import type { ConfigChange } from '../config/plan-reload.ts';
@@ -11,6 +12,7 @@ import type { Telemetry } from '../core/telemetry.ts';
 import type { ConfigSource } from './config-source.ts';
 import { planInThread } from './reload-thread.ts';
 
+/** What a {@link Reloader} reads, and where it applies the result. */
 export interface ReloaderOptions {
   readonly source: ConfigSource;
   /** The configuration at the start of the process. */
@@ -40,9 +42,11 @@ export class Reloader {
   /** When `#loaded` was applied, in milliseconds since the Unix epoch. */
   #inForceSince: number;
   #last: TimedReload | undefined;
+  /** Settles when all reloads that were requested so far have finished. */
   #current: Promise<unknown> = Promise.resolve();
+  /** The reload that waits for its turn, which further requests share. */
   #next: Promise<ReloadReport> | undefined;
-  /** By path. */
+  /** The watchers of the files that the configuration refers to, by path. */
   readonly #watchers = new Map<string, FileWatcher>();
 
   constructor(options: ReloaderOptions) {
@@ -53,7 +57,7 @@ export class Reloader {
     this.#inForceSince = options.clock.now();
   }
 
-  /** The last reload; undefined: none yet. */
+  /** The result of the last reload, or undefined before the first reload. */
   get last(): TimedReload | undefined {
     return this.#last;
   }
@@ -126,6 +130,7 @@ export class Reloader {
     const { source, clock, logger, apply } = this.#options;
     const result = await planInThread(source, this.#running, this.#loaded, clock);
     if ('errors' in result) return { result: 'failure', errors: result.errors };
+
     for (const warning of result.warnings) logger.warn({ warning }, 'configuration warning');
     const { loaded, plan } = result;
     void this.#watch(loaded.pemFiles);
@@ -158,10 +163,10 @@ export class Reloader {
       this.#watchers.delete(file);
       changing.push(watcher.close());
     }
+
     for (const [file, text] of texts) {
       if (this.#watchers.has(file)) continue;
       const onChange = (): void => void this.reload();
-      const debounceMs = PEM_DEBOUNCE_MS;
       const watcher = new FileWatcher({
         file,
         subject: 'PEM file',
@@ -169,7 +174,7 @@ export class Reloader {
         clock,
         logger,
         onChange,
-        debounceMs,
+        debounceMs: PEM_DEBOUNCE_MS,
       });
       this.#watchers.set(file, watcher);
       changing.push(watcher.start());

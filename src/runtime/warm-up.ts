@@ -1,3 +1,4 @@
+/** Runs the request path before clients do, so that their first requests are not slow. */
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { quickConfig } from '../config/quick-config.ts';

@@ -4,7 +4,7 @@ import type { Clock } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
 import { SHARINGS, usesPeers } from '../core/sharings.ts';
 import type { SharingName } from '../core/types.ts';
-import type { FleetTop, TopSummary } from '../telemetry/top-keys.ts';
+import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
 import type { PeerSharing, PeersReport } from './peers/peer-sharing.ts';

@@ -1,3 +1,4 @@
+/** The access log, which has one line of JSON for each finished request. */
 import type { Clock } from '../core/clock.ts';
 import { explainMissingKey } from '../core/missing-key.ts';
 import type { Random } from '../core/random.ts';
@@ -10,7 +11,7 @@ export interface AccessLogOptions {
    */
   readonly access: number | 'off';
   readonly keys: 'hashed' | 'plain' | 'none';
-  /** Takes one line with its newline; undefined: the log is silent. */
+  /** Takes one line with its newline. It is undefined if the log is silent. */
   readonly write: ((line: string) => void) | undefined;
   readonly clock: Pick<Clock, 'now'>;
   readonly random: Random;
@@ -56,16 +57,22 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
   const limits = violated.length === 0 ? undefined : violated;
   const hasReason = limits !== undefined || error !== undefined;
   const reason = hasReason ? fieldsOf({ limits, keys: keysOf(event, keys), error }) : '';
+
   const explanation = explainError(event);
   const { cause, hint } = explanation ?? {};
   const details = explanation ? fieldsOf({ server: event.upstreamError?.server, cause, hint }) : '';
+  const server = upstream === undefined ? '' : `,"upstream":${quote(upstream)}`;
+  const upstreamTime = upstreamMs === undefined ? '' : `,"upstreamMs":${roundMs(upstreamMs)}`;
+  const trace = traceId === undefined ? '' : `,"trace_id":"${traceId}"`;
+
   return (
-    `{"level":"info","time":"${time}","route":${quote(event.route)},"method":${quote(event.method)},` +
-    `"path":${quote(truncate(event.path))},"status":${event.status},"outcome":"${event.outcome}"${reason},` +
-    `"client":${quote(event.clientIp)}${upstream === undefined ? '' : `,"upstream":${quote(upstream)}`}${details},` +
-    `"durationMs":${toMicroseconds(event.durationMs)},"decisionMs":${toMicroseconds(event.decisionMs)}` +
-    `${upstreamMs === undefined ? '' : `,"upstreamMs":${toMicroseconds(upstreamMs)}`},"bytesIn":${event.bytesIn},` +
-    `"bytesOut":${event.bytesOut}${traceId === undefined ? '' : `,"trace_id":"${traceId}"`},"msg":"request"}\n`
+    `{"level":"info","time":"${time}","route":${quote(event.route)},` +
+    `"method":${quote(event.method)},"path":${quote(truncate(event.path))},` +
+    `"status":${event.status},"outcome":"${event.outcome}"${reason},` +
+    `"client":${quote(event.clientIp)}${server}${details},` +
+    `"durationMs":${roundMs(event.durationMs)},` +
+    `"decisionMs":${roundMs(event.decisionMs)}${upstreamTime},` +
+    `"bytesIn":${event.bytesIn},"bytesOut":${event.bytesOut}${trace},"msg":"request"}\n`
   );
 }
 
@@ -74,12 +81,12 @@ function fieldsOf(fields: object): string {
   return `,${JSON.stringify(fields).slice(1, -1)}`;
 }
 
-/** JSON of a text. Clients choose some of them. */
+/** Returns a text as JSON. Most texts need no escapes, which makes them faster to quote. */
 function quote(text: string): string {
   return /[^ !#-[\]-~]/.test(text) ? JSON.stringify(text) : `"${text}"`;
 }
 
-/** By the name of the limit. */
+/** Returns the key of each violated limit, by the name of the limit. */
 function keysOf(
   { violated, keys = [] }: RequestEvent,
   form: AccessLogOptions['keys'],
@@ -91,15 +98,15 @@ function keysOf(
   return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }
 
-/** In characters. Clients choose paths and keys. */
+/** Paths and keys are cut after this many characters, because clients choose them. */
 const MAX_TEXT = 256;
 
 function truncate(text: string): string {
   return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text;
 }
 
-/** Milliseconds with three decimals. */
-function toMicroseconds(ms: number): number {
+/** Rounds milliseconds to three decimals. */
+function roundMs(ms: number): number {
   return Math.round(ms * 1_000) / 1_000;
 }
 
@@ -121,15 +128,18 @@ const EXPLANATIONS: Readonly<Record<string, Explanation>> = {
   },
   untrusted_proxy_header: {
     cause: 'a PROXY header from an address that may not send one',
-    hint: 'if this client is your load balancer, set server.proxyProtocol: true and add its address to trustedProxies',
+    hint: 'if this client is your load balancer, set server.proxyProtocol: ' +
+'true and add its address to trustedProxies',
   },
   plain_http: {
     cause: 'the connection does not start with TLS',
-    hint: 'if this client is a load balancer that sends PROXY headers, set server.proxyProtocol: true and add its address to trustedProxies',
+    hint: 'if this client is a load balancer that sends PROXY headers, ' +
+'set server.proxyProtocol: true and add its address to trustedProxies',
   },
   unexpected_tls: {
     cause: 'the connection starts with TLS, which this port does not support',
-    hint: 'use http:// in the URL; to accept HTTPS, set tls.certificates, or --tls-cert and --tls-key',
+    hint: 'use http:// in the URL; to accept HTTPS, set tls.certificates, ' +
+'or --tls-cert and --tls-key',
   },
   too_many_connections: {
     cause: 'all client connections are in use',

@@ -1,3 +1,4 @@
+/** Writes the response to a scrape of Prometheus, without blocking requests for long. */
 import type { MetricObjectWithValues } from '@prometheus-io/client';
 import { Gauge, Registry } from '@prometheus-io/client';
 import type { Clock } from '../core/clock.ts';

@@ -1,3 +1,4 @@
+/** The log of the process: lines of JSON, and the buffer through which they are written. */
 import { closeSync, constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { pino, stdTimeFunctions } from 'pino';
@@ -95,7 +96,7 @@ class LogWriter {
   /** Waiting for their write. The last one still takes lines. */
   readonly #batches: string[] = [];
   #characters = 0;
-  /** Monotonic time at which the current write started; undefined: there is none. */
+  /** The monotonic time at which the current write started, if a write is in progress. */
   #writingSince: number | undefined;
   #ended = false;
   #dropped = 0;

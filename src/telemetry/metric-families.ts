@@ -1,3 +1,4 @@
+/** The names, descriptions, labels and buckets of the counters and histograms. */
 import { CounterFamily, HistogramFamily } from './series.ts';
 
 /**
@@ -55,7 +56,8 @@ export function createFamilies() {
     ),
     upstreamResponses: new CounterFamily(
       'sluice_upstream_responses_total',
-      'Total number of requests forwarded to an upstream, by class of status code; failed: no complete response.',
+      'Total number of requests forwarded to an upstream, by class of status code; failed: ' +
+'no complete response.',
       ['upstream', 'code'],
     ),
     upstreamEjections: new CounterFamily(
@@ -75,13 +77,15 @@ export function createFamilies() {
     ),
     limitUsed: new HistogramFamily(
       'sluice_limit_used_ratio',
-      'Part of the limit that the key had used at each decision, the request included; above 1: denied.',
+      'Part of the limit that the key had used at each decision, the request included; ' +
+'above 1: denied.',
       ['limit'],
       USED_PARTS,
     ),
     cachedDenials: new CounterFamily(
       'sluice_cached_denials_total',
-      'Total number of denials from cache, without a round trip to the store; also counted as denied.',
+      'Total number of denials from cache, without a round trip to the store; ' +
+'also counted as denied.',
       ['limit'],
     ),
     decisionDuration: new HistogramFamily(
@@ -109,12 +113,14 @@ export function createFamilies() {
     ),
     fallbacks: new CounterFamily(
       'sluice_fallback_decisions_total',
-      'Total number of decisions by the failure policy of a limit, because its counter was unreachable.',
+      'Total number of decisions by the failure policy of a limit, ' +
+'because its counter was unreachable.',
       ['limit', 'policy'],
     ),
     unknownCosts: new CounterFamily(
       'sluice_unknown_costs_total',
-      'Total number of successful responses that did not report their cost, so that the reserved units stayed charged.',
+      'Total number of successful responses that did not report their cost, ' +
+'so that the reserved units stayed charged.',
       ['limit'],
     ),
     leaseDecisions: new CounterFamily(
@@ -139,7 +145,8 @@ export function createFamilies() {
     ),
     peerMessages: new CounterFamily(
       'sluice_peer_messages_total',
-      'Total number of messages to and from peers, by sharing strategy; membership: for all of them; top: for lists of busiest keys.',
+      'Total number of messages to and from peers, by sharing strategy; membership: ' +
+'for all of them; top: for lists of busiest keys.',
       ['sharing', 'direction'],
     ),
     peerBytes: new CounterFamily(
@@ -165,7 +172,8 @@ export function createFamilies() {
     ),
     traceSpans: new CounterFamily(
       'sluice_trace_spans_total',
-      'Total number of spans: exported to the collector, dropped because the queue was full, or failed to export.',
+      'Total number of spans: exported to the collector, ' +
+'dropped because the queue was full, or failed to export.',
       ['result'],
     ),
     configReloads: new CounterFamily(

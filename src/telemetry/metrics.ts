@@ -1,3 +1,4 @@
+/** Turns the events and the state of an instance into Prometheus metrics. */
 import type { Clock, Timer } from '../core/clock.ts';
 import { systemClock } from '../core/clock.ts';
 import { PEER_SHARINGS, REPLICATED_SHARINGS, SHARING_NAMES } from '../core/sharings.ts';
@@ -595,7 +596,8 @@ function gaugesOf(state: State): Reading[] {
     },
     {
       name: 'sluice_live_instances',
-      help: 'Number of live instances that share limits, this one included. With onFailure: local, each enforces its share of a limit.',
+      help: 'Number of live instances that share limits, this one included. With onFailure: ' +
+'local, each enforces its share of a limit.',
       read: () => state.liveInstances?.() ?? 1,
     },
     {

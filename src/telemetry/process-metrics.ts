@@ -1,3 +1,4 @@
+/** The metrics about the processes of an instance, such as CPU time and memory. */
 import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import type { MetricObjectWithValues } from '@prometheus-io/client';

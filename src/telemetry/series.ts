@@ -13,7 +13,7 @@ export type SeriesChange = readonly [labels: readonly string[], numbers: readonl
 interface Movable {
   /** Label values, in the order of the label names. */
   readonly labels: readonly string[];
-  /** The numbers since the last call; undefined: nothing has changed. */
+  /** Returns what was counted since the last call, or undefined if nothing has changed. */
   takeChange(): readonly number[] | undefined;
   /** Adds the numbers of another process. */
   addChange(numbers: readonly number[]): void;

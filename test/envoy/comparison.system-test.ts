@@ -79,7 +79,7 @@ it('has one count together with the reference, while both run', async () => {
   );
 });
 
-it('charges and returns units that Envoy reports after the response, also above the limit', async () => {
+it('charges and returns units reported after the response, also above the limit', async () => {
   await using redis = await startRedis();
   const tokens = { used: '70', unused: '0' };
   await using upstream = await startUpstream((_message, response) => {

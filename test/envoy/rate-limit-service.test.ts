@@ -24,7 +24,8 @@ descriptors:
   - {key: many, rate_limit: {unit: year, requests_per_unit: 10}}
   - {key: steps, rate_limit: {unit: year, requests_per_unit: 10}}
   - {key: named, rate_limit: {unit: year, requests_per_unit: 2, name: base}}
-  - {key: better, rate_limit: {unit: year, requests_per_unit: 5, name: best, replaces: [{name: base}]}}
+  - {key: better,
+     rate_limit: {unit: year, requests_per_unit: 5, name: best, replaces: [{name: base}]}}
   - {key: free, rate_limit: {unlimited: true, replaces: [{name: base}]}}
   - {key: long, rate_limit: {unit: day, unit_multiplier: 10, requests_per_unit: 2}}
   - {key: shadow, shadow_mode: true, rate_limit: {unit: year, requests_per_unit: 1}}
@@ -366,7 +367,7 @@ describe('the rate limit service', () => {
     }
   });
 
-  it('counts values that are not valid Unicode, because Envoy allows a request after an error', async () => {
+  it('counts invalid Unicode, because Envoy allows a request after an error', async () => {
     const entry = writeMessage([
       [1, 'plain'],
       [2, Buffer.from('u\xff', 'latin1')],
@@ -435,7 +436,7 @@ describe('the rate limit service', () => {
     );
   });
 
-  it('denies calls that are too large to count, because Envoy allows them after an error', async () => {
+  it('denies calls too large to count, because Envoy allows them after an error', async () => {
     const many = (count: number): readonly string[] =>
       Array.from({ length: count }, (_, i) => `many=n${i}`);
     assert.equal((await service.ask(many(1_000))).length, 1 + 1_000);

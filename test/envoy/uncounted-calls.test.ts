@@ -91,7 +91,7 @@ for (const [settings, key, expected] of [
   [{ mode: 'shadow' }, 'enforced', 'OK'],
   [{ onFailure: 'allow' }, 'enforced', 'OK'],
 ] as const) {
-  test(`a bug in counting is ${expected} for the ${key} limit with ${JSON.stringify(settings)}`, async (t) => {
+  test(`a bug is ${expected} for limit ${key} with ${JSON.stringify(settings)}`, async (t) => {
     const broken: HitCounter = { add: () => Promise.reject(new RangeError('a bug')) };
     const { client, port, lines } = await start(t, broken, settings);
     client.send(call(1, key));
@@ -121,7 +121,7 @@ test('a bug in writing the details of a response keeps its decision', async (t) 
   assert.match(lines.join(), /rateLimitService/);
 });
 
-test('the largest unfinished call is over the limit if memory is full, and the others continue', async (t) => {
+test('if memory is full, only the largest unfinished call is over the limit', async (t) => {
   const { client, lines } = await start(t, WORKING, { onFailure: 'allow' });
   const part = (stream: number, bytes: number): string =>
     frame(FRAMES.data, 0, stream, 'x'.repeat(bytes));

@@ -52,7 +52,7 @@ test('errors of the thread have positions', async () => {
   assert.match(result.errors.join('\n'), /sluice\.yaml:1:9: expected a list/);
 });
 
-test('with more routes and limits, only copying the result takes longer in the main thread', async () => {
+test('with more routes and limits, only copying takes longer in the main thread', async () => {
   write('a');
   const before = load();
   write('b', 2_000);

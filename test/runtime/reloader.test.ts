@@ -17,7 +17,8 @@ test('reloads run one at a time, and the last one reads the latest file', async 
     const write = (path: string): void =>
       writeFileSync(
         file,
-        `upstreams: { u: { servers: [http://h] } }\nroutes: [{ match: { path: ${path} }, upstream: u }]`,
+        `upstreams: { u: { servers: [http://h] } }\n` +
+`routes: [{ match: { path: ${path} }, upstream: u }]`,
       );
     write('/0');
     const result = loadConfigFile(file, {});

@@ -16,7 +16,7 @@ for (const [name, workers] of [
   ['an instance warms up', 1],
   ['two workers warm up', 2],
 ] as const) {
-  test(`${name} without requests to upstreams, charges, metrics or lines of the access log`, async (t) => {
+  test(`${name} without upstream requests, charges, metrics or access log lines`, async (t) => {
     let received = 0;
     const upstream = createServer((_, res) => {
       received++;

@@ -81,7 +81,7 @@ describe('metrics', () => {
     assert.notEqual((await checkWithPromtool(broken)).status, 0);
   });
 
-  it('start at zero if an event may happen only once, because rates do not include the first value', async () => {
+  it('start at zero for rare events, because rates omit the first value', async () => {
     const metrics = started();
     for (const series of [
       'sluice_requests_total{route="none",outcome="denied"}',
@@ -105,7 +105,7 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, 'sluice_build_info{version="1.2.3"}'), 1);
   });
 
-  it('have no series of routes, limits and upstreams that were never used, and all series of the others', async () => {
+  it('have all series of used routes, limits and upstreams, and none of unused', async () => {
     const metrics = started();
     const unused = await scrapeText(metrics);
     assert.doesNotMatch(unused, /route="orders"|limit="(per-client|burst)"|upstream="shop",code/);
@@ -149,7 +149,7 @@ describe('metrics', () => {
     );
   });
 
-  it('count the responses of an upstream by status class, and its failures separately', async () => {
+  it('count upstream responses by status class, and failures separately', async () => {
     const responses = async (code: string): Promise<number | undefined> =>
       readValue(metrics, `sluice_upstream_responses_total{upstream="shop",code="${code}"}`);
     const metrics = started();
@@ -323,7 +323,7 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, 'sluice_upstream_retries_total{upstream="none"}'), 101);
   });
 
-  it('keep their values after a reload, and follow a limit to another sharing strategy', async () => {
+  it('keep their values after a reload, and follow a limit to another strategy', async () => {
     const metrics = started();
     metrics.decision('per-client', 'redis', 'allowed');
     metrics.declare({
@@ -412,7 +412,7 @@ describe('metrics', () => {
     assert.ok(((await readValue(metrics, 'process_max_fds')) ?? 0) > 2);
   });
 
-  it('include the default metrics of the library, except those that visit every socket', async (t) => {
+  it('include the default metrics, except those that visit every socket', async (t) => {
     const listResources = t.mock.method(process, 'getActiveResourcesInfo');
     const body = await scrapeText(started());
     assert.match(body, /^nodejs_version_info\{version="v\d+/m);
@@ -441,7 +441,7 @@ describe('metrics', () => {
     }
   });
 
-  it('add the processes of all workers, and keep the totals of those that have exited', async () => {
+  it('add the processes of all workers, and keep the totals of exited workers', async () => {
     const metrics = started();
     assert.equal(await readValue(metrics, 'sluice_workers'), 1);
     const startTime = await readValue(metrics, 'process_start_time_seconds');
@@ -512,7 +512,7 @@ describe('a scrape', () => {
     return steps;
   }
 
-  it('renders at most a thousand series in each turn of the event loop, with others together', async () => {
+  it('renders at most 1,000 series per turn of the event loop for all scrapes', async () => {
     const steps = await scrapeTwice(0);
     assert.ok(Math.max(...steps) < 1_000, `${Math.max(...steps)} lines`);
     assert.ok(steps.reduce((sum, lines) => sum + lines) > 2 * SERIES);

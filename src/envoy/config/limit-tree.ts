@@ -135,7 +135,11 @@ export class LimitTree {
    *
    * @param sent the limit that the request has for these entries
    */
-  find(domain: string, entries: readonly DescriptorEntry[], sent: RateLimit | undefined): LimitMatch | undefined {
+  find(
+    domain: string,
+    entries: readonly DescriptorEntry[],
+    sent: RateLimit | undefined,
+  ): LimitMatch | undefined {
     let level = this.#domains.get(domain);
     if (level === undefined) return undefined;
 
@@ -202,7 +206,10 @@ interface Level {
 }
 
 /** Tries the value, then the patterns in the order of the file, then the key alone. */
-function childFor({ key, value }: DescriptorEntry, { children, patterns }: Level): Level | undefined {
+function childFor(
+  { key, value }: DescriptorEntry,
+  { children, patterns }: Level,
+): Level | undefined {
   const name = `${key}_${value}`;
   return (
     children.get(name) ?? patterns.find(({ matches }) => matches(name))?.level ?? children.get(key)

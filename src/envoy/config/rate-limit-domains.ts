@@ -7,8 +7,25 @@ import type { DescriptorConfig, DomainConfig, RateLimit } from './limit-tree.ts'
 import { LimitTree, UNITS } from './limit-tree.ts';
 
 /** The known keys. Like envoyproxy/ratelimit, Sluice accepts each key at any level. */
-const KEYS =
-  ['domain', 'descriptors', 'key', 'value', 'rate_limit', 'unit', 'unit_multiplier', 'requests_per_unit', 'unlimited', 'name', 'replaces', 'shadow_mode', 'quota_mode', 'detailed_metric', 'value_to_metric', 'share_threshold', 'metadata'];
+const KEYS = [
+  'domain',
+  'descriptors',
+  'key',
+  'value',
+  'rate_limit',
+  'unit',
+  'unit_multiplier',
+  'requests_per_unit',
+  'unlimited',
+  'name',
+  'replaces',
+  'shadow_mode',
+  'quota_mode',
+  'detailed_metric',
+  'value_to_metric',
+  'share_threshold',
+  'metadata',
+];
 
 /** Kubernetes has the files of a ConfigMap a second time in hidden directories. */
 const HIDDEN_PATH = /(?:^|[/\\])\./;
@@ -85,12 +102,13 @@ function readDescriptor(map: YamlMap, depth: number): DescriptorConfig {
   const limit = map['rate_limit'];
   return {
     key: textOf(map, 'key'),
-      value: textOf(map, 'value'),
-      limit: limit ? readLimit(mapOf(limit)) : undefined,
+    value: textOf(map, 'value'),
+    limit: limit ? readLimit(mapOf(limit)) : undefined,
     descriptors: readDescriptors(map, depth + 1),
-    shadow: isOn(map, 'shadow_mode'), quota: isOn(map, 'quota_mode'),
+    shadow: isOn(map, 'shadow_mode'),
+    quota: isOn(map, 'quota_mode'),
     detailedMetric: isOn(map, 'detailed_metric'),
-      valueToMetric: isOn(map, 'value_to_metric'),
+    valueToMetric: isOn(map, 'value_to_metric'),
     shareThreshold: isOn(map, 'share_threshold'),
   };
 }
@@ -100,14 +118,16 @@ function readLimit(map: YamlMap): RateLimit {
     units: Number(textOf(map, 'requests_per_unit').replaceAll('_', '')),
     unit: UNITS.indexOf(textOf(map, 'unit').toUpperCase() || 'UNKNOWN'),
     multiplier: Number(textOf(map, 'unit_multiplier') || 1),
-    isUnlimited: isOn(map, 'unlimited'), name: textOf(map, 'name'),
+    isUnlimited: isOn(map, 'unlimited'),
+    name: textOf(map, 'name'),
     replaces: listOf(map, 'replaces').map((replaced) => textOf(replaced, 'name')),
   };
 }
 
 function mapOf(value: unknown): YamlMap {
   if (!(value instanceof Object) || Array.isArray(value)) {
-    throw invalid('expected keys with values');}
+    throw invalid('expected keys with values');
+  }
 
   const unknown = Object.keys(value).find((key) => !KEYS.includes(key));
   if (unknown !== undefined) throw invalid(`unknown key ${unknown}`);

@@ -11,8 +11,26 @@ import type { QuickResult } from '../../config/quick-config.ts';
 import { DOMAINS_EXTENSION } from './domains-extension.ts';
 
 /** These variables are errors, because ignoring them would change limits or access. */
-const UNSUPPORTED =
-  ['BACKEND_TYPE', 'STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT', 'RESPONSE_DYNAMIC_METADATA', 'GRPC_CLIENT_TLS_SAN', 'LIMIT_PER_UNIT_HEADERS_ENABLED', 'LIMIT_REQUEST_HEADERS_ENABLED', 'USE_CALENDAR_MONTH_RATE_LIMIT', 'USE_CALENDAR_YEAR_RATE_LIMIT', 'WEEK_RATE_LIMIT_RESET_DAY', 'REDIS_AUTH_FILE', 'REDIS_AWS_IAM_AUTH', 'REDIS_TLS_SKIP_HOSTNAME_VERIFICATION', 'CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS', 'CONFIG_GRPC_XDS_NODE_METADATA', 'LIMIT_LIMIT_HEADER', 'LIMIT_REMAINING_HEADER', 'LIMIT_RESET_HEADER', 'NEAR_LIMIT_RATIO'];
+const UNSUPPORTED = [
+  'BACKEND_TYPE',
+  'STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT',
+  'RESPONSE_DYNAMIC_METADATA',
+  'GRPC_CLIENT_TLS_SAN',
+  'LIMIT_PER_UNIT_HEADERS_ENABLED',
+  'LIMIT_REQUEST_HEADERS_ENABLED',
+  'USE_CALENDAR_MONTH_RATE_LIMIT',
+  'USE_CALENDAR_YEAR_RATE_LIMIT',
+  'WEEK_RATE_LIMIT_RESET_DAY',
+  'REDIS_AUTH_FILE',
+  'REDIS_AWS_IAM_AUTH',
+  'REDIS_TLS_SKIP_HOSTNAME_VERIFICATION',
+  'CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS',
+  'CONFIG_GRPC_XDS_NODE_METADATA',
+  'LIMIT_LIMIT_HEADER',
+  'LIMIT_REMAINING_HEADER',
+  'LIMIT_RESET_HEADER',
+  'NEAR_LIMIT_RATIO',
+];
 const DEFAULT_REDIS_SOCKET = '/var/run/nutcracker/ratelimit.sock';
 /** The default values of the unsupported variables, which are harmless. */
 const DEFAULTS = /^(?:|0|f|false|redis|thursday|0\.8)$/i;
@@ -37,7 +55,10 @@ export function configFromEnv(given: Env): QuickResult {
   const extensions = [DOMAINS_EXTENSION];
   const result = validateConfig(file, 'environment', { env, extensions });
   if ('errors' in result) return { errors: result.errors.map(lineOf) };
-  return { config: result.config, warnings: [...telemetryWarnings(given), ...result.warnings.map(lineOf)] };
+  return {
+    config: result.config,
+    warnings: [...telemetryWarnings(given), ...result.warnings.map(lineOf)],
+  };
 }
 
 function lineOf({ message, hint }: ConfigError): string {

@@ -264,10 +264,7 @@ export class HitCounters {
     };
 
     runner.run(this.#script, keys, args).then(replied, (error: StoreError) => {
-      const reason = error.message.replace(
-PERMISSION_ADVICE,
-        'see docs/envoy-rate-limit',
-      );
+      const reason = error.message.replace(PERMISSION_ADVICE, 'see docs/envoy-rate-limit');
       if (kindOf(error) === 'reply') this.#log.failed(reason);
       if (this.#deadlines.remove(late)) failed(kindOf(error));
     });

@@ -1,3 +1,4 @@
+/** Remote procedure calls between a supervisor and one of its workers. */
 import type { Clock } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { codeOf, framesOf, reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
@@ -8,7 +9,9 @@ interface Message {
   readonly results: readonly Result[];
 }
 
-/** The ID is 0 if the caller expects no result. */
+/** The ID of a call whose caller expects no result. */
+const NOTIFICATION_ID = 0;
+
 type Call = readonly [id: number, name: string, ...args: unknown[]];
 type Result =
   | readonly [id: number, value: unknown]
@@ -23,7 +26,8 @@ interface SentError {
   readonly frames: readonly string[];
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: arguments have passed through JSON, like those of any remote call.
+/** The functions that the other process can call, by name. */
+// biome-ignore lint/suspicious/noExplicitAny: the arguments have passed through JSON.
 export type Handlers = Readonly<Record<string, (...args: any[]) => unknown>>;
 
 /** The function that sends a message to the process at the other end. */
@@ -76,11 +80,11 @@ export class Link {
   /** Calls a function without waiting for its result. The other process logs its errors. */
   notify(name: string, ...args: readonly unknown[]): void {
     if (this.#closed !== undefined) return;
-    this.#calls.push([0, name, ...args]);
+    this.#calls.push([NOTIFICATION_ID, name, ...args]);
     this.#schedule();
   }
 
-  /** Handles a message of the other process. Ignores those that arrive after its end. */
+  /** Handles a message of the other process. Messages after {@link close} are ignored. */
   receive(message: unknown): void {
     if (this.#closed !== undefined) return;
     const { calls, results } = message as Message;
@@ -102,7 +106,7 @@ export class Link {
 
   #run(id: number, name: string, args: readonly unknown[]): void {
     const failed = (error: unknown): void => {
-      if (id === 0) this.#onNotifyError(error);
+      if (id === NOTIFICATION_ID) this.#onNotifyError(error);
       else this.#reply([id, null, sendableError(error)]);
     };
     try {
@@ -115,7 +119,8 @@ export class Link {
   }
 
   #reply(result: Result): void {
-    if (result[0] === 0 || this.#closed !== undefined) return;
+    const [id] = result;
+    if (id === NOTIFICATION_ID || this.#closed !== undefined) return;
     this.#results.push(result);
     this.#schedule();
   }

@@ -1,3 +1,4 @@
+/** Lets workers use the counters of their supervisor: both ends of the calls, and their encoding. */
 import type { Policy } from '../../algorithms/algorithm.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type {
@@ -34,7 +35,7 @@ type SentDecision = readonly [
 ];
 type SentReservation = readonly [allowed: boolean, ...decisions: (SentDecision | null)[]];
 
-/** Policies that the supervisor knows of each worker. Every reload creates new ones. */
+/** Bounds the policies that the supervisor keeps for a worker, because each reload adds more. */
 const MAX_POLICIES = 100_000;
 
 /**
@@ -44,7 +45,11 @@ const MAX_POLICIES = 100_000;
 export class SupervisorStrategy implements Strategy {
   readonly sharing: SharingName;
   readonly #link: Link;
-  /** The number of each policy that the supervisor knows. */
+  /**
+   * The number of each policy that the supervisor knows. The size of the map is the next number, so
+   * evicting single entries would give two policies one number. The map is only cleared as a whole,
+   * and never between the checks of one request.
+   */
   readonly #policies = new Map<Policy, number>();
 
   constructor(sharing: SharingName, link: Link) {
@@ -74,15 +79,18 @@ export class SupervisorStrategy implements Strategy {
     };
   }
 
+  /** Corrects a reservation, without waiting. Sends nothing if there is nothing to correct. */
   settle(check: Check, decision: Decision, units: number): void {
     if (units === check.cost && decision.permit === undefined) return;
     this.#link.notify('settle', this.sharing, this.#sent(check), sentDecision(decision), units);
   }
 
+  /** Reads a counter of the supervisor without charging it. */
   peek(check: Check): Promise<CounterView> {
     return this.#link.call('peek', this.sharing, this.#sent(check));
   }
 
+  /** Resets a counter of the supervisor. */
   reset(check: Check): Promise<boolean> {
     return this.#link.call('reset', this.sharing, this.#sent(check));
   }
@@ -107,14 +115,14 @@ export class SupervisorStrategy implements Strategy {
 
 interface ServedStrategy {
   readonly strategy: Strategy;
-  /** By the number that the worker has given them. */
+  /** The policies of the worker, by the number that the worker has given them. */
   readonly policies: Policy[];
 }
 
 /** The other end of {@link SupervisorStrategy}, for one worker. */
 export class StrategyServer {
   readonly #strategies: ReadonlyMap<SharingName, ServedStrategy>;
-  /** The permits that the worker holds, by name. */
+  /** The function that releases each permit of the worker, by the name of the permit. */
   readonly #permits = new Map<string, () => void>();
   #isClosed = false;
 
@@ -124,6 +132,7 @@ export class StrategyServer {
     );
   }
 
+  /** The functions that {@link SupervisorStrategy} calls. */
   readonly handlers: Handlers = {
     policy: (sharing: SharingName, number: number, policy: Policy) => {
       this.#served(sharing).policies[number] = policy;
@@ -132,8 +141,8 @@ export class StrategyServer {
       const { strategy, policies } = this.#served(sharing);
       const checks = sent.map((check) => receivedCheck(check, policies));
       const reserved = strategy.reserve(checks);
-      if (reserved instanceof Promise)
-        return reserved.then((later) => this.#reserved(strategy, checks, later));
+      if (reserved instanceof Promise) {
+        return reserved.then((later) => this.#reserved(strategy, checks, later));}
       return this.#reserved(strategy, checks, reserved);
     },
     settle: (sharing: SharingName, sent: SentCheck, sentBack: SentDecision, units: number) => {
@@ -161,6 +170,7 @@ export class StrategyServer {
     this.#permits.clear();
   }
 
+  /** Remembers the permits of a reservation, and encodes the reservation for the worker. */
   #reserved(
     strategy: Strategy,
     checks: readonly Check[],
@@ -172,10 +182,7 @@ export class StrategyServer {
       this.#permits.set(decision.permit, () => strategy.settle(check, decision, 0));
     }
     if (this.#isClosed) this.close();
-    return [
-      allowed,
-      ...decisions.map((decision) => decision && sentDecision(decision)),
-    ] as SentReservation;
+    return [allowed, ...decisions.map((decision) => (decision ? sentDecision(decision) : null))];
   }
 
   #served(sharing: SharingName): ServedStrategy {
@@ -200,29 +207,16 @@ function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
   };
 }
 
-function sentDecision({
-  allowed,
-  remaining,
-  retryAfterMs,
-  resetMs,
-  at,
-  by,
-  permit,
-}: Decision): SentDecision {
-  if (by === undefined && permit === undefined)
+function sentDecision(decision: Decision): SentDecision {
+  const { allowed, remaining, retryAfterMs, resetMs, at, by, permit } = decision;
+  if (by === undefined && permit === undefined) {
     return [allowed, remaining, retryAfterMs, resetMs, at];
+  }
   return [allowed, remaining, retryAfterMs, resetMs, at, by, permit];
 }
 
-function receivedDecision([
-  allowed,
-  remaining,
-  retryAfterMs,
-  resetMs,
-  at,
-  by,
-  permit,
-]: SentDecision): Decision {
+function receivedDecision(sent: SentDecision): Decision {
+  const [allowed, remaining, retryAfterMs, resetMs, at, by, permit] = sent;
   return {
     allowed,
     remaining: remaining ?? Number.POSITIVE_INFINITY,

@@ -1,3 +1,4 @@
+/** The supervisor's side of an instance with several processes. */
 import type { Worker } from 'node:cluster';
 import cluster from 'node:cluster';
 import { randomBytes } from 'node:crypto';
@@ -15,8 +16,8 @@ import type { Strategy } from '../../sharing/strategy.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import type { CircuitState, MetricsReport } from '../../telemetry/metrics.ts';
 import type { ProcessSnapshot } from '../../telemetry/process-metrics.ts';
-import type { TopSummary } from '../../telemetry/top-keys.ts';
-import { readTop } from '../../telemetry/top-keys.ts';
+import type { TopSummary } from '../../telemetry/top-summary.ts';
+import { readTop } from '../../telemetry/top-messages.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';

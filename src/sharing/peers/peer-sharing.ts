@@ -25,7 +25,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 import type { PeerStates } from '../../telemetry/metrics.ts';
-import type { TopSummary } from '../../telemetry/top-keys.ts';
+import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { LeaderReport } from '../hosting.ts';
 import { PeerTopKeys } from './peer-top-keys.ts';
 

@@ -6,7 +6,7 @@ import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import type { TopSummary } from '../../telemetry/top-keys.ts';
+import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';

@@ -1,3 +1,4 @@
+/** The spans of one sampled request, and their attributes. */
 import type {
   LimitDecision,
   RequestEvent,
@@ -204,11 +205,12 @@ function methodName(method: string): string {
   return METHODS.has(method) ? method : 'HTTP';
 }
 
-/** In characters. Clients choose these values. */
+/** Values that clients choose are cut after this many characters. */
 const MAX_PATH = 256;
 const MAX_HOST = 253;
 const MAX_METHOD = 32;
 
+/** Returns the attributes of the span that covers the whole request. */
 export function serverAttributes(event: RequestEvent, request: TracedRequest): Attributes {
   const attributes: Attributes = {
     'url.scheme': request.scheme,
@@ -229,7 +231,7 @@ export function serverAttributes(event: RequestEvent, request: TracedRequest): A
   return attributes;
 }
 
-/** @param index of the attempt, from 0 */
+/** Returns the attributes of the span of an attempt. The first attempt has the index 0. */
 export function attemptAttributes(
   attempt: Attempt,
   event: RequestEvent,

@@ -1,3 +1,4 @@
+/** Sends finished spans to an OpenTelemetry collector. */
 import type { HrTime, SpanContext } from '@opentelemetry/api';
 import { createTraceState, SpanKind, SpanStatusCode, TraceFlags } from '@opentelemetry/api';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-proto';
@@ -25,7 +26,7 @@ export interface SpanExporterDeps {
 export interface Span {
   readonly traceId: string;
   readonly spanId: string;
-  /** undefined: the root span. */
+  /** The root span has no parent. */
   readonly parentId: string | undefined;
   /** The parent belongs to another process. */
   readonly remoteParent: boolean;

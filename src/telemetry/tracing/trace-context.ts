@@ -1,3 +1,5 @@
+/** Reads and writes the header fields `traceparent` and `tracestate`, and generates their IDs. */
+import assert from 'node:assert/strict';
 import type { Random } from '../../core/random.ts';
 
 /** The span of the caller, as in W3C Trace Context (https://www.w3.org/TR/trace-context/). */
@@ -11,48 +13,64 @@ export interface TraceContext {
 
 /** Later versions than 00 may have more fields. */
 const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
-const NO_TRACE = '0'.repeat(32);
-const NO_SPAN = '0'.repeat(16);
+const INVALID_VERSION = 'ff';
+const TRACE_ID_DIGITS = 32;
+const SPAN_ID_DIGITS = 16;
+const NO_TRACE = '0'.repeat(TRACE_ID_DIGITS);
+const NO_SPAN = '0'.repeat(SPAN_ID_DIGITS);
 const SAMPLED = 1;
 
 const MAX_STATE_MEMBERS = 32;
 /** The standard asks for at least 512 characters. */
 const MAX_STATE = 4_096;
-/**
- * `key=value`. The value is printable, without comma and equals sign, and does not end in a space.
- */
-const STATE_MEMBER =
-  /^[a-z0-9][a-z0-9_\-*/@]{0,255}=[\x20-\x2b\x2d-\x3c\x3e-\x7e]{0,255}[\x21-\x2b\x2d-\x3c\x3e-\x7e]$/;
+const STATE_KEY = /[a-z0-9][a-z0-9_\-*/@]{0,255}/;
+/** A value is printable, has neither comma nor equals sign, and does not end in a space. */
+const STATE_VALUE = /[\x20-\x2b\x2d-\x3c\x3e-\x7e]{0,255}[\x21-\x2b\x2d-\x3c\x3e-\x7e]/;
+const STATE_MEMBER = new RegExp(`^${STATE_KEY.source}=${STATE_VALUE.source}$`);
 
 /**
- * Returns undefined if the request has no valid context: then a new trace starts here.
- * @param fields of the request, flat
+ * Returns the context of the caller, or undefined if the request has no valid context. A new trace
+ * then starts here.
+ *
+ * @param fields the header fields of the request, as alternating names and values
  */
 export function readTraceContext(fields: readonly string[]): TraceContext | undefined {
   let parent: string | undefined;
   let state: string | undefined;
   for (let i = 0; i + 1 < fields.length; i += 2) {
-    const name = fields[i] ?? '';
-    if (name.length === 11 && name.toLowerCase() === 'traceparent') {
+    const name = fields[i];
+    const value = fields[i + 1];
+    if (isNamed(name, 'traceparent')) {
       // Two parents are ambiguous.
       if (parent !== undefined) return undefined;
-      parent = fields[i + 1] ?? '';
-    } else if (name.length === 10 && name.toLowerCase() === 'tracestate') {
-      const value = fields[i + 1] ?? '';
+      parent = value;
+    } else if (isNamed(name, 'tracestate')) {
       state = state === undefined ? value : `${state},${value}`;
     }
   }
-  if (parent === undefined) return undefined;
+  return parent === undefined ? undefined : parseContext(parent, state);
+}
+
+/** Compares the length first, so that most names need no conversion to lower case. */
+function isNamed(name: string | undefined, lowerCase: string): boolean {
+  return name?.length === lowerCase.length && name.toLowerCase() === lowerCase;
+}
+
+function parseContext(parent: string, state: string | undefined): TraceContext | undefined {
   const match = TRACEPARENT.exec(parent);
   if (match === null) return undefined;
-  const [, version = '', traceId = '', spanId = '', flags = '', more] = match;
-  if (version === 'ff' || (version === '00' && more !== undefined)) return undefined;
+
+  const [, version, traceId, spanId, flags, laterFields] = match;
+  assert(traceId && spanId && flags, 'these groups of the pattern are not optional');
+  if (version === INVALID_VERSION) return undefined;
+  if (version === '00' && laterFields !== undefined) return undefined;
   if (traceId === NO_TRACE || spanId === NO_SPAN) return undefined;
+
   const sampled = (Number.parseInt(flags, 16) & SAMPLED) === SAMPLED;
   return { traceId, spanId, sampled, state: state === undefined ? undefined : validState(state) };
 }
 
-/** The context to send, as flat fields. */
+/** Returns the header fields that pass a context on, as alternating names and values. */
 export function traceFields(
   traceId: string,
   spanId: string,
@@ -76,7 +94,7 @@ function validState(state: string): string | undefined {
   return members.every((member) => STATE_MEMBER.test(member)) ? members.join(',') : undefined;
 }
 
-/** Random bytes are generated in blocks, because a few cost nearly as much. */
+/** Random bytes are generated in blocks, because a few bytes cost nearly as much as a block. */
 const BLOCK_BYTES = 1_024;
 
 /** Generates random ids of traces and spans, in hexadecimal. */
@@ -89,12 +107,14 @@ export class Ids {
     this.#random = random;
   }
 
+  /** Returns a new trace ID. */
   trace(): string {
-    return this.#take(32);
+    return this.#take(TRACE_ID_DIGITS);
   }
 
+  /** Returns a new span ID. */
   span(): string {
-    return this.#take(16);
+    return this.#take(SPAN_ID_DIGITS);
   }
 
   #take(count: number): string {

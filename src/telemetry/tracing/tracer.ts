@@ -1,3 +1,4 @@
+/** Decides which requests are traced, and connects their traces with the exporter. */
 import type { TracingConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';

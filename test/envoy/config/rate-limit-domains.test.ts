@@ -55,7 +55,8 @@ descriptors:
     detailed_metric: on
     value_to_metric: True
     share_threshold: true
-    rate_limit: { unit: Hour, requests_per_unit: 1_000, unit_multiplier: 2, name: vip, replaces: [{ name: all }] }
+    rate_limit: { unit: Hour, requests_per_unit: 1_000, unit_multiplier: 2,
+      name: vip, replaces: [{ name: all }] }
     descriptors:
       - key: method
         rate_limit: { unlimited: true }

@@ -1,5 +1,5 @@
 /** The environment variables of envoyproxy/ratelimit, which `/bin/ratelimit` reads. */
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the notation of configuration files
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is a reference
 import assert from 'node:assert/strict';
 import { resolve } from 'node:path';
 import { test } from 'node:test';
@@ -56,7 +56,7 @@ test('an empty variable counts as unset, and an IPv6 address needs no brackets',
   assert.deepEqual(service?.http[0], { host: '0.0.0.0', port: 8080 });
 });
 
-test('Redis may be a single server, a cluster or behind sentinels, with credentials and TLS', () => {
+test('Redis may be one server, a cluster or behind sentinels, with credentials and TLS', () => {
   const of = (env: Record<string, string>) => load(env).redis;
   const single = of({ REDIS_URL: 'redis://r:1', REDIS_AUTH: 'pass${word}', REDIS_TLS: 'true' });
   assert.deepEqual(
@@ -135,12 +135,15 @@ test('errors name the variable, not its value', () => {
   assert.deepEqual(
     errorsOf({ PORT: 'http', REDIS_SOCKET_TYPE: 'tcp', REDIS_URL: '/var/run/redis.sock' }),
     [
-      '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server (use redis://host:6379)',
-      '"${HOST}:${PORT}" has an invalid value, expected an address (use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
+      '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server ' +
+'(use redis://host:6379)',
+      '"${HOST}:${PORT}" has an invalid value, expected an address ' +
+'(use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
     ],
   );
   assert.deepEqual(errorsOf({ SLUICE_COUNTING: 'exactly' }), [
-    '"${SLUICE_COUNTING}" has an invalid value, expected one of the allowed values (use one of compatible, exact)',
+    '"${SLUICE_COUNTING}" has an invalid value, expected one of the allowed values ' +
+'(use one of compatible, exact)',
   ]);
   const tls = { GRPC_SERVER_USE_TLS: 'true', GRPC_SERVER_TLS_CERT: '/none' };
   assert.match(errorsOf(tls).join(), /has no key/);

@@ -104,7 +104,7 @@ test('limits are applied and accepted, or rejected with all errors', async () =>
   assert.deepEqual(client.applied.at(-1), []);
 });
 
-test('a malformed resource is rejected with its position, and an empty one is ignored', async () => {
+test('a malformed resource is rejected with its position; an empty one is ignored', async () => {
   await using server = await startControlPlane(certificates);
   using client = new Client(server);
   const truncated = Buffer.of(0x12, 5, 0x61);
@@ -126,7 +126,7 @@ test('descriptors can be nested deeply', async () => {
   assert.equal((await server.publish('1', [{ domain: 'shop', descriptors }])).version, '1');
 });
 
-test('a client that has lost its connection connects again, with the version of its limits', async () => {
+test('a client reconnects after a lost connection, with the version of its limits', async () => {
   const first = await startControlPlane(certificates);
   using client = new Client(first);
   await first.publish('7', [DOMAIN]);

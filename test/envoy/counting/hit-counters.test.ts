@@ -152,7 +152,7 @@ describe('counters of envoyproxy/ratelimit', () => {
     counters.close();
   });
 
-  it('report errors that concern all of them, so that connections to a former primary are replaced', async () => {
+  it('report common errors, so that connections to a former primary are replaced', async () => {
     await using own = await startRedis();
     await using gateway = await gatewayOn(addressOf(own), { timeoutMs: 2_000 });
     const errors: string[] = [];

@@ -73,7 +73,7 @@ describe('a gRPC service', { concurrency: true }, () => {
     assert.ok(replies.every((reply, i) => reply === texts[i]?.toUpperCase()));
   });
 
-  test('accepts more calls at a time than it announces, because a new connection of Envoy starts with them', async (t) => {
+  test('accepts more calls than it announces, as new connections of Envoy send', async (t) => {
     const { promise, resolve } = Promise.withResolvers<string>();
     let calls = 0;
     const method: UnaryMethod = () => {

@@ -47,7 +47,7 @@ describe('two workers', { concurrency: 3 }, () => {
   }
 
   for (const sharing of ['local', 'redis', 'mesh'] as const) {
-    it(`allow exactly the limit with sharing: ${sharing}, and have one set of metrics`, async () => {
+    it(`allow exactly the limit with sharing: ${sharing}, and share metrics`, async () => {
       await using redis = sharing === 'redis' ? await startRedis() : undefined;
       const peers = { listen: `127.0.0.1:${await freePort()}`, discovery: { dns: 'localhost' } };
       const extra = {
@@ -163,7 +163,7 @@ describe('two workers', { concurrency: 3 }, () => {
     });
   });
 
-  it('a worker that exits during a reload is replaced by one with the new configuration', async () => {
+  it('a worker that exits during a reload restarts with the new configuration', async () => {
     await using gateway = await startGateway({ config: config() });
     const [victim = 0] = workersOf(gateway);
     process.kill(victim, 'SIGSTOP');
@@ -182,7 +182,7 @@ describe('two workers', { concurrency: 3 }, () => {
     assert.deepEqual(await statuses(gateway, 20), new Map([[429, 20]]));
   });
 
-  it('a worker that cannot start is replaced until one can, and delays neither reloads nor the shutdown', async () => {
+  it('a worker that cannot start is retried, and delays no reload or shutdown', async () => {
     await using redis = await startRedis();
     const limits = { 'per-client': { key: 'ip', rate: '100/1h', sharing: 'redis' } };
     await using gateway = await startGateway({

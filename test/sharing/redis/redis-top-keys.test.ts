@@ -9,7 +9,7 @@ import { RedisClusterConnection } from '../../../src/sharing/redis/redis-cluster
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
-import { SpaceSaving } from '../../../src/telemetry/top-keys.ts';
+import { SpaceSaving } from '../../../src/telemetry/space-saving.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
 

@@ -73,7 +73,7 @@ describe('traceparent', () => {
 });
 
 describe('tracestate', () => {
-  it('is forwarded in order, with repeated fields joined, and without whitespace and empty members', () => {
+  it('is forwarded in order as one field, without whitespace and empty members', () => {
     assert.equal(stateOf('rojo=1,congo=t61rcWkgMzE'), 'rojo=1,congo=t61rcWkgMzE');
     assert.equal(stateOf('a=1 , b=2,', '', ',\tc=3'), 'a=1,b=2,c=3');
     assert.equal(stateOf('fw529a3039@dt=FfAAA;x y'), 'fw529a3039@dt=FfAAA;x y');

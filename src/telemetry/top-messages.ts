@@ -1,0 +1,87 @@
+/** The text in which an instance sends its busiest keys to other instances. */
+import type { KeyCount, SentTop, Summary } from './top-summary.ts';
+import { MAX_ROUTES } from './top-summary.ts';
+
+const FORMAT_VERSION = 1;
+/** Bounds of a message. Keys that are cut off raise the floor. */
+const MAX_KEYS = 100;
+const MAX_KEY_LENGTH = 128;
+const MAX_HOST_LENGTH = 253;
+/** Other characters could control the terminal that shows them. */
+const KEY = /^[!-~]+$/;
+const HOST = /^[ -~]*$/;
+
+/** Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list. */
+export function writeTop({ host, seconds, requested, denied, used }: SentTop): string {
+  const rounded = Math.round(seconds * 10) / 10;
+  const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
+  return JSON.stringify([FORMAT_VERSION, name, rounded, ...[requested, denied, used].map(sentSummary)]);
+}
+
+/** Returns undefined if `text` is invalid or has another version. */
+export function readTop(text: string): SentTop | undefined {
+  const [version, host, seconds, ...lists] = parseArray(text);
+  if (version !== FORMAT_VERSION || !isHost(host) || !isCount(seconds)) return undefined;
+
+  const [requested, denied, used] = lists.map(readSummary);
+  if (requested === undefined || denied === undefined || used === undefined) return undefined;
+  return { host, seconds, requested, denied, used };
+}
+
+type SentKey = readonly [
+  key: string,
+  count: number,
+  error: number,
+  since?: number,
+  routes?: readonly string[],
+];
+
+function sentSummary({ keys, floor }: Summary): readonly [floor: number, keys: readonly SentKey[]] {
+  const sent = keys.slice(0, MAX_KEYS).map(({ key, count, error, denials }): SentKey => {
+    return denials === undefined
+      ? [key, count, error]
+      : [key, count, error, denials.since, denials.routes];
+  });
+  return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
+}
+
+function readSummary(list: unknown): Summary | undefined {
+  const [floor, sent] = Array.isArray(list) ? (list as unknown[]) : [];
+  if (!isCount(floor) || !Array.isArray(sent) || sent.length > MAX_KEYS) return undefined;
+
+  const keys = sent.map(readKeyCount);
+  return keys.every((key) => key !== undefined) ? { keys, floor } : undefined;
+}
+
+function readKeyCount(sent: unknown): KeyCount | undefined {
+  if (!Array.isArray(sent)) return undefined;
+
+  const [key, count, error, since, routes = []]: readonly unknown[] = sent;
+  if (!isKey(key) || !isCount(count) || !isCount(error) || error > count) return undefined;
+  if (!Array.isArray(routes) || routes.length > MAX_ROUTES) return undefined;
+  if (!routes.every(isKey)) return undefined;
+
+  return isCount(since) ? { key, count, error, denials: { since, routes } } : { key, count, error };
+}
+
+function isHost(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= MAX_HOST_LENGTH && HOST.test(value);
+}
+
+function isKey(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= MAX_KEY_LENGTH && KEY.test(value);
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === 'number' && value >= 0 && value <= Number.MAX_SAFE_INTEGER;
+}
+
+function parseArray(text: string): readonly unknown[] {
+  try {
+    const value: unknown = JSON.parse(text);
+    return Array.isArray(value) ? value : [];
+  } catch {
+    return [];
+  }
+}
+

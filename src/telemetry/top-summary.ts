@@ -1,0 +1,116 @@
+/** Summaries of the busiest keys, and how those of periods, workers and instances are added up. */
+
+/** The maximum number of routes that are remembered for each throttled key. */
+export const MAX_ROUTES = 3;
+
+/** The busiest and most throttled keys of one limit. Named like the fields of `GET /v1/top`. */
+export interface TopSummary {
+  /** The time that the counts cover. */
+  readonly seconds: number;
+  readonly requested: Summary;
+  readonly denied: Summary;
+  /** In units. Empty if each request costs one. */
+  readonly used: Summary;
+}
+
+/** The keys with the highest counts, in descending order. */
+export interface Summary {
+  readonly keys: readonly KeyCount[];
+  /** The highest count that any other key can have. */
+  readonly floor: number;
+}
+
+/** The true count is from `count − error` to `count`. */
+export interface KeyCount {
+  readonly key: string;
+  readonly count: number;
+  readonly error: number;
+  /** Only in {@link TopSummary.denied}. */
+  readonly denials?: Denials;
+}
+
+/** Since when and where a key is throttled. */
+export interface Denials {
+  /** When the denials began, in Unix milliseconds. A pause of a minute or two resets this time. */
+  readonly since: number;
+  readonly routes: string[];
+}
+
+/**
+ * Summarizes several streams together (P. K. Agarwal et al., Mergeable Summaries, PODS 2012). A key
+ * that is missing in a summary may have had a count up to its floor there, so that all bounds still
+ * hold.
+ */
+export function mergeSummaries(summaries: readonly Summary[]): Summary {
+  const floor = summaries.reduce((sum, each) => sum + each.floor, 0);
+  const merged = new Map<
+    string,
+    { key: string; count: number; error: number; denials?: Denials }
+  >();
+  for (const { keys, floor: ownFloor } of summaries) {
+    for (const { key, count, error, denials } of keys) {
+      const entry = merged.get(key) ?? { key, count: floor, error: floor };
+      // The entry starts with the floors of all streams.
+      entry.count += count - ownFloor;
+      entry.error += error - ownFloor;
+      if (denials !== undefined) entry.denials = mergeDenials(entry.denials ?? denials, denials);
+      merged.set(key, entry);
+    }
+  }
+  return { keys: [...merged.values()].sort(mostFirst), floor };
+}
+
+function mergeDenials(a: Denials, b: Denials): Denials {
+  const routes = [...new Set([...a.routes, ...b.routes])].slice(0, MAX_ROUTES);
+  return { since: Math.min(a.since, b.since), routes };
+}
+
+/** Orders keys by descending count. Ties are broken so that all instances agree on the order. */
+export function mostFirst(a: KeyCount, b: KeyCount): number {
+  return b.count - a.count || a.error - b.error || (a.key < b.key ? -1 : 1);
+}
+
+/** The summary of another instance. */
+export interface SentTop extends TopSummary {
+  /** Name of its machine. */
+  readonly host: string;
+}
+
+/** The sum over all instances that responded. */
+export interface FleetTop extends TopSummary {
+  readonly instances: readonly {
+    readonly id: string;
+    readonly host: string;
+    readonly seconds: number;
+  }[];
+  /** Ids of live instances that did not respond in time. */
+  readonly missing: readonly string[];
+}
+
+/** Adds up summaries of one limit that cover about the same time. */
+export function mergeTops(all: readonly TopSummary[]): TopSummary {
+  return {
+    seconds: all.reduce((longest, { seconds }) => Math.max(longest, seconds), 0),
+    requested: mergeSummaries(all.map(({ requested }) => requested)),
+    denied: mergeSummaries(all.map(({ denied }) => denied)),
+    used: mergeSummaries(all.map(({ used }) => used)),
+  };
+}
+
+/**
+ * Adds up the summaries of all instances.
+ *
+ * @param found the summaries, by the ID of their instance
+ * @param missing the IDs of the instances that did not respond
+ */
+export function addUpTops(
+  found: ReadonlyMap<string, SentTop>,
+  missing: readonly string[],
+): FleetTop {
+  return {
+    ...mergeTops([...found.values()]),
+    instances: [...found].map(([id, { host, seconds }]) => ({ id, host, seconds })),
+    missing,
+  };
+}
+
