@@ -1,7 +1,7 @@
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
-import type { FleetTop, Summary } from '../telemetry/top-summary.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
+import type { FleetTop, Summary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 /** The number of limits whose busiest keys are in a snapshot. Each one costs a collection. */

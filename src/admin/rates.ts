@@ -1,5 +1,6 @@
 import type { SharingName } from '../core/types.ts';
-import type { ResponseClass, Totals } from '../telemetry/metrics.ts';
+import type { ResponseClass } from '../telemetry/declared-series.ts';
+import type { Totals } from '../telemetry/metrics.ts';
 import type { HistogramTotals } from '../telemetry/series.ts';
 import { eachOf } from '../telemetry/series.ts';
 

@@ -49,9 +49,9 @@ export async function planInThread(
     thread.once('message', resolve);
     thread.once('error', reject);
     thread.once('exit', (code) => {
-const message = `the thread that loads the configuration exited with code ${code}`;
-reject(new SluiceError('SLUICE_WORKER', message));
-});
+      const message = `the thread that loads the configuration exited with code ${code}`;
+      reject(new SluiceError('SLUICE_WORKER', message));
+    });
     // The thread must not delay a shutdown.
     thread.unref();
   });

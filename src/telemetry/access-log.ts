@@ -128,18 +128,21 @@ const EXPLANATIONS: Readonly<Record<string, Explanation>> = {
   },
   untrusted_proxy_header: {
     cause: 'a PROXY header from an address that may not send one',
-    hint: 'if this client is your load balancer, set server.proxyProtocol: ' +
-'true and add its address to trustedProxies',
+    hint:
+      'if this client is your load balancer, set server.proxyProtocol: ' +
+      'true and add its address to trustedProxies',
   },
   plain_http: {
     cause: 'the connection does not start with TLS',
-    hint: 'if this client is a load balancer that sends PROXY headers, ' +
-'set server.proxyProtocol: true and add its address to trustedProxies',
+    hint:
+      'if this client is a load balancer that sends PROXY headers, ' +
+      'set server.proxyProtocol: true and add its address to trustedProxies',
   },
   unexpected_tls: {
     cause: 'the connection starts with TLS, which this port does not support',
-    hint: 'use http:// in the URL; to accept HTTPS, set tls.certificates, ' +
-'or --tls-cert and --tls-key',
+    hint:
+      'use http:// in the URL; to accept HTTPS, set tls.certificates, ' +
+      'or --tls-cert and --tls-key',
   },
   too_many_connections: {
     cause: 'all client connections are in use',

@@ -57,7 +57,7 @@ export function createFamilies() {
     upstreamResponses: new CounterFamily(
       'sluice_upstream_responses_total',
       'Total number of requests forwarded to an upstream, by class of status code; failed: ' +
-'no complete response.',
+        'no complete response.',
       ['upstream', 'code'],
     ),
     upstreamEjections: new CounterFamily(
@@ -78,14 +78,14 @@ export function createFamilies() {
     limitUsed: new HistogramFamily(
       'sluice_limit_used_ratio',
       'Part of the limit that the key had used at each decision, the request included; ' +
-'above 1: denied.',
+        'above 1: denied.',
       ['limit'],
       USED_PARTS,
     ),
     cachedDenials: new CounterFamily(
       'sluice_cached_denials_total',
       'Total number of denials from cache, without a round trip to the store; ' +
-'also counted as denied.',
+        'also counted as denied.',
       ['limit'],
     ),
     decisionDuration: new HistogramFamily(
@@ -114,13 +114,13 @@ export function createFamilies() {
     fallbacks: new CounterFamily(
       'sluice_fallback_decisions_total',
       'Total number of decisions by the failure policy of a limit, ' +
-'because its counter was unreachable.',
+        'because its counter was unreachable.',
       ['limit', 'policy'],
     ),
     unknownCosts: new CounterFamily(
       'sluice_unknown_costs_total',
       'Total number of successful responses that did not report their cost, ' +
-'so that the reserved units stayed charged.',
+        'so that the reserved units stayed charged.',
       ['limit'],
     ),
     leaseDecisions: new CounterFamily(
@@ -146,7 +146,7 @@ export function createFamilies() {
     peerMessages: new CounterFamily(
       'sluice_peer_messages_total',
       'Total number of messages to and from peers, by sharing strategy; membership: ' +
-'for all of them; top: for lists of busiest keys.',
+        'for all of them; top: for lists of busiest keys.',
       ['sharing', 'direction'],
     ),
     peerBytes: new CounterFamily(
@@ -173,7 +173,7 @@ export function createFamilies() {
     traceSpans: new CounterFamily(
       'sluice_trace_spans_total',
       'Total number of spans: exported to the collector, ' +
-'dropped because the queue was full, or failed to export.',
+        'dropped because the queue was full, or failed to export.',
       ['result'],
     ),
     configReloads: new CounterFamily(

@@ -11,18 +11,21 @@ import type {
   StoreErrorKind,
   Telemetry,
   TraceSpansResult,
-  UpstreamState,
 } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
 import type { AccessLog } from './access-log.ts';
+import { LimitSeries, RouteSeries, SeriesByName, UpstreamSeries } from './declared-series.ts';
 import { Exposition } from './exposition.ts';
+import type { CircuitState, GaugeState, Readings } from './gauges.ts';
+import { gaugesOf } from './gauges.ts';
 import type { Families } from './metric-families.ts';
 import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';
-import type { ProcessSnapshot, WorkerProcesses } from './process-metrics.ts';
+import type { ProcessSnapshot } from './process-metrics.ts';
 import { ProcessMetrics } from './process-metrics.ts';
-import type { Counter, FamiliesByName, Histogram, Reading, SeriesChange } from './series.ts';
+import type { Counter, FamiliesByName, Histogram, SeriesChange } from './series.ts';
 import { eachOf, readFamily, UNDECLARED } from './series.ts';
 
+/** What {@link Metrics} is created from. */
 export interface MetricsOptions {
   readonly version: string;
   readonly clock?: Clock;
@@ -47,8 +50,8 @@ export interface Declaration {
 }
 
 /**
- * How requests end for their clients. `failed`: a status 5xx. Those that clients gave up are in
- * none of them.
+ * How requests end for their clients. A request has `failed` if its status is 5xx. A request that
+ * its client gave up has no result.
  */
 export const RESULTS = ['successful', 'throttled', 'failed'] as const;
 type Result = (typeof RESULTS)[number];
@@ -73,7 +76,7 @@ export class Metrics implements Telemetry {
   readonly #decisionDurations: Readonly<Record<SharingName, Histogram>>;
   readonly #roundtrip: Histogram;
   readonly #batch: Histogram;
-  readonly #state: State;
+  readonly #state: GaugeState;
   readonly #lagSampling: Timer;
 
   constructor({ version, clock = systemClock, accessLog, serviceFamilies = {} }: MetricsOptions) {
@@ -81,7 +84,7 @@ export class Metrics implements Telemetry {
     this.#clock = clock;
     this.#accessLog = accessLog;
     this.#reported = { ...families, ...serviceFamilies };
-    const state: State = {
+    const state: GaugeState = {
       version,
       circuit: 'closed',
       reloadedAt: clock.now(),
@@ -122,8 +125,9 @@ export class Metrics implements Telemetry {
    */
   declare({ routes, limits, upstreams }: Declaration): void {
     const families = this.#families;
-    for (const { name } of routes)
+    for (const { name } of routes) {
       this.#routes.declare(name, () => new RouteSeries(families, name));
+    }
     for (const { name, onFailure } of limits) {
       this.#limits.declare(name, () => new LimitSeries(families, name, onFailure));
     }
@@ -134,7 +138,7 @@ export class Metrics implements Telemetry {
     }
   }
 
-  /** Adds functions that read gauges from other parts. Gauges without one read 0. */
+  /** Adds functions that read gauges from other parts. Until then, those gauges are neutral. */
   watch(readings: Readings): void {
     Object.assign(this.#state, readings);
   }
@@ -150,7 +154,7 @@ export class Metrics implements Telemetry {
     return this.#process.takeSnapshot();
   }
 
-  /** Sums since the process started, for the dashboard. Rates are differences of two. */
+  /** Sums since the process started, for the dashboard. It derives rates from their growth. */
   totals() {
     const { requestDuration, decisionDuration, storeRoundtrip, storeErrors, fallbacks } =
       this.#families;
@@ -191,8 +195,9 @@ export class Metrics implements Telemetry {
       this.#limits.get(name).decisions(sharing as SharingName);
     }
     for (const [[name = '']] of changes['upstreamDuration'] ?? []) this.#upstreams.get(name);
-    for (const [name, ofFamily] of Object.entries(changes))
+    for (const [name, ofFamily] of Object.entries(changes)) {
       this.#reported[name]?.addChanges(ofFamily);
+    }
   }
 
   /**
@@ -214,6 +219,8 @@ export class Metrics implements Telemetry {
   close(): void {
     this.#lagSampling.cancel();
   }
+
+  // The following methods are documented in `Telemetry`.
 
   requestFinished(event: RequestEvent): void {
     const { status, outcome, error } = event;
@@ -322,39 +329,6 @@ function sampleLag(lag: Histogram, clock: Clock): Timer {
 }
 
 /**
- * The series of each declared name, created when it is first used. Any other name is counted as
- * {@link UNDECLARED}.
- */
-class SeriesByName<Series> {
-  readonly #used = new Map<string, Series>();
-  readonly #unused = new Map<string, () => Series>();
-
-  constructor(createUndeclared: () => Series) {
-    this.declare(UNDECLARED, createUndeclared);
-  }
-
-  declare(name: string, create: () => Series): void {
-    if (!this.#used.has(name)) this.#unused.set(name, create);
-  }
-
-  get(name: string): Series {
-    const used = this.#used.get(name);
-    if (used !== undefined) return used;
-    const create = this.#unused.get(name);
-    if (create === undefined) return this.get(UNDECLARED);
-    const created = create();
-    this.#unused.delete(name);
-    this.#used.set(name, created);
-    return created;
-  }
-
-  /** Those that were used. */
-  map<T>(read: (series: Series) => T): ReadonlyMap<string, T> {
-    return new Map(Array.from(this.#used, ([name, series]) => [name, read(series)]));
-  }
-}
-
-/**
  * Creates the series that do not depend on the configuration, so that they are 0 and not absent
  * before the first event.
  */
@@ -391,149 +365,8 @@ const PEER_REJECTIONS: readonly PeerRejection[] = [
   'overloaded',
 ];
 
-/** The series of one route. */
-class RouteSeries {
-  readonly #families: Families;
-  readonly #name: string;
-  readonly #outcomes: Readonly<Record<RequestEvent['outcome'], Counter>>;
-  /**
-   * By the first digit of the status, 0 for invalid ones. Created when first seen, except the usual
-   * ones.
-   */
-  readonly #durations: (Histogram | undefined)[] = [
-    undefined,
-    undefined,
-    undefined,
-    undefined,
-    undefined,
-    undefined,
-  ];
-
-  constructor(families: Families, name: string) {
-    this.#families = families;
-    this.#name = name;
-    const outcomes = ['allowed', 'denied', 'shadow_denied', 'error'] as const;
-    this.#outcomes = eachOf(outcomes, (outcome) => families.requests.series(name, outcome));
-    for (const digit of [2, 4, 5]) this.#duration(digit);
-  }
-
-  finished({ outcome, status, durationMs }: RequestEvent): void {
-    this.#outcomes[outcome].add(1);
-    const digit = status >= 100 && status < 600 ? Math.floor(status / 100) : 0;
-    (this.#durations[digit] ?? this.#duration(digit)).observe(durationMs / 1_000);
-  }
-
-  #duration(digit: number): Histogram {
-    const duration = this.#families.requestDuration.series(
-      this.#name,
-      digit === 0 ? UNDECLARED : `${digit}xx`,
-    );
-    this.#durations[digit] = duration;
-    return duration;
-  }
-}
-
-/** The series of one limit. */
-class LimitSeries {
-  readonly name: string;
-  readonly used: Histogram;
-  readonly unknownCosts: Counter;
-  readonly leaseDecisions: Counter;
-  readonly leaseUnits: Readonly<Record<'acquired' | 'used' | 'returned' | 'expired', Counter>>;
-  readonly #families: Families;
-  readonly #cachedDenials: Counter;
-  /** A reload may change the limit's sharing strategy. */
-  readonly #decisions = new Map<
-    SharingName,
-    Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>>
-  >();
-
-  constructor(families: Families, name: string, onFailure: FailurePolicy) {
-    this.name = name;
-    families.fallbacks.series(name, onFailure);
-    this.used = families.limitUsed.series(name);
-    this.unknownCosts = families.unknownCosts.series(name);
-    this.leaseDecisions = families.leaseDecisions.series(name);
-    const results = ['acquired', 'used', 'returned', 'expired'] as const;
-    this.leaseUnits = eachOf(results, (result) => families.leaseUnits.series(name, result));
-    this.#families = families;
-    this.#cachedDenials = families.cachedDenials.series(name);
-  }
-
-  decisions(
-    sharing: SharingName,
-  ): Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>> {
-    let decisions = this.#decisions.get(sharing);
-    if (decisions === undefined) {
-      const values = ['allowed', 'denied', 'shadow_denied'] as const;
-      decisions = eachOf(values, (value) =>
-        this.#families.decisions.series(this.name, sharing, value),
-      );
-      this.#decisions.set(sharing, decisions);
-    }
-    return decisions;
-  }
-
-  decided(sharing: SharingName, decision: LimitDecision): void {
-    const decisions = this.decisions(sharing);
-    if (decision === 'cached_denial') {
-      decisions.denied.add(1);
-      this.#cachedDenials.add(1);
-    } else decisions[decision].add(1);
-  }
-
-  totals() {
-    const totals = { allowed: 0, denied: 0, shadowDenied: 0 };
-    for (const decisions of this.#decisions.values()) {
-      totals.allowed += decisions.allowed.value;
-      totals.denied += decisions.denied.value;
-      totals.shadowDenied += decisions.shadow_denied.value;
-    }
-    return totals;
-  }
-}
-
-const RESPONSE_CLASSES = ['2xx', '3xx', '4xx', '5xx', 'failed'] as const;
-
-/** Class of a response's status; `failed`: no complete response. */
-export type ResponseClass = (typeof RESPONSE_CLASSES)[number];
-
-/** The series of one upstream. */
-class UpstreamSeries {
-  readonly #duration: Histogram;
-  readonly #responses: Readonly<Record<ResponseClass, Counter>>;
-
-  constructor(families: Families, name: string) {
-    this.#duration = families.upstreamDuration.series(name);
-    this.#responses = eachOf(RESPONSE_CLASSES, (value) =>
-      families.upstreamResponses.series(name, value),
-    );
-  }
-
-  finished({ upstreamMs, status, error }: RequestEvent): void {
-    if (upstreamMs !== undefined) this.#duration.observe(upstreamMs / 1_000);
-    const responseClass = responseClassOf(status, error);
-    if (responseClass !== undefined) this.#responses[responseClass].add(1);
-  }
-
-  totals() {
-    const responses = eachOf(RESPONSE_CLASSES, (value) => this.#responses[value].value);
-    return { responses, seconds: this.#duration.totals() };
-  }
-}
-
-/**
- * undefined: the request ended for a reason unrelated to the upstream, such as a client that
- * disconnected.
- */
-function responseClassOf(status: number, error: string | undefined): ResponseClass | undefined {
-  if (error === undefined) return RESPONSE_CLASSES[Math.floor(status / 100) - 2];
-  return error.startsWith('upstream_') ? 'failed' : undefined;
-}
-
+/** The sums since the start of the process, which the dashboard shows. */
 export type Totals = ReturnType<Metrics['totals']>;
-
-export type CircuitState = 'closed' | 'open' | 'half_open';
 
 /** The metrics of a worker process, for its supervisor. */
 export interface MetricsReport {
@@ -542,119 +375,4 @@ export interface MetricsReport {
   readonly circuit: CircuitState;
   readonly requestsInFlight: number;
   readonly logLinesDropped: number;
-}
-
-/** Numbers that other parts keep, read at each scrape. */
-export interface Readings {
-  requestsInFlight?(): number;
-  /** Instances that share limits, this one included. */
-  liveInstances?(): number;
-  /** Counters in the memory of this process. */
-  countersHeld?(): number;
-  /** Log lines lost because their reader was too slow. */
-  logLinesDropped?(): number;
-  /** Addresses that may be load balancers missing in `trustedProxies`. */
-  untrustedProxies?(): number;
-  upstreams?(): readonly UpstreamState[];
-  /** The number of workers that serve clients. */
-  workers?(): number;
-  workerProcesses?: WorkerProcesses;
-  /** Number of peers by state. */
-  peers?(): PeerStates | undefined;
-}
-
-export interface PeerStates {
-  readonly alive: number;
-  readonly suspect: number;
-  readonly dead: number;
-  readonly gone: number;
-  /** Largest difference between the clocks of a peer and this instance, milliseconds. */
-  readonly clockDifference: number;
-}
-
-/** The values of the gauges. */
-interface State extends Readings {
-  readonly version: string;
-  circuit: CircuitState;
-  /** Milliseconds since the Unix epoch. */
-  reloadedAt: number;
-  /** The number of log lines that were dropped by workers that have exited since. */
-  logLinesDroppedByExited: number;
-}
-
-function gaugesOf(state: State): Reading[] {
-  return [
-    {
-      name: 'sluice_requests_in_flight',
-      help: 'Number of requests in flight.',
-      read: () => state.requestsInFlight?.() ?? 0,
-    },
-    {
-      name: 'sluice_workers',
-      help: 'Number of running processes that serve clients. Each can use one core.',
-      read: () => state.workers?.() ?? 1,
-    },
-    {
-      name: 'sluice_live_instances',
-      help: 'Number of live instances that share limits, this one included. With onFailure: ' +
-'local, each enforces its share of a limit.',
-      read: () => state.liveInstances?.() ?? 1,
-    },
-    {
-      name: 'sluice_counters',
-      help: 'Number of counters in the memory of this instance.',
-      read: () => state.countersHeld?.() ?? 0,
-    },
-    {
-      name: 'sluice_untrusted_proxies',
-      help: 'Number of addresses that send requests of many clients and are not in trustedProxies.',
-      read: () => state.untrustedProxies?.() ?? 0,
-    },
-    {
-      name: 'sluice_upstream_server_healthy',
-      help: '1 if the server gets requests; 0 if it was ejected, or if its health check fails.',
-      read: () =>
-        (state.upstreams?.() ?? []).flatMap(({ name, servers }) =>
-          servers.map(({ origin, isUnhealthy, ejectedUntil }) => ({
-            labels: { upstream: name, server: origin },
-            value: isUnhealthy || ejectedUntil !== undefined ? 0 : 1,
-          })),
-        ),
-    },
-    {
-      name: 'sluice_peers',
-      help: 'Number of known peers, by state.',
-      read: () => {
-        const peers = state.peers?.();
-        return (['alive', 'suspect', 'dead', 'gone'] as const).map((name) => ({
-          labels: { state: name },
-          value: peers?.[name] ?? 0,
-        }));
-      },
-    },
-    {
-      name: 'sluice_peer_clock_difference_seconds',
-      help: 'Largest difference between the clocks of this instance and of a peer that is alive.',
-      read: () => (state.peers?.()?.clockDifference ?? 0) / 1_000,
-    },
-    {
-      name: 'sluice_store_circuit_state',
-      help: '1 for the current state of the circuit breaker of the store, 0 for the others.',
-      read: () =>
-        ['closed', 'open', 'half_open'].map((name) => ({
-          labels: { state: name },
-          value: name === state.circuit ? 1 : 0,
-        })),
-    },
-    {
-      name: 'sluice_config_last_reload_success_timestamp_seconds',
-      help: 'Time of the last successful configuration reload since the Unix epoch, in seconds.',
-      read: () => state.reloadedAt / 1_000,
-    },
-    {
-      name: 'sluice_build_info',
-      help: 'Always 1; the label has the running version.',
-      read: () => [{ labels: { version: state.version }, value: 1 }],
-    },
-  ];
 }

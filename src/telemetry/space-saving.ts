@@ -131,4 +131,3 @@ interface TrackedKey {
   /** The position in the heap. */
   index: number;
 }
-

@@ -15,7 +15,12 @@ const HOST = /^[ -~]*$/;
 export function writeTop({ host, seconds, requested, denied, used }: SentTop): string {
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
-  return JSON.stringify([FORMAT_VERSION, name, rounded, ...[requested, denied, used].map(sentSummary)]);
+  return JSON.stringify([
+    FORMAT_VERSION,
+    name,
+    rounded,
+    ...[requested, denied, used].map(sentSummary),
+  ]);
 }
 
 /** Returns undefined if `text` is invalid or has another version. */
@@ -84,4 +89,3 @@ function parseArray(text: string): readonly unknown[] {
     return [];
   }
 }
-

@@ -18,7 +18,7 @@ test('reloads run one at a time, and the last one reads the latest file', async 
       writeFileSync(
         file,
         `upstreams: { u: { servers: [http://h] } }\n` +
-`routes: [{ match: { path: ${path} }, upstream: u }]`,
+          `routes: [{ match: { path: ${path} }, upstream: u }]`,
       );
     write('/0');
     const result = loadConfigFile(file, {});

@@ -203,9 +203,10 @@ describe('the logger', () => {
 /** A process with a logger, on standard output by default. */
 function script(body: string, destination: string | number = 1, stdout: 'pipe' | number = 'pipe') {
   const logger = new URL('../../src/telemetry/log.ts', import.meta.url).href;
-  const code = `import { createLogger } from ${JSON.stringify(logger)}; ` +
-`const sink = createLogger({ level: 'info', ` +
-`destination: ${JSON.stringify(destination)} }); ${body}`;
+  const code =
+    `import { createLogger } from ${JSON.stringify(logger)}; ` +
+    `const sink = createLogger({ level: 'info', ` +
+    `destination: ${JSON.stringify(destination)} }); ${body}`;
   return spawnOwned(process.execPath, ['--input-type=module', '-e', code], {
     stdio: ['pipe', stdout, 'pipe'],
   });

@@ -1,4 +1,4 @@
-/** Lets workers use the counters of their supervisor: both ends of the calls, and their encoding. */
+/** Lets workers use the counters of their supervisor. This file has both ends of the calls. */
 import type { Policy } from '../../algorithms/algorithm.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type {
@@ -142,7 +142,8 @@ export class StrategyServer {
       const checks = sent.map((check) => receivedCheck(check, policies));
       const reserved = strategy.reserve(checks);
       if (reserved instanceof Promise) {
-        return reserved.then((later) => this.#reserved(strategy, checks, later));}
+        return reserved.then((later) => this.#reserved(strategy, checks, later));
+      }
       return this.#reserved(strategy, checks, reserved);
     },
     settle: (sharing: SharingName, sent: SentCheck, sentBack: SentDecision, units: number) => {

@@ -1,4 +1,5 @@
 /** The supervisor's side of an instance with several processes. */
+import assert from 'node:assert/strict';
 import type { Worker } from 'node:cluster';
 import cluster from 'node:cluster';
 import { randomBytes } from 'node:crypto';
@@ -6,18 +7,19 @@ import { getCompileCacheDir } from 'node:module';
 import { dirname } from 'node:path';
 import type { Address, Config, LogConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
-import { withDeadline } from '../../core/clock.ts';
+import { sleep, withDeadline } from '../../core/clock.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import { availableMemory } from '../../core/memory-budget.ts';
 import type { ServerState, UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
+import type { CircuitState } from '../../telemetry/gauges.ts';
 import type { LogSink } from '../../telemetry/log.ts';
-import type { CircuitState, MetricsReport } from '../../telemetry/metrics.ts';
+import type { MetricsReport } from '../../telemetry/metrics.ts';
 import type { ProcessSnapshot } from '../../telemetry/process-metrics.ts';
-import type { TopSummary } from '../../telemetry/top-summary.ts';
 import { readTop } from '../../telemetry/top-messages.ts';
+import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
@@ -25,6 +27,7 @@ import { StrategyServer } from './supervisor-strategy.ts';
 import type { WorkerReport, WorkerSettings } from './worker.ts';
 import { sendableConfig, WORKER_FILE } from './worker.ts';
 
+/** What a {@link WorkerPool} is created from. */
 export interface WorkerPoolOptions {
   /** Number of workers. */
   readonly count: number;
@@ -32,14 +35,16 @@ export interface WorkerPoolOptions {
   readonly version: string;
   readonly clock: Clock;
   readonly logs: LogSink;
-  /** That of this process. It has the counters that the workers share, and the metrics. */
+  /** The data plane of the supervisor, which has the shared counters and the metrics. */
   readonly dataPlane: DataPlane;
 }
 
 interface WorkerState {
   readonly link: Link;
-  /** Whether it accepts requests. */
+  /** Whether the worker accepts requests. */
   isStarted: boolean;
+  /** Why the supervisor has killed the worker during its start. */
+  startFailure: string | undefined;
   report: WorkerReport | undefined;
   /** The process metrics that the worker has sent last, for a scrape. */
   snapshot: ProcessSnapshot;
@@ -76,8 +81,11 @@ const SNAPSHOT_MS = 250;
 const TOP_AGE_MS = 120_000;
 /** The default of Node.js on machines with much memory. */
 const MAX_HEAP_MIB = 4_096;
-/** The percentage would apply to each process. */
+/** Workers do not inherit this option, because each of them would take the whole percentage. */
 const HEAP_PERCENTAGE = /--max-old-space-size-percentage\S*/;
+/** The size that Node.js requires of the keys for TLS session tickets. */
+const TICKET_KEY_BYTES = 48;
+/** The instance reports the worst state that the circuit breaker of any worker has. */
 const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
 
 /**
@@ -88,10 +96,10 @@ const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
  */
 export class WorkerPool {
   readonly #options: WorkerPoolOptions;
-  /** Those whose counters the workers share through this process. */
+  /** The strategies whose counters the workers share through this process. */
   readonly #strategies: ReadonlyMap<SharingName, Strategy>;
   readonly #workers = new Map<Worker, WorkerState>();
-  readonly #ticketKeys = randomBytes(48).toString('hex');
+  readonly #ticketKeys = randomBytes(TICKET_KEY_BYTES).toString('hex');
   readonly #errors: ErrorLog;
   #config: Config;
   #isRunning = false;
@@ -130,13 +138,14 @@ export class WorkerPool {
     const execArgv = process.execArgv.filter((flag) => !HEAP_PERCENTAGE.test(flag));
     cluster.setupPrimary({ exec: WORKER_FILE, args: [], execArgv });
     this.#isRunning = true;
+
     const starting = Array.from({ length: count }, () => {
       const started = Promise.withResolvers<Address>();
       void this.#keepRunning(started);
       return started.promise;
     });
     const [address] = await Promise.all(starting);
-    return address as Address;
+    return address ?? assert.fail('a pool has at least one worker');
   }
 
   /**
@@ -272,9 +281,10 @@ export class WorkerPool {
   }
 
   /**
-   * Runs a worker, and another one each time it exits.
-   * @param started resolves when the first one accepts requests. Rejects if it reports an error or
-   *   crashes before
+   * Runs a worker, and starts a replacement each time it exits.
+   *
+   * @param started is resolved when the first worker accepts requests, or rejected if that worker
+   *   reports an error or crashes earlier
    */
   async #keepRunning(started: PromiseWithResolvers<Address>): Promise<void> {
     const { clock, logs } = this.#options;
@@ -283,14 +293,16 @@ export class WorkerPool {
       const exit = await this.#runWorker(started).catch(
         (error: unknown): Exit => ({ reason: reasonOf(error) }),
       );
-      // A signal for all processes of a terminal or service may end a worker before it can ignore
-      // it.
-      if (!exit.signal)
+      // A signal to all processes of a terminal or service can end a worker that is still loading.
+      // That is not a failure of the start.
+      if (!exit.signal) {
         started.reject(workerError(exit.reason ?? `a worker exited with code ${exit.code}`));
+      }
       if (!this.#isRunning) return;
+
       logs.logger.error(exit, 'worker exited unexpectedly, starting another');
       const isShort = clock.monotonic() - startedAt < SHORT_LIFE_MS;
-      if (isShort) await new Promise<void>((resume) => clock.after(PAUSE_MS, resume));
+      if (isShort) await sleep(clock, PAUSE_MS);
     }
   }
 
@@ -299,33 +311,11 @@ export class WorkerPool {
     const { clock, dataPlane, count } = this.#options;
     const strategies = new StrategyServer(this.#strategies);
     const worker = cluster.fork(environment(count + 1));
-    let reason: string | undefined;
-    const start = async (): Promise<void> => {
-      if (!this.#isRunning) return;
-      this.#workers.set(worker, state);
-      const late = (): Error =>
-        workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
-      try {
-        const address = await withDeadline(
-          clock,
-          START_MS,
-          link.call<Address>('start', this.#settings()),
-          late,
-        );
-        state.isStarted = true;
-        started.resolve(address);
-      } catch (error) {
-        if (!this.#workers.has(worker)) return; // It has exited.
-        this.#errors.reportIfBug('start of a worker', error);
-        started.reject(error);
-        reason = reasonOf(error);
-        worker.process.kill('SIGKILL');
-      }
-    };
+
     const handlers: Handlers = {
       ...strategies.handlers,
       // Node.js drops messages that arrive before the worker has loaded its modules.
-      loaded: () => void start(),
+      loaded: () => void this.#startWorker(worker, state, started),
       report: (report: WorkerReport) => this.#received(state, report),
     };
     const link: Link = new Link(
@@ -337,21 +327,15 @@ export class WorkerPool {
     const state: WorkerState = {
       link,
       isStarted: false,
+      startFailure: undefined,
       report: undefined,
       snapshot: [],
       snapshotWait: undefined,
       tops: new Map(),
     };
     worker.on('message', (message) => link.receive(message));
-    const exit = await new Promise<Exit>((resolve, reject) => {
-      worker.on('exit', (code, signal) =>
-        resolve({ pid: worker.process.pid, code, signal, reason }),
-      );
-      worker.on('error', (error) => {
-        // Otherwise, a message could not be sent, because the worker is exiting.
-        if (worker.process.pid === undefined) reject(error);
-      });
-    });
+
+    const exit = await exitOf(worker, state);
     this.#workers.delete(worker);
     link.close(workerError('the worker has exited'));
     strategies.close();
@@ -360,6 +344,33 @@ export class WorkerPool {
       dataPlane.metrics.workerExited({ process: state.snapshot, logLinesDropped });
     }
     return exit;
+  }
+
+  /** Sends a loaded worker its settings. Kills the worker if it fails or takes too long. */
+  async #startWorker(
+    worker: Worker,
+    state: WorkerState,
+    started: PromiseWithResolvers<Address>,
+  ): Promise<void> {
+    if (!this.#isRunning) return;
+
+    this.#workers.set(worker, state);
+    const late = (): Error =>
+      workerError(`a worker did not start within ${START_MS / 1_000} seconds`);
+    try {
+      const listening = state.link.call<Address>('start', this.#settings());
+      const address = await withDeadline(this.#options.clock, START_MS, listening, late);
+      state.isStarted = true;
+      started.resolve(address);
+    } catch (error) {
+      const hasExited = !this.#workers.has(worker);
+      if (hasExited) return;
+
+      this.#errors.reportIfBug('start of a worker', error);
+      started.reject(error);
+      state.startFailure = reasonOf(error);
+      worker.process.kill('SIGKILL');
+    }
   }
 
   #settings(): WorkerSettings {
@@ -415,6 +426,19 @@ export class WorkerPool {
   }
 }
 
+/** Resolves when the worker has ended. Rejects if the system cannot create its process. */
+function exitOf(worker: Worker, state: WorkerState): Promise<Exit> {
+  return new Promise((resolve, reject) => {
+    worker.on('exit', (code, signal) => {
+      resolve({ pid: worker.process.pid, code, signal, reason: state.startFailure });
+    });
+    worker.on('error', (error) => {
+      // If the process exists, the error only means that a message came too late for it.
+      if (worker.process.pid === undefined) reject(error);
+    });
+  });
+}
+
 /**
  * The variables of a worker that differ from those of this process. Half of its part of the memory
  * is for the heap.
@@ -424,7 +448,7 @@ function environment(processes: number): Record<string, string> {
   const options = (process.env['NODE_OPTIONS'] ?? '').replace(HEAP_PERCENTAGE, '');
   const cache = getCompileCacheDir();
   return {
-    // First, so that a size that the user has set takes precedence.
+    // This option comes first, so that a size that the user has set takes precedence.
     NODE_OPTIONS: `--max-old-space-size=${Math.min(heapMiB, MAX_HEAP_MIB)} ${options}`,
     // Node.js appends the folder of its version.
     ...(cache !== undefined && { NODE_COMPILE_CACHE: dirname(cache) }),

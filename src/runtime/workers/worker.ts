@@ -30,13 +30,14 @@ import { SupervisorStrategy } from './supervisor-strategy.ts';
 /** The program that the supervisor runs. */
 export const WORKER_FILE = fileURLToPath(import.meta.url);
 
+/** What the supervisor sends to start a worker. */
 export interface WorkerSettings {
   readonly config: SentConfig;
   readonly version: string;
   readonly logLevel: LogConfig['level'];
   /** Number of processes of the instance, including the supervisor. */
   readonly processes: number;
-  /** In hexadecimal digits. */
+  /** The keys of TLS session tickets, which all workers share, in hexadecimal digits. */
   readonly ticketKeys: string;
   /** Sharing strategies whose counters the supervisor has. */
   readonly sharings: readonly SharingName[];
@@ -63,6 +64,7 @@ const REPORT_MS = 250;
  */
 const MAX_TOPS = 10;
 
+/** Encodes a configuration for a worker. JSON would lose its maps and buffers. */
 export function sendableConfig(config: Config): SentConfig {
   return serialize(config).toString('base64') as SentConfig;
 }
@@ -71,12 +73,14 @@ function receivedConfig(text: SentConfig): Config {
   return deserialize(Buffer.from(text, 'base64')) as Config;
 }
 
+/** The program of a worker, which does what its supervisor calls for. */
 function run(): void {
   const running = Promise.withResolvers<{
     readonly dataPlane: DataPlane;
     readonly logs: LogSink;
   }>();
   const errors = running.promise.then(({ logs }) => new ErrorLog(systemClock, logs.logger));
+
   const handlers: Handlers = {
     start: async (settings: WorkerSettings): Promise<Address> => {
       const logs = createLogger({ level: settings.logLevel });
@@ -91,12 +95,14 @@ function run(): void {
           settings.sharings.map((name) => [name, new SupervisorStrategy(name, link)]),
         ),
       };
+
       await warmUp(options);
       const dataPlane = await DataPlane.create(options);
       dataPlane.limiter.records.replica.merge(settings.records);
       await dataPlane.start();
       const address = await dataPlane.listen();
       await dataPlane.limiter.sharing.redis?.heartbeat.start();
+
       const createReport = reporter(dataPlane);
       systemClock.every(REPORT_MS, () => link.notify('report', createReport()));
       running.resolve({ dataPlane, logs });
@@ -116,6 +122,7 @@ function run(): void {
       return finished;
     },
   };
+
   const link = new Link(
     systemClock,
     (message) => process.send?.(message),
@@ -123,6 +130,7 @@ function run(): void {
     (error) => void errors.then((log) => log.report('worker', error)),
   );
   process.on('message', (message) => link.receive(message));
+
   // The end of the supervisor ends this process. Until then, messages to it fail.
   cluster.worker?.on('error', () => {});
   // A terminal signals all processes, but the supervisor decides when workers stop.
@@ -131,19 +139,21 @@ function run(): void {
     process.stderr.write(`sluice: internal error in a worker: ${describeCrash(error)}\n`);
     process.exit(EXIT_CODE_OF_BUG);
   });
+
   link.notify('loaded');
 }
 
 /** Returns a function that reports what has happened since its last call. */
 function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport {
   /**
-   * Limits whose busiest keys have changed since they were reported. Those that wait for longest
-   * are first.
+   * Limits whose busiest keys have changed since they were reported. The limit that has waited
+   * longest comes first.
    */
   const changed = new Set<string>();
   return () => {
     const report = metrics.takeReport();
     for (const [[limit = '']] of report.changes['limitUsed'] ?? []) changed.add(limit);
+
     const tops: [limit: string, top: string][] = [];
     const due = changed.size === 0 ? [] : [ALL_LIMITS, ...[...changed].slice(0, MAX_TOPS)];
     for (const limit of due) {
@@ -151,6 +161,7 @@ function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport 
       const top = limiter.limits.top(limit);
       if (top !== undefined) tops.push([limit, writeTop({ host: '', ...top })]);
     }
+
     return {
       metrics: report,
       tops,

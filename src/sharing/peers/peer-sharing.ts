@@ -24,7 +24,7 @@ import { SluiceError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
-import type { PeerStates } from '../../telemetry/metrics.ts';
+import type { PeerStates } from '../../telemetry/gauges.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { LeaderReport } from '../hosting.ts';
 import { PeerTopKeys } from './peer-top-keys.ts';

@@ -5,10 +5,10 @@ import { WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import { SharedRequests } from '../../telemetry/top-keys.ts';
+import { readTop, writeTop } from '../../telemetry/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
 import { addUpTops } from '../../telemetry/top-summary.ts';
-import { readTop, writeTop } from '../../telemetry/top-messages.ts';
-import { SharedRequests } from '../../telemetry/top-keys.ts';
 
 export interface PeerTopKeysOptions {
   readonly clock: Clock;

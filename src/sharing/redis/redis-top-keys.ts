@@ -1,9 +1,9 @@
 /** Adds up the busiest keys of all instances that share a Redis, for the admin API. */
 import { sleep } from '../../core/clock.ts';
+import { SharedRequests } from '../../telemetry/top-keys.ts';
+import { readTop, writeTop } from '../../telemetry/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
 import { addUpTops } from '../../telemetry/top-summary.ts';
-import { readTop, writeTop } from '../../telemetry/top-messages.ts';
-import { SharedRequests } from '../../telemetry/top-keys.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';
 

@@ -136,14 +136,14 @@ test('errors name the variable, not its value', () => {
     errorsOf({ PORT: 'http', REDIS_SOCKET_TYPE: 'tcp', REDIS_URL: '/var/run/redis.sock' }),
     [
       '"${REDIS_URL}" has an invalid value, expected the URL of a Redis server ' +
-'(use redis://host:6379)',
+        '(use redis://host:6379)',
       '"${HOST}:${PORT}" has an invalid value, expected an address ' +
-'(use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
+        '(use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces)',
     ],
   );
   assert.deepEqual(errorsOf({ SLUICE_COUNTING: 'exactly' }), [
     '"${SLUICE_COUNTING}" has an invalid value, expected one of the allowed values ' +
-'(use one of compatible, exact)',
+      '(use one of compatible, exact)',
   ]);
   const tls = { GRPC_SERVER_USE_TLS: 'true', GRPC_SERVER_TLS_CERT: '/none' };
   assert.match(errorsOf(tls).join(), /has no key/);

@@ -1,0 +1,183 @@
+/** The series whose labels come from the configuration: routes, limits and upstreams. */
+import type { LimitDecision, RequestEvent } from '../core/telemetry.ts';
+import type { FailurePolicy, SharingName } from '../core/types.ts';
+import type { Families } from './metric-families.ts';
+import type { Counter, Histogram } from './series.ts';
+import { eachOf, UNDECLARED } from './series.ts';
+
+/** Stands for the first digit of a status outside the range from 100 to 599. */
+const INVALID_STATUS = 0;
+/** The first digits of the statuses whose series exist before the first such response. */
+const USUAL_STATUS_DIGITS = [2, 4, 5];
+
+type DecisionCounters = Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>>;
+
+/**
+ * The series of each declared name, created when it is first used. Any other name is counted as
+ * {@link UNDECLARED}.
+ */
+export class SeriesByName<Series> {
+  readonly #used = new Map<string, Series>();
+  readonly #unused = new Map<string, () => Series>();
+
+  constructor(createUndeclared: () => Series) {
+    this.declare(UNDECLARED, createUndeclared);
+  }
+
+  /** Allows a name as a label value. `create` is called when the name is first used. */
+  declare(name: string, create: () => Series): void {
+    if (!this.#used.has(name)) this.#unused.set(name, create);
+  }
+
+  /** Returns the series of a name, and creates them if necessary. */
+  get(name: string): Series {
+    const used = this.#used.get(name);
+    if (used !== undefined) return used;
+
+    const create = this.#unused.get(name);
+    if (create === undefined) return this.get(UNDECLARED);
+
+    const created = create();
+    this.#unused.delete(name);
+    this.#used.set(name, created);
+    return created;
+  }
+
+  /** Reads the series of each name that was used. */
+  map<T>(read: (series: Series) => T): ReadonlyMap<string, T> {
+    return new Map(Array.from(this.#used, ([name, series]) => [name, read(series)]));
+  }
+}
+
+/** The series of one route. */
+export class RouteSeries {
+  readonly #families: Families;
+  readonly #name: string;
+  readonly #outcomes: Readonly<Record<RequestEvent['outcome'], Counter>>;
+  /** The durations of requests, by the first digit of their status. */
+  readonly #durations: (Histogram | undefined)[] = [];
+
+  constructor(families: Families, name: string) {
+    this.#families = families;
+    this.#name = name;
+    const outcomes = ['allowed', 'denied', 'shadow_denied', 'error'] as const;
+    this.#outcomes = eachOf(outcomes, (outcome) => families.requests.series(name, outcome));
+    for (const digit of USUAL_STATUS_DIGITS) this.#duration(digit);
+  }
+
+  /** Counts a finished request, and its duration. */
+  finished({ outcome, status, durationMs }: RequestEvent): void {
+    this.#outcomes[outcome].add(1);
+    const digit = status >= 100 && status < 600 ? Math.floor(status / 100) : INVALID_STATUS;
+    (this.#durations[digit] ?? this.#duration(digit)).observe(durationMs / 1_000);
+  }
+
+  #duration(digit: number): Histogram {
+    const duration = this.#families.requestDuration.series(
+      this.#name,
+      digit === INVALID_STATUS ? UNDECLARED : `${digit}xx`,
+    );
+    this.#durations[digit] = duration;
+    return duration;
+  }
+}
+
+/** The series of one limit. */
+export class LimitSeries {
+  readonly name: string;
+  readonly used: Histogram;
+  readonly unknownCosts: Counter;
+  readonly leaseDecisions: Counter;
+  readonly leaseUnits: Readonly<Record<'acquired' | 'used' | 'returned' | 'expired', Counter>>;
+  readonly #families: Families;
+  readonly #cachedDenials: Counter;
+  /** A reload may change the limit's sharing strategy. */
+  readonly #decisions = new Map<SharingName, DecisionCounters>();
+
+  constructor(families: Families, name: string, onFailure: FailurePolicy) {
+    this.name = name;
+    families.fallbacks.series(name, onFailure);
+    this.used = families.limitUsed.series(name);
+    this.unknownCosts = families.unknownCosts.series(name);
+    this.leaseDecisions = families.leaseDecisions.series(name);
+    const results = ['acquired', 'used', 'returned', 'expired'] as const;
+    this.leaseUnits = eachOf(results, (result) => families.leaseUnits.series(name, result));
+    this.#families = families;
+    this.#cachedDenials = families.cachedDenials.series(name);
+  }
+
+  /** Returns the counters of decisions with this strategy, and creates them if necessary. */
+  decisions(sharing: SharingName): DecisionCounters {
+    let decisions = this.#decisions.get(sharing);
+    if (decisions === undefined) {
+      const values = ['allowed', 'denied', 'shadow_denied'] as const;
+      decisions = eachOf(values, (value) =>
+        this.#families.decisions.series(this.name, sharing, value),
+      );
+      this.#decisions.set(sharing, decisions);
+    }
+    return decisions;
+  }
+
+  /** Counts a decision. A denial from the cache also counts as an ordinary denial. */
+  decided(sharing: SharingName, decision: LimitDecision): void {
+    const decisions = this.decisions(sharing);
+    if (decision === 'cached_denial') {
+      decisions.denied.add(1);
+      this.#cachedDenials.add(1);
+    } else {
+      decisions[decision].add(1);
+    }
+  }
+
+  /** Returns the sums since the start of the process. */
+  totals() {
+    const totals = { allowed: 0, denied: 0, shadowDenied: 0 };
+    for (const decisions of this.#decisions.values()) {
+      totals.allowed += decisions.allowed.value;
+      totals.denied += decisions.denied.value;
+      totals.shadowDenied += decisions.shadow_denied.value;
+    }
+    return totals;
+  }
+}
+
+const RESPONSE_CLASSES = ['2xx', '3xx', '4xx', '5xx', 'failed'] as const;
+
+/** The class of a response's status, or `failed` if there was no complete response. */
+export type ResponseClass = (typeof RESPONSE_CLASSES)[number];
+
+/** The series of one upstream. */
+export class UpstreamSeries {
+  readonly #duration: Histogram;
+  readonly #responses: Readonly<Record<ResponseClass, Counter>>;
+
+  constructor(families: Families, name: string) {
+    this.#duration = families.upstreamDuration.series(name);
+    this.#responses = eachOf(RESPONSE_CLASSES, (value) =>
+      families.upstreamResponses.series(name, value),
+    );
+  }
+
+  /** Counts a request that was forwarded to the upstream, and its duration. */
+  finished({ upstreamMs, status, error }: RequestEvent): void {
+    if (upstreamMs !== undefined) this.#duration.observe(upstreamMs / 1_000);
+    const responseClass = responseClassOf(status, error);
+    if (responseClass !== undefined) this.#responses[responseClass].add(1);
+  }
+
+  /** Returns the sums since the start of the process. */
+  totals() {
+    const responses = eachOf(RESPONSE_CLASSES, (value) => this.#responses[value].value);
+    return { responses, seconds: this.#duration.totals() };
+  }
+}
+
+/**
+ * Returns undefined if the request ended for a reason unrelated to the upstream, such as a client
+ * that disconnected.
+ */
+function responseClassOf(status: number, error: string | undefined): ResponseClass | undefined {
+  if (error === undefined) return RESPONSE_CLASSES[Math.floor(status / 100) - 2];
+  return error.startsWith('upstream_') ? 'failed' : undefined;
+}

@@ -1,0 +1,125 @@
+/** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
+import type { UpstreamState } from '../core/telemetry.ts';
+import type { WorkerProcesses } from './process-metrics.ts';
+import type { Reading } from './series.ts';
+
+/** The state of the circuit breaker that protects the store. */
+export type CircuitState = 'closed' | 'open' | 'half_open';
+
+/** Numbers that other parts keep, read at each scrape. */
+export interface Readings {
+  requestsInFlight?(): number;
+  /** Instances that share limits, this one included. */
+  liveInstances?(): number;
+  /** Counters in the memory of this process. */
+  countersHeld?(): number;
+  /** Log lines lost because their reader was too slow. */
+  logLinesDropped?(): number;
+  /** Addresses that may be load balancers missing in `trustedProxies`. */
+  untrustedProxies?(): number;
+  upstreams?(): readonly UpstreamState[];
+  /** The number of workers that serve clients. */
+  workers?(): number;
+  workerProcesses?: WorkerProcesses;
+  /** Number of peers by state. */
+  peers?(): PeerStates | undefined;
+}
+
+/** The number of known peers in each state of the membership protocol. */
+export interface PeerStates {
+  readonly alive: number;
+  readonly suspect: number;
+  readonly dead: number;
+  readonly gone: number;
+  /** Largest difference between the clocks of a peer and this instance, milliseconds. */
+  readonly clockDifference: number;
+}
+
+/** The values of the gauges. */
+export interface GaugeState extends Readings {
+  readonly version: string;
+  circuit: CircuitState;
+  /** When the configuration last changed, in milliseconds since the Unix epoch. */
+  reloadedAt: number;
+  /** The number of log lines that were dropped by workers that have exited since. */
+  logLinesDroppedByExited: number;
+}
+
+/** Returns all gauges. A gauge whose part does not exist in this process has a neutral value. */
+export function gaugesOf(state: GaugeState): Reading[] {
+  return [
+    {
+      name: 'sluice_requests_in_flight',
+      help: 'Number of requests in flight.',
+      read: () => state.requestsInFlight?.() ?? 0,
+    },
+    {
+      name: 'sluice_workers',
+      help: 'Number of running processes that serve clients. Each can use one core.',
+      read: () => state.workers?.() ?? 1,
+    },
+    {
+      name: 'sluice_live_instances',
+      help:
+        'Number of live instances that share limits, this one included. ' +
+        'With onFailure: local, each enforces its share of a limit.',
+      read: () => state.liveInstances?.() ?? 1,
+    },
+    {
+      name: 'sluice_counters',
+      help: 'Number of counters in the memory of this instance.',
+      read: () => state.countersHeld?.() ?? 0,
+    },
+    {
+      name: 'sluice_untrusted_proxies',
+      help: 'Number of addresses that send requests of many clients and are not in trustedProxies.',
+      read: () => state.untrustedProxies?.() ?? 0,
+    },
+    {
+      name: 'sluice_upstream_server_healthy',
+      help: '1 if the server gets requests; 0 if it was ejected, or if its health check fails.',
+      read: () =>
+        (state.upstreams?.() ?? []).flatMap(({ name, servers }) =>
+          servers.map(({ origin, isUnhealthy, ejectedUntil }) => ({
+            labels: { upstream: name, server: origin },
+            value: isUnhealthy || ejectedUntil !== undefined ? 0 : 1,
+          })),
+        ),
+    },
+    {
+      name: 'sluice_peers',
+      help: 'Number of known peers, by state.',
+      read: () => {
+        const peers = state.peers?.();
+        return (['alive', 'suspect', 'dead', 'gone'] as const).map((name) => ({
+          labels: { state: name },
+          value: peers?.[name] ?? 0,
+        }));
+      },
+    },
+    {
+      name: 'sluice_peer_clock_difference_seconds',
+      help: 'Largest difference between the clocks of this instance and of a peer that is alive.',
+      read: () => (state.peers?.()?.clockDifference ?? 0) / 1_000,
+    },
+    {
+      name: 'sluice_store_circuit_state',
+      help: '1 for the current state of the circuit breaker of the store, 0 for the others.',
+      read: () =>
+        ['closed', 'open', 'half_open'].map((name) => ({
+          labels: { state: name },
+          value: name === state.circuit ? 1 : 0,
+        })),
+    },
+    {
+      name: 'sluice_config_last_reload_success_timestamp_seconds',
+      help: 'Time of the last successful configuration reload since the Unix epoch, in seconds.',
+      read: () => state.reloadedAt / 1_000,
+    },
+    {
+      name: 'sluice_build_info',
+      help: 'Always 1; the label has the running version.',
+      read: () => [{ labels: { version: state.version }, value: 1 }],
+    },
+  ];
+}
