@@ -22,7 +22,7 @@ import type { OpenConnection } from '../http/connection-limits.ts';
 import { ConnectionLimits } from '../http/connection-limits.ts';
 import type { Problem } from '../http/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import { checkNotForwarded } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { TypeBoxProvider } from './problems.ts';

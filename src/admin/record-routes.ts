@@ -22,7 +22,7 @@ import type {
 import { formatRecordId } from '../customers/records/record-format.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';

@@ -8,20 +8,20 @@ import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/value-types.ts';
 import { ipv4Bits } from '../core/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import {
   CREDENTIALS,
   checkCredential,
-  countedAddress,
-  escapeValue,
-  hashText,
   isAuthorization,
   isCredential,
-  KeyReader,
-  readerOf,
-  remembered,
   withoutBearer,
-} from '../request/key.ts';
+} from '../request/credential-sources.ts';
+import { KeyReader } from '../request/key.ts';
+import { hashText } from '../request/key-hash.ts';
+import { readerOf } from '../request/key-sources.ts';
+import { escapeValue } from '../request/key-text.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
+import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';
 
 /** Reads a client as written in `block`, or its ID. */

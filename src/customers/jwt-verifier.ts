@@ -7,7 +7,7 @@ import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, OutageLog } from '../core/logger.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import { Turns } from './turns.ts';
 
 /** What the Authorization header proves. */

@@ -1,4 +1,7 @@
+/** Tells operators why requests without a key are denied. */
+
 import type { Clock } from '../core/clock.ts';
+import { LogThrottle } from '../core/log-throttle.ts';
 import type { Logger } from '../core/logger.ts';
 import { explainMissingKey } from '../core/missing-key.ts';
 
@@ -11,24 +14,19 @@ const INTERVAL_MS = 600_000;
  * would deny every request without a trace.
  */
 export class MissingKeyLog {
-  readonly #clock: Clock;
   readonly #logger: Logger;
-  /** Monotonic times of the last warnings. Only the configuration determines the entries. */
-  readonly #loggedAt = new Map<string, number>();
+  /** It needs no bound, because only the configuration determines its subjects. */
+  readonly #throttle: LogThrottle;
 
   constructor(clock: Clock, logger: Logger) {
-    this.#clock = clock;
+    this.#throttle = new LogThrottle(clock, { intervalMs: INTERVAL_MS });
     this.#logger = logger;
   }
 
-  /** @param part names the missing part of the key, such as `header x-api-key` */
+  /** Warns that a request lacks `part` of the limit's key, such as `header x-api-key`. */
   report(limit: string, part: string): void {
-    const id = `${limit} ${part}`;
-    const now = this.#clock.monotonic();
-    const last = this.#loggedAt.get(id);
-    if (last !== undefined && now - last < INTERVAL_MS) return;
+    if (!this.#throttle.tryAcquire(`${limit} ${part}`)) return;
 
-    this.#loggedAt.set(id, now);
     const fields = { limit, ...explainMissingKey(limit, part) };
     this.#logger.warn(fields, 'denying requests without a key');
   }

@@ -23,7 +23,7 @@ import type { Policy } from '../algorithms/algorithm.ts';
 import { algorithmOf } from '../algorithms/registry.ts';
 import type { HeaderStyle } from '../config/config.ts';
 import { calendarUnitOf, formatDuration } from '../core/units.ts';
-import { escapeValue } from '../request/key.ts';
+import { escapeValue } from '../request/key-text.ts';
 
 /**
  * Problem types that the draft defines. Their member `violated-policies` names policies as in

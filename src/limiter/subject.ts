@@ -1,6 +1,6 @@
 /** Finds the key and the plan by which a limit counts an HTTP request. */
 import type { Caller } from '../customers/callers.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
 import type { Plan } from './plans.ts';

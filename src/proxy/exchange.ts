@@ -38,7 +38,7 @@ import type { ProblemResponse } from '../http/problem-response.ts';
 import { READ_BYTES } from '../http/read-buffer.ts';
 import { withCharset } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
 import { formatOf } from '../request/request-fields.ts';

@@ -27,7 +27,7 @@ import { Http2ServerConnection } from '../http/http2/http2-server-connection.ts'
 import { listen } from '../http/listener.ts';
 import { ProxyProtocol } from '../http/proxy-protocol.ts';
 import { TlsAcceptor } from '../http/tls-acceptor.ts';
-import { countedAddress } from '../request/key.ts';
+import { countedAddress } from '../request/counted-address.ts';
 import { loggedPath } from '../request/request-target.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import { ActiveList } from './active-list.ts';

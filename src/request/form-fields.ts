@@ -7,7 +7,7 @@ import { findByte, STEP_BYTES } from '../core/steps.ts';
 import { parameterText } from './credential-spellings.ts';
 import type { JsonField } from './json-fields.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
-import { remembered } from './key.ts';
+import { remembered } from './remembered.ts';
 
 /** Longer names and values are not decoded. A byte takes up to six characters: `%u0061`. */
 export const MAX_ENCODED_BYTES = 6 * MAX_TEXT;

@@ -1,14 +1,40 @@
-import { hash } from 'node:crypto';
+/** The key of a limit says whose requests are counted together. */
+import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
-import ipaddr from 'ipaddr.js';
 import type { KeySource } from '../config/config.ts';
-import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
-import { KNOWN_METHODS } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
-import { canonicalAuthorization, hasExtraWords } from './authorization.ts';
-import { folded } from './json-fields.ts';
+import { canonicalAuthorization } from './authorization.ts';
+import { countedAddress } from './counted-address.ts';
+import { isAuthorization, isCredential, withoutBearer } from './credential-sources.ts';
+import { HASHED, hashLong, hashText } from './key-hash.ts';
+import type { SourceReader } from './key-sources.ts';
+import { keyReaderOf } from './key-sources.ts';
+import { escapeValue, normalizeEscapes } from './key-text.ts';
 import type { Identity, LimitedRequest } from './limited-request.ts';
-import { AmbiguousField } from './limited-request.ts';
+
+/** One source of a part of the key. */
+interface Alternative {
+  readonly source: KeySource;
+  readonly read: SourceReader;
+  /** The tag that operators write, such as `ip=`. It is empty for the first source of a part. */
+  readonly writtenTag: string;
+  /**
+   * The tag in keys. All credentials of a part have the tag of its first credential, because
+   * clients choose where they send their credential.
+   */
+  readonly tag: string;
+  /** Whether this is one of several credentials of a part. They are compared without `Bearer`. */
+  readonly isShared: boolean;
+}
+
+/** The sources of one part of the key. The first source with a value counts. */
+type Part = readonly Alternative[];
+
+/** Matches patterns for schemes whose values do not become `Bearer …` in keys. */
+const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
+
+/** Matches capital letters that are not digits of an escape. */
+const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
 
 /**
  * Reads the key of a limit from requests, and converts keys between their two formats.
@@ -24,32 +50,26 @@ import { AmbiguousField } from './limited-request.ts';
  * value, because `=` is encoded in values.
  */
 export class KeyReader {
-  readonly #parts: readonly (readonly Alternative[])[];
+  readonly #parts: readonly Part[];
   readonly #hasCredentials: boolean;
   readonly #ipv6Prefix: number;
 
-  /** @param isRequired whether requests without the key are denied */
+  /**
+   * Creates the reader of a key with these sources for each part.
+   *
+   * @param isRequired whether requests without the key are denied
+   */
   constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number, isRequired = false) {
-    this.#parts = parts.map((sources) => {
-      const tags = sources.map((source, i) =>
-        i === 0
-          ? ''
-          : `${'name' in source ? `${source.kind}:${escapeValue(source.name)}` : source.kind}=`,
-      );
-      const hasSeveral = sources.filter(isCredential).length > 1;
-      return sources.map((source, i) => {
-        const isShared = hasSeveral && isCredential(source);
-        const tag = tags[isShared ? sources.findIndex(isCredential) : i] ?? '';
-        const isOptional = !isRequired && i === sources.length - 1;
-        const read = keyReaderOf(source, ipv6Prefix, isOptional);
-        return { source, read, writtenTag: tags[i] ?? '', tag, isShared };
-      });
-    });
+    this.#parts = parts.map((sources) => partOf(sources, ipv6Prefix, isRequired));
     this.#ipv6Prefix = ipv6Prefix;
     this.#hasCredentials = parts.flat().some(isSecret);
   }
 
-  /** The text of the request's key; undefined if all sources of a part are missing. */
+  /**
+   * Returns the text of the request's key, or `undefined` if all sources of a part are missing.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
   read(request: LimitedRequest, identity?: Identity): string | undefined {
     let key: string | undefined;
     for (const part of this.#parts) {
@@ -61,40 +81,40 @@ export class KeyReader {
   }
 
   /**
-   * The text of a key that an application gives: a text or number for each part, as its first
-   * source would read it. A limit with one part counts by the combination of several values.
-   * @throws TypeError
+   * Returns the text of a key that an application gives: a text or number for each part, as its
+   * first source would read it. A limit with one part counts by the combination of several values.
+   *
+   * @throws TypeError if a value is empty or of another type, or the number of values is wrong
    */
   textOf(given: readonly unknown[]): string {
-    const all = given.map((value) =>
-      typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value)
-        ? String(value)
-        : '',
-    );
-    const values =
-      this.#parts.length === 1 && all.length > 1 ? [all.map(escapeValue).join(',')] : all;
-    if (values.length !== this.#parts.length || all.includes('')) {
-      const parts = this.#parts.length === 1 ? '' : ` for each of the ${this.#parts.length} parts`;
+    const count = this.#parts.length;
+    const texts = given.map((value) => (isKeyValue(value) ? String(value) : ''));
+    const values = count === 1 && texts.length > 1 ? [texts.map(escapeValue).join(',')] : texts;
+    if (values.length !== count || texts.includes('')) {
+      const parts = count === 1 ? '' : ` for each of the ${count} parts`;
       throw new TypeError(`key: must be a text or whole number${parts}, and not empty`);
     }
-    const texts = values.map((value, i) => {
-      const { source, isShared } = (this.#parts[i] as readonly Alternative[])[0] as Alternative;
-      if (source.kind === 'global') return source.kind;
-      if (source.kind !== 'ip') {
-        const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
-        return escapeValue(isShared ? withoutBearer(canonical) : canonical);
-      }
-      const clientIp = canonicalIp(value);
-      // Anything else, such as the name of a user, may be personal.
-      return clientIp === undefined ? hashText(value) : countedAddress(clientIp, this.#ipv6Prefix);
-    });
-    return texts.join(',');
+
+    return values.map((value, index) => this.#textOfPart(value, index)).join(',');
   }
 
-  /**
-   * Describes the first missing part of the key, such as `header x-api-key`; undefined if the key
-   * is complete.
-   */
+  #textOfPart(value: string, index: number): string {
+    const first = this.#parts[index]?.[0];
+    assert(first !== undefined, 'each part of a key has a source');
+
+    const { source, isShared } = first;
+    if (source.kind === 'global') return source.kind;
+    if (source.kind === 'ip') {
+      const clientIp = canonicalIp(value);
+      // Anything but an address, such as the name of a user, may be personal.
+      return clientIp === undefined ? hashText(value) : countedAddress(clientIp, this.#ipv6Prefix);
+    }
+
+    const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
+    return escapeValue(isShared ? withoutBearer(canonical) : canonical);
+  }
+
+  /** Names the first missing part of the key, such as `header x-api-key`, if there is one. */
   missing(request: LimitedRequest, identity?: Identity): string | undefined {
     const missing = this.#parts.find((part) => readPart(part, request, identity) === undefined);
     return missing
@@ -102,29 +122,21 @@ export class KeyReader {
       .join(' or ');
   }
 
-  /**
-   * Whether a part of the request's key is its client address, so that no other client shares it.
-   */
+  /** Returns whether the request's key contains its address, so that no other client shares it. */
   hasAddress(request: LimitedRequest, identity?: Identity): boolean {
     return this.#parts.some(
       (part) => part.find(({ read }) => read(request, identity))?.source.kind === 'ip',
     );
   }
 
-  /**
-   * The ID of a key.
-   * @param key its text or its ID
-   */
+  /** Returns the ID of a key, which may be given as its text or as its ID. */
   idOf(key: string): string {
     return hashLong(this.hashCredentials(key));
   }
 
   /** Replaces each part that may be a credential by its hash. */
   hashCredentials(key: string): string {
-    if (!this.#hasCredentials) return key;
-    return this.#mapParts(key, (part, used) =>
-      used !== undefined && isSecret(used.source) ? hashText(part) : part,
-    );
+    return this.#hasCredentials ? this.#mapParts(key, hashIfSecret) : key;
   }
 
   /**
@@ -134,210 +146,51 @@ export class KeyReader {
    */
   normalize(text: string): string {
     if (HASHED.test(text)) return text;
-    const encoded = text
-      .replace(NOT_IN_KEYS, escapeCharacter)
-      .replace(ESCAPE, (sequence) =>
-        /^%u/i.test(sequence) ? `%u${sequence.slice(2).toUpperCase()}` : sequence.toUpperCase(),
-      );
+
+    const encoded = normalizeEscapes(text);
     const whole = this.#parts.length === 1 ? encoded.replaceAll(',', '%2C') : encoded;
-    return this.#mapParts(whole, (part, used, all) => {
-      const written = part.slice(used?.writtenTag.length).replaceAll('=', '%3D');
-      // Without a known tag, the `=` belongs to a value of the first source.
-      const alternative = used ?? all[0];
-      const sources = alternative?.isShared ? all : [alternative];
-      const hasScheme = sources.some((each) => each !== undefined && isAuthorization(each.source));
-      const value = hasScheme ? withCanonicalScheme(written) : written;
-      const plain = alternative?.isShared ? withoutBearer(value) : value;
-      const isFolded = used?.source.kind === 'body';
-      return (
-        (used?.tag ?? '') +
-        (isFolded ? plain.replace(/(?<!%|%.)[A-Z]/g, (letter) => letter.toLowerCase()) : plain)
-      );
-    });
+    return this.#mapParts(whole, normalizePart);
   }
 
-  /**
-   * For each part, the tag of client addresses: '' or `ip=`; undefined if the part is never an
-   * address.
-   */
+  /** The tag of client addresses in each part: '', `ip=`, or `undefined` if it has no address. */
   get addressTags(): readonly (string | undefined)[] {
     return this.#parts.map((part) => part.find(({ source }) => source.kind === 'ip')?.tag);
   }
 
-  /**
-   * Replaces the parts of a key, except hashes.
-   * @param replace called with each part, its source (undefined if the tag is unknown), and all
-   * sources of the part
-   */
-  #mapParts(
-    key: string,
-    replace: (part: string, used: Alternative | undefined, all: readonly Alternative[]) => string,
-  ): string {
-    const parts = this.#parts.length === 1 ? [key] : key.split(',');
-    return parts
-      .map((text, i) => {
-        if (HASHED.test(text)) return text;
-        const all = this.#parts[i] ?? [];
-        const [first, ...others] = all;
-        const tagged = others.find(({ writtenTag }) => text.startsWith(writtenTag));
-        return replace(text, text.includes('=') ? tagged : first, all);
-      })
+  /** Replaces the texts of all parts of a key, except hashes. */
+  #mapParts(key: string, replace: (text: string, part: Part) => string): string {
+    const texts = this.#parts.length === 1 ? [key] : key.split(',');
+    // An operator can write more parts than the key has.
+    return texts
+      .map((text, i) => (HASHED.test(text) ? text : replace(text, this.#parts[i] ?? [])))
       .join(',');
   }
 }
 
-/** One source of a part of the key. */
-interface Alternative {
-  readonly source: KeySource;
-  /** Returns undefined or '' if the value is missing. */
-  readonly read: (request: LimitedRequest, identity?: Identity) => string | undefined;
-  /** A tag such as `ip=`; '' for the first source of a part. */
-  readonly writtenTag: string;
-  /**
-   * The tag in keys. Credentials have that of the first one, because clients choose where they send
-   * theirs.
-   */
-  readonly tag: string;
-  /** Whether the part has several credentials. They are compared without `Bearer`. */
-  readonly isShared: boolean;
-}
+function partOf(sources: readonly KeySource[], ipv6Prefix: number, isRequired: boolean): Part {
+  const hasSeveralCredentials = sources.filter(isCredential).length > 1;
+  let credentialTag: string | undefined;
 
-/** Where requests usually contain an API key or a token. */
-export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kind) =>
-  CREDENTIAL_NAMES.map((name) => ({ kind, name })),
-);
-
-export function isCredential(source: KeySource): boolean {
-  return CREDENTIALS.some(
-    ({ kind, name }) => kind === source.kind && 'name' in source && name === source.name,
-  );
-}
-
-const BEARER = /^Bearer(?: |%20)+/i;
-
-export function withoutBearer(credential: string): string {
-  return BEARER.test(credential) ? credential.replace(BEARER, '') : credential;
-}
-
-/** Whether values of this source have the format of an Authorization header. */
-export function isAuthorization(source: KeySource): boolean {
-  return isCredential(source) && 'name' in source && source.name === 'authorization';
-}
-
-/**
- * Rejects `Bearer key x`, in which some applications find the key and others do not.
- *
- * @param name of the header, parameter or cookie
- * @throws AmbiguousField
- */
-export function checkCredential(name: string, value: string | undefined): void {
-  if (value === undefined) return;
-  const hasScheme = name === 'authorization' || BEARER.test(value);
-  if (!hasScheme || !hasExtraWords(value)) return;
-
-  const fix = 'Send one word after the scheme: a rate limit depends on it.';
-  throw new AmbiguousField(`The credential in ${name} contains white space. ${fix}`);
-}
-
-/** Patterns for schemes whose values do not become `Bearer …` in keys. */
-const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
-
-/** Applies {@link canonicalAuthorization} to the text of a key or pattern. */
-function withCanonicalScheme(text: string): string {
-  if (!text.includes('%20') || PATTERN_OF_OTHER_SCHEME.test(text)) return text;
-  return escapeValue(canonicalAuthorization(percentDecoded(text)));
-}
-
-type KeyPartReader = Alternative['read'];
-
-/**
- * Like {@link readerOf}, but a credential has one spelling, or is an error.
- *
- * @param isOptional whether the limit does not apply to a request without this source
- */
-function keyReaderOf(source: KeySource, ipv6Prefix: number, isOptional: boolean): KeyPartReader {
-  if (source.kind === 'body' && isOptional) return optionalBodyReader(source.name);
-
-  const read = readerOf(source, ipv6Prefix);
-  if (!isCredential(source) || !('name' in source)) return read;
-
-  const hasScheme = isAuthorization(source);
-  return (request) => {
-    const value = read(request);
-    checkCredential(source.name, value);
-    return hasScheme && value !== undefined ? canonicalAuthorization(value) : value;
-  };
-}
-
-/** Whether values of this source may be credentials. */
-function isSecret({ kind }: KeySource): boolean {
-  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
-}
-
-export function readerOf(source: KeySource, ipv6Prefix: number): Alternative['read'] {
-  switch (source.kind) {
-    case 'ip':
-      return (request) => countedAddress(request.clientIp, ipv6Prefix);
-    case 'global':
-      return () => 'global';
-    case 'method':
-      // Clients can invent methods, and each name would be a new counter.
-      return ({ method }) => (KNOWN_METHODS.has(method) ? method : 'OTHER');
-    case 'body':
-      return bodyReader(source.name);
-    case 'header':
-    case 'cookie':
-    case 'query':
-      return (request) => request[source.kind](source.name);
-    case 'jwt':
-      return (_request, identity) => identity?.claims?.get(source.name);
-    case 'customer':
-      return (_request, identity) => identity?.customer?.team;
-    default: {
-      const { kind } = source;
-      return (request) => request[kind];
+  return sources.map((source, i) => {
+    const writtenTag = i === 0 ? '' : tagOf(source);
+    const isShared = hasSeveralCredentials && isCredential(source);
+    let tag = writtenTag;
+    if (isShared) {
+      credentialTag ??= writtenTag;
+      tag = credentialTag;
     }
-  }
+
+    const isOptional = !isRequired && i === sources.length - 1;
+    const read = keyReaderOf(source, ipv6Prefix, isOptional);
+    return { source, read, writtenTag, tag, isShared };
+  });
 }
 
-/**
- * Reads a field of the body. Frameworks such as Rails and Laravel merge body and query, so the
- * query counts in requests without a body. Next to a body, it could be a decoy that avoids
- * `whenMissing: deny` or a later source, while the application finds another value in the body.
- */
-function bodyReader(path: string): KeyPartReader {
-  const read = optionalBodyReader(path);
-  return (request) => {
-    if (request.body === undefined || request.queryField(path) === undefined) return read(request);
-    throw new AmbiguousField(
-      `The field ${path} must be in the body, and not in the query: a rate limit depends on it.`,
-    );
-  };
+function tagOf(source: KeySource): string {
+  return 'name' in source ? `${source.kind}:${escapeValue(source.name)}=` : `${source.kind}=`;
 }
 
-/**
- * Reads a field of the body, or else of the query, for a limit that does not apply without it. A
- * decoy in the query gains nothing there.
- */
-function optionalBodyReader(path: string): KeyPartReader {
-  return (request) => {
-    const inBody = request.body?.field(path);
-    const inQuery = request.queryField(path);
-    const value = String(inBody ?? inQuery ?? '');
-    if ((inBody !== undefined && inQuery !== undefined) || value.includes('\0')) {
-      throw new AmbiguousField(
-        `The field ${path} must be either in the body or in the query: a rate limit depends on it.`,
-      );
-    }
-    return folded(value);
-  };
-}
-
-function readPart(
-  part: readonly Alternative[],
-  request: LimitedRequest,
-  identity?: Identity,
-): string | undefined {
+function readPart(part: Part, request: LimitedRequest, identity?: Identity): string | undefined {
   for (const { read, tag, isShared } of part) {
     const value = read(request, identity);
     if (value) return tag + escapeValue(isShared ? withoutBearer(value) : value);
@@ -345,121 +198,48 @@ function readPart(
   return undefined;
 }
 
-/**
- * Prefixes of up to this length are cut from the text, which is ten times as fast as parsing the
- * address.
- */
-const MAX_CUT_PREFIX = 64;
+/** Returns the source that the text of a part is from, or `undefined` if its tag is unknown. */
+function alternativeOf(text: string, part: Part): Alternative | undefined {
+  if (!text.includes('=')) return part[0];
+  return part.find(({ writtenTag }) => writtenTag !== '' && text.startsWith(writtenTag));
+}
 
-/**
- * The part of a client address that limits use as a key: an IPv4 address, or the first `ipv6Prefix`
- * bits of an IPv6 address. Internet providers assign whole IPv6 blocks to customers (RFC 6177).
- * Otherwise, each address of a block would have its own quota.
- *
- * @param address as `canonicalIp` returns it
- */
-export function countedAddress(address: string, ipv6Prefix: number): string {
-  if (!address.includes(':')) return address;
-  if (ipv6Prefix === 128) return address;
-  if (ipv6Prefix > MAX_CUT_PREFIX) {
-    return `${ipaddr.IPv6.networkAddressFromCIDR(`${address}/${ipv6Prefix}`).toRFC5952String()}/${ipv6Prefix}`;
+function hashIfSecret(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  return used !== undefined && isSecret(used.source) ? hashText(text) : text;
+}
+
+/** Spells an operator's text of one part as it would be read from a request. */
+function normalizePart(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  let value = text.slice(used?.writtenTag.length).replaceAll('=', '%3D');
+
+  // Without a known tag, the `=` belongs to a value of the first source.
+  const alternative = used ?? part[0];
+  if (alternative === undefined) return value;
+
+  const candidates = alternative.isShared ? part : [alternative];
+  if (candidates.some(({ source }) => isAuthorization(source))) value = withCanonicalScheme(value);
+  if (alternative.isShared) value = withoutBearer(value);
+  if (used === undefined) return value;
+
+  if (used.source.kind === 'body') {
+    value = value.replace(UNESCAPED_CAPITALS, (letter) => letter.toLowerCase());
   }
-  const count = Math.ceil(ipv6Prefix / 16);
-  const groups = groupsOf(address).slice(0, count);
-  const bits = ipv6Prefix % 16;
-  if (bits > 0) {
-    const last = Number.parseInt(groups[count - 1] ?? '0', 16);
-    groups[count - 1] = ((last >> (16 - bits)) << (16 - bits)).toString(16);
-  }
-  while (groups.at(-1) === '0') groups.pop();
-  return `${groups.join(':')}::/${ipv6Prefix}`;
+  return used.tag + value;
 }
 
-/** The eight groups of an IPv6 address. The last one may be empty instead of 0. */
-function groupsOf(address: string): string[] {
-  const gap = address.indexOf('::');
-  if (gap === -1) return address.split(':');
-  const head = gap === 0 ? [] : address.slice(0, gap).split(':');
-  const tail = address.slice(gap + 2).split(':');
-  while (head.length + tail.length < 8) head.push('0');
-  return head.concat(tail);
+/** Applies {@link canonicalAuthorization} to the text of a key or pattern. */
+function withCanonicalScheme(text: string): string {
+  if (!text.includes('%20') || PATTERN_OF_OTHER_SCHEME.test(text)) return text;
+  return escapeValue(canonicalAuthorization(percentDecoded(text)));
 }
 
-const UNSAFE = /[^!-~]|[,=%]/u;
-const UNSAFE_ALL = /[^!-~]|[,=%]/gu;
-
-/** Encodes a value for the text of a key. Different values have different encodings. */
-export function escapeValue(value: string): string {
-  return UNSAFE.test(value) ? value.replace(UNSAFE_ALL, escapeCharacter) : value;
+/** Returns whether values of this source may be credentials. */
+function isSecret({ kind }: KeySource): boolean {
+  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
 }
 
-function escapeCharacter(character: string): string {
-  const code = character.codePointAt(0) ?? 0;
-  if (code < 0x80) return `%${code.toString(16).toUpperCase().padStart(2, '0')}`;
-  // An unpaired surrogate has no UTF-8 encoding. encodeURIComponent never returns `%u`, so this is
-  // unambiguous.
-  if (code >= 0xd800 && code <= 0xdfff) return `%u${code.toString(16).toUpperCase()}`;
-  return encodeURIComponent(character);
-}
-
-/** Characters that are invalid in the text of a key, and `%` without an escape. */
-const NOT_IN_KEYS = /[^!-~]|%(?![0-9A-Fa-f]{2}|u[Dd][89A-Fa-f][0-9A-Fa-f]{2})/gu;
-const ESCAPE = /%(?:[0-9a-f]{2}|u[0-9a-f]{4})/gi;
-
-const HASH_TAG = 'sha256=';
-/** The hash of a credential. */
-export const HASHED = /^sha256=[\w-]{22}$/;
-
-/** Whether a pattern contains a hash. */
-export function hasHash(pattern: string): boolean {
-  return pattern.includes(HASH_TAG);
-}
-
-const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
-
-/** Results that are not used while this many others are added are dropped. */
-const MAX_RECENT = 4_096;
-/** Results for longer texts would occupy too much memory. */
-const MAX_RECENT_LENGTH = 256;
-
-/**
- * Keeps recent results of `compute`, because finding one takes a tenth of the time of hashing a
- * credential.
- */
-export function remembered<T extends object | string>(
-  compute: (text: string) => T,
-): (text: string) => T {
-  let recent = new Map<string, T>();
-  let older = new Map<string, T>();
-  return (text) => {
-    const known = recent.get(text);
-    if (known !== undefined) return known;
-    const result = older.get(text) ?? compute(text);
-    // The copy below would replace unpaired surrogates.
-    if (text.length > MAX_RECENT_LENGTH || !text.isWellFormed()) return result;
-    if (recent.size >= MAX_RECENT) [older, recent] = [recent, new Map()];
-    // A copy, because a part of the request header would keep all of it in memory.
-    recent.set(Buffer.from(text).toString(), result);
-    return result;
-  };
-}
-
-/** `sha256=` and the first 16 bytes of the hash in base64url. */
-export const hashText = remembered((text) => {
-  // Four times as fast as slicing a buffer. 16 bytes are 21 characters and two bits of the next
-  // one.
-  const digest = hash('sha256', text, 'base64url');
-  return (
-    HASH_TAG +
-    digest.slice(0, 21) +
-    BASE64URL.charAt(BASE64URL.indexOf(digest.charAt(21)) & 0b110000)
-  );
-});
-
-/** Longer texts are hashed as a whole. */
-export const MAX_PLAIN = 64;
-
-/** Hashes texts that are longer than {@link MAX_PLAIN}. */
-export function hashLong(text: string): string {
-  return text.length <= MAX_PLAIN ? text : hashText(text);
+function isKeyValue(value: unknown): boolean {
+  return typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value);
 }

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
 import { printable, topLines } from '../../src/cli/top.ts';
-import { hashText } from '../../src/request/key.ts';
+import { hashText } from '../../src/request/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { end, spawnOwned } from '../support/child.ts';

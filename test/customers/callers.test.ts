@@ -10,7 +10,7 @@ import type { Token } from '../../src/customers/jwt-verifier.ts';
 import { ListedKinds } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { responseToCaller } from '../../src/limiter/response.ts';
-import { hashText } from '../../src/request/key.ts';
+import { hashText } from '../../src/request/key-hash.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { AmbiguousField } from '../../src/request/limited-request.ts';
 import type { FactParts } from '../limiter/setup.ts';

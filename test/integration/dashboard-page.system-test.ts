@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { hashText } from '../../src/request/key.ts';
+import { hashText } from '../../src/request/key-hash.ts';
 import { accessibilityErrors } from '../admin/axe.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';

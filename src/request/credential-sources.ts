@@ -1,0 +1,44 @@
+/** Recognizes the headers, cookies and query parameters that carry API keys and tokens. */
+import type { KeySource } from '../config/config.ts';
+import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
+import { hasExtraWords } from './authorization.ts';
+import { AmbiguousField } from './limited-request.ts';
+
+/** The sources in which requests usually contain an API key or a token. */
+export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kind) =>
+  CREDENTIAL_NAMES.map((name) => ({ kind, name })),
+);
+
+/** Returns whether the source is one of {@link CREDENTIALS}. */
+export function isCredential(source: KeySource): boolean {
+  return CREDENTIALS.some(
+    ({ kind, name }) => kind === source.kind && 'name' in source && name === source.name,
+  );
+}
+
+const BEARER = /^Bearer(?: |%20)+/i;
+
+/** Removes the scheme `Bearer` from a credential, also if its space is percent-encoded. */
+export function withoutBearer(credential: string): string {
+  return BEARER.test(credential) ? credential.replace(BEARER, '') : credential;
+}
+
+/** Returns whether values of this source have the format of an Authorization header. */
+export function isAuthorization(source: KeySource): boolean {
+  return isCredential(source) && 'name' in source && source.name === 'authorization';
+}
+
+/**
+ * Rejects `Bearer key x`, in which some applications find the key and others do not.
+ *
+ * @param name the name of the header, parameter or cookie
+ * @throws AmbiguousField if more than one word follows the scheme
+ */
+export function checkCredential(name: string, value: string | undefined): void {
+  if (value === undefined) return;
+  const hasScheme = name === 'authorization' || BEARER.test(value);
+  if (!hasScheme || !hasExtraWords(value)) return;
+
+  const fix = 'Send one word after the scheme: a rate limit depends on it.';
+  throw new AmbiguousField(`The credential in ${name} contains white space. ${fix}`);
+}

@@ -1,0 +1,38 @@
+/** Percent-encodes values, so that the text of a key is printable ASCII and has one meaning. */
+
+/** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
+const UNSAFE = /[^!-~]|[,=%]/u;
+const UNSAFE_ALL = /[^!-~]|[,=%]/gu;
+
+/** Matches characters that are invalid in the text of a key, and `%` without an escape. */
+const NOT_IN_KEYS = /[^!-~]|%(?![0-9A-Fa-f]{2}|u[Dd][89A-Fa-f][0-9A-Fa-f]{2})/gu;
+const ESCAPE = /%(?:[0-9a-f]{2}|u[0-9a-f]{4})/gi;
+
+const MAX_ASCII = 0x7f;
+
+/** Encodes a value for the text of a key. Different values have different encodings. */
+export function escapeValue(value: string): string {
+  return UNSAFE.test(value) ? value.replace(UNSAFE_ALL, escapeCharacter) : value;
+}
+
+/**
+ * Encodes the characters of an operator's text that keys cannot contain, and writes the digits of
+ * all escapes in upper case. Separators and valid escapes are kept.
+ */
+export function normalizeEscapes(text: string): string {
+  return text.replace(NOT_IN_KEYS, escapeCharacter).replace(ESCAPE, withUpperCaseDigits);
+}
+
+function withUpperCaseDigits(sequence: string): string {
+  return sequence.toUpperCase().replace('%U', '%u');
+}
+
+function escapeCharacter(character: string): string {
+  const code = character.charCodeAt(0);
+  if (code <= MAX_ASCII) return `%${code.toString(16).toUpperCase().padStart(2, '0')}`;
+  if (character.isWellFormed()) return encodeURIComponent(character);
+
+  // An unpaired surrogate has no UTF-8 encoding. encodeURIComponent never returns `%u`, so this is
+  // unambiguous.
+  return `%u${code.toString(16).toUpperCase()}`;
+}
