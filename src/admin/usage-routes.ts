@@ -9,7 +9,7 @@ import { customerWith } from '../customers/callers.ts';
 import type { Records } from '../customers/records/records.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
-import { totalName, usageUnitOf } from '../limiter/plans.ts';
+import { totalName, usageUnitOf } from '../limiter/usage-periods.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';

@@ -140,7 +140,10 @@ export class Callers {
     return this.#readers.hasCredentials;
   }
 
-  /** Identifies the caller. Returns a promise only to verify a new JWT. Throws or rejects only after a bug. */
+  /**
+   * Identifies the caller. Returns a promise only to verify a new JWT. Throws or rejects only after
+   * a bug.
+   */
   find(request: LimitedRequest, needs: CallerNeeds): Caller | Promise<Caller> {
     try {
       const token = this.#readToken(request, needs);

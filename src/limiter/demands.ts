@@ -6,7 +6,7 @@
 import type { ErrorLog } from '../core/logger.ts';
 import type { Limit } from './limit.ts';
 import { allowsAfterError } from './limit.ts';
-import type { Plan, PlannedRate } from './plans.ts';
+import type { Plan, PlannedRate } from './plan.ts';
 
 /** What one limit asks of a request. */
 export interface Demand {

@@ -1,7 +1,7 @@
 /** Explains to operators how a limit applies to a request, for `sluice explain`. */
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
-import type { Plan } from './plans.ts';
+import type { Plan, PlannedRate } from './plan.ts';
 import { isPreflight } from './preflight.ts';
 import { readCost, sourceOf } from './request-cost.ts';
 import type { LimitExplanation } from './request-decision.ts';
@@ -31,18 +31,22 @@ export function explainLimit(limit: Limit, subject: Subject): LimitExplanation {
   }
 }
 
-/** @throws AmbiguousField */
+/**
+ * Explains a limit whose key and cost have one reading.
+ *
+ * @throws AmbiguousField if they have several
+ */
 function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
   const { request, caller } = subject;
   const preflight = isPreflight(request);
   const { key, plan } = findPlan(limit, subject, preflight) ?? {};
   const cost = preflight ? 1 : readCost(limit.cost.request, request);
-  const planned = preflight ? plan?.preflightRates : plan?.rates;
-  const rates = (caller.isExempt ? undefined : planned) ?? [];
+  const rates = caller.isExempt ? [] : ratesOf(plan, preflight);
+
   return {
     limit: limit.name,
     applies: rates.length > 0 && cost !== undefined,
-    reason: preflight && rates.length > 0 ? undefined : reason(limit, subject, plan, cost),
+    reason: preflight && rates.length > 0 ? undefined : reasonOf(limit, subject, plan, cost),
     key,
     cost: limit.isMetered ? undefined : (cost ?? 0),
     override: plan?.name,
@@ -55,24 +59,31 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
   };
 }
 
-/** Why the limit does not apply; undefined if it does. */
-function reason(
+function ratesOf(plan: Plan | undefined, preflight: boolean): readonly PlannedRate[] {
+  const rates = preflight ? plan?.preflightRates : plan?.rates;
+  return rates ?? [];
+}
+
+/** Returns why the limit does not apply, or `undefined` if it does. */
+function reasonOf(
   limit: Limit,
   { request, caller }: Subject,
   plan: Plan | undefined,
   cost: number | undefined,
 ): string | undefined {
   if (caller.isExempt) return 'the client is exempt from all limits';
+
   const missing = limit.key.missing(request, caller);
   if (missing !== undefined) {
     const what = `the request has no ${missing}`;
     return !limit.requiresKey || limit.shadow ? what : `${what}: denied (whenMissing: deny)`;
   }
-  const by = plan?.name?.startsWith('plan ') ? `the ${plan.name}` : 'an override';
-  if (plan?.block !== undefined) return `${by} blocks this key: 403`;
-  if (plan?.rates === undefined) return `${by} makes this key unlimited`;
-  if (cost === undefined) {
-    return `the ${sourceOf(limit.cost.request)} is not a valid cost${limit.shadow ? '' : ': rejected'}`;
-  }
-  return undefined;
+
+  const origin = plan?.name?.startsWith('plan ') ? `the ${plan.name}` : 'an override';
+  if (plan?.block !== undefined) return `${origin} blocks this key: 403`;
+  if (plan?.rates === undefined) return `${origin} makes this key unlimited`;
+  if (cost !== undefined) return undefined;
+
+  const invalidCost = `the ${sourceOf(limit.cost.request)} is not a valid cost`;
+  return limit.shadow ? invalidCost : `${invalidCost}: rejected`;
 }

@@ -1,18 +1,23 @@
+/** Reads and resets counters for the admin API. */
 import type { Check, CounterView } from '../sharing/strategy.ts';
 import type { Limit } from './limit.ts';
-import type { PlannedRate } from './plans.ts';
+import type { PlannedRate } from './plan.ts';
 
 /** Shows and resets the counters of single keys, for operators. */
 export interface KeyAdmin {
-  /** undefined: unknown limit. Rejects with a StoreError if the store is unavailable. */
+  /**
+   * Returns the counters of a key, or `undefined` for an unknown limit.
+   *
+   * @throws StoreError if the store is unavailable
+   */
   peek(limit: string, key: string): Promise<readonly KeyCounterView[] | undefined>;
-  /** Resets the counters of a key. Returns whether a counter existed; undefined: unknown limit. */
+  /** Resets a key's counters. Returns whether any existed, or `undefined` for an unknown limit. */
   reset(limit: string, key: string): Promise<boolean | undefined>;
 }
 
 /** One counter of a key, as the admin API shows it. */
 export interface KeyCounterView extends CounterView {
-  /** `100/1m sliding-window, 36 buckets` */
+  /** A description such as `100/1m sliding-window, 36 buckets`. */
   readonly policy: string;
   readonly limit: number;
 }

@@ -1,26 +1,34 @@
+/** The responses with which the limiter turns requests away, as problem details (RFC 9457). */
+
 import type { ResponseConfig } from '../config/config.ts';
+import { BoundedCache } from '../core/bounded-cache.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
+import { htmlPage } from './error-page.ts';
 import { PROBLEMS } from './rate-limit-headers.ts';
 import type { RequestDecision } from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
-/**
- * Cached default bodies for each combination of policies: the parts before and after the retry
- * time.
- */
-const quotaBodies = new Map<string, readonly [string, string]>();
-/** Combinations that deny together are few in practice. This limits the memory. */
+/** The default body of a 429, without the retry time in its middle. */
+interface QuotaBody {
+  readonly before: string;
+  readonly after: string;
+}
+
+/** In practice, few combinations of policies deny together. */
 const MAX_QUOTA_BODIES = 1_024;
+/** The bodies by their policies. The cache saves writing JSON for each request of a flood. */
+const quotaBodies = new BoundedCache<string, QuotaBody>(MAX_QUOTA_BODIES);
 
 /**
- * The 429 response when a limit is exceeded.
+ * Creates the 429 for an exceeded limit.
+ *
  * @param policies names as in RateLimit-Policy, at least one
- * @param retryAfter seconds
+ * @param retryAfter the seconds until a retry can succeed
  */
 export function quotaExceeded(policies: readonly string[], retryAfter: number): ProblemResponse {
-  const [before, after] = quotaBody(policies);
+  const { before, after } = quotaBody(policies);
   const time = formatWait(retryAfter);
   return {
     status: 429,
@@ -30,28 +38,35 @@ export function quotaExceeded(policies: readonly string[], retryAfter: number): 
   };
 }
 
-function quotaBody(policies: readonly string[]): readonly [string, string] {
-  const key = policies.length === 1 ? (policies[0] ?? '') : policies.join('\n');
+function quotaBody(policies: readonly string[]): QuotaBody {
+  const key = policies.join('\n');
   const cached = quotaBodies.get(key);
   if (cached !== undefined) return cached;
+
   const { body } = problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}.`, {
     'violated-policies': policies,
   });
   const end = body.indexOf(QUOTA_EXCEEDED) + QUOTA_EXCEEDED.length;
-  const parts = [body.slice(0, end), body.slice(end)] as const;
-  if (quotaBodies.size < MAX_QUOTA_BODIES) quotaBodies.set(key, parts);
+  const parts = { before: body.slice(0, end), after: body.slice(end) };
+  quotaBodies.set(key, parts);
   return parts;
 }
+
+/** Waits up to these lengths are written in seconds and in minutes. */
+const MAX_WAIT_IN_SECONDS = 120;
+const MAX_WAIT_IN_MINUTES = 120;
 
 /** Formats a duration and rounds it up: `4 seconds`, `90 seconds`, `5 minutes`. */
 function formatWait(seconds: number): string {
   if (seconds === 1) return '1 second';
-  if (seconds <= 120) return `${seconds} seconds`;
-  if (seconds <= 7_200) return `${Math.ceil(seconds / 60)} minutes`;
+  if (seconds <= MAX_WAIT_IN_SECONDS) return `${seconds} seconds`;
+
+  const minutes = Math.ceil(seconds / 60);
+  if (minutes <= MAX_WAIT_IN_MINUTES) return `${minutes} minutes`;
   return `${Math.ceil(seconds / 3_600)} hours`;
 }
 
-/** The 429 response to a request whose cost is above a limit, so that no retry can succeed. */
+/** Creates the 429 for a request whose cost is above a limit, so that no retry can succeed. */
 export function costTooHigh(policies: readonly string[]): ProblemResponse {
   const detail = 'This request costs more than its rate limit allows.';
   return problem(
@@ -63,7 +78,10 @@ export function costTooHigh(policies: readonly string[]): ProblemResponse {
   );
 }
 
-/** The 503 response when the store is unavailable and `onFailure` is `deny`. */
+/**
+ * Creates the 503 for `onFailure: deny` while a store is unavailable. It is not a 429, because the
+ * client has not used up its quota.
+ */
 export function reducedCapacity(limits: readonly string[]): ProblemResponse {
   const detail = 'Rate limiting is temporarily unavailable. Retry later.';
   return problem(
@@ -75,7 +93,7 @@ export function reducedCapacity(limits: readonly string[]): ProblemResponse {
   );
 }
 
-/** The 429 response to a request without the key of a limit with `whenMissing: deny`. */
+/** Creates the 429 for a request without the key of a limit with `whenMissing: deny`. */
 export function keyMissing(limit: string, missing: string): ProblemResponse {
   const detail = `Missing from the request: ${missing}.`;
   const members = { 'violated-policies': [limit] };
@@ -84,8 +102,9 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
 }
 
 /**
- * The 403 response to a blocked client.
- * @param limit the one with an override that blocks the key
+ * Creates the 403 for a blocked client.
+ *
+ * @param limit the name of the limit, if one of its overrides blocks the key
  */
 export function keyBlocked(limit?: string): ProblemResponse {
   const type = { type: 'about:blank', title: 'Forbidden' };
@@ -98,7 +117,8 @@ export function keyBlocked(limit?: string): ProblemResponse {
 }
 
 /**
- * The 401 response to a request with an invalid token.
+ * Creates the 401 for a request with an invalid token.
+ *
  * @param reason a sentence without quotation marks
  */
 export function invalidToken(reason: string): Pick<RequestDecision, 'response' | 'headers'> {
@@ -107,7 +127,7 @@ export function invalidToken(reason: string): Pick<RequestDecision, 'response' |
   return { response: problem(401, type, reason, {}), headers: ['WWW-Authenticate', challenge] };
 }
 
-/** The 429 response to a request whose token cannot even wait for its signature check. */
+/** Creates the 429 for a request whose token cannot even wait for its signature check. */
 export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
   const type = { type: 'about:blank', title: 'Too Many Requests' };
   const detail = 'Too many new tokens are waiting for verification. Retry in 1 second.';
@@ -115,7 +135,8 @@ export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
 }
 
 /**
- * The 400 response to a request that is ambiguous or has an invalid cost.
+ * Creates the 400 for a request that is ambiguous or has an invalid cost.
+ *
  * @param code stable error code, also for the access log
  * @param detail what the client has to change
  */
@@ -123,7 +144,10 @@ export function badRequest(code: string, detail: string): ProblemResponse {
   return { ...problem(400, { type: 'about:blank', title: 'Bad Request' }, detail, { code }), code };
 }
 
-/** The decision on a request that cannot be checked because of a bug in Sluice. */
+/**
+ * The decision on a request that cannot be checked because of a bug in Sluice. Clients may be able
+ * to cause the bug, so it must not be a way around a limit.
+ */
 export const INTERNAL_ERROR: RequestDecision = {
   ...UNLIMITED,
   response: {
@@ -139,7 +163,8 @@ export const INTERNAL_ERROR: RequestDecision = {
 
 /**
  * Creates problem details (RFC 9457), and a page for browsers.
- * @param heading heading of the page
+ *
+ * @param heading the heading of the page
  */
 function problem(
   status: number,
@@ -158,22 +183,22 @@ function problem(
 
 /** The 429 response as configured by the `response` setting of a limit. */
 export interface ThrottledResponse {
-  /** Additional headers, flat. */
+  /** Additional headers, as a flat list of names and values. */
   readonly headers: readonly string[];
-  /**
-   * undefined: the default body.
-   * @param retryAfter seconds
-   */
+  /** Creates the response for a wait in seconds. Without it, the default body is sent. */
   readonly problem: ((retryAfter: number) => ProblemResponse) | undefined;
 }
 
 /** Placeholder in the configured body. Replaced by the seconds until a retry can succeed. */
 const RETRY_AFTER = '{retryAfter}';
 
+/** Prepares the `response` setting of a limit. */
 export function throttledResponse(config: ResponseConfig | undefined): ThrottledResponse {
   if (config === undefined) return { headers: [], problem: undefined };
+
   const headers = Object.entries(config.headers).flat();
   if (config.body === undefined) return { headers, problem: undefined };
+
   const pieces = config.body.split(RETRY_AFTER);
   const contentType = withCharset(config.contentType);
   return {
@@ -192,35 +217,4 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
  */
 export function withCharset(contentType: string): string {
   return /^text\/[^;]*$/i.test(contentType) ? `${contentType}; charset=utf-8` : contentType;
-}
-
-/** A small HTML page without external resources. Supports light and dark mode. */
-function htmlPage(title: string, text: string): string {
-  return `<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width">
-<title>${escapeHtml(title)}</title>
-<style>
-:root { color-scheme: light dark; font: 1.125rem/1.5 system-ui, sans-serif }
-body { max-width: 32rem; margin: 20vh auto 0; padding: 0 1.5rem }
-h1 { margin: 0; font-size: 1.75rem; line-height: 1.25 }
-</style>
-<main>
-<h1>${escapeHtml(title)}</h1>
-<p>${escapeHtml(text)}</p>
-</main>
-</html>
-`;
-}
-
-const ESCAPES: Readonly<Record<string, string>> = {
-  '&': '&amp;',
-  '<': '&lt;',
-  '>': '&gt;',
-  '"': '&quot;',
-};
-
-function escapeHtml(text: string): string {
-  return text.replace(/[&<>"]/g, (character) => ESCAPES[character] ?? character);
 }

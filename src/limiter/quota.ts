@@ -5,7 +5,7 @@ import type { ProblemResponse } from '../http/problem-response.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import { checkOf } from './key-admin.ts';
 import type { Limit } from './limit.ts';
-import type { PlannedRate } from './plans.ts';
+import type { PlannedRate } from './plan.ts';
 import { badRequest, reducedCapacity } from './problem.ts';
 import type { Subject } from './subject.ts';
 import { findPlan } from './subject.ts';

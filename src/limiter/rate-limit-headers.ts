@@ -5,18 +5,18 @@
  *     RateLimit-Policy: "per-client";q=100;w=60
  *     RateLimit: "per-client";a=80;w=45
  *
- * - Both are Lists of Strings. The policy of a limit with one rate has the name of the limit. With
- *   several rates,
- *   policies are named `name/window` (`"per-client/1s"`), which is not a valid name of a limit.
+ * - Both fields are Lists of Strings. The policy of a limit with one rate has the name of the
+ *   limit. With several rates, policies are named `name/window` (`"per-client/1s"`), which is not a
+ *   valid name of a limit.
  * - `w` of a policy is its window in seconds (2.1.3), rounded up so that clients that follow it
- *   stay below the actual
- *   rate. A `concurrency` policy has the quota unit `concurrent-requests` instead of a window.
+ *   stay below the actual rate. A `concurrency` policy has the quota unit `concurrent-requests`
+ *   instead of a window.
  * - `w` in `RateLimit` is the effective window (3.1.2): a client should use at most `a` units
- *   within `w` seconds. If
- *   the policy denies the request, `w` is the time until it would allow it, and never exceeds Retry-After. Otherwise,
- *   for a fixed window, `w` is the time until the window ends. The other algorithms restore quota continuously: `w` is
- *   the time in which they restore `a` units, at least one, so that `a` per `w` never exceeds the rate of the policy
- *   (section 5). `concurrency` policies have no `w` while permits are available.
+ *   within `w` seconds. If the policy denies the request, `w` is the time until it would allow it,
+ *   and never exceeds Retry-After. Otherwise, for a fixed window, `w` is the time until the window
+ *   ends. The other algorithms restore quota continuously: `w` is the time in which they restore
+ *   `a` units, at least one, so that `a` per `w` never exceeds the rate of the policy (section 5).
+ *   `concurrency` policies have no `w` while permits are available.
  * - `c` is the cost of the request, if it is known and not 1. `RateLimit-Partition` is not sent.
  */
 import type { Policy } from '../algorithms/algorithm.ts';
@@ -40,40 +40,47 @@ export const PROBLEMS = {
   },
 } as const;
 
-/** Largest Integer of RFC 9651 (3.3.1). */
+/** The largest Integer of RFC 9651 (3.3.1). */
 const MAX_INTEGER = 999_999_999_999_999;
 
 /** The precomputed parts of the fields for one rate of a limit. */
-export type PolicyItem = Readonly<ReturnType<typeof policyItem>>;
+export interface PolicyItem {
+  /** The name in `violated-policies`. */
+  readonly name: string;
+  /** The item of RateLimit-Policy, such as `"per-client";q=100;w=60`. */
+  readonly policy: string;
+  /** The item of RateLimit up to the number of available units, such as `"per-client";a=`. */
+  readonly available: string;
+  readonly quota: number;
+  /** It is false for `concurrency`, because it is unknown when requests in flight end. */
+  readonly timed: boolean;
+  /** The milliseconds in which `quota` units are restored, or 0 if that is not continuous. */
+  readonly refillMs: number;
+}
 
-/** @param several whether the limit has several rates, so that their names include the window */
-export function policyItem(limit: string, policy: Policy, several: boolean) {
-  const windowed = policy.algorithm !== 'concurrency';
-  const window =
-    'end' in policy
-      ? `1${calendarUnitOf(policy.windowMs)}`
-      : windowed && formatDuration(policy.windowMs);
-  const name = several && windowed ? `${limit}/${window}` : limit;
+/** Prepares the fields for a rate. If its limit has several rates, the name includes the window. */
+export function policyItem(limit: string, policy: Policy, hasSeveralRates: boolean): PolicyItem {
+  const timed = policy.algorithm !== 'concurrency';
+  let name = limit;
+  if (timed && hasSeveralRates) {
+    const { windowMs } = policy;
+    const window = 'end' in policy ? `1${calendarUnitOf(windowMs)}` : formatDuration(windowMs);
+    name = `${limit}/${window}`;
+  }
+
   const quoted = sfString(name);
-  const span = windowed ? `;w=${Math.ceil(policy.windowMs / 1_000)}` : ';qu="concurrent-requests"';
+  const span = timed ? `;w=${Math.ceil(policy.windowMs / 1_000)}` : ';qu="concurrent-requests"';
   return {
-    /** The name in `violated-policies`. */
     name,
-    /** `"per-client";q=100;w=60` */
     policy: `${quoted};q=${sfInteger(policy.limit)}${span}`,
     available: `${quoted};a=`,
     quota: policy.limit,
-    /** False for `concurrency`, because it is unknown when requests in flight end. */
-    timed: windowed,
-    /**
-     * Milliseconds in which `quota` units are restored; 0 for policies that do not restore them
-     * continuously.
-     */
-    refillMs: windowed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
+    timed,
+    refillMs: timed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
   };
 }
 
-/** The item for a request with this cost. */
+/** Returns the item for a request with this cost. */
 export function withCostField(item: PolicyItem, cost: number): PolicyItem {
   return { ...item, available: `${item.available.slice(0, -'a='.length)}c=${cost};a=` };
 }
@@ -87,7 +94,7 @@ function sfInteger(value: number): number {
   return value >= MAX_INTEGER ? MAX_INTEGER : Math.max(0, Math.floor(value));
 }
 
-/** Whole seconds, rounded up, so that clients never retry too early. */
+/** Returns whole seconds, rounded up, so that clients never retry too early. */
 export function wholeSeconds(ms: number): number {
   return ms > 0 ? Math.min(Math.ceil(ms / 1_000), MAX_INTEGER) : 0;
 }
@@ -133,24 +140,28 @@ export class RateLimitFields {
 
   #add(item: PolicyItem, remaining: number, seconds: number, allowed: boolean): void {
     if (this.#style === 'none') return;
+
     const { refillMs, quota } = item;
     let text = `${item.available}${sfInteger(remaining)}`;
-    if (item.timed || !allowed) {
-      const isContinuous = refillMs > 0 && allowed;
-      text += `;w=${isContinuous ? wholeSeconds((Math.max(1, remaining) * refillMs) / quota) : seconds}`;
+    if (allowed && refillMs > 0) {
+      text += `;w=${wholeSeconds((Math.max(1, remaining) * refillMs) / quota)}`;
+    } else if (item.timed || !allowed) {
+      text += `;w=${seconds}`;
     }
     this.#available = this.#available === '' ? text : `${this.#available}, ${text}`;
     if (this.#style === 'draft') return;
+
     // If several policies deny, the one with the longest retry time is the most restrictive.
     const share = allowed ? remaining / quota : -1 - seconds;
     if (share >= this.#share) return;
+
     this.#share = share;
     this.#quota = quota;
     this.#remaining = remaining;
     this.#seconds = seconds;
   }
 
-  /** Names and values, flat. */
+  /** Returns the fields as a flat list of names and values. */
   list(): string[] {
     const out: string[] = [];
     const style = this.#style;

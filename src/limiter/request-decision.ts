@@ -1,3 +1,4 @@
+/** What entry points ask of the limits of a route, and the answers that they get. */
 import type { DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
@@ -9,12 +10,9 @@ import type { NeededBody } from '../request/request-fields.ts';
 /** The limits of one route. The interface between the limiter and its callers. */
 export interface LimitSet {
   readonly names: readonly string[];
-  /** undefined: the limits use neither headers nor cookies. */
+  /** The headers and cookies that the limits read, if there are any. */
   readonly credentials: CredentialNames | undefined;
-  /**
-   * What limits read of the request body; undefined: they do not need it, so `decide` before it
-   * arrives.
-   */
+  /** What limits read of the request body. Without it, call `decide` before the body arrives. */
   readonly body?: NeededBody | undefined;
   /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
   identify(request: LimitedRequest): Caller | Promise<Caller>;
@@ -65,7 +63,7 @@ export interface LimitSet {
 
 /** What an entry point must do with a request. */
 export interface RequestDecision {
-  /** The response to a denied request; undefined: forward the request. */
+  /** The response to a denied request. Without it, the request is forwarded. */
   readonly response: ProblemResponse | undefined;
   /** Headers to add to any response, flat: [name, value, name, value]. */
   readonly headers: readonly string[];
@@ -75,16 +73,18 @@ export interface RequestDecision {
   readonly shadowDenied: readonly string[];
   /** The keys that these limits have denied. */
   readonly keys?: readonly DeniedKey[] | undefined;
-  /** What the request has been charged; undefined: nothing. */
+  /** What the request has been charged, if anything. */
   readonly charges: Charges | undefined;
 }
 
+/** The units and permits that an allowed request holds until it ends. */
 export interface Charges {
-  /** undefined: the cost of the request is known before its response. */
+  /** It is only set if the cost of the request depends on its response. */
   readonly meter?: Meter | undefined;
   /**
-   * The exchange has ended.
-   * @param wasSent without a response: whether an upstream may still work on the request
+   * Counts the final cost and releases permits. Call it once, when the exchange has ended.
+   *
+   * @param wasSent whether an upstream that has not responded may still work on the request
    */
   settle(wasSent?: boolean): void;
 }
@@ -94,25 +94,30 @@ export interface Charges {
  * cut short.
  */
 export interface Meter {
-  /** The request body to send; undefined: the original one. */
+  /** The request body to send, if it differs from the original body. */
   readonly body: Buffer | undefined;
   /**
-   * The server has rejected `body` with 400 or 422.
+   * Reports that the server has rejected `body` with 400 or 422.
+   *
    * @returns whether to send the request again, with the new `body`
    */
   rejected(): boolean;
   /**
-   * The header of the upstream's response, except informational and rejected ones.
-   * @param fields flat
+   * Reports the header of the upstream's response, unless it is informational or a rejection.
+   *
+   * @param fields a flat list of names and values
    */
   begin(status: number, fields: readonly string[]): void;
   /**
+   * Reports a chunk of the response body.
+   *
    * @returns what the client gets, usually the chunk itself, which is only valid during the call
    */
   data(chunk: Buffer): Buffer;
   /**
-   * The response is complete.
-   * @returns what was held back
+   * Reports that the response is complete.
+   *
+   * @returns the bytes that `data` has held back
    */
   end(): Buffer | undefined;
 }
@@ -130,11 +135,11 @@ export const UNLIMITED: RequestDecision = {
 export interface LimitExplanation {
   readonly limit: string;
   readonly applies: boolean;
-  /** Why the limit does not apply. */
+  /** The reason why the limit does not apply. */
   readonly reason: string | undefined;
-  /** The key as an operator writes it in `/v1/limits/{limit}/keys/{key}`; undefined if missing. */
+  /** The key as in `/v1/limits/{limit}/keys/{key}`, unless it is missing. */
   readonly key: string | undefined;
-  /** undefined: it depends on the response. */
+  /** The cost, unless it depends on the response. */
   readonly cost: number | undefined;
   /** Pattern of the override that applies. */
   readonly override: string | undefined;
@@ -151,10 +156,10 @@ export interface LimitExplanation {
 export interface Explanation {
   readonly method: string;
   readonly host: string;
-  /** Normalized. */
+  /** The normalized path. */
   readonly path: string;
   readonly clientIp: string;
-  /** undefined: no route matches (404). */
+  /** The name of the matching route. Without one, the response is a 404. */
   readonly route: string | undefined;
   readonly upstream: string | undefined;
   /**

@@ -6,7 +6,7 @@ import { Metering } from './costs/metering.ts';
 import type { Demand, Refusal } from './demands.ts';
 import { Demands } from './demands.ts';
 import type { Limit } from './limit.ts';
-import type { PlannedRate } from './plans.ts';
+import type { PlannedRate } from './plan.ts';
 import { hasCostInBody, MAX_COST, readCost, sourceOf } from './request-cost.ts';
 import type { KeyAndPlan, Subject } from './subject.ts';
 import { findPlan } from './subject.ts';

@@ -45,7 +45,7 @@ export function credentialsOf(
   return headers.length + cookies.length === 0 ? undefined : { headers, cookies };
 }
 
-/** Returns the fields of the request body that the limits read, or `undefined` if there are none. */
+/** Returns the fields of the request body that the limits read, if there are any. */
 export function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
   const paths = new Set<string>();
   let isRequired = false;
@@ -67,7 +67,7 @@ export function maxOutputOf(limits: readonly Limit[]): number | undefined {
   return limits.find(boundsLlmOutput)?.cost.llmTokens?.maxOutput;
 }
 
-/** Whether a limit reserves the most that an LLM call can cost, so that the call needs a maximum. */
+/** Whether a limit reserves the most that an LLM call can cost, which needs a maximum. */
 function boundsLlmOutput(limit: Limit): boolean {
   return isEnforced(limit) && limit.cost.llmTokens !== undefined && limit.reserve === 'max';
 }

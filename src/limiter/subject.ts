@@ -3,7 +3,7 @@ import type { Caller } from '../customers/callers.ts';
 import { countedAddress } from '../request/counted-address.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
-import type { Plan } from './plans.ts';
+import type { Plan } from './plan.ts';
 
 /** A request together with what is known about its sender. */
 export interface Subject {

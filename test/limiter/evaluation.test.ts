@@ -66,7 +66,7 @@ describe('an evaluation', () => {
     assert.equal((await set.decide(facts({ ip: '192.0.2.2' }))).response, undefined);
   });
 
-  it('charges a shadow limit on all of its rates or on none, and the other limits all the same', async () => {
+  it('charges all rates of a shadow limit or none, and other limits regardless', async () => {
     const { set, local } = bench([
       limit({ name: 'trial', mode: 'shadow', rates: [per(1, 1_000), per(9)] }),
       limit({ name: 'enforced', rates: [per(9)] }),

@@ -13,7 +13,7 @@ const up = limit({ name: 'up', sharing: 'redis', rates: per(2) });
 const isDown = (counter: string): boolean => counter.startsWith('down');
 
 describe('while the counters of a limit are unavailable', () => {
-  it('allow: requests pass, without its rate limit headers, and other limits still apply', async () => {
+  it('allow: requests pass without its headers, and other limits still apply', async () => {
     const { set, redis, events, logged } = bench([{ ...down, onFailure: 'allow' }, up]);
     redis.lost = isDown;
     const passed = await set.decide(facts());
@@ -30,7 +30,7 @@ describe('while the counters of a limit are unavailable', () => {
     assert.deepEqual(logged, []);
   });
 
-  it('deny: responds with 503, with a retry time of one second, and refunds other limits', async () => {
+  it('deny: responds with 503 and a wait of one second, and refunds other limits', async () => {
     const own = limit({ name: 'own' });
     const { set, redis, local, events, compiled } = bench([own, { ...down, onFailure: 'deny' }]);
     redis.lost = isDown;
@@ -48,7 +48,7 @@ describe('while the counters of a limit are unavailable', () => {
     assert.deepEqual(compiled.top('down')?.denied.keys, [], 'the client is not throttled');
   });
 
-  it('a limit that denies by its counter responds with 429, whatever the policies of others are', async () => {
+  it('a denial by a counter is a 429, whatever the policies of other limits are', async () => {
     for (const onFailure of ['allow', 'local', 'deny'] as const) {
       const { set, redis } = bench([{ ...down, onFailure }, up]);
       for (let i = 0; i < 2; i++) assert.equal((await set.decide(facts())).response, undefined);
@@ -73,7 +73,7 @@ describe('while the counters of a limit are unavailable', () => {
     assert.equal(redis.total, 1, 'its other rate is refunded');
   });
 
-  it('after an exception in a strategy, this process counts, unless the policy is deny, and logs it once a minute', async () => {
+  it('after a bug in a strategy, counts locally or denies, and logs once a minute', async () => {
     const { set, local, logged, clock } = bench([limit()]);
     local.failing = new TypeError('an error\nwith a second line');
     for (let i = 0; i < 3; i++) assert.equal((await set.decide(facts())).response, undefined);

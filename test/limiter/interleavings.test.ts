@@ -83,7 +83,7 @@ interface Running {
 
 describe('in any order of decisions and responses', () => {
   for (const failing of [false, true]) {
-    it(`no limit is exceeded, and denied requests are refunded${failing ? ', with outages' : ''}`, async () => {
+    it(`limits hold, and denials are refunded${failing ? ', with outages' : ''}`, async () => {
       await fc.assert(
         fc.asyncProperty(
           fc.scheduler(),

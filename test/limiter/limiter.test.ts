@@ -122,7 +122,7 @@ describe('a request under one limit', () => {
     assert.equal(local.groups.length, 0);
   });
 
-  it('without its key is denied if `whenMissing` is `deny`, and the response names the missing header', () => {
+  it('without its key is denied by `whenMissing: deny`, which names the missing header', () => {
     const { set, events } = bench([limit({ key: [[API_KEY]], whenMissing: 'deny' })]);
     const denial = sync(set.decide(facts()));
     assert.equal(denial.response?.status, 429);
@@ -219,7 +219,7 @@ describe('the cost of a request', () => {
     assert.deepEqual(events, []);
   });
 
-  it('causes a 429 without Retry-After if it is above the limit, because no retry can succeed', () => {
+  it('above the limit causes a 429 without Retry-After, because no retry can succeed', () => {
     const { set, local } = bench([costly]);
     const decide = (cost: string, limits = set) =>
       sync(limits.decide(facts({ headers: { 'x-cost': cost } })));
@@ -396,7 +396,7 @@ describe('concurrency', () => {
 });
 
 describe('a reload', () => {
-  it('keeps the counters of a limit if only its numbers change, not if its window or algorithm does', () => {
+  it('keeps counters if only the numbers change, but not if window or algorithm do', () => {
     const base = limit({ rates: [{ count: 3, windowMs: 60_000 }] });
     const { limiter, local } = bench([base]);
     const used = (changed: Partial<typeof base>): number => {

@@ -16,7 +16,7 @@ function real(limits: readonly LimitConfig[]): { set: LimitSet; clock: VirtualCl
 }
 
 describe('with the local strategy', () => {
-  it('a client is allowed again after the time in Retry-After, and not a second earlier', async () => {
+  it('a client is allowed again after Retry-After, and not a second earlier', async () => {
     for (const algorithm of ['sliding-window', 'fixed-window', 'token-bucket'] as const) {
       const { set, clock } = real([limit({ algorithm, rates: [{ count: 3, windowMs: 10_000 }] })]);
       for (let i = 0; i < 3; i++) assert.equal((await set.decide(facts())).response, undefined);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../src/config/config.ts';
-import { overrideLookup } from '../../src/limiter/plans.ts';
+import { overrideLookup } from '../../src/limiter/overrides.ts';
 import { KeyReader } from '../../src/request/key.ts';
 import { hashText } from '../../src/request/key-hash.ts';
 import { API_KEY, IP } from './setup.ts';

@@ -12,7 +12,7 @@ const preflight = (parts: FactParts = {}) =>
 const ONCE: Partial<LimitConfig> = { rates: [{ count: 1, windowMs: 60_000 }] };
 
 describe('a preflight', () => {
-  it('is not charged to the limit, but to a separate counter with ten times the limit', async () => {
+  it('is charged only to a separate counter with ten times the limit', async () => {
     const { set } = bench([limit(ONCE)]);
     for (let i = 0; i < 10; i++) assert.equal((await set.decide(preflight())).response, undefined);
     const denied = await set.decide(preflight());

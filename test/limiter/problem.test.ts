@@ -72,7 +72,7 @@ describe('the response to a request over the limit', () => {
     assert.match((await denied(roomy, plain, second)).response?.body ?? '', /"plain"/);
   });
 
-  it('has the configured headers for requests without the key, but a body that names the cause', async () => {
+  it('without the key, has the configured headers, but a body that names the cause', async () => {
     const { response, headers } = await denied(
       limit({ key: [[API_KEY]], whenMissing: 'deny', response: OWN }),
     );

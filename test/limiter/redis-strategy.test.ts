@@ -77,7 +77,7 @@ describe('with a real Redis', () => {
     return limiter.compile(limits);
   }
 
-  it('two instances with two sharing strategies allow exactly the limit, and denied requests are not charged', async () => {
+  it('two instances with two strategies allow exactly the limit, and refund denials', async () => {
     const own = limit({
       name: 'own',
       algorithm: 'fixed-window',
@@ -111,7 +111,7 @@ describe('with a real Redis', () => {
     );
   });
 
-  it('a frozen Redis is replaced by the fallback within its timeout, and used again when it responds', async () => {
+  it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
     const compiled = compile(
       limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: AGE }] }),
     );

@@ -1,3 +1,12 @@
+/**
+ * Reads what calls to LLM APIs may cost, and makes servers report the tokens that they have used.
+ *
+ * Requests are extended, not rewritten: fields are inserted before the last `}`. Parsing and
+ * writing the body again would change large numbers, and defeat the prompt cache of the server.
+ *
+ * The server decides whether it knows an added field. If it responds with 400 or 422, it gets the
+ * request without the field. This is not remembered, because the models behind one server differ.
+ */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../core/http.ts';
 import type { LimitedRequest, RequestFields } from '../../request/limited-request.ts';

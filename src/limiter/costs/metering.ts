@@ -11,7 +11,7 @@ import type { Demand, InvalidRequest } from '../demands.ts';
 import { smallestCapacity } from '../demands.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
-import type { Plan, PlannedRate } from '../plans.ts';
+import type { Plan, PlannedRate } from '../plan.ts';
 import type { Charges, Meter } from '../request-decision.ts';
 import { Estimates } from './estimates.ts';
 import { LLM_RESPONSE_PATHS, LlmCall, tokensOf, usesTokens } from './llm-tokens.ts';

@@ -1,3 +1,7 @@
+/**
+ * Reads numbers from response bodies while they stream. Each number is read at its path in the
+ * JSON, because a search for its name would also find text of the model or the client.
+ */
 import { Buffer } from 'node:buffer';
 import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';

@@ -5,7 +5,7 @@ import { playStreams } from './play-streams.ts';
 const SEEDS = [1, 2, 3];
 
 for (const algorithm of ['fixed-window', 'sliding-window']) {
-  it(`${algorithm}: streams use 93 to 102% of a limit in the median, and at most 107% in 99 of 100 windows`, async () => {
+  it(`${algorithm}: streams use 93 to 102% of a limit (median), at most 107% (p99)`, async () => {
     const used: number[] = [];
     for (const seed of SEEDS)
       used.push(...(await playStreams({ rate: '100000/1m', algorithm }, 100, seed)));

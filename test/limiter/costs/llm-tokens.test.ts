@@ -140,7 +140,8 @@ test('requests without a maximum get one, in the field that the server accepts',
   assert.deepEqual(bodies(chat('{"max_tokens":7}', options)), [undefined]);
   assert.deepEqual(bodies(chat('{"stream":true,"max_tokens":null}', options)), [
     '{"stream":true,"max_tokens":null,"max_tokens":50,"stream_options":{"include_usage":true}}',
-    '{"stream":true,"max_tokens":null,"max_completion_tokens":50,"stream_options":{"include_usage":true}}',
+    '{"stream":true,"max_tokens":null,"max_completion_tokens":50,' +
+      '"stream_options":{"include_usage":true}}',
     '{"stream":true,"max_tokens":null,"max_tokens":50}',
   ]);
   const signed = chat('{"n":1}', {
@@ -155,7 +156,7 @@ test('requests without a maximum get one, in the field that the server accepts',
   assert.equal(callOf('/v1/embeddings', '{"input":"a"}', options).body, undefined);
 });
 
-test('each stream asks for the usage, because a server can have models that reject the question', () => {
+test('each stream asks for the usage, because only some models of a server may reject it', () => {
   const call = chat('{"stream":true}');
   assert(call.rejected());
   call.begin(STREAM);
@@ -207,9 +208,11 @@ test('an event is passed on as soon as it is complete', () => {
 
 test('responses report their tokens in several ways', () => {
   const chatUsage =
-    '{"prompt_tokens":24,"completion_tokens":8,"total_tokens":32,"prompt_tokens_details":{"cached_tokens":23}}';
+    '{"prompt_tokens":24,"completion_tokens":8,"total_tokens":32,' +
+    '"prompt_tokens_details":{"cached_tokens":23}}';
   const responsesUsage =
-    '{"input_tokens":24,"output_tokens":8,"total_tokens":32,"input_tokens_details":{"cached_tokens":23}}';
+    '{"input_tokens":24,"output_tokens":8,"total_tokens":32,' +
+    '"input_tokens_details":{"cached_tokens":23}}';
   const cases: [string, ReturnType<typeof tokensOf>][] = [
     [`{"usage":${chatUsage}}`, { input: 24, cachedInput: 23, output: 8 }],
     [
@@ -223,11 +226,13 @@ test('responses report their tokens in several ways', () => {
     ],
     // Anthropic's input does not include the cached part.
     [
-      '{"usage":{"input_tokens":1,"cache_read_input_tokens":20,"cache_creation_input_tokens":3,"output_tokens":8}}',
+      '{"usage":{"input_tokens":1,"cache_read_input_tokens":20,' +
+        '"cache_creation_input_tokens":3,"output_tokens":8}}',
       { input: 24, cachedInput: 20, output: 8 },
     ],
     [
-      'data: {"message":{"usage":{"input_tokens":1,"cache_read_input_tokens":23,"output_tokens":2}}}\n\ndata: {"usage":{"output_tokens":8}}\n\n',
+      'data: {"message":{"usage":{"input_tokens":1,"cache_read_input_tokens":23,' +
+        '"output_tokens":2}}}\n\ndata: {"usage":{"output_tokens":8}}\n\n',
       { input: 24, cachedInput: 23, output: 8 },
     ],
     [

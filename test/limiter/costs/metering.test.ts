@@ -192,7 +192,7 @@ describe('LLM tokens', () => {
     assert.equal(local.groups.length, 0);
   });
 
-  it('reserves what recent responses of the key have cost, and more while a longer one streams', () => {
+  it('reserves what recent responses have cost, and more while a longer one streams', () => {
     const { set, local } = tokens({ rates: [{ count: 10_000, windowMs: 60_000 }] });
     const event = `data: ${JSON.stringify({ choices: [{ delta: { content: 'x' } }] })}\n\n`;
     const stream = (count: number): void => {
@@ -232,7 +232,7 @@ describe('LLM tokens', () => {
     assert(local.total - before < 150, `${local.total - before} for 20 tokens`);
   });
 
-  it('a stream without usage is charged for all of its input, even if the request cannot be read', () => {
+  it('a stream without usage is charged for all input, even of an unreadable request', () => {
     const { set, local } = tokens();
     const request = { ...facts({ method: 'POST', path: '/v1/chat/completions' }), bodyBytes: 0 };
     const decided = allowed(set.decide(request));

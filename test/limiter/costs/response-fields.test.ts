@@ -37,7 +37,8 @@ test('JSON is read in pieces of any size, on one or several lines', async () => 
 
 test('of several events, the last one with a value counts', async () => {
   const body = [
-    'event: message_start\ndata: {"message":{"usage":{"input_tokens":24}},"usage":{"output_tokens":1}}\n\n',
+    'event: message_start\ndata: {"message":{"usage":{"input_tokens":24}},' +
+      '"usage":{"output_tokens":1}}\n\n',
     ': comment\n\n',
     'data: {"delta":{"text":"\\"usage\\":{\\"output_tokens\\":99}"},"usage":null}\n\n',
     'event: message_delta\r\ndata: {"usage":{"output_tokens":8}}\r\n\r\n',

@@ -1,0 +1,134 @@
+/**
+ * Finds the override in the configuration that applies to a key.
+ *
+ * A pattern matches the key as written, including the tags of later sources (`ip=10.*`). Otherwise,
+ * a pattern for addresses would also match API keys, which clients choose.
+ */
+import { BoundedCache } from '../core/bounded-cache.ts';
+import { CidrSet } from '../core/ip-address.ts';
+import { compileGlob } from '../core/patterns.ts';
+import type { KeyReader } from '../request/key.ts';
+import { hasHash } from '../request/key-hash.ts';
+
+/**
+ * Returns the value of the first override whose pattern matches a key, or the default.
+ *
+ * @param ip the complete client address, if it is known. A key has only a prefix of an IPv6 address
+ */
+export type OverrideLookup<T> = (key: string, ip?: string) => T;
+
+type Matcher = (key: string, ip: string | undefined) => boolean;
+
+/** The value of an override, and its position in the configuration. */
+interface Ranked<T> {
+  readonly order: number;
+  readonly value: T;
+}
+
+/** From this number of patterns on, a lookup in a cache is cheaper than a search. */
+const CACHE_FROM_PATTERNS = 8;
+const CACHE_SIZE = 4_096;
+/** Longer keys are not cached. This limits the cache to about 1 MB per limit. */
+const MAX_CACHED_KEY = 128;
+
+/**
+ * Prepares the search for overrides.
+ *
+ * @param rules the patterns in the order of the configuration, normalized like keys
+ * @param otherwise the value if no pattern matches
+ */
+export function overrideLookup<T>(
+  rules: readonly { readonly pattern: string; readonly value: T }[],
+  otherwise: T,
+  reader: KeyReader,
+): OverrideLookup<T> {
+  if (rules.length === 0) return () => otherwise;
+
+  const exact = new Map<string, Ranked<T>>();
+  const patterns: (Ranked<T> & { readonly matches: Matcher })[] = [];
+  let hasAddresses = false;
+  for (const [order, { pattern, value }] of rules.entries()) {
+    const matchesAddress = addressMatcher(pattern, reader.addressTags);
+    if (matchesAddress !== undefined) hasAddresses = true;
+
+    const matches = matchesAddress ?? globMatcher(pattern, reader);
+    if (matches !== undefined) {
+      patterns.push({ order, matches, value });
+      continue;
+    }
+
+    // Operators may know only the ID of a key, because logs and the busiest keys show no more.
+    for (const text of [pattern, reader.idOf(pattern)]) {
+      if (!exact.has(text)) exact.set(text, { order, value });
+    }
+  }
+
+  const hasHashes = rules.some(({ pattern }) => hasHash(pattern));
+  const search: OverrideLookup<T> = (key, ip) => {
+    const hit = exact.get(hasHashes ? reader.idOf(key) : key);
+    for (const pattern of patterns) {
+      if (hit !== undefined && hit.order < pattern.order) break;
+      if (pattern.matches(key, ip)) return pattern.value;
+    }
+    return hit === undefined ? otherwise : hit.value;
+  };
+  return patterns.length < CACHE_FROM_PATTERNS ? search : cached(search, hasAddresses);
+}
+
+/** Compiles a pattern with `*`. Returns `undefined` for other patterns. */
+function globMatcher(pattern: string, reader: KeyReader): Matcher | undefined {
+  if (!pattern.includes('*')) return undefined;
+
+  const matches = compileGlob(pattern);
+  return hasHash(pattern) ? (key) => matches(reader.hashCredentials(key)) : matches;
+}
+
+/**
+ * Compiles a pattern that contains an IPv6 address or an address block, such as `10.0.0.0/8` or
+ * `ip=2001:db8::1,orders`. Returns `undefined` for other patterns.
+ */
+function addressMatcher(
+  pattern: string,
+  addressTags: readonly (string | undefined)[],
+): Matcher | undefined {
+  const parts = addressTags.length === 1 ? [pattern] : pattern.split(',');
+  const blocks = parts.map((part, i) => blockMatcher(part, addressTags[i]));
+  if (blocks.every((block) => block === undefined)) return undefined;
+
+  const matchers = parts.map((part, i): Matcher => blocks[i] ?? compileGlob(part));
+  if (matchers.length === 1) return matchers[0];
+  return (key, ip) => {
+    // An operator can write more parts than the key has.
+    const texts = key.split(',');
+    return matchers.every((matches, i) => matches(texts[i] ?? '', ip));
+  };
+}
+
+/** Compiles one part of a pattern if it is an IPv6 address or an address block after `tag`. */
+function blockMatcher(part: string, tag: string | undefined): Matcher | undefined {
+  if (tag === undefined || !part.startsWith(tag)) return undefined;
+
+  const address = part.slice(tag.length);
+  if (!/[/:]/.test(address) || address.includes('*')) return undefined;
+
+  const block = new CidrSet([address]);
+  return (text, ip) =>
+    text.startsWith(tag) && block.contains(ip ?? text.slice(tag.length).replace(/\/.*/, ''));
+}
+
+function cached<T>(search: OverrideLookup<T>, dependsOnAddress: boolean): OverrideLookup<T> {
+  // Values are wrapped, so that `undefined` can be cached, too.
+  const results = new BoundedCache<string, { readonly value: T }>(CACHE_SIZE);
+
+  return (key, ip) => {
+    const text = dependsOnAddress && ip !== undefined ? `${ip} ${key}` : key;
+    if (text.length > MAX_CACHED_KEY) return search(key, ip);
+
+    const hit = results.get(text);
+    if (hit !== undefined) return hit.value;
+
+    const value = search(key, ip);
+    results.set(text, { value });
+    return value;
+  };
+}

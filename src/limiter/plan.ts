@@ -1,0 +1,161 @@
+/**
+ * Turns the numbers of a limit, an override or a customer's plan into the rates that are checked.
+ *
+ * Plans are created once, and not per request: strategies compare policies by identity to know
+ * whether a lease or a denial still holds. An upgrade of a customer therefore applies at once.
+ */
+import assert from 'node:assert/strict';
+import type { Policy } from '../algorithms/algorithm.ts';
+import { ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
+import type { LimitConfig } from '../config/config.ts';
+import type { PlanShape } from '../config/schema.ts';
+import type { Period } from '../core/calendar.ts';
+import { periodAt } from '../core/calendar.ts';
+import type { Clock } from '../core/clock.ts';
+import { isReplicated } from '../core/sharings.ts';
+import { hashLong } from '../request/key-hash.ts';
+import { escapeValue } from '../request/key-text.ts';
+import { preflightPolicy } from './preflight.ts';
+import type { PolicyItem } from './rate-limit-headers.ts';
+import { policyItem } from './rate-limit-headers.ts';
+import { totalName, usageUnitOf } from './usage-periods.ts';
+
+/** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */
+export interface Plan {
+  /** The pattern of an override, `plan pro` or `record`. The limit's own plan has no name. */
+  readonly name: string | undefined;
+  /** If it is set, the key is denied for this reason, regardless of its usage. */
+  readonly block: 'blocked-key' | 'unverified-token' | undefined;
+  /** At least one rate, or `undefined` if the key is unlimited or blocked. */
+  readonly rates: readonly PlannedRate[] | undefined;
+  /** The rates for CORS preflights, which have separate counters. */
+  readonly preflightRates: readonly PlannedRate[] | undefined;
+  /** All policies of the plan, in the format of RateLimit-Policy. */
+  readonly policyField: string;
+  /** The name under which usage is counted for invoices. Only limits with a calendar have it. */
+  readonly total: string | undefined;
+}
+
+/** One rate of a plan. Each key has one counter for it. */
+export interface PlannedRate {
+  readonly policy: Policy;
+  /** The most units that a key can use at once. */
+  readonly capacity: number;
+  /** The name of a counter consists of this prefix and the ID of the key. */
+  readonly counterPrefix: string;
+  readonly item: PolicyItem;
+  /** A text for operators, such as `100/1m sliding-window, 36 buckets`. */
+  readonly description: string;
+}
+
+/** The numbers that replace those of the limit. */
+export type PlanNumbers = Partial<PlanShape>;
+
+/** Returns the plan at this time for a customer whose months begin on `firstDay`. */
+export type PlanAt = (firstDay?: number) => Plan;
+
+/** A plan, and the time in which none of its calendar periods ends. */
+interface DatedPlan extends Period {
+  readonly plan: Plan;
+}
+
+const DEFAULT_CALENDAR = { timeZone: 'UTC', firstDay: 1 };
+
+/** Prepares a plan. If it follows a calendar, it is created anew whenever a period has ended. */
+export function compilePlan(
+  config: LimitConfig,
+  numbers: PlanNumbers,
+  name: string | undefined,
+  clock: Clock,
+): PlanAt {
+  const units = (numbers.rates ?? config.rates).flatMap((rate) => rate.calendar ?? []);
+  const usageUnit = usageUnitOf(config) ?? units[0];
+  if (usageUnit === undefined) {
+    const plan = planOf(config, numbers, name, []);
+    return () => plan;
+  }
+
+  const { calendar = DEFAULT_CALENDAR } = config;
+  const byFirstDay: DatedPlan[] = [];
+  return (firstDay = calendar.firstDay) => {
+    const now = clock.now();
+    const last = byFirstDay[firstDay];
+    if (last !== undefined && now >= last.start && now < last.end) return last.plan;
+
+    const ownCalendar = { ...calendar, firstDay };
+    const periods = [usageUnit, ...units].map((unit) => periodAt(now, unit, ownCalendar));
+    const plan = planOf(config, numbers, name, periods);
+    const start = Math.max(...periods.map((period) => period.start));
+    const end = Math.min(...periods.map((period) => period.end));
+    byFirstDay[firstDay] = { start, end, plan };
+    return plan;
+  };
+}
+
+/** Creates a plan for the period of its usage, and one period for each rate with a calendar. */
+function planOf(
+  config: LimitConfig,
+  numbers: PlanNumbers,
+  name: string | undefined,
+  [usagePeriod, ...ratePeriods]: readonly Period[],
+): Plan {
+  const total = usagePeriod && totalName(config.name, usagePeriod);
+  const block = numbers.deny === true ? 'blocked-key' : undefined;
+  if (block !== undefined || numbers.unlimited === true) {
+    return { name, block, rates: undefined, preflightRates: undefined, policyField: '', total };
+  }
+
+  const policies = policiesOf(config, numbers, ratePeriods);
+  const rates = policies.map((policy) =>
+    plannedRate(config, policy, policyItem(config.name, policy, policies.length > 1), false),
+  );
+  const preflightRates = rates.map(({ policy, item }) =>
+    plannedRate(config, preflightPolicy(policy), item, true),
+  );
+  const policyField = rates.map(({ item }) => item.policy).join(', ');
+  return { name, block, rates, preflightRates, policyField, total };
+}
+
+function policiesOf(
+  config: LimitConfig,
+  numbers: PlanNumbers,
+  periods: readonly Period[],
+): Policy[] {
+  const rates = numbers.rates ?? config.rates;
+  // The burst of the limit applies only to the rates of the limit.
+  const defaultBurst = numbers.rates === undefined ? config.burst : undefined;
+  const rolling = ALGORITHMS[config.algorithm].policies({
+    ...config,
+    rates: rates.filter(({ calendar }) => calendar === undefined),
+    burst: numbers.burst ?? defaultBurst,
+    max: numbers.max ?? config.max,
+  });
+
+  const calendarRates = rates.filter(({ calendar }) => calendar !== undefined);
+  const dated = calendarRates.map(({ count }, i): Policy => {
+    const period = periods[i];
+    assert(period !== undefined, 'each rate with a calendar has a period');
+    const { start, end } = period;
+    return { algorithm: 'calendar-window', limit: count, windowMs: end - start, end };
+  });
+  return [...rolling, ...dated];
+}
+
+function plannedRate(
+  { name, sharing }: LimitConfig,
+  policy: Policy,
+  item: PolicyItem,
+  isPreflight: boolean,
+): PlannedRate {
+  const algorithm = algorithmOf(policy);
+  // Names of counters are printable ASCII without spaces, and `:` separates their parts.
+  const limit = hashLong(escapeValue(name).replaceAll(':', '%3A'));
+  const description = algorithm.describe(policy, isReplicated(sharing));
+  return {
+    policy,
+    capacity: algorithm.capacity(policy),
+    counterPrefix: `${limit}:${isPreflight ? 'preflight.' : ''}${algorithm.stateId(policy)}:`,
+    item,
+    description: isPreflight ? `CORS preflights: ${description}` : description,
+  };
+}

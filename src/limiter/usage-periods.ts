@@ -1,0 +1,18 @@
+/** Names the periods in which the usage of a limit is added up for invoices. */
+import type { LimitConfig } from '../config/config.ts';
+import type { Period } from '../core/calendar.ts';
+import type { CalendarUnit } from '../core/types.ts';
+import { hashLong } from '../request/key-hash.ts';
+import { escapeValue } from '../request/key-text.ts';
+
+/** Returns the longest calendar unit of a limit and its plans, if any rate follows a calendar. */
+export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {
+  const ratesOfPlans = [...plans.values()].flatMap((plan) => plan.rates ?? []);
+  const longestFirst = [...ratesOfPlans, ...rates].sort((a, b) => b.windowMs - a.windowMs);
+  return longestFirst.find(({ calendar }) => calendar !== undefined)?.calendar;
+}
+
+/** Returns the name under which the usage of a limit in one period is stored. */
+export function totalName(limit: string, { start, end }: Period): string {
+  return `${hashLong(escapeValue(limit))}:${start / 1_000}-${end / 1_000}`;
+}
