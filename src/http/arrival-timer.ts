@@ -1,3 +1,4 @@
+/** The timeouts for clients that send their requests slowly or not at all. */
 import type { ServerConfig } from '../config/config.ts';
 
 /**

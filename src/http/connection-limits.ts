@@ -1,3 +1,4 @@
+/** Protects a listener from clients that open too many connections or hold too much memory. */
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { ConnectionCloseReason, Telemetry } from '../core/telemetry.ts';
@@ -23,7 +24,7 @@ const LOG_INTERVAL_MS = 10_000;
 /** One open connection, as counted by `ConnectionLimits`. A new connection is idle. */
 export class OpenConnection {
   readonly #limits: ConnectionLimits;
-  /** undefined: only the total limit applies. */
+  /** The address of the client. Without it, only the total limit applies. */
   readonly client: string | undefined;
   readonly close: () => void;
   /**
@@ -82,7 +83,7 @@ export class ConnectionLimits {
   /**
    * Adds a new connection, and closes an idle one if a limit is reached.
    *
-   * @param client undefined: only the total limit applies
+   * @param client the address of the client. Without it, only the total limit applies
    */
   add(client: string | undefined, close: () => void): OpenConnection {
     const { maxConnections, maxConnectionsPerClient } = this.#options;

@@ -6,6 +6,7 @@ import { corsFields } from './http-errors.ts';
 import type { ProblemResponse } from './problem-response.ts';
 import { integerField, messageField, textField } from './protobuf.ts';
 
+// The status codes of gRPC (grpc/doc/statuscodes.md).
 const UNKNOWN = 2;
 const DEADLINE_EXCEEDED = 4;
 const PERMISSION_DENIED = 7;
@@ -35,24 +36,29 @@ const STATUS_CODES: Readonly<Record<number, number>> = {
   504: DEADLINE_EXCEEDED,
 };
 
+/** The field `grpc-retry-pushback-ms` is a signed integer of 32 bits. */
+const MAX_PUSHBACK_MS = 2 ** 31 - 1;
+
 type GrpcError = Pick<ProblemResponse, 'status' | 'detail'>;
 
 /**
- * The content type of a gRPC or gRPC-Web call; undefined for other requests.
- * @param raw fields of the request, flat
+ * Returns the content type of a gRPC or gRPC-Web call, or `undefined` for other requests.
+ * @param raw the alternating names and values of the request's fields
  */
 function grpcType(raw: readonly string[]): string | undefined {
   const type = fieldValue(raw, 'content-type');
   return type !== undefined && /^application\/grpc(?:$|[-+;])/i.test(type) ? type : undefined;
 }
 
+/** Whether the header fields belong to a gRPC or gRPC-Web call. */
 export function isGrpc(raw: readonly string[]): boolean {
   return grpcType(raw) !== undefined;
 }
 
 /**
- * An error that Sluice generates, in the format of gRPC.
- * @returns undefined for other requests
+ * Formats an error of Sluice for a gRPC client. Returns `undefined` for other requests.
+ * @param added the fields that limits add to the response
+ * @param raw the fields of the request
  */
 export function grpcResponse(
   error: GrpcError,
@@ -61,6 +67,7 @@ export function grpcResponse(
 ): OwnResponse | undefined {
   const contentType = grpcType(raw);
   if (contentType === undefined) return undefined;
+
   const fields = grpcStatus(error, fieldValue(added, 'retry-after'));
   return {
     status: 200,
@@ -71,8 +78,8 @@ export function grpcResponse(
 }
 
 /**
- * The trailers that end a call after its response has begun.
- * @returns undefined if the request is not gRPC. The trailers of gRPC-Web are a part of the body
+ * Returns the trailers that end a call after its response has begun. Returns `undefined` for other
+ * requests, including gRPC-Web, whose trailers are a part of the body.
  */
 export function grpcTrailers(error: GrpcError, raw: readonly string[]): string[] | undefined {
   const type = grpcType(raw);
@@ -86,9 +93,11 @@ function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefine
   const fields = statusFields(code, detail);
   const seconds = Number(retryAfter);
   if (Number.isNaN(seconds)) return fields;
-  // An Int32. Retries of the gRPC library wait that long.
-  fields.push('grpc-retry-pushback-ms', String(Math.min(seconds * 1_000, 2 ** 31 - 1)));
-  // google.rpc.Status with a google.rpc.RetryInfo, which applications can read.
+
+  // The gRPC library waits for this time before it retries.
+  fields.push('grpc-retry-pushback-ms', String(Math.min(seconds * 1_000, MAX_PUSHBACK_MS)));
+
+  // The details are a google.rpc.Status with a google.rpc.RetryInfo, which applications can read.
   const retryInfo = messageField(1, integerField(1, seconds));
   const any = textField(1, 'type.googleapis.com/google.rpc.RetryInfo') + messageField(2, retryInfo);
   const message = integerField(1, code) + textField(2, detail) + messageField(3, any);
@@ -96,10 +105,7 @@ function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefine
   return fields;
 }
 
-/**
- * The end of a call.
- * @param code of gRPC
- */
+/** Returns the fields that end a call with a status code of gRPC and a message. */
 export function statusFields(code: number, message: string): string[] {
   return [
     'grpc-status',
@@ -118,9 +124,11 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   n: 1e-6,
 };
 
-/** Milliseconds that the client waits for the end of the call; undefined if it sets no deadline. */
+/** Returns how many milliseconds the client waits for the call, if it has set a deadline. */
 export function grpcTimeout(raw: readonly string[]): number | undefined {
-  const [, digits, unit = ''] =
-    /^(\d{1,8})([HMSmun])$/.exec(fieldValue(raw, 'grpc-timeout') ?? '') ?? [];
-  return digits === undefined ? undefined : Number(digits) * (UNIT_MS[unit] ?? 0);
+  const timeout = fieldValue(raw, 'grpc-timeout');
+  if (timeout === undefined || !/^\d{1,8}[A-Za-z]$/.test(timeout)) return undefined;
+
+  const unitMs = UNIT_MS[timeout.slice(-1)];
+  return unitMs === undefined ? undefined : Number(timeout.slice(0, -1)) * unitMs;
 }

@@ -1,3 +1,4 @@
+/** Combines the writes of one turn of the event loop, to save system calls. */
 import type { Socket } from 'node:net';
 import type { Clock } from '../core/clock.ts';
 

@@ -1,3 +1,4 @@
+/** The error responses that the gateway itself sends to clients. */
 import { fieldValue, STATUS_CODES } from '../core/http.ts';
 import { fieldNames, hasField } from './http-syntax.ts';
 import type { ProblemResponse } from './problem-response.ts';
@@ -41,7 +42,8 @@ export const HTTP_ERRORS = {
   ambiguousPath: httpError(
     'ambiguous_path',
     400,
-    'The path has a backslash, an encoded slash or a dot segment with parameters, which servers read differently.',
+    'The path has a backslash, an encoded slash or a dot segment with parameters, ' +
+      'which servers read differently.',
   ),
   body: httpError(
     'bad_body',
@@ -80,7 +82,8 @@ export const HTTP_ERRORS = {
   mediaType: httpError(
     'unsupported_media_type',
     415,
-    'The request body must be JSON or a form, in UTF-8 and not compressed: a rate limit depends on it.',
+    'The request body must be JSON or a form, in UTF-8 and not compressed: ' +
+      'a rate limit depends on it.',
   ),
   expectation: httpError(
     'expectation_failed',

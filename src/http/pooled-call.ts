@@ -1,3 +1,4 @@
+/** The state of a request to an upstream, from waiting for a connection to its end. */
 import type { Buffer } from 'node:buffer';
 import type {
   FailureKind,

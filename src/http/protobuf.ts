@@ -10,10 +10,13 @@ import { Buffer } from 'node:buffer';
 /** The wire types of numbers, and of fields that start with their length. */
 const VARINT = 0;
 const LENGTH = 2;
+const WIRE_TYPE_BITS = 3;
+/** Each byte of a varint is a digit in this base. Adding the base marks that more digits follow. */
+const BASE = 128;
 
 /** Writes an unsigned number, unless it is 0. */
 export function integerField(field: number, value: number): string {
-  return value === 0 ? '' : varint(field * 8 + VARINT) + varint(value);
+  return value === 0 ? '' : tag(field, VARINT) + varint(value);
 }
 
 /** Writes a string, unless it is empty. */
@@ -23,10 +26,14 @@ export function textField(field: number, value: string): string {
 
 /** Writes a nested message with the fields in `content`, even if there are none. */
 export function messageField(field: number, content: string): string {
-  return varint(field * 8 + LENGTH) + varint(content.length) + content;
+  return tag(field, LENGTH) + varint(content.length) + content;
+}
+
+function tag(field: number, wireType: number): string {
+  return varint((field << WIRE_TYPE_BITS) | wireType);
 }
 
 function varint(value: number): string {
-  if (value < 128) return String.fromCharCode(value);
-  return String.fromCharCode((value % 128) + 128) + varint(Math.floor(value / 128));
+  if (value < BASE) return String.fromCharCode(value);
+  return String.fromCharCode((value % BASE) + BASE) + varint(Math.floor(value / BASE));
 }

@@ -1,3 +1,4 @@
+/** Reads HAProxy's PROXY protocol, versions 1 and 2, in which load balancers name clients. */
 import { Buffer } from 'node:buffer';
 import { canonicalIp } from '../core/ip-address.ts';
 import { ArrivalTimer } from './arrival-timer.ts';
@@ -81,6 +82,7 @@ export class ProxyProtocol implements ConnectionProtocol {
   }
 }
 
+/** A complete header of the PROXY protocol. */
 export interface ProxyHeader {
   /** In bytes. */
   readonly length: number;

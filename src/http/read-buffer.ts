@@ -1,3 +1,4 @@
+/** The buffer that sockets are read into, and functions that copy and free received bytes. */
 import { Buffer } from 'node:buffer';
 
 /** Size of the buffers for reading from upstreams: a response of 64 KiB fits with its header. */

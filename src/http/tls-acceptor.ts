@@ -1,3 +1,4 @@
+/** Terminates TLS for client connections. */
 import { constants, hash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';

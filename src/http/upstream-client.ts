@@ -4,6 +4,7 @@ import type { LookupFunction } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { UpstreamConfig } from '../config/config.ts';
 
+/** A request as it is sent to a server, in any version of HTTP. */
 export interface UpstreamRequest {
   readonly method: string;
   /** Origin-form, or `*`. */
@@ -47,6 +48,7 @@ export type FailureKind =
   /** The client already uses its share of the connections. */
   | 'client_limit';
 
+/** Describes why a call has ended without a complete response. */
 export interface UpstreamFailure {
   readonly kind: FailureKind;
   /**
@@ -128,7 +130,7 @@ export interface UpstreamClient {
 /** One of the servers behind a name. Certificates and `Host` are still those of the name. */
 export interface ServerAddress {
   readonly name: string;
-  /** undefined: that of the origin. */
+  /** Replaces the port of the origin, if it is set. */
   readonly port: number | undefined;
   readonly lookup: LookupFunction;
 }
@@ -136,7 +138,7 @@ export interface ServerAddress {
 export interface UpstreamClientOptions {
   /** `http://host:port` or `https://host:port`. */
   readonly origin: string;
-  /** undefined: all that the system finds. */
+  /** The only server to connect to. Without it, any address that the system finds is used. */
   readonly address?: ServerAddress | undefined;
   /** Current number of addresses that the name in `origin` has. They share `maxConnections`. */
   readonly addresses: () => number;
@@ -146,7 +148,7 @@ export interface UpstreamClientOptions {
    */
   readonly maxAgeMs: () => number;
   readonly maxConnections: number;
-  /** Maximum connections in use by one client; undefined: as many as are free. */
+  /** The maximum connections in use by one client. Without it, a client may use all of them. */
   readonly maxConnectionsPerClient: number | undefined;
   readonly connectTimeoutMs: number;
   readonly tls: UpstreamConfig['tls'] | undefined;

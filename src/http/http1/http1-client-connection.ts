@@ -2,6 +2,7 @@
  * Sends requests to an upstream server over HTTP/1.1, on a plain socket. In the same benchmark,
  * undici took 39 µs of CPU time per request, and this client 25 µs.
  */
+
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
@@ -12,6 +13,13 @@ import type { HeldWrites } from '../held-writes.ts';
 import { IDEMPOTENT } from '../http-syntax.ts';
 import type { CallCarrier, ClientShare, PooledCall } from '../pooled-call.ts';
 import { freeChunk, READ_BYTES, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import {
+  isBodiless,
+  isInformational,
+  NO_CONTENT,
+  NOT_MODIFIED,
+  SWITCHING_PROTOCOLS,
+} from '../statuses.ts';
 import type { UpstreamRequest } from '../upstream-client.ts';
 import type { Origin, SocketError } from '../upstream-socket.ts';
 import { internalError, openSocket, socketError } from '../upstream-socket.ts';
@@ -332,11 +340,11 @@ export class Http1ClientConnection implements CallCarrier {
     const isBare = text.charCodeAt(headEnd) === LF;
     const headLength = headEnd + (isBare ? BARE_HEAD_END : HEAD_END).length;
     const bodyAt = from + headLength - earlierBytes;
-    if (head.status === 101) {
+    if (head.status === SWITCHING_PROTOCOLS) {
       this.#upgraded(call, head, fresh.subarray(bodyAt, size));
       return size;
     }
-    if (head.status < 200) {
+    if (isInformational(head.status)) {
       call.handler.onInformation(head.status, head.fields);
       return bodyAt;
     }
@@ -372,7 +380,7 @@ export class Http1ClientConnection implements CallCarrier {
     this.#head = head;
     if (head.isPersonal) this.session = call.request.session;
 
-    const hasNoBody = status === 204 || status === 304 || call.request.method === 'HEAD';
+    const hasNoBody = isBodiless(status, call.request.method);
     this.#left = hasNoBody ? 0 : head.length;
     if (this.#left === CHUNKED) this.#chunks = new ChunkDecoder(true);
     call.handler.onHead(status, head.fields);
@@ -491,8 +499,8 @@ function startsWithText(bytes: Buffer, at: number, end: number, text: string): b
  * reused then.
  */
 function announcesBody(head: ResponseHeadText): boolean {
-  if (head.status === 204) return head.length === CHUNKED || head.length > 0;
-  return head.status === 304 && head.length === CHUNKED;
+  if (head.status === NO_CONTENT) return head.length === CHUNKED || head.length > 0;
+  return head.status === NOT_MODIFIED && head.length === CHUNKED;
 }
 
 /** The header of a request with its framing, up to and including the empty line. Latin-1. */

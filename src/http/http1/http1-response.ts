@@ -1,3 +1,5 @@
+/** Writes responses to clients that use HTTP/1.0 or HTTP/1.1 (RFC 9112). */
+
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { STATUS_CODES } from '../../core/http.ts';
@@ -9,6 +11,7 @@ import type {
   ResponseHead,
 } from '../http-message.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
+import { isBodiless, NO_CONTENT } from '../statuses.ts';
 
 /**
  * Bodies of up to this size are sent in one string with the header, because a single write is
@@ -83,7 +86,7 @@ export class Http1Response implements ClientResponse {
     const { complete, framing, head, version, received } = this.#request;
     const drains =
       complete || (framing === 'length' && (head.contentLength ?? 0) - received <= DRAIN_BYTES);
-    if (!drains || (version === '1.0' && status === 204)) this.shouldKeepAlive = false;
+    if (!drains || (version === '1.0' && status === NO_CONTENT)) this.shouldKeepAlive = false;
     const text = startText(status, fields) + this.#endText(false);
     this.#finish(this.#hasNoBody(status) ? text : text + body);
   }
@@ -106,7 +109,11 @@ export class Http1Response implements ClientResponse {
   flush(): boolean {
     const head = this.#head;
     if (head === undefined) return true;
-    const text = this.#headText(head, head.status === 204 ? undefined : head.contentLength, true);
+    const text = this.#headText(
+      head,
+      head.status === NO_CONTENT ? undefined : head.contentLength,
+      true,
+    );
     const body = this.#takeBody();
     if (body !== undefined && !this.#hasNoBody(head.status)) return this.#write(text, body);
     this.#socket.write(text, 'latin1');
@@ -119,7 +126,7 @@ export class Http1Response implements ClientResponse {
     if (head !== undefined) {
       const body = this.#takeBody();
       const hasNoBody = this.#hasNoBody(head.status);
-      const declared = head.status === 204 ? undefined : head.contentLength;
+      const declared = head.status === NO_CONTENT ? undefined : head.contentLength;
       // Only chunks can carry trailers.
       const isChunked =
         trailers.length > 0 && declared === undefined && this.#request.version !== '1.0';
@@ -186,7 +193,7 @@ export class Http1Response implements ClientResponse {
   }
 
   #hasNoBody(status: number): boolean {
-    return status === 204 || status === 304 || this.#request.method === 'HEAD';
+    return isBodiless(status, this.#request.method);
   }
 
   #takeBody(): Buffer | undefined {
@@ -198,7 +205,7 @@ export class Http1Response implements ClientResponse {
 
   /**
    * The header with its framing.
-   * @param length value of Content-Length; undefined: omit the field
+   * @param length the value of Content-Length. Without it, the field is omitted
    */
   #headText(head: ResponseHead, length: number | undefined, mayChunk: boolean): string {
     this.#head = undefined;

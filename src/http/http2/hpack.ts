@@ -261,7 +261,7 @@ interface KnownName {
   /** The start of a literal field with this name, without and with adding it to the table. */
   readonly literal: string;
   readonly literalToIndex: string;
-  /** The last value sent, and the number of its entry in the table; 0: it has none. */
+  /** The last value sent, and the number of its entry in the table, which is 0 without an entry. */
   value: string;
   entry: number;
 }

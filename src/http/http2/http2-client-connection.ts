@@ -1,8 +1,11 @@
+/** Sends requests to an upstream over HTTP/2 (RFC 9113), and reads their responses. */
+
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { CallCarrier, PooledCall } from '../pooled-call.ts';
+import { isBodiless, isInformational } from '../statuses.ts';
 import type { UpstreamRequest } from '../upstream-client.ts';
 import type { Origin, SocketError } from '../upstream-socket.ts';
 import { internalError, openSocket } from '../upstream-socket.ts';
@@ -71,8 +74,8 @@ export class Http2ClientConnection implements SessionOwner {
   /** Number of requests. */
   #aborted = 0;
   /**
-   * When the first request was sent after the last data of the server; undefined: none was sent.
-   * Monotonic milliseconds.
+   * When the first request since the server's last data was sent, in monotonic milliseconds. It is
+   * not set if no request was sent since then.
    */
   #unansweredSince: number | undefined = undefined;
 
@@ -257,7 +260,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   readonly #isReused: boolean;
   /** The final response header was received. */
   #hasHead = false;
-  /** Bytes that are missing of the response body; undefined: unknown. */
+  /** The bytes of the response body that are still to come, if its length is known. */
   #left: number | undefined = undefined;
   #isPaused = false;
   #isFlowing = false;
@@ -363,12 +366,12 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
       this.#malformed('malformed response header');
       return true;
     }
-    if (head.status < 200) {
+    if (isInformational(head.status)) {
       if (!call.over) call.handler.onInformation(head.status, head.fields);
       return false;
     }
     this.#hasHead = true;
-    const hasNoBody = call.request.method === 'HEAD' || head.status === 204 || head.status === 304;
+    const hasNoBody = isBodiless(head.status, call.request.method);
     this.#left = hasNoBody ? 0 : head.contentLength;
     if (isLast && this.#left !== undefined && this.#left > 0)
       this.#malformed('a body that is shorter than Content-Length');

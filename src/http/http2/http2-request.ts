@@ -1,3 +1,4 @@
+/** Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. */
 import { isBlank, isFieldChar, isUpperCase } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
 import { decimal, isTarget, isToken, TOKEN } from '../http-syntax.ts';

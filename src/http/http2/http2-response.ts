@@ -1,3 +1,5 @@
+/** Writes responses to clients that use HTTP/2. */
+
 import { Buffer } from 'node:buffer';
 import type {
   ClientRequest,
@@ -5,6 +7,7 @@ import type {
   ResponseContext,
   ResponseHead,
 } from '../http-message.ts';
+import { isBodiless, NO_CONTENT } from '../statuses.ts';
 import { ERROR } from './frames.ts';
 import type { Http2Stream } from './http2-stream.ts';
 
@@ -144,7 +147,7 @@ export class Http2Response implements ClientResponse {
   }
 
   #hasNoBody(status: number): boolean {
-    return status === 204 || status === 304 || this.#request.method === 'HEAD';
+    return isBodiless(status, this.#request.method);
   }
 
   #takeBody(head: ResponseHead): Buffer[] {
@@ -158,7 +161,7 @@ export class Http2Response implements ClientResponse {
     const { status, contentLength, trailer } = head;
     let block = this.#header(status, head.fields, head.hasDate);
     const { encoder } = this.#stream.session;
-    if (contentLength !== undefined && status !== 204)
+    if (contentLength !== undefined && status !== NO_CONTENT)
       block += encoder.field('content-length', String(contentLength));
     if (trailer !== undefined) block += encoder.field('trailer', trailer);
     this.#stream.header(block, isLast);

@@ -1,0 +1,16 @@
+/** The status codes that change how a response is framed (RFC 9110, 15). */
+
+export const SWITCHING_PROTOCOLS = 101;
+export const NO_CONTENT = 204;
+export const NOT_MODIFIED = 304;
+const FIRST_FINAL_STATUS = 200;
+
+/** Whether another response follows a response with this status, as after `100 Continue`. */
+export function isInformational(status: number): boolean {
+  return status < FIRST_FINAL_STATUS;
+}
+
+/** Whether a final response ends with its header, whatever its fields say (RFC 9112, 6.3). */
+export function isBodiless(status: number, requestMethod: string): boolean {
+  return status === NO_CONTENT || status === NOT_MODIFIED || requestMethod === 'HEAD';
+}
