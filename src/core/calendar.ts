@@ -1,4 +1,6 @@
+/** Calculates the days, weeks and months of quotas in a time zone. */
 import type { CalendarUnit } from './types.ts';
+import { DAY_MS } from './units.ts';
 
 /** Determines when days, weeks and months begin. */
 export interface Calendar {
@@ -14,9 +16,12 @@ export interface Period {
   readonly end: number;
 }
 
-const DAY_MS = 86_400_000;
-/** The difference between local time and UTC is shorter. */
+const DAYS_PER_WEEK = 7;
+/** As `Date.getUTCDay` numbers it. */
+const MONDAY = 1;
+/** No local time differs from UTC by this much. */
 const MAX_OFFSET_MS = 15 * 3_600_000;
+/** The formats by time zone, because creating a format is slow. */
 const formats = new Map<string, Intl.DateTimeFormat>();
 
 /**
@@ -30,19 +35,28 @@ export function periodAt(
 ): Period {
   // Dates are the Unix time at which they begin in UTC.
   const today = Math.floor(wallClock(now, timeZone) / DAY_MS) * DAY_MS;
+  const dates = datesOfPeriod(today, unit, firstDay);
+  return { start: startOf(dates.start, timeZone), end: startOf(dates.end, timeZone) };
+}
+
+/** Returns the first date of the period that contains `today`, and that of the next period. */
+function datesOfPeriod(today: number, unit: CalendarUnit, firstDay: number): Period {
+  if (unit === 'd') return { start: today, end: today + DAY_MS };
+
   const date = new Date(today);
-  let [from, to] = [today, today + DAY_MS];
   if (unit === 'w') {
-    from -= ((date.getUTCDay() + 6) % 7) * DAY_MS;
-    to = from + 7 * DAY_MS;
-  } else if (unit === 'mo') {
-    const year = date.getUTCFullYear();
-    const firstOf = (month: number): number =>
-      Math.min(Date.UTC(year, month, firstDay), Date.UTC(year, month + 1, 0));
-    const month = date.getUTCMonth() - (firstOf(date.getUTCMonth()) > today ? 1 : 0);
-    [from, to] = [firstOf(month), firstOf(month + 1)];
+    const daysSinceMonday = (date.getUTCDay() - MONDAY + DAYS_PER_WEEK) % DAYS_PER_WEEK;
+    const start = today - daysSinceMonday * DAY_MS;
+    return { start, end: start + DAYS_PER_WEEK * DAY_MS };
   }
-  return { start: startOf(from, timeZone), end: startOf(to, timeZone) };
+
+  const year = date.getUTCFullYear();
+  // Day 0 of the next month is the last day of this month.
+  const firstOf = (month: number): number =>
+    Math.min(Date.UTC(year, month, firstDay), Date.UTC(year, month + 1, 0));
+  const hasBegun = firstOf(date.getUTCMonth()) <= today;
+  const month = hasBegun ? date.getUTCMonth() : date.getUTCMonth() - 1;
+  return { start: firstOf(month), end: firstOf(month + 1) };
 }
 
 /** The first instant of a date, which has one of two offsets if the clocks change around it. */

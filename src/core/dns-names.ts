@@ -1,3 +1,4 @@
+/** Follows the addresses of DNS names as they change. */
 import type { Clock, Timer } from './clock.ts';
 import type { Logger } from './logger.ts';
 import { OutageLog } from './logger.ts';
@@ -8,12 +9,22 @@ export interface DnsNameOptions {
   readonly user: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** From one lookup to the next, milliseconds. Default 5,000. */
+  /** The milliseconds from one lookup to the next, 5,000 by default. */
   readonly intervalMs?: number | undefined;
 }
 
-/** The lookup in progress, and those that wait for it. */
-let last: Promise<void> = Promise.resolve();
+/** The regular lookups of one name. */
+interface FollowedName {
+  /** Resolves after the first lookup, whether it has succeeded or not. */
+  readonly first: Promise<void>;
+  /** Ends the lookups, without waiting for a pending lookup. */
+  readonly stop: () => void;
+}
+
+const DEFAULT_INTERVAL_MS = 5_000;
+
+/** Resolves when the current lookup and all waiting lookups, of any name, have ended. */
+let queue: Promise<void> = Promise.resolve();
 
 /**
  * Looks up a name at regular intervals. Lookups of all names run one at a time: with the resolver
@@ -21,23 +32,21 @@ let last: Promise<void> = Promise.resolve();
  * system's timeout.
  *
  * @param found called after each lookup that has found addresses
- * @returns `first` resolves after the first lookup, successful or not. `stop` does not wait for a
- *   pending one
  */
 export function followName<Address>(
-  { name, user, clock, logger, intervalMs = 5_000 }: DnsNameOptions,
+  { name, user, clock, logger, intervalMs = DEFAULT_INTERVAL_MS }: DnsNameOptions,
   lookUp: () => Promise<readonly Address[]>,
   found: (addresses: readonly Address[]) => void,
-) {
-  const failing = `${user}: DNS lookup of ${name} failed, keeping the last known addresses`;
+): FollowedName {
   const log = new OutageLog({
     clock,
     logger,
-    failing,
+    failing: `${user}: DNS lookup of ${name} failed, keeping the last known addresses`,
     working: `${user}: DNS lookup of ${name} succeeded`,
   });
   let isStopped = false;
   let timer: Timer | undefined;
+
   const run = async (): Promise<void> => {
     try {
       const addresses = isStopped ? [] : await lookUp();
@@ -50,12 +59,13 @@ export function followName<Address>(
     if (!isStopped) timer = clock.after(intervalMs, next);
   };
   const next = (): void => {
-    last = last.then(run);
+    queue = queue.then(run);
   };
   next();
+
   const stop = (): void => {
     isStopped = true;
     timer?.cancel();
   };
-  return { first: last, stop };
+  return { first: queue, stop };
 }

@@ -1,3 +1,4 @@
+/** Detects changes of files, for reloads without a restart. */
 import { createHash } from 'node:crypto';
 import type { FSWatcher } from 'node:fs';
 import { existsSync, readdirSync, statSync, watch } from 'node:fs';
@@ -13,7 +14,7 @@ export interface FileWatcherOptions {
   readonly file: string;
   /** What the file is, for the log: `configuration file`. */
   readonly subject: string;
-  /** The text that the caller has loaded; undefined: the content at the first check. */
+  /** The text that the caller has loaded. Without it, the first check reads the initial text. */
   readonly text: string | undefined;
   readonly clock: Clock;
   readonly logger: Logger;

@@ -1,3 +1,4 @@
+/** Prevents Node.js from exiting while work waits only for unreferenced timers. */
 import { clearInterval, setInterval } from 'node:timers';
 
 /** Keeps the process alive until the work is done. Other timers do not. */

@@ -1,3 +1,4 @@
+/** The logger interface, and logs for outages and bugs that do not repeat themselves. */
 import type { Clock } from './clock.ts';
 import { framesOf, isBug, reasonOf, StoreError } from './errors.ts';
 import { LogThrottle } from './log-throttle.ts';
@@ -12,6 +13,7 @@ export interface Logger {
   error(fields: object, message: string): void;
 }
 
+/** Discards all lines. */
 export const silentLogger: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 export interface OutageLogOptions {
@@ -43,13 +45,17 @@ export class OutageLog {
     this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
-  /** @param failure the reason as a text, or an error. A bug is also logged with its stack. */
+  /**
+   * Logs the failure, unless its reason is unchanged or a warning was logged recently.
+   * @param failure the reason as a text, or an error. A bug is also logged with its stack.
+   */
   failed(failure: unknown): void {
     this.#errors.reportIfBug(this.#options.failing, failure);
 
     const reason = reasonOf(failure);
     if (reason === this.#reason || this.#options.clock.monotonic() - this.#loggedAt < INTERVAL_MS)
       return;
+
     this.known(reason);
     this.#options.logger.warn({ ...this.#options.fields, reason }, this.#options.failing);
   }
@@ -60,6 +66,7 @@ export class OutageLog {
     this.#loggedAt = this.#options.clock.monotonic();
   }
 
+  /** Logs that the dependency works again, if a failure was logged before. */
   works(): void {
     if (this.#reason === undefined) return;
     this.#reason = undefined;

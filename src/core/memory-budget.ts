@@ -1,9 +1,12 @@
+/** Divides the available memory between counters and connections. */
 import { totalmem } from 'node:os';
 import { constrainedMemory } from 'node:process';
 import { getHeapStatistics } from 'node:v8';
 
 /** Memory of Node.js and the loaded code before the first request. */
 const OWN_BYTES = 96 * 1024 ** 2;
+/** Even in a tiny container, this share of the memory is divided. */
+const MIN_USABLE_SHARE = 1 / 8;
 
 /**
  * The memory that clients can fill, in bytes, with separate shares, so that connections never evict
@@ -15,15 +18,15 @@ const OWN_BYTES = 96 * 1024 ** 2;
 export function memoryBudget(
   total = availableMemory(),
   heap = getHeapStatistics().heap_size_limit,
-) {
-  const left = Math.max(total - OWN_BYTES, total / 8);
+): { counters: number; connections: number } {
+  const left = Math.max(total - OWN_BYTES, total * MIN_USABLE_SHARE);
   const sixth = Math.floor(Math.min(left / 6, heap / 4));
   return { counters: sixth, connections: 2 * sixth };
 }
 
 /**
- * Memory of the container, or of the machine if the container has no limit: Node.js then reports 0
- * or too much.
+ * Returns the bytes of memory of the container, or of the machine. For a container without a limit,
+ * Node.js reports 0 or more than the machine has.
  */
 export function availableMemory(): number {
   return Math.min(constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());

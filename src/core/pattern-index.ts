@@ -1,3 +1,4 @@
+/** Finds the routes whose host, path and method match a request. */
 import { ANY_SEGMENT, splitPattern } from './patterns.ts';
 
 /**

@@ -11,6 +11,9 @@ export interface PatternError {
   readonly hint: string;
 }
 
+/** The longest name that DNS allows (RFC 1035, 2.3.4). */
+const MAX_HOST_LENGTH = 253;
+const SLASH = '/'.charCodeAt(0);
 const LABEL = /^[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?$/;
 
 /**
@@ -23,12 +26,14 @@ export function hostPatternError(pattern: string): PatternError | undefined {
   if (text === '*' || text === '*.')
     return { message: 'matches any host', hint: 'remove host to match any host' };
   if (/^\[[0-9a-f:.]+\]$/.test(text)) return undefined;
+
   if (text.includes('://')) return { message: 'has a scheme', hint };
   if (text.includes('/')) return { message: 'has a path', hint: 'set path instead' };
   if (/:\d*$/.test(text)) return { message: 'has a port', hint: 'remove the port; it is ignored' };
   if (text.endsWith('.')) return { message: 'ends in a dot', hint: 'remove the dot' };
+
   const labels = (text.startsWith('*.') ? text.slice(2) : text).split('.');
-  if (text.length > 253 || !labels.every((label) => LABEL.test(label))) {
+  if (text.length > MAX_HOST_LENGTH || !labels.every((label) => LABEL.test(label))) {
     return { message: 'is not a host pattern', hint };
   }
   return undefined;
@@ -41,6 +46,8 @@ export const ANY_SEGMENT = /(?<=\/)\{[\w-]*\}(?=\/|$)/g;
  * Parts of patterns in other products: `:id`, `<id>`, `[id]`, `{id:int}`, and regular expressions.
  */
 const FOREIGN = /\/:|[*<>[\]\\^|{}]|\.\+|\$$/;
+/** Captures the name in `:name`, `{name:int}`, `<int:name>` and `[name]`. */
+const FOREIGN_PARAMETER = /^(?::|\{|<(?:\w+:)?|\[(?=\w+\]))([a-z][\w-]*)/i;
 
 /**
  * Splits a path pattern into its text and its end: `/v1/*` into `/v1` and `/*`, `/v1*` into `/v1`
@@ -62,10 +69,11 @@ export function pathPatternError(pattern: string): PatternError | undefined {
   // `.*` is probably a regular expression.
   if (FOREIGN.test(pattern.replace(ANY_SEGMENT, '').replace(/(?<!\.)\*$/, '')))
     return { message: 'has an unsupported pattern', hint: hintFor(pattern) };
+
   const path = pattern.replace(/\*$/, '');
   if (/[?#]/.test(path))
     return { message: 'has a query or fragment', hint: 'remove it; only the path is compared' };
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are the characters that no request target can hold
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: request targets cannot hold them
   if (/[\u0000-\u0020"`\u007f-\u{10ffff}]/u.test(path)) {
     return {
       message: 'has a character that must be percent-encoded',
@@ -74,11 +82,12 @@ export function pathPatternError(pattern: string): PatternError | undefined {
   }
   if (/%(?![0-9A-Fa-f]{2})/.test(path))
     return { message: 'has a % without two hexadecimal digits', hint: 'use %25 for a %' };
+
   const normal = normalize(path) + pattern.slice(path.length);
   return normal === pattern ? undefined : { message: 'is not normalized', hint: `use ${normal}` };
 }
 
-/** Names the pattern that was probably meant by one of another product. */
+/** Names the pattern that was probably meant by a pattern in the syntax of another product. */
 function hintFor(pattern: string): string {
   const path = pattern.replace(/^[~^=][^/]*|\$$/g, '').replaceAll('[^/]', '.');
   const segments = path.replace(/^\//, '').split('/');
@@ -86,8 +95,11 @@ function hintFor(pattern: string): string {
     if (!FOREIGN.test(`/${segment}`) || /^\{[\w-]+\}$/.test(segment)) return segment;
     if (i === segments.length - 1 && /\*|\.{3}/.test(segment))
       return segment.replace(/^([\w-]+)\.?\*$|.+/, '$1*');
-    return `{${/^(?::|\{|<(?:\w+:)?|\[(?=\w+\]))([a-z][\w-]*)/i.exec(segment)?.[1] ?? 'id'}}`;
+
+    const name = FOREIGN_PARAMETER.exec(segment)?.[1] ?? 'id';
+    return `{${name}}`;
   });
+
   const meant = `/${translated.join('/')}`;
   const isValid = meant !== pattern && pathPatternError(meant) === undefined;
   return `use ${isValid ? meant : '/exact, /prefix/* or /users/{id}'}`;
@@ -104,8 +116,9 @@ export function loosePath(path: string): string {
   let loose = path;
   if (loose.includes(';')) loose = loose.replace(/;[^/]*/g, '').replace(/\/{2,}/g, '/');
   if (loose.includes('%')) loose = loose.replace(ESCAPED_UNICODE, lowerCaseEscapes);
+
   let end = loose.length;
-  while (end > 1 && loose.charCodeAt(end - 1) === 47) end--;
+  while (end > 1 && loose.charCodeAt(end - 1) === SLASH) end--;
   return loose.slice(0, end).toLowerCase();
 }
 
@@ -131,14 +144,18 @@ function lowerCaseEscapes(escapes: string): string {
  * searches each literal piece once, from left to right, and never backtracks.
  */
 export function compileGlob(pattern: string): (text: string) => boolean {
-  const pieces = pattern.split('*');
-  const first = pieces[0] ?? '';
-  if (pieces.length === 1) return (text) => text === first;
-  const last = pieces.at(-1) ?? '';
-  const middle = pieces.slice(1, -1).filter((piece) => piece !== '');
+  if (!pattern.includes('*')) return (text) => text === pattern;
+
+  const first = pattern.slice(0, pattern.indexOf('*'));
+  const last = pattern.slice(pattern.lastIndexOf('*') + 1);
+  const middle = pattern
+    .split('*')
+    .slice(1, -1)
+    .filter((piece) => piece !== '');
   const fixed = first.length + last.length;
   return (text) => {
     if (text.length < fixed || !text.startsWith(first) || !text.endsWith(last)) return false;
+
     let from = first.length;
     const end = text.length - last.length;
     for (const piece of middle) {

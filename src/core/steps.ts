@@ -1,3 +1,4 @@
+/** Splits long computations into steps, so that they do not block the event loop. */
 import type { Buffer } from 'node:buffer';
 
 /** A computation that yields after each bounded step, so that its caller can pause it. */

@@ -1,12 +1,12 @@
+/** Suggests the name that was probably meant, for messages about unknown names. */
 import { distance } from 'fastest-levenshtein';
 
-const plain = (word: string): string => word.toLowerCase().replace(/[-_ .]/g, '');
-
-/**
- * Bounds the time for thousands of unknown names in a configuration with thousands of known ones.
- */
+/** Bounds the time for a configuration with thousands of unknown and of known names. */
 const MAX_CANDIDATES = 500;
-const letters = (word: string): string => [...word].sort().join('');
+const MAX_WORD_LENGTH = 200;
+const CHARACTERS_PER_EDIT = 3;
+/** A hint lists at most this many candidates. */
+const MAX_LISTED = 16;
 
 /**
  * The candidate that `word` is probably a misspelling of, if any. They may differ in case, `-` and
@@ -14,19 +14,22 @@ const letters = (word: string): string => [...word].sort().join('');
  * edit).
  */
 export function suggest(word: string, candidates: Iterable<string>): string | undefined {
-  const wanted = plain(word);
-  if (wanted.length === 0 || wanted.length > 200) return undefined;
+  const wanted = simplified(word);
+  if (wanted.length === 0 || wanted.length > MAX_WORD_LENGTH) return undefined;
+
+  const maxEdits = Math.max(1, Math.floor(wanted.length / CHARACTERS_PER_EDIT));
   let best: string | undefined;
-  let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;
-  let looked = 0;
+  let fewestEdits = maxEdits + 1;
+  let compared = 0;
   for (const candidate of candidates) {
-    if (++looked > MAX_CANDIDATES) break;
-    const known = plain(candidate);
-    const edits = distance(wanted, known);
-    const d = edits === 2 && letters(wanted) === letters(known) ? 1 : edits;
-    if (d < bestDistance && d < known.length) {
+    if (compared === MAX_CANDIDATES) break;
+    compared++;
+
+    const known = simplified(candidate);
+    const edits = editsBetween(wanted, known);
+    if (edits < fewestEdits && edits < known.length) {
       best = candidate;
-      bestDistance = d;
+      fewestEdits = edits;
     }
   }
   return best;
@@ -37,6 +40,22 @@ export function didYouMean(word: string, candidates: readonly string[]): string 
   const near = suggest(word, candidates);
   if (near !== undefined) return `did you mean "${near}"?`;
   if (candidates.length === 0) return 'none is defined';
-  const shown = candidates.slice(0, 16).join(', ');
-  return `known: ${shown}${candidates.length > 16 ? ', …' : ''}`;
+
+  const shown = candidates.slice(0, MAX_LISTED).join(', ');
+  return `known: ${shown}${candidates.length > MAX_LISTED ? ', …' : ''}`;
+}
+
+/** Removes the differences that do not count as edits: case and separators. */
+function simplified(word: string): string {
+  return word.toLowerCase().replace(/[-_ .]/g, '');
+}
+
+function editsBetween(a: string, b: string): number {
+  const edits = distance(a, b);
+  const isSwap = edits === 2 && sortedLetters(a) === sortedLetters(b);
+  return isSwap ? 1 : edits;
+}
+
+function sortedLetters(word: string): string {
+  return [...word].sort().join('');
 }

@@ -1,3 +1,4 @@
+/** The events that all parts of Sluice report for metrics, logs and traces. */
 import type { FailurePolicy, LeaderSharingName, ReplicatedSharing, SharingName } from './types.ts';
 
 /** Receives events from all parts of Sluice. Implementations must be fast and must not throw. */
@@ -6,7 +7,8 @@ export interface Telemetry {
   /** One limit has decided on one request. */
   decision(limit: string, sharing: SharingName, decision: LimitDecision): void;
   /**
-   * The part of the limit that a key had used at a decision, the request included; above 1: denied.
+   * Records the part of a limit that a key had used at a decision, including the request. The part
+   * is above 1 if the request was denied.
    */
   limitUsed(limit: string, part: number): void;
   /** A successful response did not report its cost, so the reserved units stay charged. */
@@ -19,8 +21,10 @@ export interface Telemetry {
   leased(limit: string, units: number): void;
   /** Units were leased (`acquired`), returned to the store, or expired. */
   leaseUnits(limit: string, result: 'acquired' | 'returned' | 'expired', units: number): void;
+  /** A batch with this many checks has returned from the store. */
   storeRoundtrip(seconds: number, checks: number): void;
   storeError(kind: StoreErrorKind): void;
+  /** The circuit breaker of the store has changed its state. */
   circuit(state: 'closed' | 'open' | 'half_open'): void;
   configReload(result: 'success' | 'failure' | 'unchanged'): void;
   /** A counter was evicted because memory is full: its key may use its limit again. */
@@ -28,9 +32,10 @@ export interface Telemetry {
   /** Redis had evicted a counter or lost its data, and has the counter again. */
   counterRestored(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
+  /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
   upstreamRetry(upstream: string): void;
-  /** @param bytes on the wire, authentication included */
+  /** A message has been sent or received. `bytes` includes its authentication. */
   peerMessage(traffic: PeerTraffic, direction: 'sent' | 'received', bytes: number): void;
   peerMessageRejected(reason: PeerRejection): void;
   /** Counts of a peer were received this long after it sent them. */
@@ -86,7 +91,7 @@ export interface RequestEvent {
   readonly upstream: string | undefined;
   readonly durationMs: number;
   readonly decisionMs: number;
-  /** Until the response of the upstream was complete; undefined: the request was not forwarded. */
+  /** The time until the upstream's response was complete, if the request was forwarded. */
   readonly upstreamMs: number | undefined;
   readonly bytesIn: number;
   readonly bytesOut: number;
@@ -94,7 +99,7 @@ export interface RequestEvent {
   readonly error: string | undefined;
   /** For the log only: it contains internal addresses. */
   readonly upstreamError: UpstreamError | undefined;
-  /** undefined: requests are not traced. */
+  /** The ID of the trace, if requests are traced. */
   readonly traceId: string | undefined;
 }
 
@@ -108,7 +113,7 @@ export interface DeniedKey {
 
 /** Why a server of an upstream gave no complete response. */
 export interface UpstreamError {
-  /** Origin, and its address if the name has several; undefined: no server was chosen. */
+  /** The origin of the server, if one was chosen, with its address if the name has several. */
   readonly server: string | undefined;
   /** One line: `connect ECONNREFUSED 10.0.0.1:3000`. */
   readonly cause: string;
@@ -119,6 +124,7 @@ export interface UpstreamError {
 /** `cached_denial`: denied from cache, without a round trip to the store. */
 export type LimitDecision = 'allowed' | 'denied' | 'shadow_denied' | 'cached_denial';
 
+/** Why a call to the shared store has failed. */
 export type StoreErrorKind = 'timeout' | 'connection' | 'reply' | 'circuit_open' | 'overloaded';
 
 /**
@@ -152,6 +158,7 @@ export type ConnectionCloseReason =
   /** The TLS handshake failed or took too long. */
   | 'tls';
 
+/** What has become of finished spans. */
 export type TraceSpansResult = 'exported' | 'dropped' | 'failed';
 
 /** Traces requests. Times are those of `Clock.monotonic`. No method may throw. */
@@ -164,7 +171,7 @@ export interface Tracer {
 export interface DecisionTrace {
   /**
    * A sharing strategy needed a round trip.
-   * @param error code; undefined: it has decided
+   * @param error the error code, if the round trip has failed
    */
   roundTrip(sharing: SharingName, from: number, to: number, error: string | undefined): void;
   decided(limit: string, sharing: SharingName, decision: LimitDecision): void;
@@ -186,7 +193,7 @@ export interface RequestTrace extends DecisionTrace {
   attempt(origin: string, at: number): readonly string[];
   /**
    * Ends the current attempt, if there is one.
-   * @param status of the response; 0: none
+   * @param status the status of the response, or 0 if there was no response
    * @param error error code, if the response is incomplete
    */
   attemptEnded(at: number, status: number, error: string | undefined): void;
@@ -204,6 +211,7 @@ export interface TracedRequest {
   readonly route: { readonly match: { readonly path: string | undefined } } | undefined;
 }
 
+/** The health of all servers of an upstream. */
 export interface UpstreamState {
   readonly name: string;
   readonly servers: readonly ServerState[];
@@ -216,7 +224,7 @@ export interface ServerState {
   readonly failures: number;
   /** The last health check failed. Gets no requests until one succeeds. */
   readonly isUnhealthy: boolean;
-  /** undefined: in rotation. After that time, one request tries the server. */
+  /** Only set for an ejected server. After this time, one request tries the server. */
   readonly ejectedUntil: number | undefined;
   /** Kept when later requests succeed. */
   readonly lastError: { readonly error: UpstreamError; readonly at: number } | undefined;

@@ -1,3 +1,5 @@
+/** The basic types of limits, which the configuration and all layers above it share. */
+
 export type { LeaderSharingName, ReplicatedSharing, SharingName } from './sharings.ts';
 
 /** What applies to requests while the shared counters are unreachable. */

@@ -1,3 +1,4 @@
+/** Simulated time, so that tests and simulations do not wait. */
 import type { Clock, Timer } from './clock.ts';
 import { repeating } from './clock.ts';
 
@@ -89,7 +90,7 @@ interface Due {
   readonly at: number;
   /** Decides between callbacks of the same time, lowest first. */
   readonly order: number;
-  /** undefined: canceled. */
+  /** The callback, which is removed when the timer is canceled. */
   fn: (() => void) | undefined;
   /** The first of those below it, which are all later. */
   child: Due | undefined;
