@@ -1,3 +1,4 @@
+/** Discovers peers through a DNS name. */
 import type { LookupAddress } from 'node:dns';
 import { lookup } from 'node:dns/promises';
 import { formatAddress } from '../../config/addresses.ts';

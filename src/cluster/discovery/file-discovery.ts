@@ -1,3 +1,4 @@
+/** Discovers peers through a file that lists their addresses. */
 import type { Clock } from '../../core/clock.ts';
 import { FileWatcher } from '../../core/file-watcher.ts';
 import type { Logger } from '../../core/logger.ts';

@@ -1,3 +1,4 @@
+/** The format of the file that lists the addresses of peers. */
 import { formatAddress, readAddress } from '../../config/addresses.ts';
 import { canonicalIp } from '../../core/ip-address.ts';
 

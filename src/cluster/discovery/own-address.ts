@@ -1,3 +1,4 @@
+/** Determines the address that this instance announces to its peers. */
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { readFile } from 'node:fs/promises';

@@ -1,3 +1,4 @@
+/** Discovers peers through a store in which each instance registers itself. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';

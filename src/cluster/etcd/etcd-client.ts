@@ -1,3 +1,4 @@
+/** A small client of etcd, in which instances register for discovery. */
 import type { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';

@@ -1,3 +1,4 @@
+/** Spreads changes of the membership to all peers. */
 import type { Channel, Peer } from '../cluster.ts';
 import type { Writer } from '../wire/binary.ts';
 import type { MemberList } from './member-list.ts';
@@ -163,7 +164,7 @@ export class UpdateQueue {
 
   /**
    * Writes as many updates as fit.
-   * @param updateOf the current state; undefined: outdated, drop the update
+   * @param updateOf returns the current state of a peer, or `undefined` to drop an outdated update
    */
   write(writer: Writer, members: number, updateOf: (address: string) => Update | undefined): void {
     const limit = RETRANSMISSIONS * Math.ceil(Math.log10(members + 1));

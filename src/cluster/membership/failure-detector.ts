@@ -1,3 +1,4 @@
+/** Detects peers that have stopped responding. */
 import type { Clock } from '../../core/clock.ts';
 import { PeerError } from '../../core/errors.ts';
 import type { ErrorLog, Logger } from '../../core/logger.ts';
@@ -170,7 +171,8 @@ export class FailureDetector {
     if (++this.#tcpOnly !== MAX_TCP_ONLY) return;
     this.#options.logger.warn(
       { peer: address },
-      'peers: responses arrive over TCP but not over UDP, check whether a firewall blocks UDP on the port of peers.listen',
+      'peers: responses arrive over TCP but not over UDP, ' +
+        'check whether a firewall blocks UDP on the port of peers.listen',
     );
   }
 

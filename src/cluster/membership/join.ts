@@ -1,3 +1,4 @@
+/** Makes the first contact with the peers that discovery lists. */
 import { PeerError } from '../../core/errors.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';

@@ -1,3 +1,4 @@
+/** What this instance knows about each peer, and the order in which peers are selected. */
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import type { Member, MemberState, Peer } from '../cluster.ts';
@@ -303,7 +304,8 @@ export class RoundRobin<T> {
     if (this.#turn >= this.#items.length) this.#turn = 0;
     const at = this.#turn++;
     const chosen = at + this.#random.below(this.#items.length - at);
-    const [item, other] = [this.#items[chosen], this.#items[at]];
+    const item = this.#items[chosen];
+    const other = this.#items[at];
     this.#put(at, item);
     this.#put(chosen, other);
     return item;

@@ -1,3 +1,4 @@
+/** Decides when a peer that does not respond becomes suspect, and when it is dead. */
 import type { Clock } from '../../core/clock.ts';
 import type { Peer } from '../cluster.ts';
 import type { MemberList, MemberRecord } from './member-list.ts';

@@ -1,3 +1,4 @@
+/** The messages of the membership protocol SWIM, and their binary encoding. */
 import { WireError } from '../../core/errors.ts';
 import type { MemberState, Peer } from '../cluster.ts';
 import { Reader, Writer } from '../wire/binary.ts';
@@ -34,6 +35,7 @@ export function overrides(
   return isWorse(update.state, known.state);
 }
 
+/** Whether state `a` comes after state `b` in {@link UPDATE_STATES}. */
 export function isWorse(a: UpdateState, b: UpdateState): boolean {
   return UPDATE_STATES.indexOf(a) > UPDATE_STATES.indexOf(b);
 }
@@ -57,6 +59,7 @@ export type MessageHead =
   | { readonly kind: 'relayed-ack'; readonly sequence: number; readonly incarnation: number }
   | { readonly kind: 'updates' };
 
+/** A message of the protocol, with the updates that it carries. */
 export type Message = MessageHead & { readonly updates: readonly Update[] };
 
 /** `identity`: only the identity of the responder. `state`: a full sync of both members' states. */
@@ -90,12 +93,14 @@ export function startMessage(head: MessageHead, maxBytes: number): Writer {
   return writer;
 }
 
+/** Writes the start of a request of at most `maxBytes`. The caller appends the updates. */
 export function startRequest(kind: SyncRequest['kind'], maxBytes: number): Writer {
   const writer = new Writer(maxBytes);
   writer.byte(REQUESTS.indexOf(kind));
   return writer;
 }
 
+/** Writes the start of a response of at most `maxBytes`. The caller appends the updates. */
 export function startResponse(self: Peer, maxBytes: number): Writer {
   const writer = new Writer(maxBytes);
   writer.shortText(self.address);

@@ -1,3 +1,4 @@
+/** Combines joining, failure detection and dissemination into the membership protocol. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { PeerError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
@@ -312,7 +313,8 @@ export class Swim implements Membership {
     this.#hasWarned = true;
     const { address } = this.self;
     const hint =
-      'set peers.advertise to a different address on each instance, or check whether the clock was set back before the start';
+      'set peers.advertise to a different address on each instance, ' +
+      'or check whether the clock was set back before the start';
     this.#options.logger.error(
       { peer: address, hint },
       'peers: a newer process uses the address of this instance',

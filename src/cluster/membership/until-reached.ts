@@ -1,4 +1,7 @@
+/** Lets a starting instance wait until its peers can reach it. */
+
 import type { Clock } from '../../core/clock.ts';
+import { sleep } from '../../core/clock.ts';
 import type { Membership } from '../cluster.ts';
 
 /** The maximum wait for a peer to connect. Running peers connect within milliseconds. */
@@ -17,7 +20,7 @@ export async function untilReached(membership: Membership, clock: Clock): Promis
 
   const until = clock.monotonic() + REACH_MS;
   while (!membership.isReached && clock.monotonic() < until) {
-    await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve));
+    await sleep(clock, POLL_MS);
   }
   return membership.isReached;
 }

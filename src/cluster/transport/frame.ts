@@ -1,3 +1,4 @@
+/** The frames that delimit messages on TCP connections between peers. */
 import type { PeerRejection } from '../../core/telemetry.ts';
 
 /** The first bytes of each connection, sent by the side that opened it. */
@@ -5,8 +6,11 @@ export const PREFACE = Buffer.from('SLU1', 'latin1');
 
 /** A frame is a type, a length of three bytes (big-endian), and as many bytes. */
 export const FRAME_HEAD = 4;
+const LENGTH_BYTES = 3;
+/** The maximum bytes of a greeting, which is read before the peer is authenticated. */
 export const MAX_HELLO = 512;
 
+// The types of frames.
 export const HELLO = 1;
 export const MESSAGE = 2;
 export const REQUEST = 3;
@@ -14,6 +18,7 @@ export const RESPONSE = 4;
 /** Acknowledges everything that was sent on this connection. */
 export const ACK = 5;
 
+/** Returns a frame with a copy of the bytes. */
 export function frame(type: number, bytes: Uint8Array): Buffer {
   const out = Buffer.allocUnsafe(FRAME_HEAD + bytes.length);
   putFrame(out, 0, type, bytes);
@@ -22,7 +27,8 @@ export function frame(type: number, bytes: Uint8Array): Buffer {
 
 /** Writes a frame at `at`. Returns its end. */
 export function putFrame(out: Buffer, at: number, type: number, bytes: Uint8Array): number {
-  out.writeUInt32BE(type * 0x100_0000 + bytes.length, at);
+  out.writeUInt8(type, at);
+  out.writeUIntBE(bytes.length, at + 1, LENGTH_BYTES);
   out.set(bytes, at + FRAME_HEAD);
   return at + FRAME_HEAD + bytes.length;
 }
@@ -46,7 +52,8 @@ export class FrameReader {
   #needed = FRAME_HEAD;
 
   /**
-   * @param limitOf most bytes of a frame of this type; undefined: not allowed now
+   * @param limitOf returns the maximum bytes of a frame, or `undefined` if its type is not allowed
+   *   at this point
    * @param onFrame the bytes are only valid during the call; return false to stop reading
    */
   constructor(
@@ -59,16 +66,19 @@ export class FrameReader {
     this.#onFrame = onFrame;
   }
 
+  /** Whether the rest of a frame or of the preface is still to come. */
   get isInsideFrame(): boolean {
     return this.held > 0 || this.#preface < PREFACE.length;
   }
 
-  /** Returns an error if the stream is invalid. Nothing may be pushed afterwards. */
+  /** Reads the next bytes. Returns an error if they are invalid; nothing may be pushed then. */
   push(chunk: Buffer): PeerRejection | undefined {
     let start = 0;
     for (; this.#preface < PREFACE.length && start < chunk.length; start++) {
-      if (chunk[start] !== PREFACE[this.#preface++]) return 'malformed';
+      if (chunk[start] !== PREFACE[this.#preface]) return 'malformed';
+      this.#preface++;
     }
+
     let rest = chunk.subarray(start);
     if (this.held > 0) {
       this.#parts.push(rest);
@@ -78,16 +88,19 @@ export class FrameReader {
       }
       rest = Buffer.concat(this.#parts);
     }
+
     this.#needed = FRAME_HEAD;
     while (rest.length >= this.#needed) {
       const size = this.#sizeOf(rest);
       if (typeof size === 'string') return size;
       this.#needed = size;
       if (rest.length < size) break;
-      const isReading = this.#onFrame(rest[0] ?? 0, rest.subarray(FRAME_HEAD, size));
+
+      const isReading = this.#onFrame(rest.readUInt8(0), rest.subarray(FRAME_HEAD, size));
       rest = isReading ? rest.subarray(size) : NOTHING;
       this.#needed = FRAME_HEAD;
     }
+
     // An empty part would keep the whole chunk in memory.
     this.#parts = rest.length > 0 ? [rest] : [];
     this.held = rest.length;
@@ -95,9 +108,9 @@ export class FrameReader {
   }
 
   #sizeOf(head: Buffer): number | PeerRejection {
-    const limit = this.#limitOf(head[0] ?? 0);
+    const limit = this.#limitOf(head.readUInt8(0));
     if (limit === undefined) return 'malformed';
-    const length = head.readUIntBE(1, 3);
+    const length = head.readUIntBE(1, LENGTH_BYTES);
     return length > limit ? 'too_large' : FRAME_HEAD + length;
   }
 }

@@ -1,10 +1,14 @@
+/** Parses and resolves the addresses of peers. */
 import { promises as dns, lookup, V4MAPPED } from 'node:dns';
 import { isIP } from 'node:net';
 import { cannotListen, readAddress } from '../../config/addresses.ts';
 import type { Address } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 
-/** Parses `10.0.0.1:7946`, `[fd00::1]:7946` or `gateway-1.example:7946`. undefined: invalid. */
+/**
+ * Parses `10.0.0.1:7946`, `[fd00::1]:7946` or `gateway-1.example:7946`. Returns `undefined` if the
+ * text is invalid.
+ */
 export function parseHostPort(text: string): Address | undefined {
   const reading = readAddress(text);
   return 'value' in reading && reading.value.port > 0 ? reading.value : undefined;

@@ -1,3 +1,4 @@
+/** The TCP connections that peers open to this instance. */
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
@@ -10,12 +11,12 @@ const HELLO_MS = 2_000;
 const FRAME_MS = 10_000;
 const IDLE_MS = 120_000;
 /** Maximum size of the incomplete frames of all connections in bytes. */
-const MAX_HELD_BYTES = 64 << 20;
+const MAX_HELD_BYTES = 64 * 1024 ** 2;
 
 export interface AcceptedConnectionOptions {
   readonly clock: Clock;
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;
-  /** undefined: messages are not sent over TCP. */
+  /** The maximum bytes of a message. It is not set if messages are not sent over TCP. */
   readonly maxMessage: number | undefined;
   /** Bytes of incomplete frames, shared by all connections. */
   readonly budget: { held: number };

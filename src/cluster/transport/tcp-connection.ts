@@ -1,3 +1,4 @@
+/** The TCP connections that this instance opens to its peers. */
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
@@ -8,7 +9,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { ACK, FRAME_HEAD, FrameReader, MESSAGE, putFrame, RESPONSE } from './frame.ts';
 import { MAX_REQUEST } from './transport.ts';
 
-const QUEUE_BYTES = 512 << 10;
+const QUEUE_BYTES = 512 * 1024;
 /**
  * Older messages are dropped: newer ones contain the same counts, and peers reject messages older
  * than 10 s.
@@ -220,6 +221,7 @@ export class TcpConnection {
   }
 }
 
+/** Creates the error of a failed request to the peer with the address `to`. */
 export function requestError(to: string, reason: string, isRefused = false): PeerError {
   return new PeerError(`request to ${to} failed: ${reason}`, isRefused);
 }

@@ -1,3 +1,4 @@
+/** The transport between peers over TCP. */
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import { cannotListen } from '../../config/addresses.ts';
@@ -21,7 +22,7 @@ export interface TransportOptions {
   readonly maxConnections?: number;
 }
 
-const MAX_MESSAGE = 64 << 10;
+const MAX_MESSAGE = 64 * 1024;
 /** Maximum number of connections for messages, one per peer. */
 const MAX_CONNECTIONS = 4_096;
 const CONNECTION_TICK_MS = 500;
@@ -126,7 +127,7 @@ export class TcpEndpoint {
   readonly #requests = new Set<Socket>();
 
   /**
-   * @param maxMessage undefined: messages are not sent over TCP
+   * @param maxMessage the maximum bytes of a message, if messages are sent over TCP
    * @param onConnected called when a peer has opened a connection
    */
   constructor(

@@ -1,5 +1,5 @@
 /** Maximum size of a request or response in bytes. */
-export const MAX_REQUEST = 4 << 20;
+export const MAX_REQUEST = 4 * 1024 ** 2;
 
 /**
  * Sends bytes between instances. Every implementation, including the simulated network, must pass
@@ -43,12 +43,12 @@ export interface TransportHandler {
   /** The greeting that opens a connection: at most 512 bytes, different each time. */
   hello(): Uint8Array;
   /**
-   * The address of the peer that has opened a connection with this greeting; undefined: it is not
-   * from a peer.
+   * Returns the address of the peer that has opened a connection with this greeting, or `undefined`
+   * if the greeting is not from a peer.
    */
   admit(hello: Uint8Array): string | undefined;
-  /** @param bytes only valid during the call */
+  /** Receives a message, whose bytes are only valid during the call. */
   message(bytes: Uint8Array): void;
-  /** Returns the response; undefined: none, and the request fails. */
+  /** Returns the response, or `undefined` to make the request fail. */
   request(bytes: Uint8Array): Uint8Array | undefined;
 }

@@ -1,3 +1,4 @@
+/** The transport between peers over UDP. */
 import type { Socket } from 'node:dgram';
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -14,8 +15,8 @@ import { MAX_REQUEST } from './transport.ts';
  */
 const MAX_PACKET = 1_400;
 /** Maximum number of bytes waiting for space in the socket buffer of the kernel. */
-const MAX_UNSENT_BYTES = 1 << 20;
-const RECEIVE_BUFFER = 4 << 20;
+const MAX_UNSENT_BYTES = 1024 ** 2;
+const RECEIVE_BUFFER = 4 * 1024 ** 2;
 const PORT_TRIES = 20;
 
 /** Sends messages as UDP datagrams, and requests over TCP on the same port number. */

@@ -1,20 +1,27 @@
-import type { KeyObject } from 'node:crypto';
-import { createHmac, createSecretKey, hash, hkdfSync } from 'node:crypto';
+/** The authenticated envelope around each message between peers. */
 import type { Clock } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import type { PeerRejection } from '../../core/telemetry.ts';
 import type { Peer } from '../cluster.ts';
-import { Reader, Writer } from './binary.ts';
+import { MAX_NUMBER_BYTES, Reader, Writer } from './binary.ts';
+import { PeerKey, TAG_BYTES } from './peer-key.ts';
+import { MAX_CLOCK_GAP_MS, ReplayGuard } from './replay-guard.ts';
 
-/** HMAC-SHA-256, truncated to half as allowed by RFC 2104 section 5. */
-const TAG_BYTES = 16;
-
+// The first byte of a message.
 const MAGIC = 0xe0;
+const MAGIC_MASK = 0xf0;
 const VERSION = 1;
-const ADDRESSED = 4;
-const MAX_NUMBER_BYTES = 8;
-/** Magic and version, kind, subject, the shortest address, three numbers, tag. */
-const MIN_BYTES = 3 + 2 + 3 + TAG_BYTES;
+// The second byte has the flags, and the third byte the subject.
+const FLAGS_AT = 1;
+const KIND_MASK = 0b011;
+const ADDRESSED = 0b100;
+const ALL_FLAGS = KIND_MASK | ADDRESSED;
+const SUBJECT_AT = 2;
+const FIXED_BYTES = 3;
+/** The header has three numbers: the incarnation, the sequence number and the time. */
+const NUMBERS = 3;
+/** The shortest address has a length and one character, and the shortest number one byte. */
+const MIN_BYTES = FIXED_BYTES + 2 + NUMBERS + TAG_BYTES;
 
 /** `hello` opens a connection. */
 export type Kind = 'message' | 'request' | 'response' | 'hello';
@@ -27,6 +34,7 @@ export interface Sealed {
   readonly tag: string;
 }
 
+/** An authentic message that has not been received before. */
 export interface Opened {
   readonly kind: Kind;
   readonly subject: number;
@@ -40,6 +48,7 @@ export interface Opened {
   readonly tag: string;
 }
 
+/** Says why a message is not accepted. */
 export interface Rejected {
   readonly rejected: PeerRejection;
   /** The sender, if the message is authentic. */
@@ -49,8 +58,13 @@ export interface Rejected {
 /**
  * Signs and verifies all messages between peers. Format, version 1:
  *
- *     0xE0 + version | kind (bits 0, 1), addressed (bit 2) | subject | length, sender's address | its incarnation
- *     | sequence number | wall time, ms | payload | 16 bytes of HMAC-SHA-256 over all before and the context
+ *     1 byte    0xE0 + version
+ *     1 byte    kind (bits 0 and 1), addressed (bit 2)
+ *     1 byte    subject
+ *     text      the sender's address, preceded by its length
+ *     numbers   the sender's incarnation, the sequence number, the wall time in milliseconds
+ *     bytes     payload
+ *     16 bytes  HMAC-SHA-256 of all earlier bytes and the context
  *
  * Numbers as {@link Writer.number}. The context is not sent: the receiver's address if `addressed`,
  * the tag of the request for a response, otherwise nothing. It is signed after the body, followed
@@ -78,6 +92,7 @@ export class Envelope {
   readonly #senders: ReplayGuard;
   readonly #head: Writer;
   readonly #headBytes: number;
+  // The last sequence numbers. Requests and greetings are numbered apart from messages.
   #messages = 0;
   #sessions = 0;
 
@@ -88,10 +103,13 @@ export class Envelope {
   constructor(self: Peer, secret: string, clock: Clock) {
     if (!/^[\x21-\x7e]{1,255}$/.test(self.address))
       throw new WireError(`"${self.address}" cannot be a host's address`);
+
     this.self = self;
     this.#key = new PeerKey(secret);
     this.#clock = clock;
     this.#senders = new ReplayGuard(clock);
+
+    // The start of the header is equal in all messages, except for the flags and the subject.
     this.#head = new Writer(envelopeBytes(self));
     this.#head.byte(MAGIC | VERSION);
     this.#head.byte(0);
@@ -101,14 +119,20 @@ export class Envelope {
     this.#headBytes = this.#head.length;
   }
 
-  /** @param to if set, only the peer with this address accepts it */
+  /**
+   * Signs a payload under the next sequence number.
+   * @param to if set, only the peer with this address accepts the message
+   */
   seal(
     kind: 'message' | 'request' | 'hello',
     subject: number,
     payload: Uint8Array,
     to?: string,
   ): Sealed {
-    const sequence = kind === 'message' ? ++this.#messages : ++this.#sessions;
+    if (kind === 'message') this.#messages++;
+    else this.#sessions++;
+
+    const sequence = kind === 'message' ? this.#messages : this.#sessions;
     return this.#seal(kind, subject, payload, sequence, to !== undefined, to ?? '');
   }
 
@@ -134,15 +158,16 @@ export class Envelope {
     sequence: number,
     isAddressed: boolean,
     context: string,
-  ) {
+  ): Sealed {
     const head = this.#head;
     head.backTo(this.#headBytes);
     head.number(sequence);
     head.number(this.#clock.now());
+
     const bytes = Buffer.allocUnsafe(head.length + payload.length + TAG_BYTES);
     bytes.set(head.view());
-    bytes[1] = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
-    bytes[2] = subject;
+    bytes[FLAGS_AT] = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
+    bytes[SUBJECT_AT] = subject;
     bytes.set(payload, head.length);
     this.#key.sign(bytes, context);
     return { bytes, tag: tagOf(bytes) };
@@ -151,32 +176,38 @@ export class Envelope {
   #open(data: Uint8Array, requestTag: string | undefined): Opened | Rejected {
     if (data.length < MIN_BYTES) return rejected('malformed');
     const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
-    const first = bytes[0] ?? 0;
-    const flags = bytes[1] ?? 0;
-    if ((first & 0xf0) !== MAGIC) return rejected('malformed');
+    const first = bytes.readUInt8(0);
+    const flags = bytes.readUInt8(FLAGS_AT);
+    if ((first & MAGIC_MASK) !== MAGIC) return rejected('malformed');
     if (first !== (MAGIC | VERSION)) return rejected('version');
-    const kind = KINDS[flags & 3];
+
+    const kind = KINDS[flags & KIND_MASK];
     const isAddressed = (flags & ADDRESSED) !== 0;
-    if (kind === undefined || flags > 7 || (kind === 'response') !== (requestTag !== undefined)) {
+    if (
+      kind === undefined ||
+      flags > ALL_FLAGS ||
+      (kind === 'response') !== (requestTag !== undefined)
+    ) {
       return rejected('malformed');
     }
-    // Before anything else is parsed.
+
+    // The signature is verified before anything else is parsed.
     if (!this.#key.verify(bytes, requestTag ?? (isAddressed ? this.self.address : ''))) {
       return rejected('unauthenticated');
     }
+
     try {
-      const reader = new Reader(bytes.subarray(3, bytes.length - TAG_BYTES));
-      const [address, incarnation, sequence, time] = [
-        reader.text(),
-        reader.number(),
-        reader.number(),
-        reader.number(),
-      ];
+      const reader = new Reader(bytes.subarray(FIXED_BYTES, bytes.length - TAG_BYTES));
+      const address = reader.text();
+      const incarnation = reader.number();
+      const sequence = reader.number();
+      const time = reader.number();
+
       const from = this.#take({ address, incarnation }, sequence, time, kind);
       if ('rejected' in from) return from;
       return {
         kind,
-        subject: bytes[2] ?? 0,
+        subject: bytes.readUInt8(SUBJECT_AT),
         from,
         isAddressed,
         time,
@@ -189,6 +220,7 @@ export class Envelope {
     }
   }
 
+  /** Returns the sender of an authentic message, unless the message is too old or is a replay. */
   #take(from: Peer, sequence: number, time: number, kind: Kind): Peer | Rejected {
     // A response is as recent as its request.
     if (kind === 'response') return from;
@@ -202,7 +234,7 @@ export class Envelope {
 
 /** Maximum number of bytes that the envelope adds to a payload. */
 export function envelopeBytes(self: Peer): number {
-  return 4 + self.address.length + 3 * MAX_NUMBER_BYTES + TAG_BYTES;
+  return FIXED_BYTES + 1 + self.address.length + NUMBERS * MAX_NUMBER_BYTES + TAG_BYTES;
 }
 
 function tagOf(bytes: Buffer): string {
@@ -211,190 +243,4 @@ function tagOf(bytes: Buffer): string {
 
 function rejected(reason: PeerRejection, from?: Peer): Rejected {
   return { rejected: reason, from };
-}
-
-/** Maximum difference between the clocks of two instances. */
-const MAX_CLOCK_GAP_MS = 10_000;
-
-/**
- * Silent senders are forgotten after this time, when all their messages are rejected as too old:
- * they were at most one gap ahead.
- */
-const FORGET_MS = 2 * MAX_CLOCK_GAP_MS + 1_000;
-
-/**
- * Messages arrive out of order, and each peer receives only some of the numbers: as many as a large
- * cluster sends in a second.
- */
-const MESSAGE_WINDOW = 8_192;
-const SESSION_WINDOW = 1_024;
-
-const MAX_SENDERS = 16_384;
-
-interface Sender {
-  readonly peer: Peer;
-  readonly messages: ReplayWindow;
-  /** Requests and greetings have their own numbers, because they are slower than messages. */
-  readonly sessions: ReplayWindow;
-  /** When a message was last accepted, monotonic milliseconds. */
-  lastAt: number;
-}
-
-/**
- * Remembers the sequence numbers of each sender, to accept no message twice. About 1.3 KiB per
- * sender, until 21 s after its last message.
- */
-export class ReplayGuard {
-  readonly #clock: Clock;
-  readonly #senders = new Map<string, Sender>();
-  #sweptAt = 0;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** Accepts an authentic message and returns its sender, or the reason why it is rejected. */
-  take(
-    address: string,
-    incarnation: number,
-    sequence: number,
-    isSession: boolean,
-  ): Peer | PeerRejection {
-    const now = this.#clock.monotonic();
-    let sender = this.#senders.get(address);
-    if (sender === undefined || sender.peer.incarnation !== incarnation) {
-      if (
-        sender !== undefined &&
-        sender.peer.incarnation > incarnation &&
-        now - sender.lastAt <= FORGET_MS
-      ) {
-        return 'replayed';
-      }
-      if (sender === undefined && !this.#makeRoom(now)) return 'overloaded';
-      sender = {
-        peer: { address, incarnation },
-        messages: new ReplayWindow(MESSAGE_WINDOW),
-        sessions: new ReplayWindow(SESSION_WINDOW),
-        lastAt: now,
-      };
-      this.#senders.set(address, sender);
-    }
-    if (!(isSession ? sender.sessions : sender.messages).take(sequence)) return 'replayed';
-    sender.lastAt = now;
-    return sender.peer;
-  }
-
-  #makeRoom(now: number): boolean {
-    if (now - this.#sweptAt >= FORGET_MS || this.#senders.size >= MAX_SENDERS) {
-      this.#sweptAt = now;
-      for (const [address, { lastAt }] of this.#senders)
-        if (now - lastAt > FORGET_MS) this.#senders.delete(address);
-    }
-    return this.#senders.size < MAX_SENDERS;
-  }
-}
-
-const WORD_BITS = 32;
-
-/**
- * The sequence numbers of one sender that have been seen. Accepts each number once, in any order,
- * within the last `size` below the highest. A ring of bit blocks, so that advancing clears blocks
- * and shifts nothing (RFC 6479).
- */
-export class ReplayWindow {
-  readonly #words: Uint32Array;
-  readonly #size: number;
-  #highest = 0;
-
-  /** @param size a multiple of 32; takes `size / 8` bytes */
-  constructor(size: number) {
-    // One more block than the window, because that of the highest number is only partly in use.
-    this.#words = new Uint32Array(size / WORD_BITS + 1);
-    this.#size = size;
-  }
-
-  /** Returns whether `sequence` (an integer, 1 or more) is new, and remembers it. */
-  take(sequence: number): boolean {
-    if (sequence < 1 || sequence + this.#size <= this.#highest) return false;
-    const block = Math.floor(sequence / WORD_BITS);
-    if (sequence > this.#highest) {
-      const from = Math.floor(this.#highest / WORD_BITS);
-      const blocks = Math.min(block - from, this.#words.length);
-      for (let i = 1; i <= blocks; i++) this.#words[(from + i) % this.#words.length] = 0;
-      this.#highest = sequence;
-    }
-    const at = block % this.#words.length;
-    const word = this.#words[at] ?? 0;
-    const bit = 1 << (sequence % WORD_BITS);
-    if ((word & bit) !== 0) return false;
-    this.#words[at] = word | bit;
-    return true;
-  }
-}
-
-const BLOCK = 64;
-const DIGEST = 32;
-/**
- * Up to this size, two one-shot hashes over a buffer are used, which take half as long as an Hmac
- * object.
- */
-const ONE_SHOT = 4_096;
-
-/**
- * The key of a deployment, derived from the configured secret by HKDF-SHA-256 (RFC 5869). Signs
- * with HMAC-SHA-256 (RFC 2104). HKDF does not make a weak secret strong: an attacker who has
- * captured one packet can guess offline, so the secret should be 16 random bytes or more.
- */
-export class PeerKey {
-  readonly #key: KeyObject;
-  /** The key XOR ipad, followed by space for the signed bytes. */
-  readonly #inner = Buffer.alloc(BLOCK + ONE_SHOT, 0x36);
-  /** The key XOR opad, followed by space for the inner digest. */
-  readonly #outer = Buffer.alloc(BLOCK + DIGEST, 0x5c);
-
-  constructor(secret: string) {
-    const key = Buffer.from(
-      hkdfSync('sha256', secret, 'sluice peers', 'wire 1: HMAC-SHA-256', DIGEST),
-    );
-    this.#key = createSecretKey(key);
-    for (const [i, byte] of key.entries()) {
-      this.#inner[i] = byte ^ 0x36;
-      this.#outer[i] = byte ^ 0x5c;
-    }
-  }
-
-  /** Writes the tag into the last {@link TAG_BYTES} of `bytes`. */
-  sign(bytes: Buffer, context: string): void {
-    const end = bytes.length - TAG_BYTES;
-    bytes.write(this.#digest(bytes, end, context), end, TAG_BYTES, 'latin1');
-  }
-
-  /** Whether the last {@link TAG_BYTES} of `bytes` are the tag of the others and `context`. */
-  verify(bytes: Buffer, context: string): boolean {
-    const end = bytes.length - TAG_BYTES;
-    const expected = this.#digest(bytes, end, context);
-    // In constant time.
-    let difference = 0;
-    for (let i = 0; i < TAG_BYTES; i++)
-      difference |= expected.charCodeAt(i) ^ (bytes[end + i] ?? 0);
-    return difference === 0;
-  }
-
-  /**
-   * @param context known to both sides: at most 255 one-byte characters. Its length comes last, so
-   *   that it cannot be confused with the body.
-   */
-  #digest(bytes: Buffer, end: number, context: string): string {
-    const signed = end + context.length + 1;
-    if (signed > ONE_SHOT) {
-      const hmac = createHmac('sha256', this.#key).update(bytes.subarray(0, end));
-      return hmac.update(context, 'latin1').update(Buffer.of(context.length)).digest('binary');
-    }
-    const inner = this.#inner;
-    bytes.copy(inner, BLOCK, 0, end);
-    inner.write(context, BLOCK + end, 'latin1');
-    inner[BLOCK + signed - 1] = context.length;
-    this.#outer.write(hash('sha256', inner.subarray(0, BLOCK + signed), 'binary'), BLOCK, 'latin1');
-    return hash('sha256', this.#outer, 'binary');
-  }
 }

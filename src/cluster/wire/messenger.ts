@@ -1,3 +1,4 @@
+/** Gives each part of Sluice an authenticated channel to its peers. */
 import type { Clock } from '../../core/clock.ts';
 import { PeerError, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
@@ -195,8 +196,10 @@ export class Messenger {
     if (rejected !== 'clock' && !isDuplicate) return;
     this.#warnedAt = clock.monotonic();
     const message = isDuplicate
-      ? 'peers: another instance uses the address of this one, set a different peers.advertise on each'
-      : 'peers: the clocks of a peer and this instance differ by more than 10 s, rejecting its messages';
+      ? 'peers: another instance uses the address of this one, ' +
+        'set a different peers.advertise on each'
+      : 'peers: the clocks of a peer and this instance differ by more than 10 s, ' +
+        'rejecting its messages';
     logger.warn({ peer: from.address }, message);
   }
 }

@@ -1,3 +1,4 @@
+/** Warns operators when the clocks of instances differ. */
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 
@@ -32,7 +33,10 @@ export class PeerClocks {
     this.#logger = logger;
   }
 
-  /** Milliseconds, negative if the clock of the peer is behind. undefined: not known yet. */
+  /**
+   * Returns by how many milliseconds the clock of a peer is ahead, which is negative if it is
+   * behind, or `undefined` if that is not known yet.
+   */
   differenceOf(address: string): number | undefined {
     return this.#measurements.get(address)?.difference;
   }
@@ -61,7 +65,8 @@ export class PeerClocks {
     if (Math.abs(difference) <= MAX_DIFFERENCE_MS || now - this.#warnedAt < WARN_EVERY_MS) return;
     this.#warnedAt = now;
     const text =
-      'peers: the clocks of a peer and this instance differ by more than 1 s, synchronize them with NTP';
+      'peers: the clocks of a peer and this instance differ by more than 1 s, ' +
+      'synchronize them with NTP';
     this.#logger.warn({ peer: address, aheadMs: difference }, text);
   }
 }
