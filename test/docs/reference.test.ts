@@ -32,11 +32,8 @@ function settings(node: Node, path = '', required = true): ReadonlyMap<string, s
   } else if (typeof node.additionalProperties === 'object')
     under(node.additionalProperties, `${path}.<name>`, true);
   else if (node.items?.properties !== undefined) under(node.items, `${path}[]`, true);
-  else
-    found.set(
-      path,
-      required ? 'required' : 'default' in node ? `\`${shown(node.default)}\`` : 'none',
-    );
+  else if (required) found.set(path, 'required');
+  else found.set(path, 'default' in node ? `\`${shown(node.default)}\`` : 'none');
   return found;
 }
 

@@ -32,6 +32,8 @@ const NO_LIMITS = { readsToken: false, enforcesToken: false, enforcesCustomer: f
 
 const KEYS = 2_000;
 const ROUNDS = 60;
+/** The first rounds are not counted, because the code is not optimized yet. */
+const WARM_UP_ROUNDS = 3;
 const PEERS = 16;
 
 const INTERVAL = 100;
@@ -119,59 +121,51 @@ async function decisions(): Promise<void> {
   const wanted = process.argv[2] ?? '';
   for (const [label, policy] of Object.entries(POLICIES)) {
     if (!label.includes(wanted)) continue;
-    for (const shared of [false, true]) {
-      const groups = Array.from({ length: KEYS }, (_, i): Check[] => [
-        {
-          limit: 'bench',
-          counter: `bench:k${i}`,
-          policy,
-          cost: 1,
-          shadow: false,
-          onFailure: 'local',
-          lease: false,
-        },
-      ]);
-      const strategies = Object.entries(WAYS).map(([name, make]) => ({ name, strategy: make() }));
-      const times = new Map(strategies.map(({ name }) => [name, [] as Float64Array[]]));
-      for (let round = 0; round < ROUNDS; round++) {
-        for (const { name, strategy } of strategies) {
-          if (shared && 'merge' in strategy) {
-            const message = countsOf(
-              groups.map(([check]) => check?.counter ?? ''),
-              policy,
-              round + 1,
-            );
-            (strategy as unknown as { merge(m: CounterMessage): void }).merge(message);
-          }
-          const sample = new Float64Array(groups.length);
-          time(strategy, groups, sample);
-          if (round >= 3) times.get(name)?.push(sample);
-        }
+    await compareStrategies(`${label}, no requests at other instances`, policy, false);
+    await compareStrategies(`${label}, counters of ${PEERS} peers`, policy, true);
+  }
+}
+
+/** Lets the strategies decide in turns, and prints a line for each. */
+async function compareStrategies(
+  title: string,
+  policy: WindowedPolicy,
+  hasPeers: boolean,
+): Promise<void> {
+  const counters = Array.from({ length: KEYS }, (_, i) => `bench:k${i}`);
+  const groups = counters.map((counter): Check[] => [
+    { limit: 'bench', counter, policy, cost: 1, shadow: false, onFailure: 'local', lease: false },
+  ]);
+  const contestants = Object.entries(WAYS).map(([name, make]) => ({
+    name,
+    strategy: make(),
+    times: new Float64Array(ROUNDS * KEYS),
+  }));
+
+  for (let round = 0; round < ROUNDS; round++) {
+    for (const { strategy, times } of contestants) {
+      if (hasPeers && 'merge' in strategy) {
+        const message = countsOf(counters, policy, round + 1);
+        (strategy as unknown as { merge(m: CounterMessage): void }).merge(message);
       }
-      const rows = strategies.map(({ name }) => {
-        const parts = times.get(name) ?? [];
-        const all = new Float64Array(parts.reduce((sum, part) => sum + part.length, 0));
-        let at = 0;
-        for (const part of parts) {
-          all.set(part, at);
-          at += part.length;
-        }
-        all.sort();
-        return { name, p50: quantile(all, 0.5), p99: quantile(all, 0.99) };
-      });
-      const [local] = rows;
-      process.stdout.write(
-        `\n${label}, ${shared ? `counters of ${PEERS} peers` : 'no requests at other instances'}\n`,
-      );
-      for (const { name, p50, p99 } of rows) {
-        const ratio = (a: number, b = 1): string => `${(a / b).toFixed(2)} × local`;
-        process.stdout.write(
-          `  ${name.padEnd(15)} p50 ${String(p50).padStart(5)} ns (${ratio(p50, local?.p50)})   p99 ${String(p99).padStart(6)} ns (${ratio(p99, local?.p99)})\n`,
-        );
-      }
-      for (const { strategy } of strategies) await strategy.close();
+      time(strategy, groups, times.subarray(round * KEYS));
     }
   }
+
+  const rows = contestants.map(({ name, times }) => {
+    const sorted = times.subarray(WARM_UP_ROUNDS * KEYS).sort();
+    return { name, p50: quantile(sorted, 0.5), p99: quantile(sorted, 0.99) };
+  });
+  const [local] = rows;
+  const ratio = (a: number, b = 1): string => `${(a / b).toFixed(2)} × local`;
+  process.stdout.write(`\n${title}\n`);
+  for (const { name, p50, p99 } of rows) {
+    const median = `p50 ${String(p50).padStart(5)} ns (${ratio(p50, local?.p50)})`;
+    const tail = `p99 ${String(p99).padStart(6)} ns (${ratio(p99, local?.p99)})`;
+    process.stdout.write(`  ${name.padEnd(15)} ${median}   ${tail}\n`);
+  }
+
+  for (const { strategy } of contestants) await strategy.close();
 }
 
 function merging(): void {

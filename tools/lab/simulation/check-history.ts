@@ -24,6 +24,15 @@ interface Charge {
 }
 type Rate = LimitConfig['rates'][number];
 
+/** A disturbance that may affect decisions. */
+interface Failure {
+  readonly event: Disturbance;
+  /** Whether charges may have been lost. */
+  readonly isLoss: boolean;
+  /** When all instances have recovered from it. */
+  readonly endsAt: number;
+}
+
 const NEVER = Number.POSITIVE_INFINITY;
 const EPOCH = 1_700_000_000_000;
 /** Time until all instances treat clients as before a failure. */
@@ -38,6 +47,8 @@ const DENIAL_MS = 600;
 const MAX_DENIAL_MS = 2_100;
 /** Time until all instances know that an operator has reset a counter. */
 const RESET_MS = 1_200;
+/** Denials are not judged for this long after a reload, which may have lowered the rates. */
+const RELOAD_MS = 100_000;
 
 /**
  * The second instance of a key does not have what was charged this long before the leader crashed.
@@ -86,11 +97,24 @@ function effectOf(event: Disturbance, { peers, events }: History): 'none' | 'una
 
 /** Returns the violated guarantees, one sentence for each. */
 export function checkHistory(history: History, played: PlayedHistory): readonly string[] {
-  const violations = new Set(played.problems);
-  const crashes = history.events.flatMap(({ do: name, at }) =>
-    history.peers !== undefined && name === 'crash' ? at : [],
-  );
-  const failures = history.events.flatMap((event) => {
+  const failures = failuresOf(history);
+  const violations = new Set([
+    ...played.problems,
+    ...violationsOfRequests(played.requests, failures),
+    ...violationsOfCounters(history, played, failures),
+  ]);
+  return [...violations];
+}
+
+/** Returns the times at which an instance crashes that may be the leader of a key. */
+function leaderCrashesOf({ peers, events }: History): readonly number[] {
+  if (peers === undefined) return [];
+  return events.filter((event) => event.do === 'crash').map(({ at }) => at);
+}
+
+function failuresOf(history: History): readonly Failure[] {
+  const crashes = leaderCrashesOf(history);
+  return history.events.flatMap((event) => {
     const effect = event.do === 'request' ? 'none' : effectOf(event, history);
     if (event.do === 'request' || effect === 'none') return [];
     const isLoss =
@@ -99,17 +123,33 @@ export function checkHistory(history: History, played: PlayedHistory): readonly 
       ('losesData' in event && event.losesData);
     return [{ event, isLoss, endsAt: event.at + ('ms' in event ? event.ms : 0) + RECOVERY_MS }];
   });
+}
+
+/** Finds decisions that took too long, and decisions by `onFailure` although nothing failed. */
+function* violationsOfRequests(
+  requests: readonly PlayedRequest[],
+  failures: readonly Failure[],
+): Generator<string> {
   const isPaused = failures.some(({ event }) => event.do === 'pause');
-  for (const { sentAt, decidedAt, fallbacks } of played.requests) {
+
+  for (const { sentAt, decidedAt, fallbacks } of requests) {
     const waited = decidedAt - sentAt;
     if (waited > TIMEOUT_MS + 5 && waited < NEVER && !isPaused) {
-      violations.add(
-        `a request waited ${waited.toFixed(0)} ms for its decision at ${sentAt.toFixed(0)}`,
-      );
+      yield `a request waited ${waited.toFixed(0)} ms for its decision at ${sentAt.toFixed(0)}`;
     }
-    if (failures.length === 0 && fallbacks.size > 0)
-      violations.add(`onFailure has decided at ${sentAt.toFixed(0)}`);
+    if (failures.length === 0 && fallbacks.size > 0) {
+      yield `onFailure has decided at ${sentAt.toFixed(0)}`;
+    }
   }
+}
+
+/** Finds excess, false denials and wrong reads, for each client under each limit. */
+function* violationsOfCounters(
+  history: History,
+  played: PlayedHistory,
+  failures: readonly Failure[],
+): Generator<string> {
+  const crashes = leaderCrashesOf(history);
   const calmFrom = Math.max(0, ...failures.map(({ endsAt }) => endsAt));
   // Redis only reports sums, so restored units count as if they had just been charged.
   const isLossy = failures.some(({ isLoss }) => isLoss);
@@ -117,25 +157,29 @@ export function checkHistory(history: History, played: PlayedHistory): readonly 
   const clock = history.peers === undefined ? 'set redis clock' : 'set clock';
   const clockSteps = history.events.flatMap((event) => (event.do === clock ? event : []));
   const isClockSet = clockSteps.length > 0;
+
+  const violationsOf = (counter: Counter): readonly string[] => {
+    // The windows have moved.
+    if (isClockSet && counter.limit.algorithm === 'fixed-window') return [];
+
+    const isExact = !isLossy && counter.limit.onFailure === 'deny';
+    const expiredAt = Math.max(calmFrom, counter.caughtUpAt(clockSteps)) + counter.longestMs;
+    return [
+      counter.excess(isExact ? 0 : calmFrom),
+      failures.length === 1 ? counter.excessOfFailure(history) : undefined,
+      counter.falseDenial(isLossy ? expiredAt : calmFrom, history),
+      counter.wrongRead(calmFrom, isLossy),
+    ].filter((violation) => violation !== undefined);
+  };
+
   for (const name of Object.keys(history.limits)) {
     for (const client of clients) {
       const counter = new Counter(name, client, played, calmFrom, crashes);
-      // The windows have moved.
-      if (isClockSet && counter.limit.algorithm === 'fixed-window') continue;
-      const isExact = !isLossy && counter.limit.onFailure === 'deny';
-      const expiredAt = Math.max(calmFrom, counter.caughtUpAt(clockSteps)) + counter.longestMs;
-      for (const violation of [
-        counter.excess(isExact ? 0 : calmFrom),
-        failures.length === 1 ? counter.excessOfFailure(history) : undefined,
-        counter.falseDenial(isLossy ? expiredAt : calmFrom, history),
-        counter.wrongRead(calmFrom, isLossy),
-      ]) {
-        if (violation !== undefined)
-          violations.add(`${name} (${counter.limit.algorithm}), client ${client}: ${violation}`);
+      for (const violation of violationsOf(counter)) {
+        yield `${name} (${counter.limit.algorithm}), client ${client}: ${violation}`;
       }
     }
   }
-  return [...violations];
 }
 
 /** The charges of one client under one limit. */
@@ -149,7 +193,10 @@ class Counter {
   readonly #crashes: readonly number[];
   readonly #client: number;
 
-  /** @param crashes of leaders */
+  /**
+   * @param calmFrom The time at which all instances have recovered from the last failure.
+   * @param crashes The times at which leaders crashed.
+   */
   constructor(
     name: string,
     client: number,
@@ -328,97 +375,140 @@ class Counter {
     return Math.max(0, ...rates.map((rate) => this.#worstOfRate(rate, charges)));
   }
 
+  /** Returns the most units by which the charges within one time span exceed the rate. */
   #worstOfRate(rate: Rate, charges: readonly Charge[]): number {
-    const { algorithm, burst, lease } = this.limit;
-    const isBucket = algorithm === 'token-bucket';
+    const { lease } = this.limit;
     const normal = charges.filter(({ isForced }) => !isForced);
     // An instance may use the units of its lease, which were charged earlier.
     const forced = lease === 'auto' ? [] : charges.filter(({ isForced }) => isForced);
+
     let worst = 0;
     let first = 0;
     for (const { from } of charges) {
       while ((normal[first]?.from ?? NEVER) < from) first++;
-      const reset = this.#resets.find((reset) => reset.to >= from)?.from ?? NEVER;
-      const end = Math.min(reset, isBucket ? NEVER : endOfWindow(from, rate, algorithm));
-      let units = 0;
-      let last = from;
-      for (let i = first; i < normal.length; i++) {
-        const charge = normal[i];
-        if (charge === undefined || charge.from > end) break;
-        if (charge.to > end) continue;
-        units += charge.least;
-        last = Math.max(last, charge.to);
-        let total = units;
-        // This request should have been denied because of these.
-        for (const each of forced)
-          if (each.from >= from && each.to <= charge.from) total += each.least;
-        const allowed = isBucket
-          ? (burst ?? rate.count) + refillOf(rate) * (last - from + 1)
-          : rate.count;
-        worst = Math.max(worst, Math.floor(total - allowed));
+      worst = Math.max(worst, this.#worstSince(from, rate, normal.slice(first), forced));
+    }
+    return worst;
+  }
+
+  /**
+   * Returns the most units above the rate in a time span that begins at `from`.
+   *
+   * @param normal The charges of decisions since `from`, in order of their time.
+   * @param forced The charges after responses, which may exceed the limit themselves.
+   */
+  #worstSince(
+    from: number,
+    rate: Rate,
+    normal: readonly Charge[],
+    forced: readonly Charge[],
+  ): number {
+    const { algorithm, burst } = this.limit;
+    const isBucket = algorithm === 'token-bucket';
+    const resetAt = this.#resets.find((reset) => reset.to >= from)?.from ?? NEVER;
+    const end = Math.min(resetAt, isBucket ? NEVER : endOfWindow(from, rate, algorithm));
+
+    let worst = 0;
+    let units = 0;
+    let last = from;
+    for (const charge of normal) {
+      if (charge.from > end) break;
+      if (charge.to > end) continue;
+      units += charge.least;
+      last = Math.max(last, charge.to);
+
+      // Forced charges before this request should have caused its denial.
+      let total = units;
+      for (const each of forced) {
+        if (each.from >= from && each.to <= charge.from) total += each.least;
       }
+      const allowed = isBucket
+        ? (burst ?? rate.count) + refillOf(rate) * (last - from + 1)
+        : rate.count;
+      worst = Math.max(worst, Math.floor(total - allowed));
     }
     return worst;
   }
 
   /** A denial although there was room, even if everything was charged that possibly was. */
   falseDenial(calmFrom: number, { nodes, limits }: History): string | undefined {
-    const { algorithm, rates, lease, leaseMs, max, burst } = this.limit;
+    const { algorithm, rates, lease } = this.limit;
+    // Charges that are refunded in one node can deny requests in the meantime.
+    const hasRefundsAcrossNodes = nodes > 1 && Object.keys(limits).length + rates.length > 2;
+    const isRoomKnown = lease !== 'auto' && !hasRefundsAcrossNodes;
+
     let deniedSince = NEVER;
     for (const request of this.#requests) {
-      const { sentAt, decidedAt, cost, decision, retryOf } = request;
+      const { sentAt, decidedAt, cost, decision } = request;
       const isDenied = decision?.denied.includes(this.#name) === true;
       deniedSince = isDenied ? Math.min(deniedSince, sentAt) : NEVER;
-      if (sentAt < calmFrom || !isDenied) continue;
-      if (this.#resets.some((reset) => sentAt >= reset.from && sentAt < reset.to)) continue;
-      if (this.#played.configs.some(({ from }) => from > 0 && from > sentAt - 100_000)) continue;
+      if (sentAt < calmFrom || !isDenied || this.#isChangedByOperator(sentAt)) continue;
+
       const at = `at ${sentAt.toFixed(0)}, cost ${cost}`;
       const others = this.#charges.filter(
         (charge) => charge.from <= decidedAt && charge.request !== request,
       );
-      if (
-        retryOf !== undefined &&
-        algorithm !== 'concurrency' &&
-        !others.some(({ to, most }) => most > 0 && to >= retryOf.sentAt)
-      ) {
+      if (algorithm !== 'concurrency' && isUndisturbedRetry(request, others)) {
         return `denied after waiting for Retry-After, ${at}`;
       }
-      // Charges that are refunded in one node can deny requests in the meantime.
-      if (lease === 'auto' || (nodes > 1 && Object.keys(limits).length + rates.length > 2))
-        continue;
+
       // Each repeated denial by Redis is kept for twice as long as the one before, up to the
       // maximum.
       const knownAt = Math.max(deniedSince - DENIAL_MS, sentAt - MAX_DENIAL_MS);
-      let hasRoom: boolean;
-      if (algorithm === 'concurrency') {
-        const held = this.#requests.filter((r) => {
-          // The permit of a crashed instance expires.
-          const until = Math.min(r.settledAt + sentAt - knownAt, r.lostAt + leaseMs);
-          return r !== request && r.sentAt <= decidedAt && until >= sentAt;
-        });
-        hasRoom = held.length < max;
-      } else if (algorithm === 'token-bucket') {
-        const [rate] = rates;
-        let used = 0;
-        let last = 0;
-        for (const charge of others.toSorted((a, b) => a.to - b.to)) {
-          const now = Math.min(charge.to, sentAt);
-          used =
-            Math.max(0, used - refillOf(rate) * (now - last)) +
-            (charge.until < knownAt ? charge.least : charge.most);
-          last = now;
-        }
-        hasRoom =
-          Math.max(0, used - refillOf(rate) * (sentAt - last)) + cost + 1 <=
-          (burst ?? rate?.count ?? 0);
-      } else {
-        hasRoom = rates.every(
-          (rate) => unitsOf(others, this.#countedSince(sentAt, rate), knownAt) + cost <= rate.count,
-        );
-      }
-      if (hasRoom) return `false denial ${at}`;
+      if (isRoomKnown && this.#hasRoom(request, others, knownAt)) return `false denial ${at}`;
     }
     return undefined;
+  }
+
+  /** Whether a reset or a reload may still affect a request that is sent at this time. */
+  #isChangedByOperator(sentAt: number): boolean {
+    return (
+      this.#resets.some((reset) => sentAt >= reset.from && sentAt < reset.to) ||
+      this.#played.configs.some(({ from }) => from > 0 && from > sentAt - RELOAD_MS)
+    );
+  }
+
+  /**
+   * Whether the limit certainly had room for a request.
+   *
+   * @param others The charges of the other requests until its decision.
+   * @param knownAt The time until which the instance must have known of refunds.
+   */
+  #hasRoom(request: PlayedRequest, others: readonly Charge[], knownAt: number): boolean {
+    const { algorithm, rates } = this.limit;
+    if (algorithm === 'concurrency') return this.#hasPermit(request, knownAt);
+    if (algorithm === 'token-bucket') return this.#hasTokens(request, others, knownAt);
+
+    const { sentAt, cost } = request;
+    return rates.every(
+      (rate) => unitsOf(others, this.#countedSince(sentAt, rate), knownAt) + cost <= rate.count,
+    );
+  }
+
+  #hasPermit(request: PlayedRequest, knownAt: number): boolean {
+    const { leaseMs, max } = this.limit;
+    const { sentAt, decidedAt } = request;
+    const held = this.#requests.filter((other) => {
+      // The permit of a crashed instance expires.
+      const until = Math.min(other.settledAt + sentAt - knownAt, other.lostAt + leaseMs);
+      return other !== request && other.sentAt <= decidedAt && until >= sentAt;
+    });
+    return held.length < max;
+  }
+
+  #hasTokens({ sentAt, cost }: PlayedRequest, others: readonly Charge[], knownAt: number): boolean {
+    const refillPerMs = refillOf(this.limit.rates[0]);
+    let used = 0;
+    let last = 0;
+    for (const charge of others.toSorted((a, b) => a.to - b.to)) {
+      const now = Math.min(charge.to, sentAt);
+      const units = charge.until < knownAt ? charge.least : charge.most;
+      used = Math.max(0, used - refillPerMs * (now - last)) + units;
+      last = now;
+    }
+
+    const usedAtRequest = Math.max(0, used - refillPerMs * (sentAt - last));
+    return usedAtRequest + cost + 1 <= capacityOf(this.limit);
   }
 
   /** Since when charges possibly count. */
@@ -430,44 +520,61 @@ class Counter {
 
   /** A counter in Redis that has too few or too many units. */
   wrongRead(calmFrom: number, isLossy: boolean): string | undefined {
-    const { algorithm, rates, lease } = this.limit;
+    const { algorithm } = this.limit;
     if (algorithm === 'token-bucket' || algorithm === 'concurrency') return undefined;
+    // After a loss of charges, and after their restoration, a counter has no exact bounds.
+    if (isLossy) return undefined;
+
     for (const read of this.#played.reads) {
-      if (read.limit !== this.#name || read.client !== this.#client || read.from < calmFrom)
-        continue;
-      const reset = this.#resets.findLast(({ from }) => from <= read.from);
+      const isOwn = read.limit === this.#name && read.client === this.#client;
+      if (!isOwn || read.from < calmFrom) continue;
       if (this.#resets.some(({ from, to }) => from <= read.to && to >= read.from)) continue;
-      for (const [i, counter] of read.counters?.entries() ?? []) {
-        const rate = rates[i];
-        if (rate === undefined) continue;
-        const used = counter.limit - counter.remaining;
-        const since =
-          algorithm === 'fixed-window' ? windowAt(read.to, rate) : read.to - rate.windowMs + 1;
-        const certain = this.#charges.filter(
-          ({ from, to, request }) =>
-            from >= Math.max(since, reset?.to ?? 0) &&
-            to < read.from &&
-            // After a timeout, it is unknown whether Redis has charged the request.
-            !(request.fallbacks.has(this.#name) && request.decidedAt > request.sentAt),
-        );
-        const least = Math.min(
-          counter.limit,
-          certain.reduce((sum, charge) => sum + charge.least, 0),
-        );
-        const possible = this.#charges.filter((charge) => charge.from <= read.to);
-        const most = unitsOf(
-          possible,
-          Math.max(this.#countedSince(read.from, rate), reset?.from ?? 0),
-          read.from,
-        );
-        const what = `the counter has ${used} units at ${read.from.toFixed(0)}`;
-        if (used < least && !isLossy) return `${what} instead of ${least}`;
-        if (used > most && !isLossy && lease === 'none')
-          return `${what} instead of at most ${most}`;
-      }
+
+      const violation = this.#wrongUnitsOf(read);
+      if (violation !== undefined) return violation;
     }
     return undefined;
   }
+
+  /** Compares the counter of each rate, as an operator has read it, with the charges. */
+  #wrongUnitsOf(read: PlayedAction): string | undefined {
+    const { algorithm, rates, lease } = this.limit;
+    const reset = this.#resets.findLast(({ from }) => from <= read.from);
+
+    for (const [i, counter] of read.counters?.entries() ?? []) {
+      const rate = rates[i];
+      if (rate === undefined) continue;
+      const used = counter.limit - counter.remaining;
+      const since =
+        algorithm === 'fixed-window' ? windowAt(read.to, rate) : read.to - rate.windowMs + 1;
+      const certain = this.#charges.filter(
+        ({ from, to, request }) =>
+          from >= Math.max(since, reset?.to ?? 0) &&
+          to < read.from &&
+          // After a timeout, it is unknown whether Redis has charged the request.
+          !(request.fallbacks.has(this.#name) && request.decidedAt > request.sentAt),
+      );
+      const least = Math.min(
+        counter.limit,
+        certain.reduce((sum, charge) => sum + charge.least, 0),
+      );
+      const possible = this.#charges.filter((charge) => charge.from <= read.to);
+      const most = unitsOf(
+        possible,
+        Math.max(this.#countedSince(read.from, rate), reset?.from ?? 0),
+        read.from,
+      );
+      const what = `the counter has ${used} units at ${read.from.toFixed(0)}`;
+      if (used < least) return `${what} instead of ${least}`;
+      if (used > most && lease === 'none') return `${what} instead of at most ${most}`;
+    }
+    return undefined;
+  }
+}
+
+/** Whether a request has waited for `Retry-After`, and nothing else was charged meanwhile. */
+function isUndisturbedRetry({ retryOf }: PlayedRequest, others: readonly Charge[]): boolean {
+  return retryOf !== undefined && !others.some(({ to, most }) => most > 0 && to >= retryOf.sentAt);
 }
 
 /** The units that the corrections of a request charge, if none of their refunds has an effect. */

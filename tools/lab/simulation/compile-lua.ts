@@ -21,11 +21,29 @@ interface Expression {
 const SKIPPED = /(?:\s+|--\[\[[\s\S]*?\]\]|--[^\n]*)*/y;
 const TOKEN =
   /[A-Za-z_]\w*|\d+(?:\.\d+)?|'[^'\\\n]*'|"[^"\\\n]*"|\.{2,3}|[=~<>]=|[-+*/%#<>=(){}[\],.]|$/y;
-const KEYWORDS = new Set(
-  'and break do else elseif end false for function if in local nil not or repeat return then true until while'.split(
-    ' ',
-  ),
-);
+const KEYWORDS = new Set([
+  'and',
+  'break',
+  'do',
+  'else',
+  'elseif',
+  'end',
+  'false',
+  'for',
+  'function',
+  'if',
+  'in',
+  'local',
+  'nil',
+  'not',
+  'or',
+  'repeat',
+  'return',
+  'then',
+  'true',
+  'until',
+  'while',
+]);
 const BLOCK_ENDS = new Set(['end', 'else', 'elseif', 'until', '']);
 const PRECEDENCE: Readonly<Record<string, number>> = {
   or: 1,
@@ -71,7 +89,8 @@ class Compiler {
   compile(): string {
     const body = this.#block();
     if (this.#token !== '') this.#fail();
-    return `const redis = commands(run); const main = () => { let t; ${body} return NOTHING; }; return main()[0];`;
+    const main = `() => { let t; ${body} return NOTHING; }`;
+    return `const redis = commands(run); const main = ${main}; return main()[0];`;
   }
 
   // Tokens
@@ -145,7 +164,8 @@ class Compiler {
     if (this.#accept('break')) return 'break;';
     if (this.#accept('do')) return `{ ${this.#blockUntilEnd()} }`;
     if (this.#accept('return')) {
-      return `return ${BLOCK_ENDS.has(this.#token) ? 'NOTHING' : several(this.#list(() => this.#expression()))};`;
+      if (BLOCK_ENDS.has(this.#token)) return 'return NOTHING;';
+      return `return ${several(this.#list(() => this.#expression()))};`;
     }
     if (this.#accept('while')) {
       const condition = truth(this.#expression());
@@ -167,7 +187,8 @@ class Compiler {
     const names = this.#list(() => this.#identifier());
     if (!this.#accept('=')) return `let ${names.map((name) => this.#declare(name)).join(', ')};`;
     const { before, values } = this.#values(names.length);
-    return `${before} let ${names.map((name, i) => `${this.#declare(name)} = ${values[i]}`).join(', ')};`;
+    const declarations = names.map((name, i) => `${this.#declare(name)} = ${values[i]}`);
+    return `${before} let ${declarations.join(', ')};`;
   }
 
   /** Reads a list of expressions that are assigned to `count` variables, all at once. */
@@ -206,8 +227,9 @@ class Compiler {
       const [from, to, step = { js: '1' }] = this.#list(() => this.#expression());
       if (from === undefined || to === undefined) this.#fail();
       const name = this.#declare(names[0] ?? '');
-      const isDown = step.js.includes('-');
-      head = `let ${name} = ${number(from)}, end = ${number(to)}; ${name} ${isDown ? '>=' : '<='} end; ${name} += ${step.js}`;
+      const start = `let ${name} = ${number(from)}, end = ${number(to)}`;
+      const comparison = step.js.includes('-') ? '>=' : '<=';
+      head = `${start}; ${name} ${comparison} end; ${name} += ${step.js}`;
     } else {
       this.#expect('in');
       const iterator = one(this.#expression());
@@ -270,13 +292,20 @@ class Compiler {
     if (this.#accept('...')) return { js: 'rest', type: 'several' };
     if (token === '{') return { js: this.#table() };
     if (this.#accept('function')) return { js: this.#function() };
-    let value: Expression;
-    if (this.#accept('(')) {
-      const { js, test, type } = this.#expression();
-      value =
-        type === 'several' ? { js: `${js}[0]` } : { js: `(${js})`, type, ...(test && { test }) };
-      this.#expect(')');
-    } else value = { js: this.#find(this.#identifier()) };
+    if (this.#accept('(')) return this.#suffixes(this.#parenthesized());
+    return this.#suffixes({ js: this.#find(this.#identifier()) });
+  }
+
+  /** Reads what follows an opening parenthesis. Parentheses keep the first of several values. */
+  #parenthesized(): Expression {
+    const inner = this.#expression();
+    this.#expect(')');
+    return inner.type === 'several' ? { js: one(inner) } : { ...inner, js: `(${inner.js})` };
+  }
+
+  /** Reads the fields, indexes and calls that follow an operand. */
+  #suffixes(operand: Expression): Expression {
+    let value = operand;
     for (;;) {
       if (this.#accept('.')) value = { js: `${one(value)}.$${this.#identifier()}` };
       else if (this.#accept('[')) {
@@ -356,7 +385,8 @@ function binary(operator: string, left: Expression, right: Expression): Expressi
     case '/':
       return { js: `(${number(left)} ${operator} ${number(right)})`, type: 'number' };
     default: {
-      const js = `(${one(left)} ${{ '==': '===', '~=': '!==' }[operator] ?? operator} ${one(right)})`;
+      const comparison = { '==': '===', '~=': '!==' }[operator] ?? operator;
+      const js = `(${one(left)} ${comparison} ${one(right)})`;
       return { js, type: 'boolean', test: js };
     }
   }

@@ -1,5 +1,11 @@
+/**
+ * Draws random histories for the simulator. A seed names a history in tests and in reports, so the
+ * order in which random numbers are drawn must not change.
+ */
+import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import type { Disturbance, History, HistoryEvent, Limits, RequestEvent } from './history.ts';
+import type { Delays } from './world.ts';
 
 /** Restricts what is drawn. */
 export interface DrawOptions {
@@ -9,6 +15,37 @@ export interface DrawOptions {
   readonly sharing?: string | undefined;
   /** Possible disturbances, such as `['redis crashes']`. */
   readonly disturbances?: readonly string[] | undefined;
+}
+
+/** The ways to draw from the random numbers of one seed. */
+interface Dice {
+  readonly random: Random;
+  /** Draws an integer from `min` to `max`, both included. */
+  readonly between: (min: number, max: number) => number;
+  readonly chance: (probability: number) => boolean;
+  readonly pick: <T>(all: readonly T[]) => T;
+}
+
+/** What is drawn first, because the limits and the events of a history depend on it. */
+interface Setting {
+  /** The strategy between peers. It is absent if the instances use Redis. */
+  readonly sharing: string | undefined;
+  readonly lease: string;
+  readonly instances: number;
+  readonly nodes: number;
+  readonly clients: number;
+  readonly windowMs: number;
+  /** The units that a limit allows in `windowMs`. */
+  readonly count: number;
+  readonly onFailure: string;
+}
+
+interface DrawnLimit {
+  readonly capacity: number;
+  /** The time after which the whole quota is available again. */
+  readonly restMs: number;
+  /** The limit as in the configuration file. */
+  readonly settings: object;
 }
 
 const HARMLESS = ['crash', 'stop', 'set clock', 'reset', 'reload'];
@@ -34,14 +71,8 @@ const START_MS = 1_000;
  * clients use their whole quota.
  */
 export function drawHistory(seed: number, options: DrawOptions = {}): History {
-  const random = seededRandom(seed);
-  const between = (min: number, max: number): number => min + random.below(max - min + 1);
-  const chance = (probability: number): boolean => random.next() < probability;
-  function pick<T>(all: readonly T[]): T {
-    const item = all[random.below(all.length)];
-    if (item === undefined) throw new RangeError('nothing to choose from');
-    return item;
-  }
+  const dice = diceOf(seed);
+  const { random, between, chance, pick } = dice;
 
   const sharing = options.sharing === 'redis' ? undefined : options.sharing;
   const [harmless, outages, all] =
@@ -59,47 +90,9 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   // What a request has really used is known at its end.
   const isCorrected = isCostly && chance(0.5);
 
-  /** @returns also the time after which the whole quota is available again */
-  const drawLimit = (): {
-    readonly capacity: number;
-    readonly restMs: number;
-    readonly settings: object;
-  } => {
-    const algorithm =
-      options.algorithm ??
-      pick(['sliding-window', 'sliding-window', 'fixed-window', 'token-bucket', 'concurrency']);
-    const common = {
-      algorithm,
-      onFailure,
-      ...(sharing && { sharing }),
-      ...(chance(0.2) && { mode: 'shadow' }),
-    };
-    if (algorithm === 'concurrency') {
-      const max = between(1, 6);
-      const leaseTime = onFailure === 'deny' ? 15 : pick([5, 10]);
-      return {
-        capacity: max,
-        restMs: leaseTime * 1_000,
-        settings: { ...common, max, leaseTime: `${leaseTime}s` },
-      };
-    }
-    const rate = [`${count}/${windowMs}ms`];
-    const burst = algorithm === 'token-bucket' && chance(0.5) ? between(1, 2 * count) : undefined;
-    if (algorithm !== 'token-bucket' && chance(0.25)) rate.push(`${count * 2}/${windowMs * 4}ms`);
-    return {
-      capacity: burst ?? count,
-      restMs: windowMs * (rate.length > 1 ? 4.5 : 2),
-      settings: {
-        ...common,
-        rate,
-        cost: 'header:x-cost',
-        ...(burst !== undefined && { burst }),
-        ...(algorithm === 'sliding-window' && { buckets: pick([12, 36]) }),
-        ...(isLeased && algorithm.endsWith('window') && { lease }),
-      },
-    };
-  };
-  const drawn = chance(0.25) ? [drawLimit(), drawLimit()] : [drawLimit()];
+  const setting = { sharing, lease, instances, nodes, clients, windowMs, count, onFailure };
+  const drawNextLimit = (): DrawnLimit => drawLimit(dice, setting, options.algorithm);
+  const drawn = chance(0.25) ? [drawNextLimit(), drawNextLimit()] : [drawNextLimit()];
   const limits: Limits = Object.fromEntries(
     drawn.map(({ settings }, i) => [i === 0 ? 'a' : 'b', settings]),
   );
@@ -127,12 +120,9 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
       ...more,
     });
   };
-  const durationMs = Math.min(20_000, Math.max(4_000, 3 * windowMs));
+  const durationMs = durationOf(setting);
   const endsAt = START_MS + durationMs;
-  const demand = (count / windowMs) * (0.5 + 3 * random.next());
-  const perMs = isLeased
-    ? Math.min(0.4, Math.max(0.06, demand))
-    : Math.min(0.06, Math.max(0.005, demand));
+  const perMs = drawRequestsPerMs(dice, setting);
   for (let at = START_MS; at < endsAt; at += -Math.log(1 - random.next()) / perMs)
     request(at, random.below(clients));
   for (let bursts = between(0, 4); bursts > 0; bursts--) {
@@ -143,56 +133,10 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
       request(at + random.next() * spread, client);
   }
 
-  const drawDisturbance = (name: string): Disturbance => {
-    const at = START_MS + random.below(durationMs);
-    const on = random.below(instances);
-    const node = random.below(nodes);
-    const client = random.below(clients);
-    const ms = pick([50, 250, 1_000, 4_000]);
-    const sign = pick([-1, 1]);
-    switch (name) {
-      case 'crash':
-        return { at, do: name, on, ms: 1_000 };
-      case 'stop':
-        return { at, do: name, on, ms: 9_000 };
-      case 'pause':
-        return { at, do: name, on, ms };
-      case 'set clock':
-        return { at, do: name, on, by: sign * pick([5, 500, 20_000, 3_600_000]) };
-      case 'isolate':
-        return { at, do: name, all: [on], ms };
-      case 'partition':
-        return { at, do: name, on, node, ms };
-      case 'slow network':
-        return { at, do: name, by: pick([30, 60, 200]), ms };
-      case 'redis crashes':
-        return { at, do: name, node, ms, losesData: chance(0.5) };
-      case 'redis hangs':
-        return { at, do: name, node, ms };
-      case 'failover':
-        return { at, do: name, node, ms, lag: pick([0, 10, 300]) };
-      case 'evict':
-        return { at, do: name, node, client };
-      case 'flush':
-        return { at, do: name, node };
-      case 'set redis clock':
-        return { at, do: name, node, by: sign * pick([5, 100, 1_000]) };
-      case 'reset':
-        return { at, do: name, on, limit: 'a', client };
-      case 'reload': {
-        const factor = between(2, 2 * count) / count;
-        const scaled = (units: string): string =>
-          String(Math.max(1, Math.round(Number(units) * factor)));
-        const change = JSON.stringify(limits).replace(/\d+(?=\/\d+ms)/g, scaled);
-        return { at, do: name, limits: JSON.parse(change) };
-      }
-      default:
-        throw new RangeError(`unknown disturbance ${name}`);
-    }
-  };
+  const mostDisturbances = kind === all ? 6 : 3;
   const disturbances = Array.from(
-    { length: kind === outages ? 1 : between(0, kind === all ? 6 : 3) },
-    () => drawDisturbance(pick(options.disturbances ?? kind)),
+    { length: kind === outages ? 1 : between(0, mostDisturbances) },
+    () => drawDisturbance(dice, setting, pick(options.disturbances ?? kind), limits),
   );
   events.push(...disturbances);
   for (let at = START_MS; at < endsAt + 4_000; at += 700) {
@@ -217,13 +161,7 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
     request(calmAt + 100, client, { cost: 1, units: 1, estimates: [], ms: 0, retries: true });
   }
   events.sort((a, b) => a.at - b.at);
-  const usual = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
-  const delays = pick([
-    usual,
-    { minMs: 0.3, maxMs: 3, slowShare: 0.02, slowMs: 10 },
-    // Leaders are for instances that are close to each other.
-    sharing === undefined ? { minMs: 5, maxMs: 9, slowShare: 0, slowMs: 0 } : usual,
-  ]);
+  const delays = drawDelays(dice, setting);
   const peers = sharing && { peers: { settings: {}, loss: 0 } };
   return {
     seed,
@@ -234,4 +172,139 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
     limits,
     events,
   };
+}
+
+function diceOf(seed: number): Dice {
+  const random = seededRandom(seed);
+  return {
+    random,
+    between: (min, max) => min + random.below(max - min + 1),
+    chance: (probability) => random.next() < probability,
+    pick: (all) => {
+      const item = all[random.below(all.length)];
+      if (item === undefined) throw new RangeError('nothing to choose from');
+      return item;
+    },
+  };
+}
+
+/** Returns the milliseconds in which requests and disturbances happen: about three windows. */
+function durationOf({ windowMs }: Setting): number {
+  return Math.min(20_000, Math.max(4_000, 3 * windowMs));
+}
+
+function drawLimit(
+  { between, chance, pick }: Dice,
+  { sharing, lease, windowMs, count, onFailure }: Setting,
+  wantedAlgorithm: string | undefined,
+): DrawnLimit {
+  const algorithm =
+    wantedAlgorithm ??
+    pick(['sliding-window', 'sliding-window', 'fixed-window', 'token-bucket', 'concurrency']);
+  const common = {
+    algorithm,
+    onFailure,
+    ...(sharing && { sharing }),
+    ...(chance(0.2) && { mode: 'shadow' }),
+  };
+
+  if (algorithm === 'concurrency') {
+    const max = between(1, 6);
+    const leaseTime = onFailure === 'deny' ? 15 : pick([5, 10]);
+    return {
+      capacity: max,
+      restMs: leaseTime * 1_000,
+      settings: { ...common, max, leaseTime: `${leaseTime}s` },
+    };
+  }
+
+  const rate = [`${count}/${windowMs}ms`];
+  const burst = algorithm === 'token-bucket' && chance(0.5) ? between(1, 2 * count) : undefined;
+  if (algorithm !== 'token-bucket' && chance(0.25)) rate.push(`${count * 2}/${windowMs * 4}ms`);
+  return {
+    capacity: burst ?? count,
+    restMs: windowMs * (rate.length > 1 ? 4.5 : 2),
+    settings: {
+      ...common,
+      rate,
+      cost: 'header:x-cost',
+      ...(burst !== undefined && { burst }),
+      ...(algorithm === 'sliding-window' && { buckets: pick([12, 36]) }),
+      ...(lease === 'auto' && algorithm.endsWith('window') && { lease }),
+    },
+  };
+}
+
+/** @throws RangeError if no disturbance has this name. */
+function drawDisturbance(
+  { random, between, chance, pick }: Dice,
+  setting: Setting,
+  name: string,
+  limits: Limits,
+): Disturbance {
+  const { instances, nodes, clients, count } = setting;
+  const at = START_MS + random.below(durationOf(setting));
+  const on = random.below(instances);
+  const node = random.below(nodes);
+  const client = random.below(clients);
+  const ms = pick([50, 250, 1_000, 4_000]);
+  const sign = pick([-1, 1]);
+
+  switch (name) {
+    case 'crash':
+      return { at, do: name, on, ms: 1_000 };
+    case 'stop':
+      return { at, do: name, on, ms: 9_000 };
+    case 'pause':
+      return { at, do: name, on, ms };
+    case 'set clock':
+      return { at, do: name, on, by: sign * pick([5, 500, 20_000, 3_600_000]) };
+    case 'isolate':
+      return { at, do: name, all: [on], ms };
+    case 'partition':
+      return { at, do: name, on, node, ms };
+    case 'slow network':
+      return { at, do: name, by: pick([30, 60, 200]), ms };
+    case 'redis crashes':
+      return { at, do: name, node, ms, losesData: chance(0.5) };
+    case 'redis hangs':
+      return { at, do: name, node, ms };
+    case 'failover':
+      return { at, do: name, node, ms, lag: pick([0, 10, 300]) };
+    case 'evict':
+      return { at, do: name, node, client };
+    case 'flush':
+      return { at, do: name, node };
+    case 'set redis clock':
+      return { at, do: name, node, by: sign * pick([5, 100, 1_000]) };
+    case 'reset':
+      return { at, do: name, on, limit: 'a', client };
+    case 'reload': {
+      const factor = between(2, 2 * count) / count;
+      const scaled = (units: string): string =>
+        String(Math.max(1, Math.round(Number(units) * factor)));
+      const change = JSON.stringify(limits).replace(/\d+(?=\/\d+ms)/g, scaled);
+      return { at, do: name, limits: JSON.parse(change) };
+    }
+    default:
+      throw new RangeError(`unknown disturbance ${name}`);
+  }
+}
+
+/** Draws a demand from half the limit to 3.5 times the limit. Leases need busy clients. */
+function drawRequestsPerMs({ random }: Dice, { lease, count, windowMs }: Setting): number {
+  const demand = (count / windowMs) * (0.5 + 3 * random.next());
+  return lease === 'auto'
+    ? Math.min(0.4, Math.max(0.06, demand))
+    : Math.min(0.06, Math.max(0.005, demand));
+}
+
+function drawDelays({ pick }: Dice, { sharing }: Setting): Delays {
+  const usual = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
+  return pick([
+    usual,
+    { minMs: 0.3, maxMs: 3, slowShare: 0.02, slowMs: 10 },
+    // Leaders are for instances that are close to each other.
+    sharing === undefined ? { minMs: 5, maxMs: 9, slowShare: 0, slowMs: 0 } : usual,
+  ]);
 }

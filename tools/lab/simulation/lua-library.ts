@@ -179,9 +179,7 @@ export const LIBRARY = {
     return [pairs];
   },
   tonumber: (value: LuaValue) => [numberIn(value)],
-  type: (value: LuaValue) => [
-    value === undefined ? 'nil' : typeof value === 'object' ? 'table' : typeof value,
-  ],
+  type: (value: LuaValue) => [typeOf(value)],
   unpack: (table: readonly LuaValue[]) => table.slice(1),
   error: (value: LuaValue) => fail(text(value)),
   math: {
@@ -194,3 +192,9 @@ export const LIBRARY = {
   string,
   struct,
 };
+
+/** Returns the name that Lua's `type` has for a value. */
+function typeOf(value: LuaValue): string {
+  if (value === undefined) return 'nil';
+  return typeof value === 'object' ? 'table' : typeof value;
+}

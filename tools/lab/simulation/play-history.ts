@@ -5,7 +5,7 @@ import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
-import type { Disturbance, History, RequestEvent } from './history.ts';
+import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOf } from './history.ts';
 import { Instance } from './instance.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
@@ -252,21 +252,10 @@ class Player {
     const node = 'node' in event ? world.nodes[event.node] : undefined;
     switch (event.do) {
       case 'crash':
-        instance?.kill();
-        for (const request of this.#requests) {
-          if (request.instance === instance && request.settledAt === NEVER)
-            request.lostAt = Math.min(request.lostAt, this.#now);
-        }
+        if (instance !== undefined) this.#crash(instance);
         return () => this.#restart(event.on, instance);
       case 'stop':
-        if (instance !== undefined && this.#peers !== undefined) {
-          // A peer needs its address until it has ended.
-          instance.isReady = false;
-          return () => this.#watch(instance.close().then(() => this.#restart(event.on, instance)));
-        }
-        // The next instance starts at once, and requests in progress end first.
-        this.#start(event.on);
-        return () => instance && this.#watch(instance.close());
+        return this.#stop(event.on, instance);
       case 'pause':
         instance?.clock.pause();
         return () => instance?.clock.resume();
@@ -313,18 +302,42 @@ class Player {
       case 'set redis clock':
         if (node !== undefined) node.skewMs += event.by;
         break;
-      case 'reload': {
-        const config = configOf(this.#history, event.limits);
-        this.#configs.push({ from: this.#now, config });
-        for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
+      case 'reload':
+        this.#reload(event.limits);
         break;
-      }
       case 'read':
       case 'reset':
         if (instance?.isReady === true)
           instance.clock.receive(() => this.#useAdmin(event, instance));
     }
     return undefined;
+  }
+
+  /** Kills an instance, which loses its requests in progress. */
+  #crash(instance: Instance): void {
+    instance.kill();
+    for (const request of this.#requests) {
+      if (request.instance === instance && request.settledAt === NEVER)
+        request.lostAt = Math.min(request.lostAt, this.#now);
+    }
+  }
+
+  /** Begins the orderly stop of the instance with the number `on`, and returns what ends it. */
+  #stop(on: number, instance: Instance | undefined): () => void {
+    if (instance !== undefined && this.#peers !== undefined) {
+      // A peer needs its address until it has ended.
+      instance.isReady = false;
+      return () => this.#watch(instance.close().then(() => this.#restart(on, instance)));
+    }
+    // The next instance starts at once, and requests in progress end first.
+    this.#start(on);
+    return () => instance && this.#watch(instance.close());
+  }
+
+  #reload(limits: Limits): void {
+    const config = configOf(this.#history, limits);
+    this.#configs.push({ from: this.#now, config });
+    for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
   }
 
   #useAdmin(

@@ -11,7 +11,7 @@ import { LuaError } from './lua-library.ts';
 /** Members of a sorted set by score. */
 type Scores = ReadonlyMap<string, number>;
 /** Values are never modified in place, so that a write can be undone. */
-interface Entry {
+interface StoredValue {
   readonly value: string | Scores;
   /** Unix milliseconds. */
   readonly expiresAt: number;
@@ -30,8 +30,12 @@ const compiled = new Map<string, CompiledScript>();
 export class RedisData {
   /** The clock of the node, in Unix milliseconds. */
   readonly now: () => number;
-  readonly #entries = new Map<string, Entry>();
-  #writes: { readonly at: number; readonly key: string; readonly before: Entry | undefined }[] = [];
+  readonly #entries = new Map<string, StoredValue>();
+  #writes: {
+    readonly at: number;
+    readonly key: string;
+    readonly before: StoredValue | undefined;
+  }[] = [];
 
   constructor(now: () => number) {
     this.now = now;
@@ -63,7 +67,7 @@ export class RedisData {
     }
   }
 
-  #read(key: string): Entry | undefined {
+  #read(key: string): StoredValue | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined || entry.expiresAt > this.now()) return entry;
     this.#entries.delete(key);
@@ -97,15 +101,7 @@ export class RedisData {
     const { value, expiresAt = NEVER } = this.#read(key) ?? {};
     switch (name) {
       case 'SET':
-        if (b !== '' && b !== 'PX' && b !== 'KEEPTTL') throw new LuaError(`SET with ${b}`);
-        if (b === 'PX' && integer(c) <= 0)
-          return { $err: "ERR invalid expire time in 'set' command" };
-        this.#write(
-          key,
-          a,
-          b === 'PX' ? this.now() + integer(c) : b === 'KEEPTTL' ? expiresAt : NEVER,
-        );
-        return OK;
+        return this.#set(key, expiresAt, [a, b, c]);
       case 'DEL':
         this.#write(key, '', 0);
         return value === undefined ? 0 : 1;
@@ -122,6 +118,39 @@ export class RedisData {
         : this.#sortedSet(name, key, value ?? NO_SCORES, expiresAt, [a, b, c]);
     }
     if (typeof value === 'object') return WRONG_TYPE;
+    return this.#string(name, key, value, expiresAt, [a, b]);
+  };
+
+  /** Runs `SET key value [PX milliseconds | KEEPTTL]` on a key that expires at `expiresAt`. */
+  #set(
+    key: string,
+    expiresAt: number,
+    [value, option, ms]: readonly [string, string, string],
+  ): LuaValue {
+    switch (option) {
+      case '':
+        this.#write(key, value, NEVER);
+        return OK;
+      case 'KEEPTTL':
+        this.#write(key, value, expiresAt);
+        return OK;
+      case 'PX':
+        if (integer(ms) <= 0) return { $err: "ERR invalid expire time in 'set' command" };
+        this.#write(key, value, this.now() + integer(ms));
+        return OK;
+      default:
+        throw new LuaError(`SET with ${option}`);
+    }
+  }
+
+  /** Runs a command that needs the key to be a string, or to be missing. */
+  #string(
+    name: string,
+    key: string,
+    value: string | undefined,
+    expiresAt: number,
+    [offset, part]: readonly [string, string],
+  ): LuaValue {
     switch (name) {
       case 'GET':
         return value ?? false;
@@ -131,15 +160,16 @@ export class RedisData {
         return next;
       }
       case 'SETRANGE': {
-        const before = (value ?? '').padEnd(integer(a), '\0');
-        const after = before.slice(0, integer(a)) + b + before.slice(integer(a) + b.length);
+        const start = integer(offset);
+        const before = (value ?? '').padEnd(start, '\0');
+        const after = before.slice(0, start) + part + before.slice(start + part.length);
         this.#write(key, after, expiresAt);
         return after.length;
       }
       default:
         throw new LuaError(`the simulated Redis does not support ${name}`);
     }
-  };
+  }
 
   #sortedSet(
     name: string,
@@ -164,7 +194,8 @@ export class RedisData {
       case 'ZREM':
         return remove((member) => member === a);
       case 'ZREMRANGEBYSCORE': {
-        const [low, high] = [boundary(a), boundary(b)];
+        const low = boundary(a);
+        const high = boundary(b);
         return remove(
           (_, score) =>
             (low.isOpen ? score > low.score : score >= low.score) &&
