@@ -18,7 +18,8 @@ const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
   const fix = isCheckout ? 'run npm ci, which installs one for npm start' : 'install a newer one';
   fail(
-    `Node.js ${process.versions.node} is too old, ${oldest.join('.')} or later is required (${fix})`,
+    `Node.js ${process.versions.node} is too old, ` +
+      `${oldest.join('.')} or later is required (${fix})`,
   );
 } else {
   // Halves the time that later starts take. Without permission to write there, each start compiles
@@ -29,7 +30,8 @@ if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
     if (error.code === undefined) fail(`internal error: ${error.stack}`);
     else
       fail(
-        `${error.message.split('\n')[0]} (${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`,
+        `${error.message.split('\n')[0]} ` +
+          `(${isCheckout ? 'run npm ci' : 'install sluice-gateway again'})`,
       );
   });
 }

@@ -46,7 +46,9 @@ export async function buildBundles(dist: string): Promise<void> {
     splitting: true,
     // Some dependencies are CommonJS modules, which call it.
     banner: {
-      js: "import { createRequire } from 'node:module';\nconst require = createRequire(import.meta.url);",
+      js:
+        "import { createRequire } from 'node:module';\n" +
+        'const require = createRequire(import.meta.url);',
     },
   });
 
@@ -62,9 +64,11 @@ export async function buildBundles(dist: string): Promise<void> {
     banner: {
       js: [
         // npm only warns about an old Node.js, on which some calls would fail.
-        "if (!Promise.withResolvers) throw new Error('sluice-gateway requires Node.js 22.13 or later, not ' + process.version);",
+        "if (!Promise.withResolvers) throw new Error('sluice-gateway " +
+          "requires Node.js 22.13 or later, not ' + process.version);",
         // Tests of applications replace the global functions, but need the connection to Redis.
-        "const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = require('node:timers');",
+        'const { clearInterval, clearTimeout, setImmediate, ' +
+          "setInterval, setTimeout } = require('node:timers');",
       ].join('\n'),
     },
   });

@@ -1,3 +1,4 @@
+/** How the benchmarks count the excess and the false denials of one client. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { clientAccuracy } from '../../tools/bench/client-accuracy.ts';

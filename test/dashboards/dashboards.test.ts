@@ -1,3 +1,4 @@
+/** The Grafana dashboards that are generated from tools/dashboards. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
@@ -47,7 +48,7 @@ describe('the Grafana dashboards', () => {
       );
     });
 
-    it(`${board.uid}: every panel has a title, a unit, a description and queries that use the variables`, () => {
+    it(`${board.uid}: panels have a title, unit, description and queries with variables`, () => {
       assert.ok(panels.length >= 8);
       for (const { title, description, fieldConfig, targets = [] } of panels) {
         assert.ok(title.length > 0);

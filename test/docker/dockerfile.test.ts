@@ -1,3 +1,4 @@
+/** What can be checked in the Dockerfile without building an image. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';

@@ -88,9 +88,9 @@ class ImageStore {
         tag,
       ],
       ...mounts.flatMap((mount) => ['--volume', mount]),
-      ...['--build-arg', `NODE_IMAGE=${this.#baseImage('node', layOutBuilder)}`],
-      ...['--build-arg', `BASE_IMAGE=${this.#baseImage('cc', layOutRuntime)}`],
-      ...['--build-arg', 'NODE=/build/node_modules/node/bin/node'],
+      `--build-arg=NODE_IMAGE=${this.#baseImage('node', layOutBuilder)}`,
+      `--build-arg=BASE_IMAGE=${this.#baseImage('cc', layOutRuntime)}`,
+      '--build-arg=NODE=/build/node_modules/node/bin/node',
       '.',
     );
   }
@@ -136,7 +136,8 @@ function layOutRuntime(root: string): void {
  */
 function start(root: string, { User, Env }: ImageConfig, command: readonly string[]): ChildProcess {
   const script =
-    'mount --bind "$0" "$0"; mount --rbind /proc "$0/proc"; mount --rbind /dev "$0/dev"; mount -o remount,bind,ro "$0"; ' +
+    'mount --bind "$0" "$0"; mount --rbind /proc "$0/proc"; ' +
+    'mount --rbind /dev "$0/dev"; mount -o remount,bind,ro "$0"; ' +
     'user=$1; shift; exec chroot --userspec="$user" "$0" "$@"';
   return spawnOwned('unshare', ['--mount', 'sh', '-ec', script, root, User, ...command], {
     cwd: '/',
@@ -181,13 +182,16 @@ describe('the image', {
     return { code: child.exitCode, ...output };
   }
 
-  it('contains no shell, sources, development dependencies or files that its user can write to', () => {
+  it('contains no shell, sources, development dependencies or writable files', () => {
     const names = readdirSync(root, { recursive: true, encoding: 'utf8' });
     assert.ok(names.includes('usr/local/lib/sluice/dist/main.js'));
-    const unwanted =
-      /(^|\/)(sh|bash|npm|\.git|\.env|\.npmrc|typescript|playwright-core|test)$|\/sluice\/src\/|\.([cm]?ts|map)$/;
+    const unwanted = [
+      /(^|\/)(sh|bash|npm|\.git|\.env|\.npmrc|typescript|playwright-core|test)$/,
+      /\/sluice\/src\//,
+      /\.([cm]?ts|map)$/,
+    ];
     assert.deepEqual(
-      names.filter((name) => unwanted.test(name)),
+      names.filter((name) => unwanted.some((pattern) => pattern.test(name))),
       [],
     );
     const writable = names.filter((name) => {
@@ -207,13 +211,16 @@ describe('the image', {
     );
   });
 
-  it('starts as /bin/ratelimit with any user, and reads the environment variables of envoyproxy/ratelimit', async () => {
-    const Env = [...image.Env, 'REDIS_URL=redis:no-port'];
-    const child = start(root, { ...image, Env, User: '65534:65534' }, ['/bin/ratelimit']);
-    const output = outputOf(child);
-    await new Promise((resolve) => child.once('close', resolve));
-    assert.match(output.stderr, /^sluice: "\$\{REDIS_URL\}" has an invalid value/);
-  });
+  it(
+    'starts as /bin/ratelimit with any user ' + 'and the variables of envoyproxy/ratelimit',
+    async () => {
+      const Env = [...image.Env, 'REDIS_URL=redis:no-port'];
+      const child = start(root, { ...image, Env, User: '65534:65534' }, ['/bin/ratelimit']);
+      const output = outputOf(child);
+      await new Promise((resolve) => child.once('close', resolve));
+      assert.match(output.stderr, /^sluice: "\$\{REDIS_URL\}" has an invalid value/);
+    },
+  );
 
   it('enforces limits, reports its health, and shuts down gracefully', async () => {
     const slowRequest = Promise.withResolvers<void>();
@@ -226,7 +233,8 @@ describe('the image', {
       }
       response.end('hello');
     });
-    const [port, adminPort] = [await freePort(), await freePort()];
+    const port = await freePort();
+    const adminPort = await freePort();
     const config = {
       listen: `0.0.0.0:${port}`,
       admin: { listen: `0.0.0.0:${adminPort}`, token: 'a-token-long-enough' },

@@ -69,7 +69,7 @@ describe(PAGE, () => {
     assert.deepEqual(await statuses('abc'), [200, 200]);
   });
 
-  it('Monthly quotas: reset on the 15th at midnight in Berlin, also when the clocks change', async () => {
+  it('Monthly quotas: reset on the 15th at Berlin midnight, also when clocks change', async () => {
     await using app = await start('Monthly quotas', (text) => text.replace('1000/1mo', '2/1mo'));
     const statuses: number[] = [];
     for (const reset of ['2026-10-14T22:00:00Z', '2026-11-14T23:00:00Z', '2026-12-14T23:00:00Z']) {

@@ -24,7 +24,8 @@ it('the copy counts what it would deny, and changes nothing', async () => {
     mounts: {
       '/data/ratelimit/config': {
         'shop.yaml':
-          'domain: shop\ndescriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: 3 } }]',
+          'domain: shop\n' +
+          'descriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: 3 } }]',
       },
     },
     env: Object.fromEntries(variables.map(({ name, value }) => [name, value])),
@@ -42,7 +43,8 @@ it('the copy counts what it would deny, and changes nothing', async () => {
   const grpcService = { envoy_grpc: { cluster_name: 'limiter-1' } };
   const compare = {
     ...filter.typed_config,
-    ...{ rate_limits: rateLimits, timeout: '10s' },
+    rate_limits: rateLimits,
+    timeout: '10s',
     rate_limit_service: { ...filter.typed_config['rate_limit_service'], grpc_service: grpcService },
   };
   await using envoy = await startEnvoy({

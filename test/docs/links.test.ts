@@ -1,3 +1,4 @@
+/** The links in the Markdown files lead to files and headings that exist. */
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
@@ -39,7 +40,8 @@ describe('links in the documentation', () => {
 
   it('are reported if they are broken', () => {
     const text =
-      '# A title\n[a](nowhere.md) [b](#a-title) [c](#another)\n```\n[d](in-code)\n```\n`[e](x)` [f](ftp://x)\n';
+      '# A title\n[a](nowhere.md) [b](#a-title) [c](#another)\n' +
+      '```\n[d](in-code)\n```\n`[e](x)` [f](ftp://x)\n';
     assert.deepEqual(errors(parsePage('README.md', text)), [
       'README.md:2: nowhere.md: the file does not exist',
       'README.md:2: #another: README.md has no heading for #another',

@@ -17,7 +17,7 @@ const [rule = ''] = readPage('docs/redis-sizing.md')
 const COUNTERS = Array.from({ length: 30 }, (_, i) => `k${i}`);
 
 describe('the cluster user in docs/redis-sizing.md', { timeout: 60_000 }, () => {
-  it('has all permissions for checks, resharding and a failover, and none for other keys', async () => {
+  it('may do checks, resharding and a failover, but may not use other keys', async () => {
     await using cluster = await startRedisCluster({ empty: 1 });
     // The test gateways use a different prefix.
     const words = rule.replace('~team-orders:*', '~team:*').split(' ');

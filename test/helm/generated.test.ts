@@ -72,7 +72,8 @@ describe('values', () => {
 
   it('are parsed as written', () => {
     const text =
-      '# Title.\n\n# -- First.\na: {}\n# -- Whole, with what is inside.\nb:\n  c: 1\nd:\n  # -- Inner | bar.\n  e: [x]\n';
+      '# Title.\n\n# -- First.\na: {}\n# -- Whole, with what is inside.\n' +
+      'b:\n  c: 1\nd:\n  # -- Inner | bar.\n  e: [x]\n';
     assert.deepEqual(valueRows(text), [
       { path: 'a', default: '{}', description: 'First.' },
       { path: 'b', default: '{"c":1}', description: 'Whole, with what is inside.' },

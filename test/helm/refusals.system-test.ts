@@ -115,7 +115,10 @@ const BY_TEMPLATES: readonly Case[] = [
   [
     'a route to an unknown upstream',
     { config: config({ routes: [{ upstream: 'orders' }, { upstream: 'oders' }] }) },
-    /config\.routes\[1\]\.upstream: upstream "oders" does not exist in config\.upstreams \(defined: orders\)/,
+    new RegExp(
+      String.raw`config\.routes\[1\]\.upstream: upstream "oders" does not exist ` +
+        String.raw`in config\.upstreams \(defined: orders\)`,
+    ),
   ],
   [
     'a route with an unknown limit',
@@ -188,7 +191,10 @@ const BY_TEMPLATES: readonly Case[] = [
   [
     'a number of workers that depends on the node',
     { config: config({ workers: 'auto' }) },
-    /config\.workers: the chart cannot resolve auto; set a number, or remove it to use resources\.limits\.cpu/,
+    new RegExp(
+      String.raw`config\.workers: the chart cannot resolve auto; ` +
+        String.raw`set a number, or remove it to use resources\.limits\.cpu`,
+    ),
   ],
   [
     'persistence without a decision about the Deployment',

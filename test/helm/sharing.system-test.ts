@@ -111,10 +111,8 @@ describe('sharing between instances', { concurrency: 2 }, () => {
 
 describe('secrets', { concurrency: 2 }, () => {
   it('are random by default, and can be set', async () => {
-    const [one, two] = [
-      await render({ values: { config: config() } }),
-      await render({ values: { config: config() } }),
-    ];
+    const one = await render({ values: { config: config() } });
+    const two = await render({ values: { config: config() } });
     assert.match(secretValue(one, 'admin-token'), /^[A-Za-z0-9]{40}$/);
     assert.notEqual(secretValue(one, 'admin-token'), secretValue(two, 'admin-token'));
     assert.deepEqual(annotations(one), annotations(two));

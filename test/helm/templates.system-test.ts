@@ -26,7 +26,7 @@ describe('the deployment', { concurrency: 2 }, () => {
     assert.equal(at(spec, 'scaleTargetRef', 'name'), scaled.one('Deployment').metadata.name);
   });
 
-  it('has a worker for each core of the CPU limit, unless the configuration sets workers', async () => {
+  it('has a worker for each core of the CPU limit, unless workers is configured', async () => {
     const workers = async (cpu: unknown, more = {}): Promise<unknown> => {
       const values = {
         resources: { limits: cpu === undefined ? {} : { cpu } },
@@ -138,7 +138,7 @@ describe('the deployment', { concurrency: 2 }, () => {
     assert.deepEqual([await sleep(7), await sleep(0)], [7, undefined]);
   });
 
-  it('mounts the folder of the configuration, because a single mounted file is never updated', async () => {
+  it('mounts the configuration as a folder, because a mounted file is never updated', async () => {
     const rendered = await render({ values: { config: config() } });
     assert.deepEqual(at(container(rendered), 'args'), [
       'run',
@@ -154,7 +154,7 @@ describe('the deployment', { concurrency: 2 }, () => {
     );
   });
 
-  it('mounts the certificate in a Secret, and uses it with and without a configuration', async () => {
+  it('mounts the certificate of a Secret, with and without a configuration', async () => {
     const tls = { secretName: 'shop-tls' };
     for (const values of [{ tls, config: config() }, { tls }]) {
       const rendered = await render({ values });
@@ -240,8 +240,9 @@ describe('persistence', { concurrency: 2 }, () => {
     assert.equal(at(spec, 'serviceName'), rendered.one('Service', '-peers').metadata.name);
   });
 
-  it('first adds the StatefulSet, whose pods stay the same when the Deployment is removed', async () => {
-    const [both, one] = [await withVolumes(true), await withVolumes(false)];
+  it('first adds the StatefulSet, whose pods stay when the Deployment is removed', async () => {
+    const both = await withVolumes(true);
+    const one = await withVolumes(false);
     assert.deepEqual(at(both.one('StatefulSet'), 'spec'), at(one.one('StatefulSet'), 'spec'));
     const volume = list(at(pod(both), 'spec', 'volumes'))[0];
     assert.deepEqual(
@@ -258,7 +259,8 @@ describe('persistence', { concurrency: 2 }, () => {
         (await withVolumes(keepDeployment, { autoscaling })).one('HorizontalPodAutoscaler'),
         'spec',
       );
-    const [both, one] = [await scaler(true), await scaler(false)];
+    const both = await scaler(true);
+    const one = await scaler(false);
     assert.deepEqual(
       [at(both, 'scaleTargetRef', 'kind'), at(both, 'minReplicas')],
       ['StatefulSet', 7],
@@ -278,10 +280,8 @@ describe('services', { concurrency: 2 }, () => {
         redis: { enabled: true },
       },
     });
-    const [clients, admin] = [
-      rendered.one('Service', '-sluice'),
-      rendered.one('Service', '-admin'),
-    ];
+    const clients = rendered.one('Service', '-sluice');
+    const admin = rendered.one('Service', '-admin');
     assert.deepEqual(
       list(at(clients, 'spec', 'ports')).map((port) => [
         at(port, 'port'),
@@ -547,7 +547,7 @@ it('an HTTPRoute sends the requests of a Gateway to the service', async () => {
 });
 
 describe('every pod', () => {
-  it('meets the restricted Pod Security Standard, can use a private registry, and has no token of the cluster', async () => {
+  it('meets the restricted Pod Security Standard, with pull secrets and no token', async () => {
     for (const [name, file] of ciFiles()) {
       const rendered = await render({
         files: [file],

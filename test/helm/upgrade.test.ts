@@ -47,7 +47,7 @@ const BEFORE = {
 /** The number of replicas, and of those that are ready, by the name of their kind. */
 let running: Readonly<Record<string, readonly [replicas: number, ready: number]>> = {};
 
-/** The API's response for a path; undefined: 404. */
+/** Returns the API's response for a path, or undefined for the status 404. */
 function answer(path: string): object | undefined {
   const group = /^\/apis?\/(.+)$/.exec(path)?.[1] ?? '';
   if (path === '/version') return { major: '1', minor: '36', gitVersion: 'v1.36.0' };
@@ -183,7 +183,8 @@ describe('an upgrade', () => {
       );
       return [...text.matchAll(/^kind: (\w+)$/gm)].map(([, kind = '']) => kind);
     };
-    const [enabled, keepDeployment] = [true, true];
+    const enabled = true;
+    const keepDeployment = true;
     const deployment = [3, 3] as const;
     const onlyNew = { enabled, keepDeployment: false };
     await assert.rejects(
@@ -210,7 +211,7 @@ describe('an upgrade', () => {
     assert.deepEqual(await kindsAfter({ deployment, statefulset: [3, 3] }, {}), ['Deployment']);
   });
 
-  it('is checked, but a rollback is not, because it must also work when no pod can start', async () => {
+  it('is checked, unlike a rollback, which must also work when no pod can start', async () => {
     const { manifests } = await render({ values: { config: config() } });
     const hooks = manifests.map((each) => at(each, 'metadata', 'annotations', 'helm.sh/hook'));
     assert.deepEqual(new Set(hooks), new Set([undefined, 'pre-upgrade', 'test']));

@@ -78,7 +78,8 @@ describe('the lab', () => {
   it('compares the sharing strategies, with the same results for the same seed', {
     timeout: 60_000,
   }, async () => {
-    const [json, svg] = [join(folder, 'results.json'), join(folder, 'messages.svg')];
+    const json = join(folder, 'results.json');
+    const svg = join(folder, 'messages.svg');
     const args = ['--instances', '4', '--seed', '7', '--duration', '1s', '--json', json];
     const read = (): (Run & Measures)[] => JSON.parse(readFileSync(json, 'utf8'));
     const { code, stdout, stderr } = await runLab([...args, '--svg', svg]);

@@ -52,7 +52,11 @@ function draw(seed: number): Drawn {
   for (let on = 0; on < instances; on++)
     events.push({ at: end, do: 'read', on, limit: 'limit', client: 0 });
   const history = {
-    ...{ seed, instances, nodes: 0, delays: DELAYS, restMs: 100 },
+    seed,
+    instances,
+    nodes: 0,
+    delays: DELAYS,
+    restMs: 100,
     peers: { settings: { interval: `${intervalMs}ms` }, loss },
     limits: { limit: { rate: `${limit}/${windowMs}ms`, algorithm: 'fixed-window', sharing } },
     events: events.sort((a, b) => a.at - b.at),
@@ -77,7 +81,8 @@ function pick<T>(random: Random, choices: readonly T[]): T {
 
 /** The most requests that were sent within a time span of this length. */
 function mostWithin(requests: readonly PlayedRequest[], spanMs: number): number {
-  let [first, most] = [0, 0];
+  let first = 0;
+  let most = 0;
   for (const [i, { sentAt }] of requests.entries()) {
     while ((requests[first]?.sentAt ?? sentAt) < sentAt - spanMs) first += 1;
     most = Math.max(most, i + 1 - first);
@@ -114,7 +119,7 @@ function violationsOf(
   return violations;
 }
 
-it('replicated strategies stay within their bounds, and all instances agree in the end', async () => {
+it('replicated strategies keep their bounds, and all instances agree in the end', async () => {
   const problems: string[] = [];
   for (const seed of randomSeeds(400)) {
     const drawn = draw(seed);

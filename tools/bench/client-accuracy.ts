@@ -31,7 +31,9 @@ export function clientAccuracy(
   limit: number,
   tolerance: number,
 ): ClientAccuracy {
-  let [excess, falseDenials, lastErrorAt] = [0, 0, Number.NEGATIVE_INFINITY];
+  let excess = 0;
+  let falseDenials = 0;
+  let lastErrorAt = Number.NEGATIVE_INFINITY;
   const inOrder = [...responses].sort((a, b) => a.sentAt - b.sentAt);
   for (const [before, { at, isAllowed }] of inOrder.entries()) {
     // Requests that were in progress at the same time may have been decided in any order.

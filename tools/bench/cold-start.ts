@@ -24,7 +24,8 @@ const { values } = parseArgs({ options: { rounds: { type: 'string', default: '5'
 /** Resolves after `count` responses. */
 function send(port: number, count: number): Promise<void> {
   return new Promise((resolve, reject) => {
-    let [sent, received] = [0, 0];
+    let sent = 0;
+    let received = 0;
     for (let i = 0; i < CONNECTIONS; i++) {
       const socket = connect(port, '127.0.0.1').on('error', reject);
       const next = (): void => {

@@ -190,7 +190,10 @@ function merging(): void {
       counts: [{ origin: 0, charged, refunded: 0, requested: charged }],
     })),
   });
-  let [encoding, decoding, merging, records] = [0, 0, 0, 0];
+  let encoding = 0;
+  let decoding = 0;
+  let merging = 0;
+  let records = 0;
   for (let round = 1; round <= 60; round++) {
     for (let peer = 0; peer < 200; peer++) {
       const message = one(peer, round);
@@ -210,7 +213,8 @@ function merging(): void {
   }
   const each = (sum: number): string => `${(sum / records).toFixed(0)} ns`;
   process.stdout.write(
-    `\none record of a delta (50 per message, 200 instances): encode ${each(encoding)}, decode ${each(decoding)}, merge ${each(merging)}\n`,
+    '\none record of a delta (50 per message, 200 instances): ' +
+      `encode ${each(encoding)}, decode ${each(decoding)}, merge ${each(merging)}\n`,
   );
 }
 
@@ -301,7 +305,8 @@ function memory(): void {
     gc();
     const bytes = (process.memoryUsage().heapUsed - before) / keys;
     process.stdout.write(
-      `a key of ${peers} peers in all ${bucketCount} buckets: ${bytes.toFixed(0)} bytes, ${(bytes / bucketCount).toFixed(0)} a bucket (${replica.size})\n`,
+      `a key of ${peers} peers in all ${bucketCount} buckets: ${bytes.toFixed(0)} bytes, ` +
+        `${(bytes / bucketCount).toFixed(0)} a bucket (${replica.size})\n`,
     );
   }
 }

@@ -66,7 +66,11 @@ const relays = await Promise.all(
   network.hosts.map(() => Promise.all([relayTo(redis), relayTo(etcd)])),
 );
 await using fleet = await startPeerFleet({
-  ...{ sharing: 'mesh', limit: {}, upstream: upstream.url, instances: INSTANCES, network },
+  sharing: 'mesh',
+  limit: {},
+  upstream: upstream.url,
+  instances: INSTANCES,
+  network,
   more: {
     limits: Object.fromEntries(
       SHARINGS.map((sharing) => [
@@ -295,7 +299,9 @@ async function measure(failure: Failure, sharings: readonly Sharing[]): Promise<
       clientAccuracy(responses, LIMIT, usual(sharing) + IN_PROGRESS),
     );
     return {
-      ...{ failure: name, sharing, bound: bound(sharing) },
+      failure: name,
+      sharing,
+      bound: bound(sharing),
       allowed: own.flat().filter(({ isAllowed }) => isAllowed).length,
       totalExcess: each.reduce((sum, { excess }) => sum + excess, 0),
       excess: Math.max(...each.map(({ excess }) => excess)),

@@ -56,7 +56,10 @@ const limits = {
   redis: { key: 'header:x-api-key', rate: '1000/1s', sharing: 'redis' },
 };
 await using fleet = await startPeerFleet({
-  ...{ sharing, limit: {}, upstream: upstream.url, instances: INSTANCES },
+  sharing,
+  limit: {},
+  upstream: upstream.url,
+  instances: INSTANCES,
   // Like that of Redis, so that a busy machine does not look like a failure.
   peers: { timeout: '1s' },
   more: {
@@ -112,7 +115,7 @@ const EVENTS: Readonly<
   },
 };
 
-/** The status; undefined: the instance has stopped. */
+/** Returns the status of the response, or undefined if the instance has stopped. */
 async function send(
   instance: PeerInstance | undefined,
   path: string,
@@ -240,7 +243,8 @@ async function latency(): Promise<void> {
 if (values.only === 'latency') await latency();
 else {
   process.stdout.write(
-    `| ${sharing} | excess of a busy client | highest | falsely denied | unavailable for | by onFailure |\n`,
+    `| ${sharing} | excess of a busy client | highest | ` +
+      'falsely denied | unavailable for | by onFailure |\n',
   );
   process.stdout.write(`|${' --- |'.repeat(6)}\n`);
   for (const name of Object.keys(EVENTS))

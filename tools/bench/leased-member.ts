@@ -1,4 +1,5 @@
 /** Several instances on a real Redis, and load on them. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
@@ -77,7 +78,8 @@ export async function pressure(
 ): Promise<Pressed> {
   const byWindow = new Map<number, number>();
   const open: Promise<unknown>[] = [];
-  let [offered, admitted] = [0, 0];
+  let offered = 0;
+  let admitted = 0;
   const note = ({ allowed, decisions }: Reservation): void => {
     if (!allowed) return;
     admitted += check.cost;
@@ -96,7 +98,7 @@ export async function pressure(
       if (answer instanceof Promise) open.push(answer.then(note));
       else if (answer !== undefined) note(answer);
     }
-    await new Promise((resolve) => setTimeout(resolve, 1));
+    await sleep(1);
   }
   await Promise.all(open);
   return { offered, admitted, byWindow };

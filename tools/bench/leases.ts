@@ -101,7 +101,8 @@ const name = (policy: Windowed): string => {
 
 await using redis = await startRedis();
 process.stdout.write(
-  '| requests per second | limit | allowed per check in Redis, `none` | `auto` | checks per second, `none` | `auto` | allowed, `auto` / `none` |\n',
+  '| requests per second | limit | allowed per check in Redis, `none` | ' +
+    '`auto` | checks per second, `none` | `auto` | allowed, `auto` / `none` |\n',
 );
 process.stdout.write('| --- | --- | ---: | ---: | ---: | ---: | ---: |\n');
 for (const [perGateway, policy] of CASES) {

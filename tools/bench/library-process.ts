@@ -133,7 +133,8 @@ async function apply(check: Check, { atOnce, ms = 0, key }: Load): Promise<LoadR
   const times: number[] = [];
   const before = process.cpuUsage();
   const end = performance.now() + ms;
-  let [next, allowed] = [0, 0];
+  let next = 0;
+  let allowed = 0;
   const client = async (): Promise<void> => {
     let now = performance.now();
     do {

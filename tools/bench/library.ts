@@ -4,7 +4,9 @@
  *
  * usage: npx node tools/bench/library.ts [--rounds N] [--duration SECONDS] [--only WORD,WORD]
  */
+
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { end, spawnOwned } from '../../test/support/child.ts';
 import { startRedis } from '../../test/support/redis.ts';
@@ -150,7 +152,8 @@ async function compareCosts(): Promise<void> {
         const ratios = own.map((sample, round) => total(sample) / total(fastest[round] ?? sample));
         return [
           name,
-          `${middle(own, (each) => each.processMicros).toFixed(1)} + ${middle(own, (each) => each.redisMicros).toFixed(1)}`,
+          `${middle(own, (each) => each.processMicros).toFixed(1)} ` +
+            `+ ${middle(own, (each) => each.redisMicros).toFixed(1)}`,
           (Math.round(1e4 / middle(own, total)) * 100).toLocaleString('en'),
           median(ratios).toFixed(2),
           middle(own, (each) => each.p99Ms).toFixed(2),
@@ -172,7 +175,7 @@ async function admitted(
   const allowedAt = async (part: number, atOnce: number, key: string): Promise<number> => {
     const ms = begin + part * windowMs - Date.now();
     if (ms < 0) throw new Error('this machine is too busy to compare what libraries admit');
-    await new Promise((resume) => setTimeout(resume, ms));
+    await sleep(ms);
     return (await library.apply({ atOnce, key })).allowed;
   };
   await allowedAt(0.01, 1, 'edge');

@@ -43,7 +43,8 @@ export function formatPlot(results: Results): string {
       text(BARS.left - 10, 'name', name);
       const kind = name.startsWith('Sluice') ? ' class="sluice"' : '';
       elements.push(
-        `<rect x="${BARS.left}" y="${y - 13}" width="${length.toFixed(1)}" height="16" rx="2"${kind}/>`,
+        `<rect x="${BARS.left}" y="${y - 13}" ` +
+          `width="${length.toFixed(1)}" height="16" rx="2"${kind}/>`,
       );
       const compared = i === 0 ? '' : ` (× ${ratio.toFixed(2)})`;
       text(
@@ -55,7 +56,8 @@ export function formatPlot(results: Results): string {
   }
   const height = y + LINE / 2;
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img">`,
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" ` +
+      `width="${WIDTH}" height="${height}" role="img">`,
     '<title>CPU time per request</title>',
     `<style>${STYLE}\n</style>`,
     ...elements,

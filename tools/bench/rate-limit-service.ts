@@ -3,8 +3,8 @@
  * turn, each with its own Redis: `envoyproxy/ratelimit`, Sluice, and perhaps other versions of
  * Sluice.
  *
- * usage: npx node tools/bench/rate-limit-service.ts [--rounds N] [--duration SECONDS] [--rate N] [--connections N]
- *   [../before/src/main.ts...]
+ * usage: npx node tools/bench/rate-limit-service.ts [--rounds N] [--duration SECONDS]
+ *   [--rate N] [--connections N] [../before/src/main.ts...]
  */
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
@@ -57,11 +57,14 @@ const MESSAGES = Array.from({ length: 10_000 }, (_, i) => {
   return `\0${uint32(message.length)}${message.toString('latin1')}`;
 });
 
-const HEADER = [
-  ...[':method', 'POST', ':scheme', 'http', ':authority', 'bench'],
-  ...[':path', '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit'],
-  ...['content-type', 'application/grpc', 'te', 'trailers'],
-];
+const HEADER = Object.entries({
+  ':method': 'POST',
+  ':scheme': 'http',
+  ':authority': 'bench',
+  ':path': '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit',
+  'content-type': 'application/grpc',
+  te: 'trailers',
+}).flat();
 const FIELDS = HEADER.length / 2;
 /**
  * Adds the fields to the table of the connection (RFC 7541, 6.2.1). The second one refers to them
@@ -140,7 +143,9 @@ class Caller {
     while (input.length >= 9) {
       const end = 9 + input.readUIntBE(0, 3);
       if (input.length < end) break;
-      const [type, flags, stream] = [input[3], input[4], input.readUInt32BE(5)];
+      const type = input[3];
+      const flags = input[4];
+      const stream = input.readUInt32BE(5);
       // The response begins with the decision, after 5 bytes of gRPC and a tag.
       if (type === FRAMES.data && input[9 + 6] === 1)
         this.latencies.push(performance.now() - (this.#sentAt[(stream - 1) / 2] ?? 0));
@@ -171,9 +176,11 @@ async function load(port: number): Promise<readonly number[]> {
 }
 
 async function measure({ service, redis }: Contestant): Promise<Sample> {
-  const [serviceBefore, redisBefore] = [cpuMicroseconds(service.pid), cpuMicroseconds(redis.pid)];
+  const serviceBefore = cpuMicroseconds(service.pid);
+  const redisBefore = cpuMicroseconds(redis.pid);
   const times = await load(service.grpcPort);
-  const [serviceAfter, redisAfter] = [cpuMicroseconds(service.pid), cpuMicroseconds(redis.pid)];
+  const serviceAfter = cpuMicroseconds(service.pid);
+  const redisAfter = cpuMicroseconds(redis.pid);
   return {
     serviceMicros: (serviceAfter - serviceBefore) / times.length,
     redisMicros: (redisAfter - redisBefore) / times.length,

@@ -3,7 +3,9 @@
  * ones, in one run:
  *
  *     git worktree add /tmp/before v0.1.0
- *     npx node tools/bench/redis-scripts.ts /tmp/before [buckets of sliding windows in that version, default 36]
+ *     npx node tools/bench/redis-scripts.ts /tmp/before [BUCKETS]
+ *
+ * BUCKETS is the number of buckets of a sliding window in that version. The default is 36.
  */
 import { join, resolve } from 'node:path';
 import { Redis as Client } from 'ioredis';

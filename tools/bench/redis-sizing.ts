@@ -91,7 +91,10 @@ async function measure(name: string, policy: Policy): Promise<string> {
     const single = await cost(redis, client, policy, CHECKS, 1);
     const batched = await cost(redis, client, policy, CHECKS, BATCH);
     const perCore = (us: number): string => `${Math.round(1_000_000 / us / 1_000) * 1_000}`;
-    return `| ${name} | ${single.toFixed(1)} | ${perCore(single)} | ${batched.toFixed(1)} | ${perCore(batched)} | ${Math.round(bytes)} |`;
+    return (
+      `| ${name} | ${single.toFixed(1)} | ${perCore(single)} | ` +
+      `${batched.toFixed(1)} | ${perCore(batched)} | ${Math.round(bytes)} |`
+    );
   } finally {
     client.disconnect();
   }

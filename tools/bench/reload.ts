@@ -7,10 +7,12 @@
  * Each reload changes every route. Each scrape is two at the same time, with the series of all
  * routes and limits. The longest delay without either is that of the machine.
  */
+
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
 import { startGateway } from '../../test/support/gateway-process.ts';
 import { Connection, formatRequest } from '../../test/support/http.ts';
@@ -94,7 +96,7 @@ async function longestDelay(work: () => Promise<unknown>): Promise<number> {
   return longest;
 }
 
-const idle = (): Promise<void> => new Promise((resolve) => void setTimeout(resolve, 2_000));
+const idle = (): Promise<void> => sleep(2_000);
 
 async function reload(version: number): Promise<void> {
   writeFileSync(configFile, configOf(version));

@@ -77,10 +77,9 @@ export function formatTable(results: Results): string {
 
 /** Writes one line per sample. */
 export function writeResults(file: string, results: Results): void {
-  writeFileSync(
-    file,
-    `${JSON.stringify(results, (_, value) => (typeof value === 'number' ? Number(value.toPrecision(4)) : value), 2)}\n`,
-  );
+  const rounded = (_key: string, value: unknown): unknown =>
+    typeof value === 'number' ? Number(value.toPrecision(4)) : value;
+  writeFileSync(file, `${JSON.stringify(results, rounded, 2)}\n`);
 }
 
 function totalMicros({ proxyMicros, redisMicros }: Sample): number {

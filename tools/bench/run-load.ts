@@ -17,7 +17,7 @@ export interface Load {
   readonly connections: number;
   /** Size of each request's body, over HTTP/1.1. */
   readonly bodyBytes?: number;
-  /** Requests per second over HTTP/1.1; undefined: as many as possible. */
+  /** Requests per second over HTTP/1.1. By default, as many as possible are sent. */
   readonly rate: number | undefined;
 }
 
@@ -47,7 +47,9 @@ async function runWrk(
 ): Promise<LoadResult> {
   const pauseMs = rate === undefined ? 0 : Math.round((connections / rate) * 1_000);
   const { stdout } = await promisify(execFile)(requireServer('wrk'), [
-    ...['--threads', '1', '--connections', String(connections), '--duration', `${duration}s`],
+    '--threads=1',
+    `--connections=${connections}`,
+    `--duration=${duration}s`,
     ...[
       '--script',
       join(import.meta.dirname, 'load.lua'),
@@ -87,7 +89,9 @@ async function runH2load(
       '--duration',
       String(seconds),
     ],
-    ...['--log-file', log, '--input-file', list, '--header', 'x-api-key: client'],
+    `--log-file=${log}`,
+    `--input-file=${list}`,
+    '--header=x-api-key: client',
   ]);
   // One line per request: start, status (-1 if it failed), microseconds.
   const rows = readFileSync(log, 'latin1').matchAll(/^\d+\t(-?\d+)\t(\d+)$/gm);

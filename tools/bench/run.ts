@@ -1,7 +1,8 @@
 /**
  * Compares the CPU time per request and the latency of Sluice and other proxies on this machine.
  *
- * usage: npm run bench -- [--rounds N] [--duration SECONDS] [--only WORD,WORD] [--before FOLDER] [--json FILE]
+ * usage: npm run bench -- [--rounds N] [--duration SECONDS] [--only WORD,WORD]
+ *   [--before FOLDER] [--json FILE]
  *          [--plot FILE]
  *
  * `--only` takes IDs of scenarios and parts of names of proxies. `--before` compares only Sluice,
@@ -98,9 +99,8 @@ async function runScenario(
   const prepared = new Map<string, Prepared>();
   const attempt = async (name: string, action: () => Promise<void>): Promise<void> => {
     await action().catch((error: unknown) => {
-      say(
-        `${scenario.id}, ${name}: FAILED: ${error instanceof Error ? error.message : String(error)}`,
-      );
+      const reason = error instanceof Error ? error.message : String(error);
+      say(`${scenario.id}, ${name}: FAILED: ${reason}`);
       process.exitCode = 1;
     });
   };
@@ -131,7 +131,8 @@ async function runScenario(
 }
 
 async function main(): Promise<void> {
-  const [rounds, seconds] = [whole('rounds'), whole('duration')];
+  const rounds = whole('rounds');
+  const seconds = whole('duration');
   const scenarios = chosen();
   if (scenarios.length === 0)
     throw new Error(
@@ -148,7 +149,9 @@ async function main(): Promise<void> {
     try {
       const bench: Bench = { dir, certificate, redis, upstream, seconds };
       const results: Results = {
-        machine: `${cpus().length} × ${cpus()[0]?.model ?? 'unknown CPU'}, Node.js ${process.version}`,
+        machine:
+          `${cpus().length} × ${cpus()[0]?.model ?? 'unknown CPU'}, ` +
+          `Node.js ${process.version}`,
         seconds,
         scenarios: scenarios.map(({ id, title, proxies }) => ({
           id,

@@ -24,7 +24,7 @@ const WARM_UPS = 4;
 
 interface Row {
   readonly name: string;
-  /** undefined: off. */
+  /** Without a value, tracing is off. */
   readonly sample: number | undefined;
   readonly micros: number[];
 }
@@ -89,7 +89,8 @@ try {
     for (let i = 0; i < rows.length; i++) {
       // The order rotates, so that no contestant is always first.
       const at = (i + round) % rows.length;
-      const [row, gateway] = [rows[at], gateways[at]];
+      const row = rows[at];
+      const gateway = gateways[at];
       if (row !== undefined && gateway !== undefined) row.micros.push(await measure(gateway));
     }
     process.stderr.write(`round ${round}/${rounds}\n`);

@@ -48,7 +48,8 @@ async function messenger(transport: Transport) {
 }
 
 async function run(name: string, make: () => Transport): Promise<void> {
-  const [a, b] = [await messenger(make()), await messenger(make())];
+  const a = await messenger(make());
+  const b = await messenger(make());
   const late: number[] = [];
   b.messenger.channel('mesh').receive({
     message: (_from, payload) => {
@@ -74,8 +75,10 @@ async function run(name: string, make: () => Transport): Promise<void> {
   const ms = (part: number): string =>
     `${(late[Math.floor(part * (late.length - 1))] ?? Number.NaN).toFixed(2)} ms`;
   process.stdout.write(
-    `  ${name}  received ${((100 * late.length) / COUNT).toFixed(1)} %  median ${ms(0.5)}  p99 ${ms(0.99)}  maximum ${ms(1)}  ` +
-      `${((a.sentBytes() - before.bytes) / COUNT).toFixed(0)} bytes  ${((user + system) / COUNT).toFixed(0)} µs of CPU per message\n`,
+    `  ${name}  received ${((100 * late.length) / COUNT).toFixed(1)} %  ` +
+      `median ${ms(0.5)}  p99 ${ms(0.99)}  maximum ${ms(1)}  ` +
+      `${((a.sentBytes() - before.bytes) / COUNT).toFixed(0)} bytes  ` +
+      `${((user + system) / COUNT).toFixed(0)} µs of CPU per message\n`,
   );
   await Promise.all([a.transport.stop(), b.transport.stop()]);
 }

@@ -80,7 +80,8 @@ function message(records: number): CounterMessage {
 for (const size of [100, 1_300]) {
   const body = Buffer.alloc(size + 16, 7);
   const key = new PeerKey(SECRET);
-  const [keyObject, keyBytes] = [createSecretKey(Buffer.alloc(32, 1)), Buffer.alloc(32, 1)];
+  const keyObject = createSecretKey(Buffer.alloc(32, 1));
+  const keyBytes = Buffer.alloc(32, 1);
   await compare(`A tag of ${size} bytes`, [
     times('two one-shot hashes (Sluice)', 20_000, () => key.sign(body, '')),
     times('an Hmac with a key object', 20_000, () =>
@@ -90,7 +91,8 @@ for (const size of [100, 1_300]) {
       createHmac('sha256', keyBytes).update(body).digest(),
     ),
   ]);
-  const [a, b] = [new Envelope(A, SECRET, systemClock), new Envelope(B, SECRET, systemClock)];
+  const a = new Envelope(A, SECRET, systemClock);
+  const b = new Envelope(B, SECRET, systemClock);
   let sealed: Buffer[] = [];
   const forged = a.seal('message', 2, body).bytes;
   forged[forged.length - 1] = (forged[forged.length - 1] ?? 0) ^ 1;

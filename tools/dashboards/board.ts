@@ -137,7 +137,7 @@ function fill(builder: StatBuilder | TimeseriesBuilder, panel: Panel): void {
   for (const [i, { expr, legend }] of panel.queries.entries()) {
     builder.withTarget(
       new DataqueryBuilder()
-        .refId(String.fromCharCode(65 + i))
+        .refId(String.fromCharCode('A'.charCodeAt(0) + i))
         .expr(expr)
         .legendFormat(legend),
     );
@@ -151,5 +151,16 @@ export function rate(metric: string, by: string, more = ''): string {
 
 /** A quantile of a histogram over all chosen instances. */
 export function quantile(q: number, metric: string, by = '', more = ''): string {
-  return `histogram_quantile(${q}, ${rate(`${metric}_bucket`, by === '' ? 'le' : `${by}, le`, more)})`;
+  const labels = by === '' ? 'le' : `${by}, le`;
+  return `histogram_quantile(${q}, ${rate(`${metric}_bucket`, labels, more)})`;
+}
+
+/** `dividend / divisor` */
+export function divide(dividend: string, divisor: string): string {
+  return `${dividend} / ${divisor}`;
+}
+
+/** `sum(series)` */
+export function sum(series: string): string {
+  return `sum(${series})`;
 }

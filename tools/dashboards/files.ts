@@ -1,3 +1,4 @@
+/** Lists the Grafana dashboards, and renders them as the JSON files that are shipped. */
 import type { Board } from './board.ts';
 import { build } from './board.ts';
 import { limits } from './limits.ts';

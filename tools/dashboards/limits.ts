@@ -1,11 +1,13 @@
+/** The Grafana dashboard of the usage and the denials of each limit. */
 import type { Board } from './board.ts';
-import { CHOSEN, quantile, RANGE, rate } from './board.ts';
+import { CHOSEN, divide, quantile, RANGE, rate } from './board.ts';
 
 export const limits: Board = {
   uid: 'sluice-limits',
   title: 'Sluice: limits',
   description:
-    'Usage and denials of each limit. For the busiest and most throttled keys, use GET /v1/top or sluice top.',
+    'Usage and denials of each limit. ' +
+    'For the busiest and most throttled keys, use GET /v1/top or sluice top.',
   rows: [
     {
       title: 'Throttled',
@@ -32,7 +34,10 @@ export const limits: Board = {
           max: 1,
           queries: [
             {
-              expr: `${rate('sluice_decisions_total', 'limit', 'result="denied"')} / ${rate('sluice_decisions_total', 'limit')}`,
+              expr: divide(
+                rate('sluice_decisions_total', 'limit', 'result="denied"'),
+                rate('sluice_decisions_total', 'limit'),
+              ),
               legend: '{{limit}}',
             },
           ],
@@ -54,7 +59,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Cached denials',
           description:
-            'Denials without a round trip to Redis, because the last one of the key is still valid.',
+            'Denials without a round trip to Redis, ' +
+            'because the last one of the key is still valid.',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_cached_denials_total', 'limit'), legend: '{{limit}}' }],
@@ -68,13 +74,16 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Requests with over 90% of their limit used',
           description:
-            'Fraction of the decisions whose key has used more than 90% of the limit, including this request.',
+            'Fraction of the decisions whose key has used more than 90% of the limit, ' +
+            'including this request.',
           unit: 'percentunit',
           min: 0,
           max: 1,
           queries: [
             {
-              expr: `1 - ${rate('sluice_limit_used_ratio_bucket', 'limit', 'le="0.9"')} / ${rate('sluice_limit_used_ratio_count', 'limit')}`,
+              expr:
+                `1 - ${rate('sluice_limit_used_ratio_bucket', 'limit', 'le="0.9"')} / ` +
+                `${rate('sluice_limit_used_ratio_count', 'limit')}`,
               legend: '{{limit}}',
             },
           ],
@@ -126,13 +135,16 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Counters in memory',
           description:
-            'Counters of each instance. When their memory is full, the least recently used ones are evicted.',
+            'Counters of each instance. ' +
+            'When their memory is full, the least recently used ones are evicted.',
           unit: 'short',
           min: 0,
           queries: [
             { expr: `sum by (instance) (sluice_counters{${CHOSEN}})`, legend: '{{instance}}' },
             {
-              expr: `sum by (instance) (increase(sluice_counters_evicted_total{${CHOSEN}}${RANGE}))`,
+              expr:
+                'sum by (instance) ' +
+                `(increase(sluice_counters_evicted_total{${CHOSEN}}${RANGE}))`,
               legend: '{{instance}} evicted',
             },
           ],

@@ -1,5 +1,6 @@
+/** The Grafana dashboard of requests, upstreams and the health of the instances. */
 import type { Board } from './board.ts';
-import { CHOSEN, quantile, rate } from './board.ts';
+import { CHOSEN, divide, quantile, rate, sum } from './board.ts';
 
 export const overview: Board = {
   uid: 'sluice-overview',
@@ -23,7 +24,10 @@ export const overview: Board = {
           unit: 'percentunit',
           queries: [
             {
-              expr: `sum(${rate('sluice_requests_total', 'job', 'outcome="denied"')}) / sum(${rate('sluice_requests_total', 'job')})`,
+              expr: divide(
+                sum(rate('sluice_requests_total', 'job', 'outcome="denied"')),
+                sum(rate('sluice_requests_total', 'job')),
+              ),
               legend: 'throttled',
             },
           ],
@@ -54,7 +58,8 @@ export const overview: Board = {
           kind: 'graph',
           title: 'Requests by outcome',
           description:
-            'allowed, denied, shadow_denied (denied by a limit in shadow mode), error (no route, bad request, upstream down, client disconnected).',
+            'allowed, denied, shadow_denied (denied by a limit in shadow mode), ' +
+            'error (no route, bad request, upstream down, client disconnected).',
           unit: 'reqps',
           min: 0,
           stacked: true,
@@ -103,12 +108,16 @@ export const overview: Board = {
           kind: 'graph',
           title: 'Upstream errors',
           description:
-            'Fraction of requests with a 5xx or no response from the upstream. Denied requests are not forwarded.',
+            'Fraction of requests with a 5xx or no response from the upstream. ' +
+            'Denied requests are not forwarded.',
           unit: 'percentunit',
           min: 0,
           queries: [
             {
-              expr: `${rate('sluice_upstream_responses_total', 'upstream', 'code=~"5xx|failed"')} / ${rate('sluice_upstream_responses_total', 'upstream')}`,
+              expr: divide(
+                rate('sluice_upstream_responses_total', 'upstream', 'code=~"5xx|failed"'),
+                rate('sluice_upstream_responses_total', 'upstream'),
+              ),
               legend: '{{upstream}}',
             },
           ],
@@ -167,12 +176,15 @@ export const overview: Board = {
           kind: 'graph',
           title: 'CPU per worker',
           description:
-            'CPU cores used by each instance, divided by its number of workers. Each worker can use one.',
+            'CPU cores used by each instance, divided by its number of workers. ' +
+            'Each worker can use one.',
           unit: 'short',
           min: 0,
           queries: [
             {
-              expr: `${rate('process_cpu_seconds_total', 'instance')} / sum by (instance) (sluice_workers{${CHOSEN}})`,
+              expr:
+                `${rate('process_cpu_seconds_total', 'instance')} / ` +
+                `sum by (instance) (sluice_workers{${CHOSEN}})`,
               legend: '{{instance}}',
             },
           ],
@@ -203,7 +215,8 @@ export const overview: Board = {
           kind: 'graph',
           title: 'Configuration reloads',
           description:
-            'Reloads in the last hour, by result. After a failure, the old configuration stays active.',
+            'Reloads in the last hour, by result. ' +
+            'After a failure, the old configuration stays active.',
           unit: 'short',
           min: 0,
           queries: [

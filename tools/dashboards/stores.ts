@@ -1,3 +1,4 @@
+/** The Grafana dashboard of Redis and of the peers, through which counters are shared. */
 import type { Board } from './board.ts';
 import { CHOSEN, quantile, rate } from './board.ts';
 
@@ -67,7 +68,8 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Peers by state',
           description:
-            'The lowest number of live peers that any instance sees, and the highest number in other states.',
+            'The lowest number of live peers that any instance sees, ' +
+            'and the highest number in other states.',
           unit: 'short',
           min: 0,
           queries: [
@@ -90,7 +92,8 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Clock difference',
           description:
-            'The largest difference between the clocks of two instances. Synchronize them with NTP.',
+            'The largest difference between the clocks of two instances. ' +
+            'Synchronize them with NTP.',
           unit: 's',
           min: 0,
           queries: [

@@ -1,5 +1,6 @@
+/** The Grafana dashboard that compares what the sharing strategies cost and achieve. */
 import type { Board } from './board.ts';
-import { quantile, rate } from './board.ts';
+import { divide, quantile, rate, sum } from './board.ts';
 
 const DECISIONS = rate('sluice_decisions_total', 'sharing');
 
@@ -47,16 +48,27 @@ export const tradeOffs: Board = {
           kind: 'graph',
           title: 'Messages per decision',
           description:
-            'Messages sent to peers, divided by the decisions of the same sharing strategy. For redis: calls to Redis.',
+            'Messages sent to peers, divided by the decisions of the same sharing strategy. ' +
+            'For redis: calls to Redis.',
           unit: 'short',
           min: 0,
           queries: [
             {
-              expr: `${rate('sluice_peer_messages_total', 'sharing', 'direction="sent",sharing!~"membership|top"')} / ${DECISIONS}`,
+              expr: divide(
+                rate(
+                  'sluice_peer_messages_total',
+                  'sharing',
+                  'direction="sent",sharing!~"membership|top"',
+                ),
+                DECISIONS,
+              ),
               legend: '{{sharing}}',
             },
             {
-              expr: `sum(${rate('sluice_store_roundtrip_seconds_count', 'job')}) / sum(${rate('sluice_decisions_total', 'job', 'sharing="redis"')})`,
+              expr: divide(
+                sum(rate('sluice_store_roundtrip_seconds_count', 'job')),
+                sum(rate('sluice_decisions_total', 'job', 'sharing="redis"')),
+              ),
               legend: 'redis',
             },
           ],
@@ -65,7 +77,8 @@ export const tradeOffs: Board = {
           kind: 'graph',
           title: 'Bytes to peers',
           description:
-            'Bytes sent, by purpose. membership is for all sharing strategies, top for requests for the busiest keys.',
+            'Bytes sent, by purpose. ' +
+            'membership is for all sharing strategies, top for requests for the busiest keys.',
           unit: 'Bps',
           min: 0,
           queries: [
@@ -92,7 +105,8 @@ export const tradeOffs: Board = {
           kind: 'graph',
           title: 'Messages of the busiest instance',
           description:
-            'Messages sent and received per second by the instance with the most, which is usually a leader.',
+            'Messages sent and received per second by the instance with the most, ' +
+            'which is usually a leader.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -124,12 +138,17 @@ export const tradeOffs: Board = {
           kind: 'graph',
           title: 'Estimated excess over limits',
           description:
-            'Decisions per second of a sharing strategy × mean age of counters on arrival: the units that instances can allow before they receive counters from each other. An upper estimate for all keys together. redis and local have none.',
+            'Decisions per second of a sharing strategy × mean age of counters on arrival: ' +
+            'the units that instances can allow before they receive counters from each other. ' +
+            'An upper estimate for all keys together. redis and local have none.',
           unit: 'short',
           min: 0,
           queries: [
             {
-              expr: `${DECISIONS} * on (sharing) (${rate('sluice_peer_staleness_seconds_sum', 'sharing')} / ${rate('sluice_peer_staleness_seconds_count', 'sharing')})`,
+              expr:
+                `${DECISIONS} * on (sharing) ` +
+                `(${rate('sluice_peer_staleness_seconds_sum', 'sharing')} / ` +
+                `${rate('sluice_peer_staleness_seconds_count', 'sharing')})`,
               legend: '{{sharing}}',
             },
           ],
@@ -142,7 +161,10 @@ export const tradeOffs: Board = {
           min: 0,
           queries: [
             {
-              expr: `sum(${rate('sluice_fallback_decisions_total', 'job')}) / sum(${rate('sluice_decisions_total', 'job')})`,
+              expr: divide(
+                sum(rate('sluice_fallback_decisions_total', 'job')),
+                sum(rate('sluice_decisions_total', 'job')),
+              ),
               legend: 'fallback',
             },
           ],
@@ -155,7 +177,10 @@ export const tradeOffs: Board = {
           min: 0,
           queries: [
             {
-              expr: `sum(${rate('sluice_store_batch_checks_sum', 'job')}) / sum(${rate('sluice_store_batch_checks_count', 'job')})`,
+              expr: divide(
+                sum(rate('sluice_store_batch_checks_sum', 'job')),
+                sum(rate('sluice_store_batch_checks_count', 'job')),
+              ),
               legend: 'checks per call',
             },
           ],

@@ -1,3 +1,4 @@
+/** The output of the demo, for a terminal or a file. */
 import { clearScreenDown, moveCursor } from 'node:readline';
 import { styleText } from 'node:util';
 

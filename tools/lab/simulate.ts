@@ -91,13 +91,11 @@ function historyOf(
       events.push({ at, do: 'read', on, limit: 'limit', client: 0 });
   }
   return {
-    ...{
-      seed,
-      instances,
-      nodes: sharing === 'redis' ? 1 : 0,
-      delays,
-      events: events.sort((a, b) => a.at - b.at),
-    },
+    seed,
+    instances,
+    nodes: sharing === 'redis' ? 1 : 0,
+    delays,
+    events: events.sort((a, b) => a.at - b.at),
     ...(usesPeers(sharing) && {
       peers: { settings: { interval }, loss, counted: [START_MS, START_MS + durationMs] },
     }),
@@ -119,7 +117,8 @@ function measure(
     .map(({ sentAt, decidedAt }) => decidedAt - sentAt)
     .sort((a, b) => a - b);
   const quantile = (q: number): number => latencies[Math.ceil(q * latencies.length) - 1] ?? 0;
-  let [excess, missing] = [0, 0];
+  let excess = 0;
+  let missing = 0;
   for (const ofClient of Map.groupBy(requests, ({ client }) => client).values()) {
     const accuracy = accuracyOf(ofClient, scenario.limit.rate);
     excess = Math.max(excess, accuracy.excess);

@@ -2,7 +2,9 @@
  * Builds the program for machines without Node.js: an archive with one executable file and its
  * licenses. It contains the Node.js that runs this script.
  *
- * Usage: node tools/release/executable.ts FOLDER, with Node.js 24: newer ones need libatomic, which Debian and Ubuntu lack
+ * Usage: node tools/release/executable.ts FOLDER
+ *
+ * Run it with Node.js 24: newer versions need libatomic, which Debian and Ubuntu lack.
  */
 import { execFileSync } from 'node:child_process';
 import {

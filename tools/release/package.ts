@@ -16,7 +16,8 @@ const { name, version } = manifest;
 const tag = `v${version}`;
 if (env['GITHUB_REF_TYPE'] === 'tag' && env['GITHUB_REF_NAME'] !== tag)
   throw new Error(
-    `the tag ${env['GITHUB_REF_NAME']} is not the version in package.json, ${version} (see CONTRIBUTING.md)`,
+    `the tag ${env['GITHUB_REF_NAME']} is not the version in package.json, ` +
+      `${version} (see CONTRIBUTING.md)`,
   );
 
 const repository = env['GITHUB_REPOSITORY'] ?? 'OWNER/REPOSITORY';
@@ -54,6 +55,8 @@ try {
 }
 
 const [, changes = ''] = readFileSync('CHANGELOG.md', 'utf8').split(/^## .*\n/m);
+const linuxBuilds = '`linux-x64`, `linux-arm64`';
+const containerOptions = '--upstream http://192.0.2.10:3000 --limit 10/10s --listen 0.0.0.0:8080';
 const notes = `${changes.trim()}
 
 ## Install
@@ -64,7 +67,7 @@ With Node.js 22.13 or newer:
 npx ${name}@${version} --upstream http://localhost:3000 --limit 10/10s
 \`\`\`
 
-Without Node.js, on Linux (\`linux-x64\`, \`linux-arm64\`; not on Alpine) and macOS (\`darwin-arm64\`):
+Without Node.js, on Linux (${linuxBuilds}; not on Alpine) and macOS (\`darwin-arm64\`):
 
 \`\`\`sh
 curl -L ${github}/releases/download/${tag}/sluice-linux-x64.tar.gz | tar -xz sluice
@@ -74,7 +77,7 @@ curl -L ${github}/releases/download/${tag}/sluice-linux-x64.tar.gz | tar -xz slu
 As a container:
 
 \`\`\`sh
-docker run --rm -p 8080:8080 ${image}:${version} run --upstream http://192.0.2.10:3000 --limit 10/10s --listen 0.0.0.0:8080
+docker run --rm -p 8080:8080 ${image}:${version} run ${containerOptions}
 \`\`\`
 
 On Kubernetes:

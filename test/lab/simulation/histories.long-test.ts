@@ -1,3 +1,4 @@
+/** Plays many random histories in the simulator, and checks the guarantees in each. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomInt } from 'node:crypto';
@@ -14,7 +15,8 @@ describe('random histories of failures violate no guarantee', { concurrency: tru
     it(`${sharing}: ${HISTORIES} histories from seed ${FIRST_SEED} on`, async ({ signal }) => {
       const seeds = ['--seed', `${FIRST_SEED}`, '--count', `${HISTORIES}`];
       const args = ['tools/lab/simulation/main.ts', '--sharing', sharing, ...seeds];
-      const hint = `Repeat one with: npm run -s simulate -- --sharing ${sharing} --shrink --seed SEED`;
+      const command = `npm run -s simulate -- --sharing ${sharing} --shrink --seed SEED`;
+      const hint = `Repeat one with: ${command}`;
 
       await promisify(execFile)(process.execPath, args, { signal }).catch(({ stdout, stderr }) =>
         assert.fail(`${stdout}${stderr}${hint}`),

@@ -1,3 +1,4 @@
+/** Plays histories in the simulator, and tests what its checks accept and report. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
@@ -68,10 +69,14 @@ describe('the check of a history', () => {
     assert.deepEqual(checkHistory(afterReset, await playHistory(afterReset)), []);
   });
 
-  it('accepts between peers that an instance with a wrong clock loses its counters when it stops', async () => {
+  it('accepts that a peer with a wrong clock loses its counters when it stops', async () => {
     const request = { do: 'request', on: 0, client: 0 } as const;
     const wrongClock: History = {
-      ...{ seed: 4_000_249, instances: 4, nodes: 0, delays, peers: { settings: {}, loss: 0 } },
+      seed: 4_000_249,
+      instances: 4,
+      nodes: 0,
+      delays,
+      peers: { settings: {}, loss: 0 },
       limits: {
         a: { sharing: 'random-leaders', onFailure: 'local', rate: '17/10s', cost: 'header:x-cost' },
       },
@@ -85,9 +90,12 @@ describe('the check of a history', () => {
     assert.deepEqual(checkHistory(wrongClock, await playHistory(wrongClock)), []);
   });
 
-  it('accepts that a leader loses its last charges in a crash, also those whose reply arrives later', async () => {
+  it('accepts that a crashed leader loses its last charges, even with late replies', async () => {
     const crash: History = {
-      ...{ seed: 1, instances: 2, nodes: 0, peers: { settings: {}, loss: 0 } },
+      seed: 1,
+      instances: 2,
+      nodes: 0,
+      peers: { settings: {}, loss: 0 },
       delays: { minMs: 2, maxMs: 2, slowShare: 0, slowMs: 0 },
       limits: { a: { sharing: 'random-leaders', onFailure: 'deny', rate: '10/10s' } },
       events: [

@@ -1,3 +1,4 @@
+/** The simulated Redis, which runs the shipped Lua scripts as JavaScript. */
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,3 +1,4 @@
+/** Starts Caddy as a contestant of the proxy benchmark. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/free-port.ts';

@@ -1,3 +1,4 @@
+/** Starts Envoy, and its rate limit service, as a contestant of the proxy benchmark. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/free-port.ts';
@@ -140,7 +141,9 @@ descriptors:
     rate_limit: { unit: hour, requests_per_unit: ${limit} }
 `,
   );
-  const [port, grpcPort, debugPort] = [await freePort(), await freePort(), await freePort()];
+  const port = await freePort();
+  const grpcPort = await freePort();
+  const debugPort = await freePort();
   const service = await startServer(requireServer('ratelimit'), [], port, {
     GOMAXPROCS: '1',
     HOST: '127.0.0.1',

@@ -1,3 +1,4 @@
+/** Starts HAProxy as a contestant of the proxy benchmark. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/free-port.ts';
@@ -8,10 +9,11 @@ import { startServer } from '../process.ts';
 
 /** Counts in a stick table. */
 export async function startHaproxy(setting: Setting): Promise<Running> {
+  const window = `${WINDOW_SECONDS}s`;
   const rules =
     setting.counters === undefined
       ? ''
-      : `stick-table type string len 64 size 1m expire ${WINDOW_SECONDS}s store http_req_rate(${WINDOW_SECONDS}s)
+      : `stick-table type string len 64 size 1m expire ${window} store http_req_rate(${window})
   http-request track-sc0 req.hdr(x-api-key)
   http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${setting.limit} }`;
   const port = await freePort();

@@ -1,3 +1,4 @@
+/** Starts a gateway made of common npm packages as a contestant of the proxy benchmark. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';

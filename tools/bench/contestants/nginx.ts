@@ -1,9 +1,12 @@
+/** Starts nginx as a contestant of the proxy benchmark. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../../test/support/free-port.ts';
 import { requireServer } from '../../../test/support/servers.ts';
 import type { Running, Setting, Upstream } from '../contestant.ts';
 import { startServer } from '../process.ts';
+
+const CHECK_IN_LUA = 'access_by_lua_block { limiter:check(ngx.var.http_x_api_key) }';
 
 /** Counts in memory with `limit_req`, and in Redis with Lua. */
 export async function startNginx(setting: Setting): Promise<Running> {
@@ -19,7 +22,8 @@ export async function startNginx(setting: Setting): Promise<Running> {
     forwardAuth,
   } = setting;
   // This version accepts HTTP/2 without TLS only on a port of its own.
-  const [port, loadPort] = [await freePort(), await freePort()];
+  const port = await freePort();
+  const loadPort = await freePort();
   const running = await runNginx(
     dir,
     port,
@@ -27,21 +31,22 @@ export async function startNginx(setting: Setting): Promise<Running> {
     ${tls ? `ssl_certificate ${certificate.cert}; ssl_certificate_key ${certificate.key};` : ''}
     ${counters === 'local' ? limitReq(limit) : ''}
     ${counters === 'redis' ? lua(setting) : ''}
-    upstream backend { server 127.0.0.1:${upstream.port}; keepalive 1024; keepalive_requests 1000000000; }
-    ${forwardAuth === undefined ? '' : `upstream sluice { server 127.0.0.1:${forwardAuth}; keepalive 1024; keepalive_requests 1000000000; }`}
+    ${upstreamBlock('backend', upstream.port)}
+    ${forwardAuth === undefined ? '' : upstreamBlock('sluice', forwardAuth)}
     server {
       ${forwardAuth === undefined ? '' : AUTH_REQUEST}
       ${accessLog ? `access_log ${dir}/access.log;` : ''}
       listen 127.0.0.1:${port};
       listen 127.0.0.1:${loadPort} backlog=4096 ${tls ? 'ssl' : ''} ${http2 ? 'http2' : ''};
       location / {
-        ${counters === 'redis' ? 'access_by_lua_block { limiter:check(ngx.var.http_x_api_key) }' : ''}
+        ${counters === 'redis' ? CHECK_IN_LUA : ''}
         proxy_pass http://backend;
         proxy_http_version 1.1;
         proxy_set_header Connection "";
         proxy_set_header Host $host;
         proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-        # Responses of 64 KiB take half the CPU time that they take with the default, 8 buffers of 4 KiB.
+        # Responses of 64 KiB take half the CPU time that they take with the default,
+        # 8 buffers of 4 KiB.
         proxy_buffers 4 64k;
         proxy_busy_buffers_size 128k;
         # With the default, 16 KiB, larger requests are written to files.
@@ -93,7 +98,8 @@ function lua({ redisPort, limit }: Setting): string {
     lua_shared_dict denials 10m;
     init_by_lua_block {
       limiter = require("limiter").new({
-        script = "${folder}/sliding-window.redis.lua", port = ${redisPort}, limit = ${limit}, pool = 1024,
+        script = "${folder}/sliding-window.redis.lua",
+        port = ${redisPort}, limit = ${limit}, pool = 1024,
       })
     }`;
 }
@@ -103,7 +109,8 @@ function lua({ redisPort, limit }: Setting): string {
  * `/64k`.
  */
 export async function startUpstream(dir: string): Promise<Upstream> {
-  const [port, http2Port] = [await freePort(), await freePort()];
+  const port = await freePort();
+  const http2Port = await freePort();
   writeFileSync(join(dir, '64k'), 'x'.repeat(65_536));
   const running = await runNginx(
     dir,
@@ -147,4 +154,10 @@ async function runNginx(dir: string, port: number, http: string, modules = ''): 
     }\n`,
   );
   return await startServer(requireServer('nginx'), ['-p', dir, '-c', config], port);
+}
+
+/** An upstream on loopback whose connections stay open for a whole benchmark. */
+function upstreamBlock(name: string, port: number): string {
+  const keepAlive = 'keepalive 1024; keepalive_requests 1000000000;';
+  return `upstream ${name} { server 127.0.0.1:${port}; ${keepAlive} }`;
 }

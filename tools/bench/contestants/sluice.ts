@@ -1,3 +1,4 @@
+/** Starts Sluice from the sources of this or another checkout, for the proxy benchmark. */
 import { join } from 'node:path';
 import { startGateway } from '../../../test/support/gateway-process.ts';
 import type { Running, Setting } from '../contestant.ts';

@@ -162,16 +162,8 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   }
   events.sort((a, b) => a.at - b.at);
   const delays = drawDelays(dice, setting);
-  const peers = sharing && { peers: { settings: {}, loss: 0 } };
-  return {
-    seed,
-    instances,
-    nodes: sharing === undefined ? nodes : 0,
-    delays,
-    ...peers,
-    limits,
-    events,
-  };
+  if (sharing === undefined) return { seed, instances, nodes, delays, limits, events };
+  return { seed, instances, nodes: 0, delays, peers: { settings: {}, loss: 0 }, limits, events };
 }
 
 function diceOf(seed: number): Dice {

@@ -1,3 +1,4 @@
+/** Gives each simulated process its own time, so that it can be paused or killed alone. */
 import type { Clock, Timer } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';
 import type { VirtualClock } from '../../../src/core/virtual-clock.ts';

@@ -1,3 +1,4 @@
+/** Connects a simulated instance to its peers: membership, messages and their codec. */
 import type { Member, Membership, Peer } from '../../../src/cluster/cluster.ts';
 import { Swim } from '../../../src/cluster/membership/swim.ts';
 import { untilReached } from '../../../src/cluster/membership/until-reached.ts';
@@ -88,7 +89,10 @@ export class InstancePeers {
     const { intervalMs = 0, fanout = 0 } = config.peers ?? {};
     const self = { address: network.addresses[on] ?? '', incarnation: clock.now() };
     const process: PeerProcess = {
-      ...{ on, self, clock, receivers: new Map() },
+      on,
+      self,
+      clock,
+      receivers: new Map(),
       onReceived: (peer, hasConnected) => this.#swim?.receivedFrom(peer, hasConnected),
     };
     network.add(process);

@@ -1,3 +1,4 @@
+/** Runs the shipped limiter in the simulated world, as one process of a history. */
 import type { Config } from '../../../src/config/config.ts';
 import { hash } from '../../../src/core/hash.ts';
 import type { Logger } from '../../../src/core/logger.ts';

@@ -1,3 +1,4 @@
+/** The simulated network between peers, which delays and loses messages and can be split. */
 import type { Channel, Peer, Receiver } from '../../../src/cluster/cluster.ts';
 import { envelopeBytes } from '../../../src/cluster/wire/envelope.ts';
 import { PeerError, reasonOf } from '../../../src/core/errors.ts';

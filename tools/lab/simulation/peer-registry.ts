@@ -1,3 +1,4 @@
+/** The simulated registry in which peers find each other. */
 import type {
   Registrations,
   RegistryStore,

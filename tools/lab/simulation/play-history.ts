@@ -1,3 +1,4 @@
+/** Plays a history in virtual time, and records what happened to each request. */
 import type { Config } from '../../../src/config/config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { reasonOf } from '../../../src/core/errors.ts';
@@ -126,13 +127,14 @@ class Player {
     }
     this.#world.run((events.at(-1)?.at ?? 0) + restMs);
     for (const instance of this.#instances) instance.kill();
-    const [requests, reads, resets, configs] = [
-      this.#requests,
-      this.#reads,
-      this.#resets,
-      this.#configs,
-    ];
-    return { requests, reads, resets, configs, problems, network: this.#peers?.network };
+    return {
+      requests: this.#requests,
+      reads: this.#reads,
+      resets: this.#resets,
+      configs: this.#configs,
+      problems,
+      network: this.#peers?.network,
+    };
   }
 
   #start(on: number): void {
@@ -207,10 +209,11 @@ class Player {
     const { response, headers } = decision;
     request.decision = decision;
     request.decidedAt = this.#now;
-    const what = `${instance.name}: client ${request.client}, cost ${request.cost}, sent at ${request.sentAt.toFixed(1)}`;
-    this.#world.trace(
-      `${what}: ${response?.status ?? 'allowed'}${request.fallbacks.size > 0 ? ' by onFailure' : ''}`,
-    );
+    const what =
+      `${instance.name}: ` +
+      `client ${request.client}, cost ${request.cost}, sent at ${request.sentAt.toFixed(1)}`;
+    const decider = request.fallbacks.size > 0 ? ' by onFailure' : '';
+    this.#world.trace(`${what}: ${response?.status ?? 'allowed'}${decider}`);
     if (response === undefined) {
       const { charges } = decision;
       const { ms = 0 } = event;

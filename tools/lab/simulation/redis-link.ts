@@ -1,3 +1,4 @@
+/** The simulated connection between an instance and Redis, which can be cut and healed. */
 import { StoreError } from '../../../src/core/errors.ts';
 import { reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';

@@ -1,3 +1,4 @@
+/** The process of a simulated Redis node. Its keys and commands are in redis-data.ts. */
 import { RedisData } from './redis-data.ts';
 import type { World } from './world.ts';
 

@@ -1,3 +1,4 @@
+/** Shortens a history that violates a guarantee, so that a person can follow it. */
 import type { History } from './history.ts';
 
 /** Removes events, half of them first, then single ones, as long as the history still fails. */

@@ -1,3 +1,4 @@
+/** What all simulated processes share: virtual time, network delays and the Redis nodes. */
 import { setFlagsFromString } from 'node:v8';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
