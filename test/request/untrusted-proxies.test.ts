@@ -42,10 +42,8 @@ describe('an untrusted address that forwards requests of many clients', () => {
     }
     assert.deepEqual(gateway.untrustedProxies, ['127.0.0.1']);
     assert.equal(hints.length, 1);
-    assert.match(
-      hints[0] ?? '',
-      /^If 127\.0\.0\.1 is your load balancer or CDN, .*trustedProxies: \[127\.0\.0\.1\].*Otherwise, /,
-    );
+    assert.match(hints[0] ?? '', /^If 127\.0\.0\.1 is your load balancer or CDN, /);
+    assert.match(hints[0] ?? '', /trustedProxies: \[127\.0\.0\.1\].*Otherwise, /);
     gateway.apply(snapshot({ ...options, trustedProxies: ['127.0.0.0/8'] }));
     assert.deepEqual(gateway.untrustedProxies, []);
   });
