@@ -4,13 +4,14 @@
  */
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
-import { parse } from 'yaml';
+import { isNode, LineCounter, parse, parseDocument, visit } from 'yaml';
 import type { Config } from '../config/config.ts';
 import type { ConfigError } from '../config/config-errors.ts';
 import { withHint } from '../config/config-errors.ts';
 import type { Env } from '../config/env-references.ts';
 import { EnvMask } from '../config/env-references.ts';
 import { validateConfig } from '../config/load-config.ts';
+import { offsetOf } from '../config/settings-source.ts';
 import type { Logger } from '../core/logger.ts';
 import { accessOfClient } from './redis-client.ts';
 import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
@@ -147,6 +148,8 @@ function withCommonSettings(limits: Record<string, LimitOptions>, common: LimitO
  */
 function readFile(path: string, env: Env): LibraryConfig {
   const mask = new EnvMask(readFileSync(path, 'utf8'));
+  checkAliases(mask.masked, path);
+
   const unmask = (_key: unknown, value: unknown): unknown =>
     typeof value === 'string' ? mask.unmask(value) : value;
   const file: object = parse(mask.masked, unmask, { merge: true, prettyErrors: false });
@@ -156,6 +159,27 @@ function readFile(path: string, env: Env): LibraryConfig {
 
   // The limits of a file belong to different routes, so they do not all apply by default.
   return settings.names.length === 1 ? settings : { ...settings, names: [] };
+}
+
+/**
+ * Rejects an alias within the value of its own anchor, because `parse` would follow it forever.
+ *
+ * @throws TypeError with the position of the alias
+ */
+function checkAliases(text: string, path: string): void {
+  const lineCounter = new LineCounter();
+  const document = parseDocument(text, { lineCounter });
+
+  visit(document, {
+    Alias(_key, alias, ancestors) {
+      // Only the last anchor of a name counts, but resolving searches the whole document.
+      const suspects = ancestors.filter((node) => isNode(node) && node.anchor === alias.source);
+      if (!suspects.some((node) => node === alias.resolve(document))) return;
+
+      const { line, col } = lineCounter.linePos(offsetOf(alias));
+      throw new TypeError(`${path}:${line}:${col}: this alias refers to itself`);
+    },
+  });
 }
 
 /**

@@ -244,3 +244,46 @@ describe('the published types', () => {
     }
   });
 });
+
+describe('circular settings', () => {
+  it('are invalid in options', () => {
+    const loop: Record<string, unknown> = {};
+    Object.assign(loop, { left: loop, right: [loop] });
+
+    for (const options of [
+      { rate: loop },
+      { limits: loop },
+      { name: 'api', rate: '1/1s', redis: loop },
+      { name: 'api', rate: '1/1s', peers: loop },
+    ]) {
+      assert.match(errorOf(options), /values are nested too deeply/);
+    }
+  });
+
+  it('are invalid in a file, with the position of the alias', (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'sluice-options-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const path = join(directory, 'sluice.yaml');
+
+    for (const line of [
+      'limits: &a { api: *a }',
+      'limits: &a { <<:  *a }',
+      'routes: &a [ one, *a ]',
+    ]) {
+      writeFileSync(path, `headers: none\n${line}\n`);
+      assert.throws(() => readOptions(path, {}), {
+        name: 'TypeError',
+        message: `${path}:2:19: this alias refers to itself`,
+      });
+    }
+  });
+
+  it('are not suspected if an anchor is defined again within its own value', (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'sluice-options-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const path = join(directory, 'sluice.yaml');
+
+    writeFileSync(path, 'limits: &a { one: &a { key: ip, rate: 1/1s }, two: *a }');
+    assert.deepEqual([...readOptions(path, {}).config.limits.keys()], ['one', 'two']);
+  });
+});
