@@ -29,12 +29,14 @@ const adminSettings = section(
     listen: value(
       'address',
       { default: '127.0.0.1:9090', examples: ['127.0.0.1:9090', '0.0.0.0:9090'] },
-      'Address for health checks, metrics and the admin API. Requires a token unless it is on loopback.',
+      'Address for health checks, metrics and the admin API. ' +
+        'Requires a token unless it is on loopback.',
     ),
     token: value(
       'adminToken',
       { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
-      'Bearer token for the admin API, at least 16 characters. Required unless it listens on loopback. Health checks and metrics need no token.',
+      'Bearer token for the admin API, at least 16 characters. ' +
+        'Required unless it listens on loopback. Health checks and metrics need no token.',
     ),
     tokens: record(
       value('adminToken', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),
@@ -66,6 +68,7 @@ const forwardAuthSettings = section(
   },
 );
 
+/** The top-level `tls` block. */
 export const listenerTlsSettings = section(
   { unset: 'off' },
   'TLS for clients. If this block exists, listen accepts HTTPS.',
@@ -89,7 +92,8 @@ export const listenerTlsSettings = section(
     clientCa: value(
       'file',
       { unset: 'none', secret: true, examples: ['/etc/sluice/clients-ca.pem'] },
-      'PEM file with certificate authorities. If set: clients are asked for a certificate of one of them.',
+      'PEM file with certificate authorities. ' +
+        'If set: clients are asked for a certificate of one of them.',
     ),
     clientAuth: word(
       ['required', 'optional'],
@@ -108,6 +112,7 @@ export const listenerTlsSettings = section(
   },
 );
 
+/** The `server` block. */
 export const serverSettings = section(
   { default: {}, reload: 'restart' },
   'Limits for client connections.',
@@ -118,7 +123,8 @@ export const serverSettings = section(
     ),
     requestTimeout: duration(
       { min: 0, default: 0, examples: ['10m'] },
-      'Time to receive a whole request. 408 if exceeded. 0: unlimited, as long as minBodyRate is met.',
+      'Time to receive a whole request. 408 if exceeded. ' +
+        '0: unlimited, as long as minBodyRate is met.',
     ),
     keepAliveTimeout: duration(
       { min: 1, default: '65s' },
@@ -126,7 +132,8 @@ export const serverSettings = section(
     ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
-      'Maximum pause while a request or a response is transferred, or of a WebSocket. 0: unlimited.',
+      'Maximum pause while a request or a response is transferred, or of a WebSocket. ' +
+        '0: unlimited.',
     ),
     maxHeaderBytes: size(
       { min: 1024, max: 1_048_576, default: '16KiB' },
@@ -142,16 +149,19 @@ export const serverSettings = section(
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second: 408 when 30 seconds behind, or 5 minutes behind ten times as much. 0: no minimum.',
+      'Minimum upload speed in bytes per second: ' +
+        '408 when 30 seconds behind, or 5 minutes behind ten times as much. 0: no minimum.',
     ),
     maxConnections: integer({ min: 1, default: 10_000 }, 'Maximum number of client connections.'),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
-      'Maximum number of connections from one client address. If unset: a quarter of maxConnections.',
+      'Maximum number of connections from one client address. ' +
+        'If unset: a quarter of maxConnections.',
     ),
     proxyProtocol: flag(
       { default: false },
-      'Read client addresses from the PROXY protocol, version 1 or 2. All trustedProxies must use it.',
+      'Read client addresses from the PROXY protocol, version 1 or 2. ' +
+        'All trustedProxies must use it.',
     ),
   },
 );
@@ -165,7 +175,8 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
   access: value(
     'access',
     { default: 1, examples: [1, 0.01, 'off'] },
-    'Fraction of allowed requests in the access log, or off. Throttled and failed requests are always logged, unless off.',
+    'Fraction of allowed requests in the access log, or off. ' +
+      'Throttled and failed requests are always logged, unless off.',
   ),
   keys: word(
     ['hashed', 'plain', 'none'],
@@ -181,7 +192,7 @@ const memorySettings = section({ default: {}, reload: 'restart' }, 'Memory limit
   ),
 });
 
-/** @param kind of server, as file names in examples: `redis` */
+/** Declares the files of a TLS client. `kind` names the server in examples, such as `redis`. */
 const tlsFiles = (kind: string) => ({
   ca: value(
     'file',
@@ -205,7 +216,7 @@ const tlsFiles = (kind: string) => ({
   ),
 });
 
-/** @param activation describes how TLS is enabled */
+/** Declares the `tls` block of a client. `activation` is a sentence that says what enables TLS. */
 const tlsSettings = (kind: string, activation: string) =>
   section({ unset: 'off' }, `TLS settings. ${activation}`, tlsFiles(kind));
 
@@ -239,7 +250,8 @@ const redisSettings = section(
     url: value(
       'redisUrl',
       { unset: 'none', examples: ['redis://127.0.0.1:6379', '${SLUICE_REDIS_URL}'] },
-      'A single server: redis://[user:password@]host:port[/database], rediss:// for TLS, or unix:/run/redis.sock.',
+      'A single server: redis://[user:password@]host:port[/database], rediss:// for TLS, ' +
+        'or unix:/run/redis.sock.',
     ),
     cluster: list(
       value('redisUrl', {}, 'redis://host:port, or rediss:// for TLS.'),
@@ -272,7 +284,8 @@ const redisSettings = section(
     ),
     instances: integer(
       { min: 1, max: 10_000, default: 1 },
-      'Number of instances, used until Redis is reachable for the first time: onFailure: local divides limits by it.',
+      'Number of instances, used until Redis is reachable for the first time: onFailure: ' +
+        'local divides limits by it.',
     ),
   },
 );
@@ -289,7 +302,8 @@ const discoverySettings = section(
     file: value(
       'file',
       { unset: 'none', examples: ['peers.txt', '/etc/sluice/peers.txt'] },
-      'File with one host:port per line and # comments, relative to the configuration file. Changes apply without a reload.',
+      'File with one host:port per line and # comments, relative to the configuration file. ' +
+        'Changes apply without a reload.',
     ),
     registry: word(
       ['redis', 'etcd'],
@@ -316,12 +330,15 @@ const peersSettings = section(
     advertise: value(
       'address',
       { unset: 'automatic', examples: ['10.1.2.3:7946', '${POD_IP}:7946'] },
-      'Address at which peers reach this instance, and its unique name. If unset: listen, or for all interfaces the address that discovery lists, otherwise that of the network.',
+      'Address at which peers reach this instance, and its unique name. ' +
+        'If unset: listen, or for all interfaces the address that discovery lists, ' +
+        'otherwise that of the network.',
     ),
     secret: value(
       'secret',
       { unset: 'none', secret: true, examples: ['${SLUICE_PEER_SECRET}'] },
-      'Authenticates all messages; the same on all instances. At least 16 characters. Required unless listen is a loopback address.',
+      'Authenticates all messages; the same on all instances. At least 16 characters. ' +
+        'Required unless listen is a loopback address.',
     ),
     transport: word(
       ['udp', 'tcp'],
@@ -338,7 +355,8 @@ const peersSettings = section(
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '50ms' },
-      'leader, random-leaders: maximum time that a decision waits for a peer. onFailure applies if exceeded.',
+      'leader, random-leaders: maximum time that a decision waits for a peer. ' +
+        'onFailure applies if exceeded.',
     ),
     forgetAfter: duration(
       { min: 1000, default: '10m' },
@@ -383,7 +401,8 @@ const tracingSettings = section(
     ),
     sample: decimal(
       { min: 0, max: 1, default: 1, examples: [1, 0.01] },
-      'Fraction of new traces to record. For requests that belong to a trace, its sampling decision applies.',
+      'Fraction of new traces to record. ' +
+        'For requests that belong to a trace, its sampling decision applies.',
     ),
     serviceName: value(
       'name',
@@ -406,6 +425,7 @@ const tracingSettings = section(
   },
 );
 
+/** One entry of `upstreams`. */
 export const upstreamSettings = section({}, 'A service behind Sluice.', {
   servers: list(
     value('server', {}, 'http://host:port, https://host:port or unix:/path'),
@@ -420,7 +440,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   sticky: value(
     'keyPart',
     { unset: 'off', examples: ['ip', 'header:x-api-key', 'cookie:session'] },
-    'Requests with the same key go to the same server, as long as it is available. Notation as in limits.<name>.key.',
+    'Requests with the same key go to the same server, as long as it is available. ' +
+      'Notation as in limits.<name>.key.',
   ),
   timeout: duration(
     { min: 1, default: '10m' },
@@ -444,7 +465,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   http2: flag(
     { default: false },
-    'Use HTTP/2, with many requests on each connection. Required for gRPC. http:// servers must support it without an upgrade.',
+    'Use HTTP/2, with many requests on each connection. Required for gRPC. ' +
+      'http:// servers must support it without an upgrade.',
   ),
   retries: integer(
     { min: 0, max: 10, default: 1 },
@@ -457,7 +479,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   healthCheck: section(
     { unset: 'off' },
-    'Regular requests to each server. After a failed one, the server gets no others until one succeeds.',
+    'Regular requests to each server. ' +
+      'After a failed one, the server gets no others until one succeeds.',
     {
       path: value(
         'requestPath',
@@ -482,7 +505,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   paths: word(
     ['loose', 'exact'],
     { default: 'loose' },
-    'How routes compare paths. loose ignores case, trailing slashes and ;parameters, as many frameworks do.',
+    'How routes compare paths. ' +
+      'loose ignores case, trailing slashes and ;parameters, as many frameworks do.',
   ),
 });
 
@@ -498,7 +522,8 @@ const matchSettings = section(
     path: value(
       'path',
       { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
-      '/login for one path, /v1/* for /v1 and everything below, /login* also for /login-api, /users/{id} for any segment. If unset: any path.',
+      '/login for one path, /v1/* for /v1 and everything below, /login* also for /login-api, ' +
+        '/users/{id} for any segment. If unset: any path.',
     ),
     method: readAs(
       'methods',
@@ -579,7 +604,8 @@ const routeSettings = section(
       to: value(
         'location',
         { examples: ['https://example.com', '/new'] },
-        'URL, or a path on the same host. What it omits is taken from the request: the path, the query.',
+        'URL, or a path on the same host. ' +
+          'What it omits is taken from the request: the path, the query.',
       ),
       status: word(
         [301, 302, 303, 307, 308],
@@ -603,18 +629,21 @@ const routeSettings = section(
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },
-      'Responds with the remaining quota of the caller for these limits, as JSON. Instead of upstream.',
+      'Responds with the remaining quota of the caller for these limits, as JSON. ' +
+        'Instead of upstream.',
     ),
     replacePrefix: value(
       'prefix',
       { unset: 'none', examples: ['/', '/v2'] },
-      'Replaces the part of the path that match.path names, without its /*. If match.path is unset: added to the path.',
+      'Replaces the part of the path that match.path names, without its /*. ' +
+        'If match.path is unset: added to the path.',
     ),
     requestHeaders: headerChanges(
       value(
         'fieldTemplate',
         { examples: ['{clientIp}'] },
-        'Value of the header. {clientIp}, {host} and {scheme} are replaced by those of the request.',
+        'Value of the header. {clientIp}, ' +
+          '{host} and {scheme} are replaced by those of the request.',
       ),
       'requests to the upstream',
     ),
@@ -628,7 +657,8 @@ const routeSettings = section(
         cost: costSettings({ unset: 'of the limit' }, 'Replaces the cost of the limit.'),
       }),
       { default: [] },
-      'Names of the limits, or { limit: …, cost: … }. All must allow the request; they are charged together or not at all.',
+      'Names of the limits, or { limit: …, cost: … }. ' +
+        'All must allow the request; they are charged together or not at all.',
     ),
   },
 );
@@ -677,7 +707,8 @@ const rateLimitServiceSettings = section(
     counting: word(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
-      'compatible: the counters of envoyproxy/ratelimit. exact: sliding windows up to a day, without charges for denials.',
+      'compatible: the counters of envoyproxy/ratelimit. ' +
+        'exact: sliding windows up to a day, without charges for denials.',
     ),
     onFailure: word(
       ['local', 'allow', 'deny'],
@@ -739,7 +770,8 @@ const responseSettings = section(
     body: value(
       'body',
       { unset: 'default', examples: ['{"error": "rate_limited", "retry_after": {retryAfter}}'] },
-      'Body of 429 responses. {retryAfter} is replaced by the seconds to wait. If unset: problem details, or an HTML page for browsers.',
+      'Body of 429 responses. {retryAfter} is replaced by the seconds to wait. ' +
+        'If unset: problem details, or an HTML page for browsers.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
@@ -754,7 +786,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     value(
       'keyPart',
       { examples: ['ip', 'header:x-api-key', 'header:x-api-key|ip'] },
-      'ip, path, method, host, route, certificate, global, header:<name>, cookie:<name>, query:<name>, body:<field>; a|b: the first one present.',
+      'ip, path, method, host, route, certificate, global, header:<name>, cookie:<name>, ' +
+        'query:<name>, body:<field>; a|b: the first one present.',
     ),
     { examples: ['ip', ['header:x-tenant', 'route']] },
     'What the limit counts by. Several parts are combined.',
@@ -774,7 +807,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   buckets: integer(
     { min: 12, max: 60, default: 36 },
-    'sliding-window: precision. A client that always uses up its quota gets (buckets − 1) / buckets of it.',
+    'sliding-window: precision. ' +
+      'A client that always uses up its quota gets (buckets − 1) / buckets of it.',
   ),
   burst: integer(
     { min: 1, unset: 'default' },
@@ -794,17 +828,20 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   sharing: word(
     SHARING_NAMES,
     { unset: 'default' },
-    'Sharing strategy. If unset: redis if there is a redis block, random-leaders if there are only peers, otherwise local.',
+    'Sharing strategy. If unset: ' +
+      'redis if there is a redis block, random-leaders if there are only peers, otherwise local.',
   ),
   lease: word(
     ['none', 'auto'],
     { default: 'none' },
-    'auto: instances lease units of busy keys and decide in memory. For sharing: redis, leader or random-leaders, with sliding-window or fixed-window.',
+    'auto: instances lease units of busy keys and decide in memory. ' +
+      'For sharing: redis, leader or random-leaders, with sliding-window or fixed-window.',
   ),
   onFailure: word(
     ['local', 'allow', 'deny'],
     { default: 'local' },
-    'Decision while Redis or peers are unreachable. local: each instance enforces its share of the limit.',
+    'Decision while Redis or peers are unreachable. ' +
+      'local: each instance enforces its share of the limit.',
   ),
   mode: word(
     ['enforce', 'shadow'],
@@ -818,12 +855,14 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   cost: costSettings(
     { default: 1 },
-    'Units that a request uses: a number, llm-tokens, bytes, header:<name>, body:<field>, or { request: …, response: … }.',
+    'Units that a request uses: ' +
+      'a number, llm-tokens, bytes, header:<name>, body:<field>, or { request: …, response: … }.',
   ),
   reserve: word(
     ['auto', 'max', 0],
     { default: 'auto' },
-    'What a request reserves until its cost is known. auto: an estimate. max: the maximum. 0: nothing.',
+    'What a request reserves until its cost is known. auto: an estimate. max: the maximum. ' +
+      '0: nothing.',
   ),
   charge: section({ unset: 'all' }, 'Which requests are charged. If unset: all.', {
     status: listOrOne(
@@ -835,7 +874,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   plan: value(
     'keyPart',
     { unset: 'none', examples: ['jwt:plan', 'header:x-plan'] },
-    'Where the name of the plan is: jwt:<claim>, or header:<name> of a trusted proxy. The record of the customer takes precedence.',
+    'Where the name of the plan is: jwt:<claim>, or header:<name> of a trusted proxy. ' +
+      'The record of the customer takes precedence.',
   ),
   plans: named(
     section({}, 'Replaces the numbers of the limit for customers with this plan.', numberSettings),
@@ -902,12 +942,14 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   headers: word(
     ['draft', 'legacy', 'both', 'none'],
     { default: 'draft' },
-    'Format of the rate limit headers: RateLimit and RateLimit-Policy (draft), X-RateLimit-* (legacy), both or none.',
+    'Format of the rate limit headers: RateLimit and RateLimit-Policy (draft), X-RateLimit-* ' +
+      '(legacy), both or none.',
   ),
   server: serverSettings,
   shutdownDelay: duration(
     { min: 0, default: 0 },
-    'Time to keep accepting requests after SIGTERM while readyz responds with 503, until the load balancer has noticed.',
+    'Time to keep accepting requests after SIGTERM while readyz responds with 503, ' +
+      'until the load balancer has noticed.',
   ),
   shutdownTimeout: duration(
     { min: 0, default: '25s' },
@@ -918,7 +960,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   data: value(
     'file',
     { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
-    'Directory for counters that are not in Redis, so that they survive a restart. Not for mesh and gossip.',
+    'Directory for counters that are not in Redis, so that they survive a restart. ' +
+      'Not for mesh and gossip.',
   ),
   redis: redisSettings,
   peers: peersSettings,
@@ -937,7 +980,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       secret: true,
       examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
     },
-    'Clients that get a 403 on all routes: addresses, address blocks, or a value such as jwt:sub=42.',
+    'Clients that get a 403 on all routes: ' +
+      'addresses, address blocks, or a value such as jwt:sub=42.',
   ),
   exempt: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),
@@ -948,7 +992,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   routes: list(
     routeSettings,
     { default: [] },
-    'List of routes. The first matching route applies. Requests without a match get a 404. Required without rateLimitService.',
+    'List of routes. The first matching route applies. Requests without a match get a 404. ' +
+      'Required without rateLimitService.',
   ),
   limits: named(
     limitSettings,
@@ -962,15 +1007,25 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
  * Names are not checked yet.
  */
 export type FileShape = ValueOf<typeof fileSettings>;
+/** One entry of `routes`, after reading. */
 export type RouteShape = FileShape['routes'][number];
+/** One entry of `limits`, after reading. */
 export type LimitShape = FileShape['limits'] extends ReadonlyMap<string, infer T> ? T : never;
+/** One entry of the `overrides` of a limit, after reading. */
 export type OverrideShape = LimitShape['overrides'][number];
+/** One entry of the `plans` of a limit, after reading. */
 export type PlanShape = LimitShape['plans'] extends ReadonlyMap<string, infer T> ? T : never;
+/** The `response` block of a limit, after reading. */
 export type ResponseShape = NonNullable<LimitShape['response']>;
+/** The `redis` block, after reading. */
 export type RedisShape = NonNullable<FileShape['redis']>;
+/** The `peers` block, after reading. */
 export type PeersShape = NonNullable<FileShape['peers']>;
+/** The `rateLimitService` block, after reading. */
 export type RateLimitServiceShape = NonNullable<FileShape['rateLimitService']>;
+/** The `tls` block of a listener, after reading. */
 export type ListenerTlsShape = NonNullable<FileShape['tls']>;
+/** The `tls` block of a connection to a server, after reading. */
 export type TlsShape = NonNullable<RedisShape['tls']>;
 
 /**
