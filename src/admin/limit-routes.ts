@@ -1,7 +1,7 @@
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
 import type { Config } from '../config/config.ts';
-import { formatPart } from '../config/value-types.ts';
+import { formatPart } from '../config/key-sources.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
 import { suggest } from '../core/suggest.ts';
 import { formatRate } from '../core/units.ts';

@@ -5,8 +5,8 @@
 import type { TObject } from 'typebox';
 import { Type } from 'typebox';
 import type { Config } from '../config/config.ts';
+import { formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
-import { formatSource } from '../config/value-types.ts';
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import { pagesInTurns } from '../core/pages.ts';
 import { formatRate } from '../core/units.ts';

@@ -1,3 +1,4 @@
+/** Parses, formats and compares the addresses, address blocks and URLs of a configuration. */
 import ipaddr from 'ipaddr.js';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import { UNIX_PEER } from '../core/ip-address.ts';
@@ -10,6 +11,17 @@ import type { ErrorDescription } from './config-errors.ts';
  */
 export type Reading<T> = { readonly value: T } | { readonly error: ErrorDescription };
 
+const MAX_PORT = 65_535;
+const HTTP_PORT = 80;
+const HTTPS_PORT = 443;
+const ETCD_PORT = 2379;
+const REDIS_PORT = 6379;
+/** The default port of peers. Other programs with the gossip protocol of memberlist use it, too. */
+const PEERS_PORT = 7946;
+const IPV4_BITS = 32;
+const IPV6_BITS = 128;
+const UNIX_PREFIX = 'unix:';
+
 const HOST = /^[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_])?$/;
 
 /** Parses `host:port` or `[ipv6]:port`. Port 0 selects a free port. */
@@ -19,30 +31,36 @@ export function readAddress(text: string): Reading<Address> {
   const invalid = (message: string): Reading<Address> => ({
     error: { code: 'bad-address', message, hint },
   });
+
   const match = /^(?:\[([^\]]*)\]|([^:[\]]*)):(\d{1,6})$/.exec(text);
   if (match === null) return invalid(`"${text}" is not a valid address`);
-  const [, v6, name, digits] = match;
+
+  const [, ipv6, name, digits] = match;
   const port = Number(digits);
-  if (port > 65_535) return invalid(`port ${port} is out of range; the maximum is 65535`);
-  if (v6 !== undefined) {
-    return ipaddr.IPv6.isValid(v6)
-      ? { value: { host: v6, port } }
-      : invalid(`"${v6}" is not an IPv6 address`);
+  if (port > MAX_PORT) return invalid(`port ${port} is out of range; the maximum is ${MAX_PORT}`);
+
+  if (ipv6 !== undefined) {
+    if (!ipaddr.IPv6.isValid(ipv6)) return invalid(`"${ipv6}" is not an IPv6 address`);
+    return { value: { host: ipv6, port } };
   }
+
   if (name === undefined || name === '') return invalid(`"${text}" has no host`);
-  const numeric = /^[0-9.]+$/.test(name);
-  const valid = numeric ? ipaddr.IPv4.isValidFourPartDecimal(name) : HOST.test(name);
-  return valid
-    ? { value: { host: name, port } }
-    : invalid(`"${name}" is not an IP address or host name`);
+  const isValid = isNumeric(name) ? ipaddr.IPv4.isValidFourPartDecimal(name) : HOST.test(name);
+  if (!isValid) return invalid(`"${name}" is not an IP address or host name`);
+  return { value: { host: name, port } };
+}
+
+/** A host of only digits and dots is meant to be an IPv4 address. */
+function isNumeric(host: string): boolean {
+  return /^[0-9.]+$/.test(host);
 }
 
 /** `unix:` and an absolute path of at most 103 characters, which is what macOS allows. */
 const UNIX_SOCKET = /^unix:\/[^\0]{1,102}$/;
 
 /**
- * Parses `unix:/run/app.sock`. undefined: the text is another kind of address. nginx writes
- * `http://unix:/run/app.sock`.
+ * Parses `unix:/run/app.sock`. Returns undefined if the text is another kind of address. The
+ * notation of nginx, `http://unix:/run/app.sock`, gets an error with the right form.
  */
 function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<string> | undefined {
   if (UNIX_SOCKET.test(text)) return { value: text };
@@ -52,16 +70,16 @@ function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<s
   return { error: { code, message: `"${text}" is not the address of a Unix socket`, hint } };
 }
 
-/** Parses an address for clients: also `unix:/run/sluice.sock`, whose host is this text. */
+/** Parses an address for clients. For a Unix socket, the host is the whole text and the port 0. */
 export function readListener(text: string): Reading<Address> {
   const socket = readSocket(text, 'bad-address');
   if (socket === undefined) return readAddress(text);
   return 'value' in socket ? { value: { host: socket.value, port: 0 } } : socket;
 }
 
-/** The path of a Unix socket; undefined: the host of an address or a URL is something else. */
+/** Returns the path in `unix:/path`, or undefined for any other host or URL. */
 export function socketPath(text: string): string | undefined {
-  return text.startsWith('unix:') ? text.slice(5) : undefined;
+  return text.startsWith(UNIX_PREFIX) ? text.slice(UNIX_PREFIX.length) : undefined;
 }
 
 /** Formats an address as `host:port` or `[ipv6]:port`. */
@@ -78,21 +96,33 @@ const FLAGS: Readonly<Record<string, string>> = {
   'rateLimitService.listen': '--rls-listen',
 };
 
-/** @param setting chooses the address of the listener */
+/** Explains why a listener could not start. `setting` names its address, such as `admin.listen`. */
 export function cannotListen(address: Address, cause: unknown, setting: string): SluiceError {
-  const others = address.port === 7946 ? ', Docker Swarm, Serf or MetalLB' : '';
+  const reason = reasonNotToListen(address, cause, setting);
+  const message = `cannot listen on ${formatAddress(address)}: ${reason}`;
+  return new SluiceError('SLUICE_LISTEN', message, { cause });
+}
+
+function reasonNotToListen({ port }: Address, cause: unknown, setting: string): string {
   const flag = FLAGS[setting];
-  const fix = `choose another with ${flag === undefined ? setting : `${flag}, or ${setting} in the file`}`;
-  const reasons: Readonly<Record<string, string>> = {
-    EADDRINUSE: `address in use (another Sluice${others}? ${fix})`,
-    EADDRNOTAVAIL: `not an address of this machine (${fix})`,
-    EACCES:
-      'not permitted (ports below 1024 need a privilege, and Unix sockets an existing, writable folder)',
-  };
-  const reason = reasons[codeOf(cause) ?? ''] ?? reasonOf(cause);
-  return new SluiceError('SLUICE_LISTEN', `cannot listen on ${formatAddress(address)}: ${reason}`, {
-    cause,
-  });
+  const where = flag === undefined ? setting : `${flag}, or ${setting} in the file`;
+  const fix = `choose another with ${where}`;
+
+  switch (codeOf(cause)) {
+    case 'EADDRINUSE': {
+      const otherPrograms = port === PEERS_PORT ? ', Docker Swarm, Serf or MetalLB' : '';
+      return `address in use (another Sluice${otherPrograms}? ${fix})`;
+    }
+    case 'EADDRNOTAVAIL':
+      return `not an address of this machine (${fix})`;
+    case 'EACCES':
+      return (
+        'not permitted (ports below 1024 need a privilege, ' +
+        'and Unix sockets an existing, writable folder)'
+      );
+    default:
+      return reasonOf(cause);
+  }
 }
 
 /** Parses the `host:port` of a sentinel. */
@@ -117,25 +147,27 @@ export function readCidr(text: string): Reading<string> {
   const invalid = (message: string, better = hint): Reading<string> => ({
     error: { code: 'bad-cidr', message, hint: better },
   });
+
   const slash = text.indexOf('/');
   const base = slash < 0 ? text : text.slice(0, slash);
   const bits = slash < 0 ? undefined : text.slice(slash + 1);
-  const v4 = ipaddr.IPv4.isValidFourPartDecimal(base);
-  if (!v4 && (!base.includes(':') || base.includes('%') || !ipaddr.IPv6.isValid(base))) {
-    return invalid(`"${text}" is not an address block`);
-  }
-  const size = v4 ? 32 : 128;
+  const isIpv4 = ipaddr.IPv4.isValidFourPartDecimal(base);
+  const isIpv6 = base.includes(':') && !base.includes('%') && ipaddr.IPv6.isValid(base);
+  if (!isIpv4 && !isIpv6) return invalid(`"${text}" is not an address block`);
+
+  const size = isIpv4 ? IPV4_BITS : IPV6_BITS;
   const length = bits === undefined ? size : Number(bits);
   if (bits !== undefined && (!/^\d{1,3}$/.test(bits) || length > size)) {
     return invalid(`"${text}" has an invalid prefix length; the maximum is ${size}`);
   }
+
   const address = ipaddr.parse(base);
   if (address instanceof ipaddr.IPv6 && address.isIPv4MappedAddress()) {
     return invalid(`"${text}" is an IPv4 address written as IPv6`, 'use the IPv4 notation');
   }
-  const network = (v4 ? ipaddr.IPv4 : ipaddr.IPv6)
-    .networkAddressFromCIDR(`${base}/${length}`)
-    .toString();
+
+  const family = isIpv4 ? ipaddr.IPv4 : ipaddr.IPv6;
+  const network = family.networkAddressFromCIDR(`${base}/${length}`).toString();
   if (network !== address.toString()) {
     return invalid(
       `"${text}" has host bits set`,
@@ -155,24 +187,25 @@ export function readServer(text: string): Reading<string> {
   });
   const socket = readSocket(text, 'bad-server');
   if (socket !== undefined) return socket;
+
   const shown = `"${withoutCredentials(text)}"`;
   if (!/^https?:\/\//i.test(text)) {
-    const bare = /^[A-Za-z0-9_.-]+(?::\d+)?$/.test(text);
+    const isBareHost = /^[A-Za-z0-9_.-]+(?::\d+)?$/.test(text);
     return invalid(
       `${shown} must start with http:// or https://`,
-      bare ? `did you mean http://${text}?` : undefined,
+      isBareHost ? `did you mean http://${text}?` : undefined,
     );
   }
-  const url = URL.parse(text);
-  if (url === null || url.hostname === '' || /\s/.test(text))
-    return invalid(`${shown} is not a URL`);
-  if (url.username !== '' || url.password !== '') {
+
+  const url = parseHttpUrl(text);
+  if (url === undefined) return invalid(`${shown} is not a URL`);
+  if (hasCredentials(url)) {
     return invalid(
       `${shown} has credentials`,
       'remove them; credentials are not supported in upstream URLs',
     );
   }
-  if (url.pathname !== '/' || url.search !== '' || url.hash !== '') {
+  if (!isOnlyOrigin(url)) {
     return invalid(
       `${shown} has a path`,
       `write ${url.origin}; the path of the request is forwarded`,
@@ -193,20 +226,24 @@ export function readEtcdUrl(text: string): Reading<string> {
   ): Reading<string> => ({
     error: { code: 'bad-etcd-url', message, hint },
   });
+
   const shown = `"${withoutCredentials(text)}"`;
-  const url = URL.parse(text);
-  if (url === null || !/^https?:$/.test(url.protocol) || url.hostname === '' || /\s/.test(text)) {
+  const url = parseHttpUrl(text);
+  if (url === undefined) {
     return invalid(`${shown} is not the URL of an etcd member`);
   }
-  if (url.username !== '' || url.password !== '') {
+  if (hasCredentials(url)) {
     return invalid(`${shown} has credentials`, 'use etcd.username and etcd.password');
   }
-  if (url.pathname !== '/' || url.search !== '' || url.hash !== '')
+  if (!isOnlyOrigin(url)) {
     return invalid(`${shown} has a path`);
+  }
   if (url.port === '0') return invalid(`${shown} has port 0`);
+  if (url.port !== '') return { value: url.origin };
+
   // URL omits the default port of the scheme, even if it was written.
-  const implied = /:(?:80|443)\/?$/.exec(text)?.[0].replace('/', '');
-  return { value: url.port === '' ? `${url.origin}${implied ?? ':2379'}` : url.origin };
+  const writtenPort = /:(80|443)\/?$/.exec(text)?.[1];
+  return { value: `${url.origin}:${writtenPort ?? ETCD_PORT}` };
 }
 
 /**
@@ -217,29 +254,53 @@ export function readCollectorUrl(text: string): Reading<string> {
   const invalid = (message: string, hint = 'use http://host:4318'): Reading<string> => ({
     error: { code: 'bad-collector', message, hint },
   });
+
   const shown = `"${withoutCredentials(text)}"`;
-  const url = URL.parse(text);
-  if (url === null || !/^https?:$/.test(url.protocol) || url.hostname === '' || /\s/.test(text)) {
+  const url = parseHttpUrl(text);
+  if (url === undefined) {
     return invalid(`${shown} is not the URL of a collector`);
   }
-  if (url.username !== '' || url.password !== '')
+  if (hasCredentials(url)) {
     return invalid(`${shown} has credentials`, 'use tracing.headers');
-  if (url.search !== '' || url.hash !== '')
+  }
+  if (hasQueryOrFragment(url)) {
     return invalid(
       'the URL of the collector must not have a query or fragment',
       'put an API key into tracing.headers',
     );
+  }
   if (url.port === '0') return invalid(`${shown} has port 0`);
+
   const path = url.pathname.replace(/\/+$/, '');
-  if (path.endsWith('/v1/traces'))
+  if (path.endsWith('/v1/traces')) {
     return invalid(
       `${shown} must not end in /v1/traces`,
       'remove /v1/traces, which is appended automatically',
     );
+  }
   return { value: url.origin + path };
 }
 
-/** A DNS name of peers. port undefined: that of this instance. */
+/** Returns undefined unless the text is an HTTP or HTTPS URL with a host and without spaces. */
+function parseHttpUrl(text: string): URL | undefined {
+  const url = URL.parse(text);
+  if (url === null || url.hostname === '' || /\s/.test(text)) return undefined;
+  return url.protocol === 'http:' || url.protocol === 'https:' ? url : undefined;
+}
+
+function hasCredentials(url: URL): boolean {
+  return url.username !== '' || url.password !== '';
+}
+
+function hasQueryOrFragment(url: URL): boolean {
+  return url.search !== '' || url.hash !== '';
+}
+
+function isOnlyOrigin(url: URL): boolean {
+  return url.pathname === '/' && !hasQueryOrFragment(url);
+}
+
+/** A DNS name of peers. Without a port, they have the port of this instance. */
 export interface DnsName {
   readonly name: string;
   readonly port: number | undefined;
@@ -250,16 +311,23 @@ export function readDnsName(text: string): Reading<DnsName> {
   const match = /^([^:]+)(?::(\d{1,5}))?$/.exec(text);
   const [, name = '', digits] = match ?? [];
   const port = digits === undefined ? undefined : Number(digits);
-  const valid = HOST.test(name.replace(/\.$/, '')) && !/^[0-9.]+$/.test(name);
-  if (valid && (port === undefined || (port > 0 && port <= 65_535)))
-    return { value: { name, port } };
+  const isValidName = HOST.test(name.replace(/\.$/, '')) && !isNumeric(name);
+  const isValidPort = port === undefined || (port > 0 && port <= MAX_PORT);
+  if (isValidName && isValidPort) return { value: { name, port } };
+
   const hint = 'use a name with the addresses of all instances, or name:port';
   return { error: { code: 'bad-dns-name', message: `"${text}" is not a DNS name`, hint } };
 }
 
-/** Replaces `user:password@`. */
+/** Replaces `user:password@` in a URL with `***@`, for messages. */
 export function withoutCredentials(text: string): string {
   return text.replace(/^([a-z][a-z0-9+.-]*:\/\/)?[^/?#]*@/i, '$1***@');
+}
+
+/** Returns the port of an HTTP or HTTPS URL, which may be the default of its scheme. */
+export function portOfUrl(url: URL): number {
+  const defaultPort = url.protocol === 'https:' ? HTTPS_PORT : HTTP_PORT;
+  return Number(url.port) || defaultPort;
 }
 
 /** Whether a listener on `host` is reachable only from this machine. */
@@ -284,11 +352,11 @@ export function canonicalHost(host: string): string {
 export interface RedisUrl {
   /** For a Unix socket, the host is `unix:` and the path, and the port is 0. */
   readonly address: Address;
-  /** rediss:// */
+  /** Whether the scheme is `rediss://`. */
   readonly tls: boolean;
   readonly username: string | undefined;
   readonly password: string | undefined;
-  /** undefined: not specified, which means 0. */
+  /** Redis uses database 0 if the URL names none. */
   readonly database: number | undefined;
 }
 
@@ -305,15 +373,19 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
   ): Reading<RedisUrl> => ({
     error: { code: 'bad-redis-url', message, hint },
   });
-  if (!/^rediss?:\/\//i.test(text))
+
+  if (!/^rediss?:\/\//i.test(text)) {
     return invalid('the Redis URL must start with redis:// or rediss://');
+  }
   const url = URL.parse(text);
   if (url === null || /\s/.test(text)) return invalid('the Redis URL is not a URL');
   if (url.hostname === '') return invalid('the Redis URL has no host');
   if (url.port === '0') return invalid('the Redis URL has port 0');
+
   const database = /^\/?(\d{0,5})$/.exec(url.pathname)?.[1];
   if (database === undefined) return invalid('the path of the Redis URL is not a database number');
-  if (url.search !== '' || url.hash !== '') return invalid('the Redis URL has a query or fragment');
+  if (hasQueryOrFragment(url)) return invalid('the Redis URL has a query or fragment');
+
   const username = decoded(url.username);
   const password = decoded(url.password);
   if (username === undefined || password === undefined) {
@@ -328,11 +400,12 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
       'use redis://user:password@host:6379',
     );
   }
+
   return {
     value: {
       address: {
         host: url.hostname.replace(/^\[|\]$/g, ''),
-        port: url.port === '' ? 6379 : Number(url.port),
+        port: url.port === '' ? REDIS_PORT : Number(url.port),
       },
       tls: url.protocol === 'rediss:',
       username: username || undefined,
@@ -358,6 +431,7 @@ function readRedisSocket(text: string): Reading<RedisUrl> {
   };
 }
 
+/** Returns undefined for an invalid percent-encoding. */
 function decoded(text: string): string | undefined {
   try {
     return decodeURIComponent(text);

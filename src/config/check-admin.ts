@@ -1,6 +1,6 @@
 /** Checks that clients and other programs cannot get around the authentication of the admin API. */
 import { canonicalIp } from '../core/ip-address.ts';
-import { canonicalHost, isLoopback, isWildcard } from './addresses.ts';
+import { canonicalHost, isLoopback, isWildcard, portOfUrl } from './addresses.ts';
 import type { Address } from './config.ts';
 import type { Subject } from './subject.ts';
 import { reporter } from './subject.ts';
@@ -85,8 +85,7 @@ function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
 /** Whether the URL of a server can lead to a listener on loopback. */
 function leadsTo(server: string, listen: Address): boolean {
   const url = new URL(server);
-  const port = Number(url.port) || (url.protocol === 'https:' ? 443 : 80);
-  if (port !== listen.port) return false;
+  if (portOfUrl(url) !== listen.port) return false;
 
   const listening = loopbackAddressesOf(listen.host);
   return loopbackAddressesOf(url.hostname).some((address) => listening.includes(address));

@@ -7,9 +7,9 @@ import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
 import { datedRate, sharingOf } from './config.ts';
+import { formatPart, formatSource, mayBeMissing } from './key-sources.ts';
 import type { LimitShape, OverrideShape, PlanShape } from './schema.ts';
 import type { Subject } from './subject.ts';
-import { formatPart, formatSource, mayBeMissing } from './value-types.ts';
 
 /** Checks one limit with its plans and overrides. `path` is that of its block. */
 export function checkLimit(limit: LimitShape, path: string, subject: Subject): void {
@@ -22,7 +22,7 @@ class LimitCheck {
   readonly #path: string;
   readonly #subject: Subject;
   /** Whether the limit itself is lower than its cost. Overrides are then not checked for this. */
-  #costly = false;
+  #isBelowCost = false;
 
   constructor(limit: LimitShape, path: string, subject: Subject) {
     this.#limit = limit;
@@ -37,8 +37,9 @@ class LimitCheck {
     this.#checkCalendar();
     if (this.#takes('rate') && rates !== undefined) this.#checkNumbers('', rates, burst);
     for (const [name, plan] of plans) this.#checkOverride(plan, `plans/${name}`);
-    for (const [i, override] of overrides.entries())
+    for (const [i, override] of overrides.entries()) {
       this.#checkOverride(override, `overrides/${i}`);
+    }
     checkOverrideKeys(this.#limit, this.#path, this.#subject);
     if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
   }
@@ -75,8 +76,9 @@ class LimitCheck {
       }
       this.#checkAlternatives(part, at);
       const spelling = formatPart(part);
-      if (seen.has(spelling))
+      if (seen.has(spelling)) {
         this.#report(at, 'duplicate-part', `${spelling} is already in the key`, 'remove it');
+      }
       seen.add(spelling);
     }
     if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
@@ -126,8 +128,9 @@ class LimitCheck {
           'for example rate: 100/1m',
         );
       }
-      if (this.#takes('burst') && burst !== undefined && (rates?.length ?? 0) > 1)
+      if (this.#takes('burst') && burst !== undefined && (rates?.length ?? 0) > 1) {
         this.#burstWithRates('burst');
+      }
     } else if (rates !== undefined) {
       const hint = 'concurrency counts requests in progress: set max, or use another algorithm';
       this.#report('rate', 'other-algorithm', `rate is not supported by ${algorithm}`, hint);
@@ -152,8 +155,9 @@ class LimitCheck {
         'use 1d, 1w or 1mo, or a window below one day',
       );
     } else if (all.every((rate) => datedRate(rate, this.#limit).calendar === undefined)) {
-      if (calendar)
+      if (calendar) {
         report('calendar has no effect', 'it applies to rates per 1d, 1w or 1mo; remove it');
+      }
     } else if (algorithm === 'token-bucket') {
       report('token-bucket does not support the calendar', 'use algorithm: fixed-window');
     } else if (isReplicated(sharing)) {
@@ -231,8 +235,8 @@ class LimitCheck {
     const { request: cost } = this.#limit.cost;
     const capacity = algorithmOf(policy).capacity(policy);
     if (typeof cost !== 'number' || cost <= capacity) return false;
-    if (this.#costly) return true;
-    this.#costly = override === '';
+    if (this.#isBelowCost) return true;
+    this.#isBelowCost = override === '';
     const setting = capacity === policy.limit ? rateOf(policy) : `a burst of ${capacity}`;
     // Reported at the override, unless the limit itself is too low.
     const where = override || (this.#written('cost') ? 'cost' : 'burst');

@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { compileGlob, globCovers } from '../core/patterns.ts';
 import { readCidr } from './addresses.ts';
 import type { KeySource } from './config.ts';
+import { formatSource } from './key-sources.ts';
 import type { LimitShape, OverrideShape } from './schema.ts';
 import type { Subject } from './subject.ts';
 import { reporter, warner } from './subject.ts';
-import { formatSource } from './value-types.ts';
 
 /** In a key such as `header:x-api-key|ip`, this prefix tells addresses from other values. */
 const IP_PREFIX = 'ip=';

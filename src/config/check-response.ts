@@ -25,10 +25,11 @@ export function checkResponse(response: ResponseShape, path: string, subject: Su
   for (const name of Object.keys(response.headers)) {
     const lower = name.toLowerCase();
     const at = `${path}/headers/${name}`;
-    if (lower === 'content-type')
+    if (lower === 'content-type') {
       atKey(at, `${name} cannot be set here`, 'set contentType instead');
-    else if (RESERVED_HEADERS.has(lower) || lower.startsWith('ratelimit'))
+    } else if (RESERVED_HEADERS.has(lower) || lower.startsWith('ratelimit')) {
       atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
+    }
   }
   checkBody(response, path, subject);
   if (response.body !== undefined || subject.places.written(`${path}/contentType`)) return;

@@ -7,11 +7,9 @@ import { formatRate } from '../core/units.ts';
 import { isLoopback, isWildcard, socketPath } from './addresses.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import { sharingOf } from './config.ts';
-import type { FileShape, LimitShape, PeersShape } from './schema.ts';
+import type { LimitShape, PeersShape, RedisShape } from './schema.ts';
 import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
-
-type RedisShape = NonNullable<FileShape['redis']>;
+import { reporter, warner } from './subject.ts';
 
 /** Checks the nodes, the credentials and the TLS settings of the `redis` block. */
 export function checkRedis(subject: Subject): void {
@@ -81,25 +79,27 @@ function checkRedisTls({ tls, url, cluster }: RedisShape, subject: Subject): voi
 export function checkEtcd(subject: Subject): void {
   const { etcd } = subject.file;
   if (etcd === undefined) return;
+
   checkUser('etcd', etcd, 'etcd-credentials', subject);
   if (etcd.password !== undefined && etcd.username === undefined) {
+    const message = 'password is set, but username is missing';
     const hint = 'etcd has no default user; set both';
-    reporter(subject, 'etcd-credentials').atKey(
-      'etcd/password',
-      'password is set, but username is missing',
-      hint,
-    );
+    reporter(subject, 'etcd-credentials').atKey('etcd/password', message, hint);
   }
+
   const { atKey, atValue } = reporter(subject, 'etcd-tls');
-  const [isTls, ...others] = etcd.endpoints.map((endpoint) => endpoint.startsWith('https:'));
-  for (const [i, other] of others.entries()) {
-    if (other === isTls) continue;
+  const usesTls = etcd.endpoints[0]?.startsWith('https:');
+  for (const [i, endpoint] of etcd.endpoints.entries()) {
+    if (endpoint.startsWith('https:') === usesTls) continue;
+
     const hint = 'use https:// for all endpoints, or for none';
-    atValue(`etcd/endpoints/${i + 1}`, 'some endpoints use TLS and others do not', hint);
+    atValue(`etcd/endpoints/${i}`, 'some endpoints use TLS and others do not', hint);
   }
+
   if (etcd.tls === undefined) return;
-  if (!isTls)
+  if (!usesTls) {
     atKey('etcd/tls', 'the tls block has no effect: the endpoints do not use TLS', 'use https://');
+  }
   checkTlsFiles('etcd', etcd.tls, 'etcd-tls', subject);
 }
 
@@ -107,90 +107,84 @@ export function checkEtcd(subject: Subject): void {
 export function checkPeers(subject: Subject): void {
   const { peers } = subject.file;
   if (peers === undefined) return;
-  checkReach(peers, subject);
+
+  checkPeerListener(peers, subject);
+  checkAdvertisedAddress(peers, subject);
   checkDiscovery(peers, subject);
 }
 
-function checkReach({ listen, advertise, secret }: PeersShape, { places, errors }: Subject): void {
-  const report = (key: string, code: string, message: string, hint: string): void =>
-    errors.add(places.valueAt(`peers/${key}`), `peers/${key}`, { code, message, hint });
+function checkPeerListener({ listen, secret }: PeersShape, subject: Subject): void {
   if (secret === undefined && !isLoopback(listen.host)) {
-    report(
-      'listen',
-      'open-peers',
-      'peers.listen is reachable from other machines, but peers.secret is not set',
-      // biome-ignore lint/suspicious/noTemplateCurlyInString: this is the file’s own notation
-      'add secret: ${SLUICE_PEER_SECRET}, the same on all instances, or listen on 127.0.0.1',
-    );
+    const message = 'peers.listen is reachable from other machines, but peers.secret is not set';
+    const hint =
+      `add secret: \${SLUICE_PEER_SECRET}, the same on all instances, ` + 'or listen on 127.0.0.1';
+    reporter(subject, 'open-peers').atValue('peers/listen', message, hint);
   }
   if (listen.port === 0) {
-    report(
-      'listen',
-      'bad-advertise',
-      'peers.listen has port 0, but peers must know the port',
-      'for example 7946',
-    );
+    const message = 'peers.listen has port 0, but peers must know the port';
+    reporter(subject, 'bad-advertise').atValue('peers/listen', message, 'for example 7946');
   }
+}
+
+function checkAdvertisedAddress({ listen, advertise }: PeersShape, subject: Subject): void {
   if (advertise === undefined) return;
-  if (isWildcard(advertise.host) || advertise.port === 0) {
-    const what =
-      advertise.port === 0
-        ? 'port 0 is not a valid port'
-        : 'peers cannot reach this instance at a wildcard address';
-    report(
-      'advertise',
-      'bad-advertise',
-      what,
-      'use the address at which peers reach this instance',
-    );
-  } else if (isLoopback(advertise.host) && !isLoopback(listen.host) && !isWildcard(listen.host)) {
-    const hint = 'use the address at which peers reach this instance';
-    report(
-      'advertise',
-      'bad-advertise',
-      'this loopback address is not the one in peers.listen',
-      hint,
-    );
+
+  const hint = 'use the address at which peers reach this instance';
+  const report = (message: string): void =>
+    reporter(subject, 'bad-advertise').atValue('peers/advertise', message, hint);
+  const listensOnLoopback = isLoopback(listen.host) || isWildcard(listen.host);
+
+  if (advertise.port === 0) {
+    report('port 0 is not a valid port');
+  } else if (isWildcard(advertise.host)) {
+    report('peers cannot reach this instance at a wildcard address');
+  } else if (isLoopback(advertise.host) && !listensOnLoopback) {
+    report('this loopback address is not the one in peers.listen');
   }
 }
 
-function checkDiscovery({ discovery: { file, registry } }: PeersShape, subject: Subject): void {
-  const path = 'peers/discovery/file';
-  const unreadable = file && subject.pem.unreadable(file);
-  if (file !== undefined && unreadable !== undefined) {
-    const hint = 'use a file with one host:port per line';
-    reporter(subject, 'bad-file').atValue(
-      path,
-      `${subject.places.show(path, file)} ${unreadable}`,
-      hint,
-    );
-  }
-  if (registry !== undefined)
+function checkDiscovery({ discovery }: PeersShape, subject: Subject): void {
+  const { file, registry } = discovery;
+  if (file !== undefined) checkPeersFile(file, subject);
+  if (registry !== undefined) {
     requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, subject);
+  }
 }
 
-const ADD = {
+function checkPeersFile(file: string, subject: Subject): void {
+  const problem = subject.pem.unreadable(file);
+  if (problem === undefined) return;
+
+  const path = 'peers/discovery/file';
+  const message = `${subject.places.show(path, file)} ${problem}`;
+  reporter(subject, 'bad-file').atValue(path, message, 'use a file with one host:port per line');
+}
+
+/** The hint for each missing block. */
+const HOW_TO_ADD = {
   redis: 'add redis: { url: redis://127.0.0.1:6379 }',
   etcd: 'add etcd: { endpoints: [http://127.0.0.1:2379] }',
   peers: 'add a peers block as in docs/sharing.md',
 } as const;
 
 /**
- * Reports a missing block.
- * @param path of the setting that requires it
- * @param what that setting, for the message
+ * Reports a block that a setting requires, if the file does not have it.
+ *
+ * @param path the path of the setting
+ * @param what the setting as the message names it, such as `sharing: redis`
  */
 export function requireBlock(
-  block: keyof typeof ADD,
+  block: keyof typeof HOW_TO_ADD,
   path: string,
   what: string,
   subject: Subject,
 ): void {
   if (subject.file[block] !== undefined) return;
 
+  const addIt = HOW_TO_ADD[block];
   const article = block === 'etcd' ? 'an' : 'a';
   const message = `${what} requires ${article} ${block} block, which is missing`;
-  const hint = what.startsWith('sharing') ? `${ADD[block]}, or set sharing: local` : ADD[block];
+  const hint = what.startsWith('sharing') ? `${addIt}, or set sharing: local` : addIt;
   reporter(subject, `no-${block}`).atValue(path, message, hint);
 }
 
@@ -200,63 +194,57 @@ export function checkSharing(limit: LimitShape, path: string, subject: Subject):
   const at = `${path}/sharing`;
   const { needs, hasPermits } = SHARINGS[sharing];
   for (const block of needs) requireBlock(block, at, `sharing: ${sharing}`, subject);
+
   if (limit.algorithm === 'concurrency' && !hasPermits) {
-    subject.errors.add(subject.places.valueAt(at), at, {
-      code: 'concurrency-sharing',
-      message: `concurrency limits cannot use sharing: ${sharing}`,
-      hint: 'use sharing: redis or random-leaders, or local for a separate limit on each instance',
-    });
+    const message = `concurrency limits cannot use sharing: ${sharing}`;
+    const hint =
+      'use sharing: redis or random-leaders, or local for a separate limit on each instance';
+    reporter(subject, 'concurrency-sharing').atValue(at, message, hint);
   } else if (isReplicated(sharing)) {
     checkWindows(limit, path, subject);
     checkShares(limit, path, subject);
   } else if (usesPeers(sharing) && subject.file.peers?.transport === 'udp') {
     const message = `limit ${limit.name} uses sharing: ${sharing}, which requires TCP`;
-    reporter(subject, 'udp-leaders').atValue(
-      'peers/transport',
-      message,
-      'set transport: tcp, or remove it',
-    );
+    const hint = 'set transport: tcp, or remove it';
+    reporter(subject, 'udp-leaders').atValue('peers/transport', message, hint);
   }
 }
 
-function checkWindows(limit: LimitShape, path: string, { file, places, errors }: Subject): void {
+/** Reports windows that end before replicas have exchanged their counters twice. */
+function checkWindows({ rates = [] }: LimitShape, path: string, subject: Subject): void {
+  const { file, places } = subject;
   if (file.peers === undefined) return;
+
   const { intervalMs } = file.peers;
-  for (const [i, rate] of (limit.rates ?? []).entries()) {
-    if (rate.windowMs >= 2 * intervalMs) continue;
-    const listed = `${path}/rate/${i}`;
-    const where = places.written(listed) ? listed : `${path}/rate`;
-    errors.add(places.valueAt(where), where, {
-      code: 'slow-interval',
-      message: `the window of ${formatRate(rate)} is too short for peers.interval`,
-      hint:
-        `peers send counters every ${intervalMs}ms: ` +
-        `use a window of at least ${2 * intervalMs}ms, ` +
-        'a shorter peers.interval, or sharing: redis',
-    });
+  const minWindowMs = 2 * intervalMs;
+  for (const [i, rate] of rates.entries()) {
+    if (rate.windowMs >= minWindowMs) continue;
+
+    const pathInList = `${path}/rate/${i}`;
+    const ratePath = places.written(pathInList) ? pathInList : `${path}/rate`;
+    const message = `the window of ${formatRate(rate)} is too short for peers.interval`;
+    const hint =
+      `peers send counters every ${intervalMs}ms: use a window of at least ${minWindowMs}ms, ` +
+      'a shorter peers.interval, or sharing: redis';
+    reporter(subject, 'slow-interval').atValue(ratePath, message, hint);
   }
 }
 
 /** With fewer units for each instance, replicas deny many clients who are within the limit. */
 const MIN_SHARE = 10;
-/** If the number of instances is unknown. */
-const INSTANCES = 5;
+/** The number of instances to assume if the file does not list them. */
+const ASSUMED_INSTANCES = 5;
 
 /** Warns of limits that are too small for replicas. */
-function checkShares(
-  { rates = [], sharing }: LimitShape,
-  path: string,
-  { file, places, warnings }: Subject,
-): void {
-  const instances = file.peers?.discovery.hosts?.length ?? INSTANCES;
-  const small = rates.find(({ count }) => count < MIN_SHARE * instances);
+function checkShares({ rates = [], sharing }: LimitShape, path: string, subject: Subject): void {
+  const instances = subject.file.peers?.discovery.hosts?.length ?? ASSUMED_INSTANCES;
+  const minCount = MIN_SHARE * instances;
+  const small = rates.find(({ count }) => count < minCount);
   if (small === undefined) return;
-  warnings.add(places.valueAt(`${path}/sharing`), `${path}/sharing`, {
-    code: 'small-share',
-    message:
-      `${formatRate(small)} is too small ` + `for sharing: ${sharing} on ${instances} instances`,
-    hint:
-      'clients within the limit would be denied; ' +
-      `use random-leaders, or at least ${MIN_SHARE * instances}`,
-  });
+
+  const rate = formatRate(small);
+  const message = `${rate} is too small for sharing: ${sharing} on ${instances} instances`;
+  const hint =
+    `clients within the limit would be denied; use random-leaders, or at least ${minCount}`;
+  warner(subject, 'small-share').atValue(`${path}/sharing`, message, hint);
 }

@@ -6,7 +6,7 @@ import type { Address, KeySource } from './config.ts';
 import { belongTogether } from './pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from './schema.ts';
 import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import { reporter, warner } from './subject.ts';
 
 interface Credentials {
   readonly username: string | undefined;
@@ -18,54 +18,57 @@ interface Listener {
   readonly tls: Pick<ListenerTlsShape, 'certificates' | 'clientCa'> | undefined;
 }
 
-/** @param block path of the block that has the `tls` block: `redis` */
+/**
+ * Checks the files for a connection to a server. `block` is the path of the block that contains
+ * `tls`, such as `redis`. `code` is the code of errors about the pair of certificate and key.
+ */
 export function checkTlsFiles(block: string, tls: TlsShape, code: string, subject: Subject): void {
   if ((tls.cert === undefined) !== (tls.key === undefined)) {
-    const [one, other] = tls.key === undefined ? ['cert', 'key'] : ['key', 'cert'];
-    const message = `${one} is set, but ${other} is missing`;
-    reporter(subject, code).atKey(`${block}/tls/${one}`, message, 'set both, or neither');
+    const present = tls.key === undefined ? 'cert' : 'key';
+    const missing = tls.key === undefined ? 'key' : 'cert';
+    const message = `${present} is set, but ${missing} is missing`;
+    reporter(subject, code).atKey(`${block}/tls/${present}`, message, 'set both, or neither');
   }
   checkFile(`${block}/tls/ca`, tls.ca, 'certificate', subject);
   checkKeyPair(`${block}/tls`, tls, code, subject);
 }
 
-/**
- * Checks the certificates of a listener.
- * @param block path of its `tls` block
- */
+/** Checks the `tls` block of a listener, whose path is `block`. */
 export function checkListenerTls(block: string, { tls, listen }: Listener, subject: Subject): void {
-  const { places, warnings } = subject;
   if (tls === undefined) return;
-  const { atKey } = reporter(subject, 'listener-tls');
-  if (socketPath(listen.host) !== undefined)
-    atKey(
-      block,
-      'a Unix socket does not support TLS',
-      'remove tls; the proxy in front of the socket has certificates',
-    );
-  checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', subject);
-  for (const [setting, needed] of [
-    ['clientAuth', 'clientCa'],
-    ['publicPort', 'redirect'],
-  ] as const) {
-    if (!places.written(`${block}/${setting}`) || places.written(`${block}/${needed}`)) continue;
-    atKey(
-      `${block}/${setting}`,
-      `${setting} has no effect without ${needed}`,
-      `set ${needed}, or remove ${setting}`,
-    );
+
+  if (socketPath(listen.host) !== undefined) {
+    const hint = 'remove tls; the proxy in front of the socket has certificates';
+    reporter(subject, 'listener-tls').atKey(block, 'a Unix socket does not support TLS', hint);
   }
+  checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', subject);
+  checkPrerequisite(block, 'clientAuth', 'clientCa', subject);
+  checkPrerequisite(block, 'publicPort', 'redirect', subject);
+
   for (const [i, files] of tls.certificates.entries()) {
     const path = `${block}/certificates/${i}`;
     const cert = checkKeyPair(path, files, 'listener-tls', subject);
-    const { validTo } = cert === undefined ? {} : new X509Certificate(cert);
-    if (validTo === undefined || Date.parse(validTo) > systemClock.now()) continue;
-    warnings.add(places.valueAt(`${path}/cert`), `${path}/cert`, {
-      code: 'expired-certificate',
-      message: `the certificate expired on ${validTo}`,
-      hint: 'renew it; changes of the file apply without a restart',
-    });
+    if (cert !== undefined) warnIfExpired(cert, `${path}/cert`, subject);
   }
+}
+
+/** Reports a setting of a block that has no effect without another setting of that block. */
+function checkPrerequisite(block: string, setting: string, needed: string, subject: Subject): void {
+  const { places } = subject;
+  if (!places.written(`${block}/${setting}`) || places.written(`${block}/${needed}`)) return;
+
+  const message = `${setting} has no effect without ${needed}`;
+  const hint = `set ${needed}, or remove ${setting}`;
+  reporter(subject, 'listener-tls').atKey(`${block}/${setting}`, message, hint);
+}
+
+function warnIfExpired(cert: string, path: string, subject: Subject): void {
+  const { validTo } = new X509Certificate(cert);
+  if (Date.parse(validTo) > systemClock.now()) return;
+
+  const message = `the certificate expired on ${validTo}`;
+  const hint = 'renew it; changes of the file apply without a restart';
+  warner(subject, 'expired-certificate').atValue(path, message, hint);
 }
 
 /** Reports a key that is always missing, because the block that it requires does not exist. */
@@ -74,14 +77,15 @@ export function checkPresence(key: readonly KeySource[], path: string, subject: 
     const hint = 'add jwt: { jwks: https://…, issuer: https://…, audience: … }';
     reporter(subject, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
   }
-  if (subject.file.tls?.clientCa !== undefined || !key.some(({ kind }) => kind === 'certificate'))
-    return;
-  const message = 'this key requires client certificates, which tls.clientCa enables';
-  const hint = 'set tls.clientCa to a file with the authorities that issue them';
-  reporter(subject, 'no-client-ca').atValue(path, message, hint);
+
+  if (subject.file.tls?.clientCa === undefined && key.some(({ kind }) => kind === 'certificate')) {
+    const message = 'this key requires client certificates, which tls.clientCa enables';
+    const hint = 'set tls.clientCa to a file with the authorities that issue them';
+    reporter(subject, 'no-client-ca').atValue(path, message, hint);
+  }
 }
 
-/** @returns the content of a valid file */
+/** Returns the content of a PEM file, or undefined if it is not set or has been reported. */
 function checkFile(
   path: string,
   file: string | undefined,
@@ -92,18 +96,13 @@ function checkFile(
   if (file === undefined) return undefined;
   const reading = pem.read(file, holds);
   if ('text' in reading) return reading.text;
-  reporter(subject, 'bad-file').atValue(
-    path,
-    `${places.show(path, file)} ${reading.error}`,
-    reading.hint,
-  );
+
+  const message = `${places.show(path, file)} ${reading.error}`;
+  reporter(subject, 'bad-file').atValue(path, message, reading.hint);
   return undefined;
 }
 
-/**
- * @param path of the section with `cert` and `key`.
- * @returns the certificate, if its file is valid
- */
+/** Checks `cert` and `key` of the block at `path`. Returns the certificate if it is valid. */
 function checkKeyPair(
   path: string,
   files: { readonly cert: string | undefined; readonly key: string | undefined },
@@ -119,6 +118,7 @@ function checkKeyPair(
   return cert;
 }
 
+/** Checks the `tls` blocks of all upstreams. */
 export function checkUpstreamTls(subject: Subject): void {
   for (const [name, { servers, tls }] of subject.file.upstreams) {
     if (tls === undefined) continue;
@@ -130,10 +130,7 @@ export function checkUpstreamTls(subject: Subject): void {
   }
 }
 
-/**
- * Reports a user without a password.
- * @param path of the block
- */
+/** Reports a user without a password in the block at `path`. */
 export function checkUser(
   path: string,
   block: Credentials | undefined,
@@ -141,10 +138,8 @@ export function checkUser(
   subject: Subject,
 ): void {
   if (block?.username === undefined || block.password !== undefined) return;
+
+  const message = 'username is set, but password is missing';
   const hint = 'set password; if the user has none, use any value';
-  reporter(subject, code).atKey(
-    `${path}/username`,
-    'username is set, but password is missing',
-    hint,
-  );
+  reporter(subject, code).atKey(`${path}/username`, message, hint);
 }

@@ -2,6 +2,7 @@
  * Plans a reload: which changes apply, which require a restart, and how to report them without
  * secrets and keys of clients.
  */
+import assert from 'node:assert';
 import { isDeepStrictEqual } from 'node:util';
 import { SHARINGS } from '../core/sharings.ts';
 import type { Config } from './config.ts';
@@ -15,6 +16,7 @@ export type ReloadPlan =
   | { readonly config: Config; readonly changes: readonly ConfigChange[] }
   | { readonly error: string };
 
+/** One difference between two configurations. */
 export interface ConfigChange {
   /** One line: `limit per-client: rate 100/1m → 200/1m`. */
   readonly text: string;
@@ -40,12 +42,16 @@ export function planReload(
       error: `limit ${name} is shared through ${BLOCKS[missing]}, which requires a restart`,
     };
   }
-  if (loaded.jwt !== undefined && running.jwt === undefined)
+
+  if (loaded.jwt !== undefined && running.jwt === undefined) {
     return { error: 'the jwt block requires a restart' };
-  if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined))
+  }
+  if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined)) {
     return { error: 'adding or removing rateLimitService requires a restart' };
-  if (loaded.routes.length > 0 && running.routes.length === 0)
+  }
+  if (loaded.routes.length > 0 && running.routes.length === 0) {
     return { error: 'the first route requires a restart' };
+  }
 
   // An extension can also get its data from a server. The loaded file then has none.
   const extensionData = new Map([...running.extensionData, ...loaded.extensionData]);
@@ -63,9 +69,9 @@ function keptUntilRestart(running: object, loaded: object): Values {
     const setting = settings[key];
     if (setting?.reload !== 'restart') continue;
 
-    const now = (loaded as Values)[key];
+    const now = valuesOf(loaded)[key];
     const isInBoth = setting.kind === 'section' && old !== undefined && now !== undefined;
-    kept[key] = isInBoth ? { ...old, ...immediateValues(setting.settings, now as Values) } : old;
+    kept[key] = isInBoth ? { ...old, ...immediateValues(setting.settings, valuesOf(now)) } : old;
   }
   return kept;
 }
@@ -76,6 +82,7 @@ function immediateValues(settings: Settings, section: Values): Values {
   return Object.fromEntries(fields.map((field) => [field, section[field]]));
 }
 
+/** What messages call the blocks that a sharing strategy can need. */
 const BLOCKS = { redis: 'Redis', peers: 'peers', etcd: 'leaders that are registered in etcd' };
 
 /** All differences, in the order of the schema. */
@@ -108,19 +115,31 @@ export function pendingChanges(
   return diffConfigs(effective, loaded).filter(({ needsRestart }) => needsRestart);
 }
 
+/** The values of a section, by the names of their fields. */
 type Values = Readonly<Record<string, unknown>>;
 
-/** @param prefix for the names of the settings, such as `server.` or `limit per-client: ` */
+/** This file walks a configuration along its schema, which says where the sections are. */
+function valuesOf(section: unknown): Values {
+  assert(isValues(section), 'the value of a section is an object');
+  return section;
+}
+
+function isValues(value: unknown): value is Values {
+  return typeof value === 'object' && value !== null;
+}
+
+/** Yields the changes of a section. `prefix` precedes names, such as `limit per-client: `. */
 function* changesIn(
   settings: Settings,
-  before: object,
-  after: object,
+  before: unknown,
+  after: unknown,
   prefix: string,
   needsRestart: boolean,
 ): Generator<ConfigChange> {
   for (const [key, setting] of Object.entries(settings)) {
     const field = fieldOf(key, setting);
-    const [old, now] = [(before as Values)[field], (after as Values)[field]];
+    const old = valuesOf(before)[field];
+    const now = valuesOf(after)[field];
     const isDelayed = setting.reload === undefined ? needsRestart : setting.reload === 'restart';
     yield* changesOf(setting, old, now, prefix + key, isDelayed);
   }
@@ -138,11 +157,12 @@ function* changesOf(
     const hasChanged = JSON.stringify(old) !== JSON.stringify(now);
     if (hasChanged) yield { text: `${name} ${verbOfChange(old, now)}`, needsRestart };
   } else if (setting.kind === 'section' && old !== undefined && now !== undefined) {
-    yield* changesIn(setting.settings, old as object, now as object, `${name}.`, needsRestart);
+    yield* changesIn(setting.settings, old, now, `${name}.`, needsRestart);
   } else if ('entry' in setting && setting.entry.kind === 'section') {
     yield* changesByName(setting.entry.settings, byName(old), byName(now), name, needsRestart);
   } else {
-    const [before, after] = [format(setting, old), format(setting, now)];
+    const before = format(setting, old);
+    const after = format(setting, now);
     if (before !== after) yield { text: `${name} ${before} → ${after}`, needsRestart };
   }
 }
@@ -153,18 +173,21 @@ function verbOfChange(old: unknown, now: unknown): string {
   return now === undefined ? 'removed' : 'changed';
 }
 
-type Named = ReadonlyMap<string, { readonly name: string }>;
+type SectionsByName = ReadonlyMap<string, unknown>;
 
-const byName = (sections: unknown): Named =>
-  sections instanceof Map
-    ? sections
-    : new Map((sections as { name: string }[]).map((one) => [one.name, one]));
+/** Limits and upstreams are a map already. Routes are a list of sections that have a name. */
+function byName(sections: unknown): SectionsByName {
+  if (sections instanceof Map) return sections;
 
-/** @param name of the list or map, such as `routes` */
+  assert(Array.isArray(sections), 'sections are in a map or in a list');
+  return new Map(sections.map((section) => [section.name, section]));
+}
+
+/** Yields the changes of a list or map of sections. `name` is its plural, such as `routes`. */
 function* changesByName(
   settings: Settings,
-  before: Named,
-  after: Named,
+  before: SectionsByName,
+  after: SectionsByName,
   name: string,
   needsRestart: boolean,
 ): Generator<ConfigChange> {
@@ -174,9 +197,11 @@ function* changesByName(
     if (old === undefined) yield { text: `${noun} ${key} added`, needsRestart };
     else yield* changesIn(settings, old, now, `${noun} ${key}: `, needsRestart);
   }
-  for (const key of before.keys())
+  for (const key of before.keys()) {
     if (!after.has(key)) yield { text: `${noun} ${key} removed`, needsRestart };
-  const kept = (from: Named, other: Named): string =>
+  }
+
+  const kept = (from: SectionsByName, other: SectionsByName): string =>
     [...from.keys()].filter((key) => other.has(key)).join(' ');
   if (name === 'routes' && kept(before, after) !== kept(after, before)) {
     yield { text: 'order of routes changed', needsRestart };
@@ -189,7 +214,8 @@ function format(setting: Setting, value: unknown): string {
     case 'value':
       return formatValue(setting.type, value);
     case 'list': {
-      const entries = (value as readonly unknown[]).map((entry) => format(setting.entry, entry));
+      assert(Array.isArray(value), 'the value of a list is an array');
+      const entries = value.map((entry) => format(setting.entry, entry));
       return entries.length === 1 ? String(entries[0]) : `[${entries.join(', ')}]`;
     }
     case 'section':

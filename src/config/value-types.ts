@@ -7,6 +7,7 @@ import { isForwardable, KNOWN_METHODS } from '../core/http.ts';
 import { hostPatternError, pathPatternError } from '../core/patterns.ts';
 import { suggest } from '../core/suggest.ts';
 import {
+  DAY_MS,
   DURATION_HINT,
   formatDuration,
   formatRate,
@@ -30,8 +31,9 @@ import {
   readRedisUrl,
   readServer,
 } from './addresses.ts';
-import type { Amount, ClientPattern, KeySource } from './config.ts';
+import type { Amount } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
+import { formatPart, HEADER_NAME, readClient, readKeyPart, readSource } from './key-sources.ts';
 
 /** Constraints on a value, in addition to its type. */
 export interface ValueRule {
@@ -52,17 +54,18 @@ export interface Given {
 }
 
 interface TypeDefinition<T> {
-  /** With its article: `a duration`. */
+  /** The name of the type with its article, such as `a duration`. */
   readonly noun: string;
   readonly hint?: string | undefined;
   /** JSON Schema of the value, for editors. Less strict than `read`. */
   readonly schema: (rule: ValueRule) => object;
-  /** Also gets numbers and booleans. */
+  /** Validates and converts a scalar, which can also be a number or a boolean. */
   readonly read: (given: Given, rule: ValueRule) => Reading<T>;
   /** Formats the value for reports of changes. Default: `String`. */
   format?(value: T): string;
 }
 
+/** The name of a type, such as `duration`. */
 export type ValueType = keyof typeof TYPES;
 /** The type of the value after reading. */
 export type ValueOfType<N extends ValueType> = Extract<
@@ -76,8 +79,11 @@ const definitionOf = (type: ValueType): TypeDefinition<unknown> => TYPES[type];
 export function readValue(type: ValueType, given: Given, rule: ValueRule): Reading<unknown> {
   const { noun, hint, read } = definitionOf(type);
   const reading = read(given, rule);
-  if (!('error' in reading) || !given.fromEnv || reading.error.code === 'out-of-range')
-    return reading;
+  if (!('error' in reading) || !given.fromEnv) return reading;
+
+  // Only this error never quotes the value.
+  if (reading.error.code === 'out-of-range') return reading;
+
   const words = rule.words && `use one of ${rule.words.join(', ')}`;
   return invalid(
     reading.error.code,
@@ -110,18 +116,18 @@ const YES_NO: Readonly<Record<string, string>> = {
 };
 /** Any value may contain `${NAME}` or `${NAME:-default}`. */
 const REFERENCE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*(:-[^{}]*)?\\}';
-const REFERRED = { type: 'string', pattern: REFERENCE };
+const REFERENCE_SCHEMA = { type: 'string', pattern: REFERENCE };
 /** Names appear in headers, metrics, keys and URLs, so only a few characters are valid. */
 const NAME = '[A-Za-z0-9][A-Za-z0-9._-]{0,63}';
 const KEY_PREFIX = '[A-Za-z0-9:._-]{1,64}';
 /** Visible ASCII, which is valid in headers and in keys of the store. */
 const VISIBLE = /^[\x21-\x7e]+$/;
-/** An attacker could guess a shorter one from a captured message. */
-const MIN_SECRET = 16;
+/** The minimum length of secrets. An attacker could guess a shorter secret from a message. */
+const MIN_SECRET_LENGTH = 16;
 /**
- * Maximum delay of timers in Node.js (2^31 − 1 ms), in whole days. Longer ones fire immediately.
+ * Maximum delay of timers in Node.js (2^31 − 1 ms), in whole days. Longer timers fire immediately.
  */
-const MAX_TIMER_MS = 24 * 86_400_000;
+const MAX_TIMER_MS = 24 * DAY_MS;
 /** The value of a header. Messages do not contain it, because it may be secret. */
 const FIELD_VALUE = matching(
   'a string',
@@ -129,8 +135,6 @@ const FIELD_VALUE = matching(
   () => 'the value of a header must be visible ASCII characters, with spaces only between them',
 );
 const PLACEHOLDERS = ['clientIp', 'host', 'scheme'];
-/** RFC 9110, section 5.6.2, without the | that separates alternatives. */
-const TOKEN = /^[!#$%&'*+.^_`~0-9A-Za-z-]+$/;
 /**
  * Origin, path, query and fragment. A path must not begin with `//`, which browsers read as a host.
  */
@@ -141,7 +145,7 @@ const TYPES = {
   number: number('a number', 'number'),
   boolean: {
     noun: 'true or false',
-    schema: () => ({ anyOf: [{ type: 'boolean' }, REFERRED] }),
+    schema: () => ({ anyOf: [{ type: 'boolean' }, REFERENCE_SCHEMA] }),
     read: ({ value, shown, fromEnv }) => {
       if (typeof value === 'boolean') return { value };
       if (fromEnv && (value === 'true' || value === 'false')) return { value: value === 'true' };
@@ -150,7 +154,7 @@ const TYPES = {
   } satisfies TypeDefinition<boolean>,
   word: {
     noun: 'one of the allowed values',
-    schema: ({ words }) => ({ anyOf: [{ enum: words }, REFERRED] }),
+    schema: ({ words }) => ({ anyOf: [{ enum: words }, REFERENCE_SCHEMA] }),
     read: ({ value, shown }, { words = [] }) => {
       const found = words.find((word) => String(word) === String(value));
       if (found !== undefined) return { value: found };
@@ -160,7 +164,7 @@ const TYPES = {
       return invalid('wrong-word', `${shown} is not a valid value here`, hint);
     },
   } satisfies TypeDefinition<string | number>,
-  /** In milliseconds. */
+  /** A duration is read as milliseconds. */
   duration: {
     noun: 'a duration',
     hint: DURATION_HINT,
@@ -170,13 +174,14 @@ const TYPES = {
     },
     read: ({ value, shown }, rule) => {
       const ms = millisecondsOf(value, rule);
-      if (ms === undefined)
+      if (ms === undefined) {
         return invalid('bad-duration', `${shown} is not a duration`, DURATION_HINT);
+      }
       return bounded(ms, { max: MAX_TIMER_MS, ...rule }, formatDuration);
     },
     format: formatDuration,
   } satisfies TypeDefinition<number>,
-  /** In bytes. */
+  /** A size is read as bytes. */
   size: {
     noun: 'a size',
     hint: SIZE_HINT,
@@ -197,10 +202,10 @@ const TYPES = {
     read: (value, shown) => {
       const rate = parseRate(value);
       if (rate !== undefined) return { value: rate };
-      const zero = /^0+\//.test(value)
+      const hint = /^0+\//.test(value)
         ? 'the minimum count is 1; to block all requests, use an override with deny: true'
         : RATE_HINT;
-      return invalid('bad-rate', `${shown} is not a rate`, zero);
+      return invalid('bad-rate', `${shown} is not a rate`, hint);
     },
     format: formatRate,
   }),
@@ -210,7 +215,7 @@ const TYPES = {
     read: readAddress,
     format: formatAddress,
   }),
-  /** For clients. */
+  /** An address for clients, which can also be a Unix socket. */
   listener: text('an address', {
     hint: 'use 127.0.0.1:8080, or unix:/run/sluice.sock for a proxy on this machine',
     pattern: 'unix:/.+|.+:\\d{1,5}',
@@ -272,22 +277,22 @@ const TYPES = {
   secret: text('a string', {
     hint: 'put it in quotes',
     read: (value) => {
-      if (value.length >= MIN_SECRET && !/\p{Cc}/u.test(value)) return { value };
+      if (value.length >= MIN_SECRET_LENGTH && !/\p{Cc}/u.test(value)) return { value };
       const message =
-        value.length < MIN_SECRET
-          ? `must have at least ${MIN_SECRET} characters`
+        value.length < MIN_SECRET_LENGTH
+          ? `must have at least ${MIN_SECRET_LENGTH} characters`
           : 'must not contain control characters';
       return invalid('bad-text', message, 'generate one with openssl rand -hex 32');
     },
   }),
-  /** Messages do not contain it. */
+  /** A bearer token. Messages never quote it. */
   token: text('a string', { read: readToken }),
   /** A token that is long enough not to be guessed. */
   adminToken: text('a string', {
     read: (value) => {
       const token = readToken(value);
-      if ('error' in token || value.length >= MIN_SECRET) return token;
-      const message = `the token must have at least ${MIN_SECRET} characters`;
+      if ('error' in token || value.length >= MIN_SECRET_LENGTH) return token;
+      const message = `the token must have at least ${MIN_SECRET_LENGTH} characters`;
       return invalid('bad-text', message, 'generate one with openssl rand -hex 32');
     },
   }),
@@ -308,7 +313,7 @@ const TYPES = {
   client: text('a client', { pattern: '[^=]+|[a-z]+(?::[^=]+)?=.+', read: readClient }),
   headerName: matching(
     'the name of a header',
-    TOKEN,
+    HEADER_NAME,
     (shown) => `${shown} is not the name of a header`,
   ),
   timeZone: matching(
@@ -323,18 +328,7 @@ const TYPES = {
     (shown) => `${shown} is not a URL`,
     'use https://host/path',
   ),
-  host: text('a host', {
-    read: (value, shown) => {
-      const error = hostPatternError(value);
-      if (error !== undefined)
-        return invalid('bad-host', `the host ${shown} ${error.message}`, error.hint);
-      if (!value.startsWith('[')) return { value: value.toLowerCase() };
-      const address = value.slice(1, -1);
-      if (!ipaddr.IPv6.isValid(address))
-        return invalid('bad-host', `${shown} is not an IPv6 address in brackets`);
-      return { value: `[${ipaddr.IPv6.parse(address).toRFC5952String()}]` };
-    },
-  }),
+  host: text('a host', { read: readHost }),
   path: text('a path', {
     pattern: '/.*',
     read: (value, shown) => {
@@ -372,9 +366,9 @@ const TYPES = {
     pattern: '(?:https?://|/).*',
     read: (value, shown) => {
       const [, origin, path, query, fragment = ''] = LOCATION.exec(value) ?? [];
-      if (origin === undefined ? path !== undefined : URL.canParse(origin)) {
-        return { value: { origin, path, query, fragment } };
-      }
+      const isValid = origin === undefined ? path !== undefined : URL.canParse(origin);
+      if (isValid) return { value: { origin, path, query, fragment } };
+
       return invalid(
         'bad-location',
         `${shown} is not a URL or a path`,
@@ -383,59 +377,26 @@ const TYPES = {
     },
     format: ({ origin = '', path = '', query = '', fragment }) => origin + path + query + fragment,
   }),
-  method: text('a request method', {
-    read: (value, shown) => {
-      const method = value.toUpperCase();
-      if (KNOWN_METHODS.has(method)) return { value: method };
-      const near = suggest(method, KNOWN_METHODS);
-      if (near === undefined && isForwardable(method)) return { value: method };
-      const hint =
-        near === undefined
-          ? 'use GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS, …'
-          : `did you mean "${near}"?`;
-      return invalid('bad-method', `${shown} is not a request method`, hint);
-    },
-  }),
+  method: text('a request method', { read: readMethod }),
   /** Where a part of the cost comes from. */
   amount: {
     noun: 'a cost',
     schema: () => ({
       anyOf: [{ type: 'integer', minimum: 1 }, written('bytes|llm-tokens|header:[^|\\s]+|body:.+')],
     }),
-    read: ({ value, shown, fromEnv }) => {
-      const given = fromEnv && /^\d+$/.test(String(value)) ? Number(value) : value;
-      if (typeof given === 'number' && Number.isSafeInteger(given) && given >= 1)
-        return { value: given };
-      if (given === 'bytes') return { value: given };
-      const source = readSource(String(given));
-      if (typeof source === 'object' && source.kind === 'header')
-        return { value: { header: source.name } };
-      if (typeof source === 'object' && source.kind === 'body')
-        return { value: { body: source.name } };
-      const hint =
-        given === 'llm-tokens'
-          ? 'write cost: llm-tokens, without request and response'
-          : 'use a positive integer, bytes, header:<name>, body:<field>, or cost: llm-tokens';
-      return invalid('bad-cost', `${shown} is not a cost`, hint);
-    },
+    read: readAmount,
     format: (cost) =>
       typeof cost === 'object' ? Object.entries(cost).flat().join(':') : String(cost),
   } satisfies TypeDefinition<Amount>,
-  /** A status of responses, or a class of them: the first and the last one. */
+  /** A status of responses, or a class such as 5xx. It is read as an inclusive range. */
   statusRange: {
     noun: 'a status',
     schema: () => ({
       anyOf: [{ type: 'integer', minimum: 200, maximum: 599 }, written('[2-5]xx')],
     }),
-    read: ({ value, shown }) => {
-      const [, first = '', isClass] = /^([2-5])(?:(xx)|\d\d)$/.exec(String(value)) ?? [];
-      if (first === '')
-        return invalid('wrong-word', `${shown} is not a status`, 'use 200 to 599, or a class: 5xx');
-      const from = isClass ? Number(first) * 100 : Number(value);
-      return { value: { from, to: isClass ? from + 99 : from } };
-    },
+    read: readStatusRange,
     format: ({ from, to }) => (from === to ? String(from) : `${from / 100}xx`),
-  } satisfies TypeDefinition<{ readonly from: number; readonly to: number }>,
+  } satisfies TypeDefinition<StatusRange>,
   /** The fraction of requests to log. */
   access: {
     noun: 'off, or a number from 0 to 1',
@@ -443,8 +404,9 @@ const TYPES = {
     read: ({ value, shown, fromEnv }) => {
       const given = fromEnv && /^\d+(\.\d+)?$/.test(String(value)) ? Number(value) : value;
       if (given === 'off') return { value: 'off' };
-      if (typeof given === 'number' && !Number.isNaN(given))
+      if (typeof given === 'number' && !Number.isNaN(given)) {
         return bounded(given, { min: 0, max: 1 }, String);
+      }
       const hint = '1 logs every request, 0.01 one in a hundred';
       return invalid('wrong-type', `expected off or a number from 0 to 1, found ${shown}`, hint);
     },
@@ -510,6 +472,11 @@ const TYPES = {
   }),
 };
 
+interface StatusRange {
+  readonly from: number;
+  readonly to: number;
+}
+
 interface TextType<T> extends Pick<TypeDefinition<T>, 'hint' | 'format'> {
   /** Regular expression, without anchors. */
   readonly pattern?: string;
@@ -545,18 +512,20 @@ function number(noun: string, type: 'integer' | 'number'): TypeDefinition<number
   return {
     noun,
     schema: ({ min, max }) => ({
-      anyOf: [{ type, minimum: min, ...(max && { maximum: max }) }, REFERRED],
+      anyOf: [{ type, minimum: min, ...(max && { maximum: max }) }, REFERENCE_SCHEMA],
     }),
     read: ({ value, shown, fromEnv }, rule) => {
       const given = fromEnv && /^-?\d+(\.\d+)?$/.test(String(value)) ? Number(value) : value;
       if (typeof given !== 'number') {
-        return fromEnv
-          ? invalid('wrong-type', `expected ${noun}, but ${shown} has another type`)
-          : wrongType(noun, given, /^-?\d+$/.test(String(given)) ? 'remove the quotes' : undefined);
+        if (fromEnv)
+          return invalid('wrong-type', `expected ${noun}, but ${shown} has another type`);
+
+        const isQuotedNumber = /^-?\d+$/.test(String(given));
+        return wrongType(noun, given, isQuotedNumber ? 'remove the quotes' : undefined);
       }
-      if (type === 'integer' ? !Number.isSafeInteger(given) : !Number.isFinite(given)) {
-        return invalid('wrong-type', `expected ${noun}, found ${shown}`);
-      }
+
+      const isValid = type === 'integer' ? Number.isSafeInteger(given) : Number.isFinite(given);
+      if (!isValid) return invalid('wrong-type', `expected ${noun}, found ${shown}`);
       return bounded(given, rule, String);
     },
   };
@@ -588,10 +557,12 @@ function bounded(
   { min, max }: ValueRule,
   show: (value: number) => string,
 ): Reading<number> {
-  if (min !== undefined && value < min)
+  if (min !== undefined && value < min) {
     return invalid('out-of-range', `must be at least ${show(min)}`);
-  if (max !== undefined && value > max)
+  }
+  if (max !== undefined && value > max) {
     return invalid('out-of-range', `must be at most ${show(max)}`);
+  }
   return { value };
 }
 
@@ -608,6 +579,7 @@ function invalid(
   return { error: { code, message, hint } };
 }
 
+/** Reads the name of a limit, route, upstream or plan. Errors call the value `shown`. */
 export function readName(value: string, shown: string): Reading<string> {
   return new RegExp(`^${NAME}$`).test(value)
     ? { value }
@@ -626,55 +598,6 @@ function isTimeZone(name: string): boolean {
   }
 }
 
-const PLAIN = ['ip', 'path', 'method', 'host', 'route', 'certificate', 'global'] as const;
-const NAMED = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
-const HINT =
-  'use ip, path, method, host, route, certificate, global, ' +
-  'header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, ' +
-  'or a|b for the first one that is present';
-
-/**
- * One part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are converted to
- * lower case.
- */
-export function readKeyPart(text: string): Reading<readonly KeySource[]> {
-  const sources: KeySource[] = [];
-  for (const alternative of text.split('|').map((a) => a.trim())) {
-    const source = readSource(alternative);
-    if (typeof source === 'string') {
-      const message =
-        alternative === ''
-          ? `"${text}" has an empty alternative`
-          : `"${alternative}" is not a part of a key`;
-      return { error: { code: 'bad-key-part', message, hint: source } };
-    }
-    sources.push(source);
-  }
-  return { value: sources };
-}
-
-/**
- * A client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not
- * contain credentials.
- */
-export function readClient(text: string): Reading<ClientPattern> {
-  const equals = text.indexOf('=');
-  if (equals === -1 && /[.:]/.test(text)) {
-    const block = readCidr(text);
-    return 'error' in block ? block : { value: { source: { kind: 'ip' }, value: block.value } };
-  }
-  const source = readSource(text.slice(0, equals));
-  const value = text.slice(equals + 1);
-  const isKnown =
-    typeof source === 'object' && /^(?:header|cookie|query|jwt|certificate)$/.test(source.kind);
-  // IDs of records contain the name.
-  if (isKnown && value !== '' && (!('name' in source) || /^[!-{}~]+$/.test(source.name))) {
-    return { value: { source, value } };
-  }
-  const hint = 'use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>';
-  return invalid('bad-client', 'this is not a client', hint);
-}
-
 function readToken(value: string): Reading<string> {
   if (VISIBLE.test(value)) return { value };
   const message =
@@ -684,64 +607,60 @@ function readToken(value: string): Reading<string> {
   return invalid('bad-text', message, 'use visible ASCII characters');
 }
 
-/** Reads a source such as `ip` or `header:x-api-key`. Returns a hint if the source is invalid. */
-function readSource(text: string): KeySource | string {
-  const colon = text.indexOf(':');
-  if (colon < 0) return readPlainSource(text);
-
-  const writtenKind = text.slice(0, colon);
-  const name = text.slice(colon + 1).trim();
-  const kind = NAMED.find((known) => known === writtenKind);
-  if (kind !== undefined) return readNamedSource(kind, name);
-  if (PLAIN.some((plain) => plain === writtenKind)) return `${writtenKind} takes no name`;
-
-  const near = suggest(writtenKind, NAMED);
-  return near === undefined ? HINT : `did you mean "${near}:${name}"?`;
-}
-
-function readPlainSource(text: string): KeySource | string {
-  const kind = PLAIN.find((known) => known === text);
-  if (kind !== undefined) return { kind };
-  if (NAMED.some((named) => named === text)) return `use ${text}:<name>`;
-
-  const near = suggest(text, PLAIN);
-  if (near !== undefined) return `did you mean "${near}"?`;
-
-  const looksLikeHeader = /^[a-z0-9_-]*-[a-z0-9_-]*$/i.test(text);
-  return looksLikeHeader ? `did you mean "header:${text}"?` : HINT;
-}
-
-function readNamedSource(kind: (typeof NAMED)[number], name: string): KeySource | string {
-  if (name === '') return `use ${kind}:<name>`;
-
-  switch (kind) {
-    case 'customer':
-      return name === 'team' ? { kind, name } : 'use customer:team';
-    case 'body': {
-      const hasEmptyField = name.split('.').includes('');
-      return hasEmptyField ? 'use body:<field>, or body:<object>.<field>' : { kind, name };
-    }
-    case 'query':
-    case 'jwt':
-      return { kind, name };
-    case 'header':
-    case 'cookie':
-      if (!TOKEN.test(name)) return `"${name}" is not a valid name of a ${kind}`;
-      return { kind, name: kind === 'header' ? name.toLowerCase() : name };
+function readHost(value: string, shown: string): Reading<string> {
+  const error = hostPatternError(value);
+  if (error !== undefined) {
+    return invalid('bad-host', `the host ${shown} ${error.message}`, error.hint);
   }
+  if (!value.startsWith('[')) return { value: value.toLowerCase() };
+
+  const address = value.slice(1, -1);
+  if (!ipaddr.IPv6.isValid(address)) {
+    return invalid('bad-host', `${shown} is not an IPv6 address in brackets`);
+  }
+  return { value: `[${ipaddr.IPv6.parse(address).toRFC5952String()}]` };
 }
 
-/** Whether a request may lack this part. */
-export function mayBeMissing(part: readonly KeySource[]): boolean {
-  return part.every((source) => 'name' in source || source.kind === 'certificate');
+/** Accepts unknown methods, too, unless they look like a misspelling of a known method. */
+function readMethod(value: string, shown: string): Reading<string> {
+  const method = value.toUpperCase();
+  if (KNOWN_METHODS.has(method)) return { value: method };
+
+  const near = suggest(method, KNOWN_METHODS);
+  if (near === undefined && isForwardable(method)) return { value: method };
+
+  const hint =
+    near === undefined
+      ? 'use GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS, …'
+      : `did you mean "${near}"?`;
+  return invalid('bad-method', `${shown} is not a request method`, hint);
 }
 
-/** Formats an alternative. */
-export function formatSource(source: KeySource): string {
-  return 'name' in source ? `${source.kind}:${source.name}` : source.kind;
+function readAmount({ value, shown, fromEnv }: Given): Reading<Amount> {
+  const given = fromEnv && /^\d+$/.test(String(value)) ? Number(value) : value;
+  const isCount = typeof given === 'number' && Number.isSafeInteger(given) && given >= 1;
+  if (isCount || given === 'bytes') return { value: given };
+
+  const source = readSource(String(given));
+  if (typeof source === 'object') {
+    if (source.kind === 'header') return { value: { header: source.name } };
+    if (source.kind === 'body') return { value: { body: source.name } };
+  }
+
+  const hint =
+    given === 'llm-tokens'
+      ? 'write cost: llm-tokens, without request and response'
+      : 'use a positive integer, bytes, header:<name>, body:<field>, or cost: llm-tokens';
+  return invalid('bad-cost', `${shown} is not a cost`, hint);
 }
 
-/** Formats a part. */
-export function formatPart(part: readonly KeySource[]): string {
-  return part.map(formatSource).join('|');
+function readStatusRange({ value, shown }: Given): Reading<StatusRange> {
+  const status = String(value);
+  if (!/^[2-5](?:xx|\d\d)$/.test(status)) {
+    return invalid('wrong-word', `${shown} is not a status`, 'use 200 to 599, or a class: 5xx');
+  }
+
+  const from = Number(status.replace('xx', '00'));
+  const to = Number(status.replace('xx', '99'));
+  return { value: { from, to } };
 }

@@ -5,7 +5,7 @@
  */
 import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
-import { formatSource, readClient, readKeyPart } from '../config/value-types.ts';
+import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
 import { ipv4Bits } from '../core/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
 import { countedAddress } from '../request/counted-address.ts';

@@ -21,7 +21,7 @@ const WITHOUT_FIXTURE = [
 const EXPECT = /^# expect: (.*)$/gm;
 /** The codes in the source: in an object, or behind the position in a call. */
 const CODE =
-  /\bcode: '([\w-]+)'|\b(?:invalid|reporter|report|add)\((?:[^()']|'[\w/]*'|\(\w*\))*'([a-z]+-[a-z-]+)'/g;
+  /\bcode: '([\w-]+)'|\b(?:invalid|reporter|warner|report|add)\((?:[^()']|'[\w/]*'|\(\w*\))*'([a-z]+-[a-z-]+)'/g;
 
 for (const { name, file, text } of fixtures) {
   test(`test/config/invalid/${name}.yaml is reported as expected in its first lines`, () => {

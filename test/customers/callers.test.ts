@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../src/config/config.ts';
-import { readClient } from '../../src/config/value-types.ts';
+import { readClient } from '../../src/config/key-sources.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller } from '../../src/customers/callers.ts';
 import { Callers } from '../../src/customers/callers.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
-import { readKeyPart } from '../../src/config/value-types.ts';
+import { readKeyPart } from '../../src/config/key-sources.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import type { Explanation, LimitSet } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { readKeyPart } from '../../../src/config/value-types.ts';
+import { readKeyPart } from '../../../src/config/key-sources.ts';
 import type { RequestEvent } from '../../../src/core/telemetry.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { bench, limit } from '../../limiter/setup.ts';

@@ -1,0 +1,136 @@
+/**
+ * Parses and formats the notation of keys. A key consists of parts. A part lists alternative
+ * sources, such as `header:x-api-key|ip`, of which the first that a request has applies.
+ */
+import { suggest } from '../core/suggest.ts';
+import type { Reading } from './addresses.ts';
+import { readCidr } from './addresses.ts';
+import type { ClientPattern, KeySource } from './config.ts';
+
+/** A token of RFC 9110, section 5.6.2, without the | that separates alternatives. */
+export const HEADER_NAME = /^[!#$%&'*+.^_`~0-9A-Za-z-]+$/;
+/** The sources by which `block` and `exempt` can name a client, beside its address. */
+const CLIENT_KINDS: ReadonlySet<string> = new Set([
+  'header',
+  'cookie',
+  'query',
+  'jwt',
+  'certificate',
+]);
+/** Visible ASCII without `|`. The name of a client's source becomes part of the ID of a record. */
+const NAME_IN_RECORD_ID = /^[!-{}~]+$/;
+
+const PLAIN_KINDS = ['ip', 'path', 'method', 'host', 'route', 'certificate', 'global'] as const;
+const NAMED_KINDS = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
+const HINT =
+  'use ip, path, method, host, route, certificate, global, ' +
+  'header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, ' +
+  'or a|b for the first one that is present';
+
+/**
+ * Reads one part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are
+ * converted to lower case.
+ */
+export function readKeyPart(text: string): Reading<readonly KeySource[]> {
+  const sources: KeySource[] = [];
+  for (const alternative of text.split('|').map((a) => a.trim())) {
+    const source = readSource(alternative);
+    if (typeof source === 'string') {
+      const message =
+        alternative === ''
+          ? `"${text}" has an empty alternative`
+          : `"${alternative}" is not a part of a key`;
+      return { error: { code: 'bad-key-part', message, hint: source } };
+    }
+    sources.push(source);
+  }
+  return { value: sources };
+}
+
+/**
+ * Reads a client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not
+ * contain credentials.
+ */
+export function readClient(text: string): Reading<ClientPattern> {
+  const equals = text.indexOf('=');
+  if (equals === -1 && /[.:]/.test(text)) {
+    const block = readCidr(text);
+    return 'error' in block ? block : { value: { source: { kind: 'ip' }, value: block.value } };
+  }
+
+  const source = readSource(text.slice(0, equals));
+  const value = text.slice(equals + 1);
+  if (typeof source === 'object' && identifiesClient(source) && value !== '') {
+    return { value: { source, value } };
+  }
+
+  const hint = 'use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>';
+  return { error: { code: 'bad-client', message: 'this is not a client', hint } };
+}
+
+function identifiesClient(source: KeySource): boolean {
+  if (!CLIENT_KINDS.has(source.kind)) return false;
+  return !('name' in source) || NAME_IN_RECORD_ID.test(source.name);
+}
+
+/** Reads a source such as `ip` or `header:x-api-key`. Returns a hint if the source is invalid. */
+export function readSource(text: string): KeySource | string {
+  const colon = text.indexOf(':');
+  if (colon < 0) return readPlainSource(text);
+
+  const writtenKind = text.slice(0, colon);
+  const name = text.slice(colon + 1).trim();
+  const kind = NAMED_KINDS.find((known) => known === writtenKind);
+  if (kind !== undefined) return readNamedSource(kind, name);
+  if (PLAIN_KINDS.some((plain) => plain === writtenKind)) return `${writtenKind} takes no name`;
+
+  const near = suggest(writtenKind, NAMED_KINDS);
+  return near === undefined ? HINT : `did you mean "${near}:${name}"?`;
+}
+
+function readPlainSource(text: string): KeySource | string {
+  const kind = PLAIN_KINDS.find((known) => known === text);
+  if (kind !== undefined) return { kind };
+  if (NAMED_KINDS.some((named) => named === text)) return `use ${text}:<name>`;
+
+  const near = suggest(text, PLAIN_KINDS);
+  if (near !== undefined) return `did you mean "${near}"?`;
+
+  const looksLikeHeader = /^[a-z0-9_-]*-[a-z0-9_-]*$/i.test(text);
+  return looksLikeHeader ? `did you mean "header:${text}"?` : HINT;
+}
+
+function readNamedSource(kind: (typeof NAMED_KINDS)[number], name: string): KeySource | string {
+  if (name === '') return `use ${kind}:<name>`;
+
+  switch (kind) {
+    case 'customer':
+      return name === 'team' ? { kind, name } : 'use customer:team';
+    case 'body': {
+      const hasEmptyField = name.split('.').includes('');
+      return hasEmptyField ? 'use body:<field>, or body:<object>.<field>' : { kind, name };
+    }
+    case 'query':
+    case 'jwt':
+      return { kind, name };
+    case 'header':
+    case 'cookie':
+      if (!HEADER_NAME.test(name)) return `"${name}" is not a valid name of a ${kind}`;
+      return { kind, name: kind === 'header' ? name.toLowerCase() : name };
+  }
+}
+
+/** Whether a request may lack this part. */
+export function mayBeMissing(part: readonly KeySource[]): boolean {
+  return part.every((source) => 'name' in source || source.kind === 'certificate');
+}
+
+/** Formats a source as it is written, such as `header:x-api-key`. */
+export function formatSource(source: KeySource): string {
+  return 'name' in source ? `${source.kind}:${source.name}` : source.kind;
+}
+
+/** Formats a part of a key as it is written, such as `header:x-api-key|ip`. */
+export function formatPart(part: readonly KeySource[]): string {
+  return part.map(formatSource).join('|');
+}
