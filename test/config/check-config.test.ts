@@ -1,3 +1,4 @@
+/** Tests the checks that involve several settings. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/load-config.ts';
@@ -13,7 +14,8 @@ function codesOf(text: string): string[] {
 const limit = (settings: string): string =>
   `${SMALL.slice(0, SMALL.indexOf('  per-client:'))}  per-client: { ${settings} }\n`;
 const routes = (...matches: string[]): string =>
-  `upstreams: { u: { servers: [http://127.0.0.1:1] } }\nroutes:\n${matches.map((m) => `  - { match: { ${m} }, upstream: u }`).join('\n')}\n`;
+  'upstreams: { u: { servers: [http://127.0.0.1:1] } }\nroutes:\n' +
+  matches.map((match) => `  - { match: { ${match} }, upstream: u }\n`).join('');
 
 test('unusual limits that work cause no warnings', () => {
   for (const settings of [
@@ -31,8 +33,10 @@ test('unusual limits that work cause no warnings', () => {
     'key: ip, rate: 1000000/1d, algorithm: fixed-window',
     'key: ip, rate: 10/1ms',
     'key: ip, rate: 4294967295/1h',
-    'key: header:k, rate: 1/1m, overrides: [{ key: a, rate: 5/1m }, { key: "a*", rate: 4/1m }, { key: "*a", rate: 3/1m }, { key: b, unlimited: true }]',
-    'key: header:k, rate: 1/1m, algorithm: token-bucket, overrides: [{ key: a, burst: 7 }, { key: b, rate: 2/1m, burst: 7 }, { key: c, rate: [1/1s, 10/1m] }]',
+    'key: header:k, rate: 1/1m, overrides: [{ key: a, rate: 5/1m }, { key: "a*", rate: ' +
+      '4/1m }, { key: "*a", rate: 3/1m }, { key: b, unlimited: true }]',
+    'key: header:k, rate: 1/1m, algorithm: token-bucket, overrides: [{ key: a, burst: ' +
+      '7 }, { key: b, rate: 2/1m, burst: 7 }, { key: c, rate: [1/1s, 10/1m] }]',
   ]) {
     assert.deepEqual(codesOf(limit(settings)), [], settings);
   }
@@ -152,11 +156,14 @@ test('a route is unreachable only if earlier ones cover all of it', () => {
 });
 
 test('a limit of an unreachable route is not also reported as unused', () => {
-  const text = `${SMALL.replace('    limits: [per-client]\n', '  - match: { path: /a }\n    upstream: api\n    limits: [per-client]\n')}`;
+  const text = SMALL.replace(
+    '    limits: [per-client]\n',
+    '  - match: { path: /a }\n    upstream: api\n    limits: [per-client]\n',
+  );
   assert.deepEqual(codesOf(text), ['6:5 shadowed-route']);
 });
 
-test('a route to an admin listener without a token is reported under each spelling of its address', () => {
+test('a route to an open admin listener is reported under each spelling of its address', () => {
   const warningsOf = (admin: object, server: string): readonly string[] => {
     const file = {
       admin,

@@ -1,3 +1,4 @@
+/** Tests the warning about long quotas that a restart would reset. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/load-config.ts';

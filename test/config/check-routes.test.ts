@@ -64,7 +64,8 @@ function expected(all: readonly Route[]): string[] {
       const taken = method.includes('GET') ? [...method, 'HEAD'] : method;
       if (taken.filter((one) => left?.delete(one)).length > 0) by.push(name);
       if (left?.size !== 0) continue;
-      return `${route.name} is unreachable: ${by.join(' and ')} always match${by.length === 1 ? 'es' : ''} first`;
+      const verb = by.length === 1 ? 'matches' : 'match';
+      return `${route.name} is unreachable: ${by.join(' and ')} always ${verb} first`;
     }
     return undefined;
   };

@@ -1,3 +1,4 @@
+/** Tests how the costs of limits and routes are read and checked. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';

@@ -1,3 +1,4 @@
+/** Tests the configuration files that come with Sluice. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
@@ -14,7 +15,7 @@ for (const { file } of validExamples()) {
   });
 }
 
-test('config/sluice.yaml is the documented demo: 10 in 10 seconds for an address, on loopback, without Redis', () => {
+test('config/sluice.yaml is the demo: 10/10s for an address, on loopback, without Redis', () => {
   const result = loadConfigFile('config/sluice.yaml', FIXTURE_ENV);
   assert.ok('config' in result);
   const { config } = result;

@@ -1,3 +1,4 @@
+/** Compares the errors and warnings of each fixture with the expectations in its first lines. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';

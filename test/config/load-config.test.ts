@@ -1,3 +1,4 @@
+/** Tests the defaults, the normalized values and the errors of loaded configurations. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -65,7 +66,7 @@ test('a configuration is deeply frozen', () => {
   assert.ok(Object.isFrozen(config.limits.get('per-client')?.key));
 });
 
-test('limits are shared through Redis if there is a redis block, unless configured otherwise', () => {
+test('limits are shared through Redis by default if there is a redis block', () => {
   const redis = 'redis: { url: redis://127.0.0.1 }\n';
   assert.equal(configOf(SMALL).limits.get('per-client')?.sharing, 'local');
   assert.equal(configOf(redis + SMALL).limits.get('per-client')?.sharing, 'redis');
@@ -113,7 +114,7 @@ test('a concurrency limit gets its lease time', () => {
   assert.deepEqual([limit.max, limit.leaseMs], [3, 30_000]);
 });
 
-test('methods, hosts and header names are normalized to one case, addresses and blocks to one spelling', () => {
+test('methods, hosts, header names, addresses and blocks are normalized to one spelling', () => {
   const match = 'match: { method: [get, LIST, BREW], host: "*.EXAMPLE.com" }\n    upstream';
   const config = configOf(
     `trustedProxies: ["2001:DB8:0::/32", 10.0.0.1]\n${SMALL.replace('upstream: api', `${match}: api`).replace('key: ip', 'key: header:X-Api-Key')}`,
@@ -128,7 +129,7 @@ test('methods, hosts and header names are normalized to one case, addresses and 
   assert.deepEqual(config.trustedProxies, ['2001:db8::/32', '10.0.0.1/32']);
 });
 
-test('all invalid settings are reported together, in the order of the file, and then all that contradict others', () => {
+test('all invalid settings are reported in the order of the file, and then contradictions', () => {
   const text = `listen: nowhere
 headers: drft
 upstreams:
@@ -264,7 +265,11 @@ test('a missing file, a directory and a file that is too large are errors, not e
 
 test('a message stays on one line and has no escape sequences', () => {
   assert.deepEqual(errorsOf(`"a\\nb\\e[2J\\u202E": 1\n${SMALL}`), [
-    'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" (known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, clientIpHeader, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
+    'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" ' +
+      '(known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, ' +
+      'clientIpHeader, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, ' +
+      'data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, ' +
+      'limits)',
   ]);
   assert.match(
     errorsOf(`headers: "dr\\u2028ft\\e"\n${SMALL}`).join('|'),

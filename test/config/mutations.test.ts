@@ -1,4 +1,5 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: references to the environment are what is tested
+/** Changes valid files, and checks that each result loads or has errors with positions. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the notation of files
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -120,7 +121,7 @@ function check(text: string): void {
   );
 }
 
-test('any changed file results in a configuration, or in errors with a position in the file', () => {
+test('any changed file loads, or has errors with a position in the file', () => {
   fc.assert(
     fc.property(
       fc.constantFrom(...sources),

@@ -86,7 +86,7 @@ test('a peer list is relative to the folder of the configuration, and must exist
   }
 });
 
-test('a secret is required unless only this machine can reach the instance, and may be any long text', () => {
+test('a secret is required unless peers listen on loopback, and may be any long text', () => {
   const secret = 'sixteen letters!';
   const of = (listen: string, more: object = {}) => ({ peers: { ...PEERS, listen, ...more } });
   assert.deepEqual(errorsOf(of('[::1]:7946')), []);

@@ -1,3 +1,4 @@
+/** Tests which changes a reload applies, and how it describes them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
@@ -40,23 +41,29 @@ test('changed settings are reported with their old values', () => {
 });
 
 test('entries are added, removed and reordered', () => {
-  const two = `${SMALL.replace('  - upstream: api', '  - name: first\n    match: { path: /a }\n    upstream: api\n  - name: second\n    upstream: api')}`;
+  const two = SMALL.replace(
+    '  - upstream: api',
+    '  - name: first\n    match: { path: /a }\n    upstream: api\n  - name: second\n    upstream: api',
+  );
   assert.deepEqual(changesOf(two), [
     'route first added',
     'route second added',
     'route route-1 removed',
   ]);
   const a =
-    'routes:\n  - { name: a, match: { path: /a }, upstream: u }\n  - { name: b, match: { path: /b }, upstream: u }\n';
+    'routes:\n  - { name: a, match: { path: /a }, upstream: u }\n' +
+    '  - { name: b, match: { path: /b }, upstream: u }\n';
   const b =
-    'routes:\n  - { name: b, match: { path: /b }, upstream: u }\n  - { name: a, match: { path: /a }, upstream: u }\n';
+    'routes:\n  - { name: b, match: { path: /b }, upstream: u }\n' +
+    '  - { name: a, match: { path: /a }, upstream: u }\n';
   const u = 'upstreams: { u: { servers: [http://127.0.0.1:1] } }\n';
   assert.deepEqual(changesOf(u + b, config(u + a)), ['order of routes changed']);
 });
 
 test('settings that need a restart are marked', () => {
   const head =
-    'listen: 127.0.0.1:81\nadmin: { listen: 127.0.0.1:82 }\nserver: { maxBodyBytes: 1MiB }\nlog: { access: off }\nmemory: { maxKeys: 5 }\n';
+    'listen: 127.0.0.1:81\nadmin: { listen: 127.0.0.1:82 }\nserver: { maxBodyBytes: 1MiB }\n' +
+    'log: { access: off }\nmemory: { maxKeys: 5 }\n';
   assert.deepEqual(changesOf(head + SMALL), [
     'listen 127.0.0.1:8080 → 127.0.0.1:81 (restart)',
     'admin.listen 127.0.0.1:9090 → 127.0.0.1:82 (restart)',
@@ -68,7 +75,9 @@ test('settings that need a restart are marked', () => {
 
 test('neither secrets nor the keys of clients are shown', () => {
   const text = (n: number): string =>
-    `admin: { token: long-enough-secret${n} }\nredis: { url: "redis://:secret${n}@h" }\n${SMALL.replace('key: ip', 'key: header:k')}    overrides: [{ key: secret${n}, rate: 1/1s }]\n`;
+    `admin: { token: long-enough-secret${n} }\nredis: { url: "redis://:secret${n}@h" }\n` +
+    `${SMALL.replace('key: ip', 'key: header:k')}    overrides: [{ key: secret${n}, rate: ` +
+    '1/1s }]\n';
   assert.deepEqual(changesOf(text(2), config(text(1))), [
     'admin.token changed',
     'redis.password changed (restart)',
@@ -83,7 +92,8 @@ test('neither secrets nor the keys of clients are shown', () => {
 
 test('a reload keeps settings that need a restart and applies the rest', () => {
   const loaded = config(
-    `listen: 127.0.0.1:81\nadmin: { listen: 127.0.0.1:82 }\nheaders: none\n${SMALL.replace('100/1m', '7/1m')}`,
+    'listen: 127.0.0.1:81\nadmin: { listen: 127.0.0.1:82 }\nheaders: none\n' +
+      `${SMALL.replace('100/1m', '7/1m')}`,
   );
   const plan = planReload(before, loaded);
   assert.ok('config' in plan);
@@ -117,7 +127,8 @@ test('a reload is rejected if it needs a Redis that was not configured at start'
 
 test('tracing needs a restart, and the values of its header fields are never shown', () => {
   const block = (key: string, sample: number): string =>
-    `${SMALL}tracing: { endpoint: http://127.0.0.1:4318, sample: ${sample}, headers: { x-key: ${key} } }\n`;
+    `${SMALL}tracing: { endpoint: http://127.0.0.1:4318, sample: ${sample}, headers: ` +
+    `{ x-key: ${key} } }\n`;
   assert.deepEqual(changesOf(block('hush', 0.5), config(block('secret', 1))), [
     'tracing.sample 1 → 0.5 (restart)',
     'tracing.headers changed (restart)',

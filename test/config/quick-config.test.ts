@@ -1,3 +1,4 @@
+/** Tests the configuration that is built from flags instead of a file. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -60,7 +61,8 @@ test('only an upstream and a limit are required', () => {
 test('a key that clients can invent causes a warning', () => {
   const result = loadFromFlags({ ...DROP_IN, key: 'header:x-api-key|ip', env: {} });
   assert.deepEqual('warnings' in result && result.warnings, [
-    '--key: clients can evade this limit: each invented key gets a new quota (use a configuration file, and add a limit with key: ip)',
+    '--key: clients can evade this limit: each invented key gets a new quota ' +
+      '(use a configuration file, and add a limit with key: ip)',
   ]);
 });
 

@@ -1,3 +1,4 @@
+/** Tests that the JSON Schema for editors agrees with the validation of Sluice. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
@@ -71,16 +72,41 @@ test('every default is valid in the schema', () => {
 });
 
 /** Errors that the schema alone shows in an editor. */
-const STRUCTURAL =
-  /^(unknown-key|missing-key|wrong-type|wrong-word|out-of-range|empty-list|duplicate-entry|bad-name|bad-rate|bad-duration|bad-size|bad-address|bad-cost|bad-redis-url|one-of|bad-key-part)$/;
+const STRUCTURAL = new Set([
+  'unknown-key',
+  'missing-key',
+  'wrong-type',
+  'wrong-word',
+  'out-of-range',
+  'empty-list',
+  'duplicate-entry',
+  'bad-name',
+  'bad-rate',
+  'bad-duration',
+  'bad-size',
+  'bad-address',
+  'bad-cost',
+  'bad-redis-url',
+  'one-of',
+  'bad-key-part',
+]);
 /** The errors among them that only Sluice finds. */
-const READER_ONLY =
-  /^(out-of-range--timer|duplicate-entry--(header|cost)|bad-address--port|bad-redis-url--no-password|one-of--cost|bad-key-part--(body|plan|sticky))$/;
+const READER_ONLY = new Set([
+  'out-of-range--timer',
+  'duplicate-entry--header',
+  'duplicate-entry--cost',
+  'bad-address--port',
+  'bad-redis-url--no-password',
+  'one-of--cost',
+  'bad-key-part--body',
+  'bad-key-part--plan',
+  'bad-key-part--sticky',
+]);
 
 for (const { name, file, text } of invalidFixtures()) {
   if (
-    !STRUCTURAL.test(name.replace(/--.*/, '')) ||
-    READER_ONLY.test(name) ||
+    !STRUCTURAL.has(name.replace(/--.*/, '')) ||
+    READER_ONLY.has(name) ||
     name === 'wrong-type--environment'
   )
     continue;

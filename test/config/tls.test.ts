@@ -1,3 +1,4 @@
+/** Tests the checks of certificates, keys and other TLS settings. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -49,16 +50,20 @@ describe('the certificates for clients', () => {
     execFileSync('openssl', encrypt, { cwd: files.dir });
     const certificates = ['ca.key', 'locked.key'].map((key) => ({ cert: 'server.pem', key }));
     assert.deepEqual(messages({ certificates }), [
-      'tls/certificates/0/key: the key does not match the certificate (use the key of this certificate)',
-      'tls/certificates/1/key: "locked.key" contains an encrypted key, which is not supported (decrypt it with openssl pkey -in <file> -out <new file>)',
+      'tls/certificates/0/key: the key does not match the certificate ' +
+        '(use the key of this certificate)',
+      'tls/certificates/1/key: "locked.key" contains an encrypted key, which is not supported ' +
+        '(decrypt it with openssl pkey -in <file> -out <new file>)',
     ]);
   });
 
   it('have no settings without effect', () => {
     const certificates = [{ cert: 'server.pem', key: 'server.key' }];
     assert.deepEqual(messages({ certificates, clientAuth: 'optional', publicPort: 8443 }), [
-      'tls/clientAuth: clientAuth has no effect without clientCa (set clientCa, or remove clientAuth)',
-      'tls/publicPort: publicPort has no effect without redirect (set redirect, or remove publicPort)',
+      'tls/clientAuth: clientAuth has no effect without clientCa ' +
+        '(set clientCa, or remove clientAuth)',
+      'tls/publicPort: publicPort has no effect without redirect ' +
+        '(set redirect, or remove publicPort)',
     ]);
     const redirect = '127.0.0.1:8080';
     assert.deepEqual(messages({ certificates, clientCa: 'ca.pem', redirect }), [
@@ -70,7 +75,8 @@ describe('the certificates for clients', () => {
     assert.deepEqual(
       messages({ certificates: [{ cert: 'server.pem', key: 'server.key' }] }, 'unix:/run/a.sock'),
       [
-        'tls: a Unix socket does not support TLS (remove tls; the proxy in front of the socket has certificates)',
+        'tls: a Unix socket does not support TLS ' +
+          '(remove tls; the proxy in front of the socket has certificates)',
       ],
     );
   });

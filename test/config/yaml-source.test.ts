@@ -1,4 +1,5 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: references to the environment are what is tested
+/** Tests how YAML is parsed, including references to environment variables. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the notation of files
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -39,7 +40,8 @@ const FLOW = {
 
 test('numbers and booleans may come from the environment', () => {
   const config = load(
-    'memory: { maxKeys: ${N} }\nlog: { access: ${SHARE} }\nserver: { maxHeaderBytes: ${SIZE}, requestTimeout: ${T} }\n',
+    'memory: { maxKeys: ${N} }\nlog: { access: ${SHARE} }\n' +
+      'server: { maxHeaderBytes: ${SIZE}, requestTimeout: ${T} }\n',
     {
       N: '77',
       SHARE: '0.5',
@@ -76,13 +78,18 @@ test('$${ is a literal ${', () => {
 
 test('an unset variable and an invalid name are errors; an empty variable is a value', () => {
   assert.deepEqual(load('headers: ${H}\n', {}), [
-    'f:1:10: the environment variable H is not set (set it, add a default with ${H:-value}, or write $${ for a literal ${)',
+    'f:1:10: the environment variable H is not set ' +
+      '(set it, add a default with ${H:-value}, or write $${ for a literal ${)',
   ]);
   assert.deepEqual(load('headers: ${1H}\n', {}), [
-    'f:1:10: ${1H} is not a valid reference to an environment variable (use ${NAME}, ${NAME:-default} without braces or quotes in the default, or $${ for a literal ${)',
+    'f:1:10: ${1H} is not a valid reference to an environment variable ' +
+      '(use ${NAME}, ${NAME:-default} without braces or quotes in the default, ' +
+      'or $${ for a literal ${)',
   ]);
   assert.deepEqual(load('headers: "${"\n', {}), [
-    'f:1:10: ${ is not a valid reference to an environment variable (use ${NAME}, ${NAME:-default} without braces or quotes in the default, or $${ for a literal ${)',
+    'f:1:10: ${ is not a valid reference to an environment variable ' +
+      '(use ${NAME}, ${NAME:-default} without braces or quotes in the default, ' +
+      'or $${ for a literal ${)',
   ]);
   assert.deepEqual(load('admin: { token: ${EMPTY} }\n', { EMPTY: '' }), [
     'f:1:17: "${EMPTY}" has an invalid value, expected a string',
@@ -137,13 +144,18 @@ test('an error does not show a default, which may be secret', () => {
 test('names of sections and comments are not changed', () => {
   assert.ok(!Array.isArray(load('# ${UNSET}\n', {})));
   assert.deepEqual(load('${K}: 1\n', { K: 'headers' }), [
-    'f:1:1: unknown key "${K}" (known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, clientIpHeader, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
+    'f:1:1: unknown key "${K}" ' +
+      '(known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, ' +
+      'clientIpHeader, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, ' +
+      'data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, ' +
+      'limits)',
   ]);
 });
 
 test('an error in a value from the environment shows its reference, not the value', () => {
   const head =
-    'listen: ${SECRET}\nheaders: ${SECRET}\nmemory: { maxKeys: ${SECRET} }\ntrustedProxies: [${SECRET}]\nredis: { url: ${SECRET} }\n';
+    'listen: ${SECRET}\nheaders: ${SECRET}\nmemory: { maxKeys: ${SECRET} }\n' +
+    'trustedProxies: [${SECRET}]\nredis: { url: ${SECRET} }\n';
   const text = head + SMALL.replace('100/1m', '${SECRET}').replace('key: ip', 'key: ${SECRET}');
   for (const [file, count] of [
     [text, 7],

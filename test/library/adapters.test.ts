@@ -1,3 +1,4 @@
+/** Tests the adapters of the library with their frameworks. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -128,7 +129,7 @@ for (const [name, start] of Object.entries(FRAMEWORKS)) {
 describe('the client address', () => {
   const addresses = ['192.0.2.1', '192.0.2.2', '192.0.2.1'].map((client) => forwarded(client));
 
-  it('is that of the connection without a trusted proxy, and a warning names the setting', async () => {
+  it('is that of the connection without a trusted proxy, with a warning', async () => {
     const { lines, logger } = warnings();
     await using app = await App.start(
       express().use(createLimiter({ rate: '5/1m', logger }).express(), hello),
@@ -363,7 +364,7 @@ describe('adapters', () => {
     assert.equal((await app.get('/', { Host: '' })).status, 200);
   });
 
-  it('reject requests whose path they cannot read, because their limits would not apply', async () => {
+  it('reject requests with an unreadable path, to which no limit would apply', async () => {
     await using app = await App.start(
       express().use(createLimiter({ rate: '1/1m', key: 'path' }).express(), hello),
     );

@@ -1,10 +1,15 @@
+/** Tests that applications do not load the parts of the gateway. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-const GATEWAY =
-  /^src\/(admin|cli|replay|workers)\/|^src\/(app|main|data-plane)\.ts|\/gateway\.ts|\/(fastify|pino|@opentelemetry|@prometheus-io)\//;
+const GATEWAY_FILES = [
+  /^src\/(admin|cli|replay|runtime)\//,
+  /^src\/main\.ts/,
+  /\/gateway\.ts/,
+  /\/(fastify|pino|@opentelemetry|@prometheus-io)\//,
+];
 
 describe('the library', () => {
   it('contains neither proxy, admin server nor Prometheus client', async () => {
@@ -21,7 +26,7 @@ describe('the library', () => {
     const files = Object.keys(metafile.inputs);
     assert.ok(files.includes('src/limiter/limiter.ts'));
     assert.deepEqual(
-      files.filter((file) => GATEWAY.test(file)),
+      files.filter((file) => GATEWAY_FILES.some((pattern) => pattern.test(file))),
       [],
     );
   });

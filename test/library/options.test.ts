@@ -1,3 +1,4 @@
+/** Tests how the library reads options and configuration files. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

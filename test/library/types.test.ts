@@ -1,3 +1,4 @@
+/** Compiles an application against the published types. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -14,9 +15,16 @@ const ES_MODULE = `
 import { createLimiter, type Decision } from 'sluice-gateway';
 declare global { namespace Express { interface Request { user?: { id: string } } } }
 
-const limiter = createLimiter({ name: 'api', rate: ['10/1s', '100/1m'], redis: process.env['REDIS_URL'] });
+const limiter = createLimiter({
+  name: 'api',
+  rate: ['10/1s', '100/1m'],
+  redis: process.env['REDIS_URL'],
+});
 limiter.express({ key: (request) => request.user?.id });
-export const GET = limiter.fetch((request: Request & { id: string }) => new Response(request.id), { key: () => 'a' });
+export const GET = limiter.fetch(
+  (request: Request & { id: string }) => new Response(request.id),
+  { key: () => 'a' },
+);
 export const typed: (request: Request & { id: string }) => Promise<Response> = GET;
 export const proxy = limiter.fetch(async () => {}, { key: () => new URL('urn:user:1') });
 export const decision: Decision = await limiter.take(['a', 42], { cost: 5 });
@@ -33,7 +41,7 @@ import sluice = require('sluice-gateway');
 sluice.createLimiter('sluice.yaml').close().then(() => {});
 `;
 
-test('the published types compile in the strictest mode, as an ES module and as CommonJS', async (t) => {
+test('the published types compile strictly, as an ES module and as CommonJS', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-types-'));
   t.after(() => rmSync(folder, { recursive: true }));
   const published = join(folder, 'node_modules/sluice-gateway');
