@@ -1,5 +1,5 @@
 /** Finds settings of a limit that contradict each other or have no effect. */
-import type { AlgorithmName, Policy, WindowedPolicy } from '../algorithms/algorithm.ts';
+import type { AlgorithmName, WindowedPolicy } from '../algorithms/algorithm.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
 import { isReplicated, SHARINGS } from '../core/sharings.ts';
 import type { Rate } from '../core/types.ts';
@@ -204,49 +204,55 @@ class LimitCheck {
 
   /**
    * Checks numbers against each other, the algorithm and the cost.
-   * @param override path of their override; '': the limit itself
+   *
+   * @param override the path of their plan or override, or '' for the numbers of the limit itself
    */
   #checkNumbers(override: string, rates: readonly Rate[], burst: number | undefined): void {
     const prefix = override === '' ? '' : `${override}/`;
     const at = (i: number): string =>
       [`${prefix}rate/${i}`, `${prefix}rate`, `${prefix}burst`].find((key) => this.#written(key)) ??
       override;
-    // Several rates with a burst are an error already.
-    const numbers = { ...this.#limit, rates, burst: rates.length > 1 ? undefined : burst, max: 1 };
-    const policies = ALGORITHMS[this.#limit.algorithm]
-      .policies(numbers)
-      .map((policy, i): Policy => {
-        const { count, windowMs, calendar } = datedRate(rates[i] as Rate, this.#limit);
-        return calendar === undefined
-          ? policy
-          : { algorithm: 'calendar-window', limit: count, windowMs, end: 0 };
-      });
-    const counted = policies.filter((policy) => 'windowMs' in policy);
-    let costly = false;
-    for (const [i, policy] of counted.entries()) {
+
+    const policies = this.#policiesOf(rates, burst);
+    let isBelowCost = false;
+    for (const [i, policy] of policies.entries()) {
       const problem = algorithmOf(policy).problem?.(policy);
       if (problem !== undefined) this.#report(at(i), 'beyond-exact', problem.message, problem.hint);
-      costly = this.#checkCost(override, policy) || costly;
+      if (this.#checkCost(override, policy)) isBelowCost = true;
     }
-    if (!costly) this.#checkRatesAgainstEachOther(counted, at);
+    if (!isBelowCost) this.#checkRatesAgainstEachOther(policies, at);
   }
 
+  /** Returns the policy that would enforce each rate. */
+  #policiesOf(rates: readonly Rate[], burst: number | undefined): readonly WindowedPolicy[] {
+    // Several rates with a burst are an error already.
+    const numbers = { ...this.#limit, burst: rates.length > 1 ? undefined : burst, max: 1 };
+
+    return rates.flatMap((rate): readonly WindowedPolicy[] => {
+      const { count, windowMs, calendar } = datedRate(rate, this.#limit);
+      if (calendar !== undefined) {
+        return [{ algorithm: 'calendar-window', limit: count, windowMs, end: 0 }];
+      }
+
+      const policies = ALGORITHMS[this.#limit.algorithm].policies({ ...numbers, rates: [rate] });
+      return policies.filter((policy) => 'windowMs' in policy);
+    });
+  }
+
+  /** Reports a policy that can never allow the fixed cost, and returns whether that is the case. */
   #checkCost(override: string, policy: WindowedPolicy): boolean {
     const { request: cost } = this.#limit.cost;
     const capacity = algorithmOf(policy).capacity(policy);
     if (typeof cost !== 'number' || cost <= capacity) return false;
+
     if (this.#isBelowCost) return true;
     this.#isBelowCost = override === '';
-    const setting = capacity === policy.limit ? rateOf(policy) : `a burst of ${capacity}`;
-    // Reported at the override, unless the limit itself is too low.
-    const where = override || (this.#written('cost') ? 'cost' : 'burst');
+
+    const ownSetting = this.#written('cost') ? 'cost' : 'burst';
+    const exceeded = capacity === policy.limit ? rateOf(policy) : `a burst of ${capacity}`;
+    const message = `every request would be denied: its cost exceeds ${exceeded}`;
     const hint = `the cost is ${cost}; lower it, or raise the limit`;
-    this.#report(
-      where,
-      'cost-too-high',
-      `every request would be denied: its cost exceeds ${setting}`,
-      hint,
-    );
+    this.#report(override || ownSetting, 'cost-too-high', message, hint);
     return true;
   }
 
@@ -338,9 +344,7 @@ function firstNumberOf({ rates, burst, max }: PlanShape | OverrideShape): string
 
 const hasCounter = (algorithm: AlgorithmName): boolean => 'decide' in ALGORITHMS[algorithm];
 
-const rateOf = ({ algorithm, limit, windowMs }: WindowedPolicy): string =>
-  formatRate({
-    count: limit,
-    windowMs,
-    ...(algorithm === 'calendar-window' && { calendar: calendarUnitOf(windowMs) }),
-  });
+function rateOf({ algorithm, limit: count, windowMs }: WindowedPolicy): string {
+  if (algorithm !== 'calendar-window') return formatRate({ count, windowMs });
+  return formatRate({ count, windowMs, calendar: calendarUnitOf(windowMs) });
+}

@@ -2,6 +2,7 @@
  * The validated configuration: the settings that schema.ts declares, and values that depend on
  * several of them. Plain, frozen data.
  */
+import assert from 'node:assert';
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/algorithm.ts';
 import type { Rate, SharingName } from '../core/types.ts';
@@ -20,6 +21,7 @@ import type {
   TlsShape,
 } from './schema.ts';
 
+/** A complete configuration, with the defaults applied and the PEM files read. */
 export interface Config
   extends Omit<FileShape, 'tls' | 'server' | 'peers' | 'rateLimitService' | 'routes' | 'limits'> {
   readonly tls: ListenerTls | undefined;
@@ -40,9 +42,13 @@ export interface Address {
   readonly port: number;
 }
 
+/** The format of the rate limit headers. */
 export type HeaderStyle = FileShape['headers'];
+/** The limits for client connections. */
 export type ServerConfig = FileShape['server'] & { readonly maxConnectionsPerClient: number };
+/** The settings of the log and the access log. */
 export type LogConfig = FileShape['log'];
+/** The `redis` block, with the credentials and the TLS of its URLs applied. */
 export type RedisConfig = RedisShape;
 /** Contains the content of files instead of their paths. */
 export type ClientTls = TlsShape;
@@ -50,6 +56,7 @@ export type ClientTls = TlsShape;
 export type ListenerTls = Omit<ListenerTlsShape, 'certificates'> & {
   readonly certificates: readonly ListenerCertificate[];
 };
+/** A certificate of a listener with its private key, both as PEM text. */
 export interface ListenerCertificate {
   readonly cert: string;
   readonly key: string;
@@ -60,14 +67,20 @@ export interface ListenerCertificate {
 export type PeersConfig = PeersShape & {
   readonly discovery: { readonly dns: { readonly port: number } | undefined };
 };
+/** The `rateLimitService` block. */
 export type RateLimitSettings = Omit<RateLimitServiceShape, 'tls'> & {
   readonly tls: ListenerTls | undefined;
 };
+/** The connection to an xDS server. */
 export type XdsSettings = NonNullable<RateLimitSettings['xds']>;
+/** How tokens are verified. */
 export type JwtConfig = NonNullable<FileShape['jwt']>;
+/** How spans are exported. */
 export type TracingConfig = NonNullable<FileShape['tracing']>;
+/** A service behind the gateway. */
 export type UpstreamConfig =
   FileShape['upstreams'] extends ReadonlyMap<string, infer T> ? T : never;
+/** A route, which always has a name. */
 export type RouteConfig = Omit<RouteShape, 'requestHeaders' | 'responseHeaders' | 'limits'> & {
   readonly name: string;
   /** `paths` is the setting of the upstream. */
@@ -76,7 +89,7 @@ export type RouteConfig = Omit<RouteShape, 'requestHeaders' | 'responseHeaders' 
   readonly responseHeaders: HeaderChanges | undefined;
   readonly limits: readonly RouteLimit[];
 };
-/** `cost` replaces that of the limit. */
+/** A limit on a route. `cost` replaces the cost of the limit. */
 export type RouteLimit = { readonly name: string; readonly cost?: CostConfig | undefined };
 /** `requestHeaders` or `responseHeaders` of a route, prepared for requests. */
 export interface HeaderChanges {
@@ -113,18 +126,24 @@ export type CostConfig = Partial<LimitShape['cost']> & {
   readonly llmTokens?: { readonly cachedInput: number } | undefined;
 };
 
+/** The custom 429 response of a limit. */
 export type ResponseConfig = NonNullable<LimitShape['response']>;
+/** A limit, with the defaults that depend on other settings. */
 export type LimitConfig = Omit<LimitShape, 'cost'> &
   LimitNumbers & {
     readonly sharing: SharingName;
     readonly cost: CostConfig;
-    /** Of the configuration. */
+    /** A copy of the top-level setting. */
     readonly ipv6Prefix: number;
   };
 
+/** The TLS settings of the main listener that `rateLimitService.tls` does not offer. */
 const SERVICE_TLS = { clientAuth: 'required', redirect: undefined, publicPort: 443 } as const;
 
-/** @param file without errors */
+/** By default, one client can open this share of `server.maxConnections`. */
+const CONNECTIONS_PER_CLIENT_SHARE = 1 / 4;
+
+/** Builds the configuration from a file that has passed all checks, which filled `pem`. */
 export function buildConfig(
   file: FileShape,
   pem: PemFiles,
@@ -133,75 +152,86 @@ export function buildConfig(
   const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
   return deepFreeze({
     ...file,
-    rateLimitService: service && {
-      ...service,
-      tls: service.tls && buildListenerTls({ ...service.tls, ...SERVICE_TLS }, pem),
-      xds: service.xds && { ...service.xds, tls: service.xds.tls && readTls(service.xds.tls, pem) },
-    },
+    rateLimitService: service && buildRateLimitService(service, pem),
     extensionData,
     pemFiles: pem.texts,
     tls: tls && buildListenerTls(tls, pem),
-    server: {
-      ...server,
-      maxConnectionsPerClient:
-        server.maxConnectionsPerClient ?? Math.ceil(server.maxConnections / 4),
-    },
+    server: buildServer(server),
     redis: redis && buildRedis(redis, pem),
     peers: peers && buildPeers(peers, pem),
     data: file.data && pem.resolve(file.data),
     customers: customersOf(file),
     clientIpHeader: file.clientIpHeader.toLowerCase(),
-    etcd: etcd && {
-      ...etcd,
-      tls: etcd.endpoints[0]?.startsWith('https:') ? readTls(etcd.tls, pem) : undefined,
-    },
-    upstreams: new Map(
-      [...file.upstreams].map(([name, upstream]) => {
-        const { tls } = upstream;
-        return [name, { ...upstream, tls: tls && { ...tls, ...readTls(tls, pem) } }];
-      }),
-    ),
-    routes: file.routes.map((route, i) => ({
-      ...route,
-      name: routeName(route, i),
-      match: { ...route.match, paths: file.upstreams.get(route.upstream ?? '')?.paths ?? 'loose' },
-      requestHeaders: headerChanges(route.requestHeaders),
-      responseHeaders: headerChanges(route.responseHeaders),
-      limits: route.limits.map(({ name, cost }) => ({ name, cost: cost && costOf(cost) })),
-    })),
-    limits: new Map(
-      [...file.limits].map(([name, limit]) => {
-        const dated = <T extends { readonly rates: readonly Rate[] | undefined }>(
-          numbers: T,
-        ): T => ({
-          ...numbers,
-          rates: numbers.rates?.map((rate) => datedRate(rate, limit)),
-        });
-        const sharing = sharingOf(limit, file);
-        const cost = costOf(limit.cost);
-        return [
-          name,
-          {
-            ...limit,
-            rates: dated(limit).rates ?? [],
-            max: limit.max ?? 1,
-            plan: planOf(limit, file),
-            plans: new Map([...limit.plans].map(([plan, numbers]) => [plan, dated(numbers)])),
-            overrides: limit.overrides.map(dated),
-            sharing,
-            cost,
-            ipv6Prefix: file.ipv6Prefix,
-          },
-        ];
-      }),
-    ),
+    etcd: etcd && buildEtcd(etcd, pem),
+    upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
+    routes: file.routes.map((route, index) => buildRoute(route, index, file)),
+    limits: mapValues(file.limits, (limit) => buildLimit(limit, file)),
   });
+}
+
+function mapValues<T, U>(map: ReadonlyMap<string, T>, convert: (value: T) => U): Map<string, U> {
+  return new Map(Array.from(map, ([name, value]) => [name, convert(value)]));
+}
+
+function buildRateLimitService(service: RateLimitServiceShape, pem: PemFiles): RateLimitSettings {
+  const { tls, xds } = service;
+  return {
+    ...service,
+    tls: tls && buildListenerTls({ ...tls, ...SERVICE_TLS }, pem),
+    xds: xds && { ...xds, tls: xds.tls && readTls(xds.tls, pem) },
+  };
+}
+
+function buildServer(server: FileShape['server']): ServerConfig {
+  const byDefault = Math.ceil(server.maxConnections * CONNECTIONS_PER_CLIENT_SHARE);
+  return { ...server, maxConnectionsPerClient: server.maxConnectionsPerClient ?? byDefault };
+}
+
+function buildEtcd(etcd: NonNullable<FileShape['etcd']>, pem: PemFiles): Config['etcd'] {
+  const usesTls = etcd.endpoints.some((endpoint) => endpoint.startsWith('https:'));
+  return { ...etcd, tls: usesTls ? readTls(etcd.tls, pem) : undefined };
+}
+
+function buildUpstream(upstream: UpstreamConfig, pem: PemFiles): UpstreamConfig {
+  const { tls } = upstream;
+  return { ...upstream, tls: tls && { ...tls, ...readTls(tls, pem) } };
+}
+
+function buildRoute(route: RouteShape, index: number, file: FileShape): RouteConfig {
+  const upstream = route.upstream === undefined ? undefined : file.upstreams.get(route.upstream);
+  return {
+    ...route,
+    name: routeName(route, index),
+    match: { ...route.match, paths: upstream?.paths ?? 'loose' },
+    requestHeaders: headerChanges(route.requestHeaders),
+    responseHeaders: headerChanges(route.responseHeaders),
+    limits: route.limits.map(({ name, cost }) => ({ name, cost: cost && costOf(cost) })),
+  };
+}
+
+function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
+  const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
+    rates?.map((rate) => datedRate(rate, limit));
+
+  return {
+    ...limit,
+    rates: dated(limit.rates) ?? [],
+    max: limit.max ?? 1,
+    plan: planOf(limit, file),
+    plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
+    overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
+    sharing: sharingOf(limit, file),
+    cost: costOf(limit.cost),
+    ipv6Prefix: file.ipv6Prefix,
+  };
 }
 
 /** Applies the defaults that depend on other settings. */
 function costOf({ request, response, llmTokens }: LimitShape['cost']): CostConfig {
+  const dependsOnResponse = response !== undefined || llmTokens !== undefined;
+  const defaultRequest = dependsOnResponse ? 0 : 1;
   return {
-    request: request ?? (response === undefined && llmTokens === undefined ? 1 : 0),
+    request: request ?? defaultRequest,
     response,
     llmTokens: llmTokens && { ...llmTokens, cachedInput: llmTokens.cachedInput ?? llmTokens.input },
   };
@@ -224,8 +254,10 @@ function buildListenerTls(tls: ListenerTlsShape, pem: PemFiles): ListenerTls {
     ...tls,
     clientCa: tls.clientCa && pem.text(tls.clientCa),
     certificates: tls.certificates.map((files) => {
-      const cert = pem.text(files.cert) ?? '';
-      return { cert, key: pem.text(files.key) ?? '', hosts: hostsOf(cert) };
+      const cert = pem.text(files.cert);
+      const key = pem.text(files.key);
+      assert(cert !== undefined && key !== undefined, 'the checks have read all PEM files');
+      return { cert, key, hosts: hostsOf(cert) };
     }),
   };
 }
@@ -305,15 +337,13 @@ export function customersOf(
 
 /** Where the name of the plan is: by default, where all other limits have it. */
 function planOf({ plan, plans }: LimitShape, { limits }: Limits): readonly KeySource[] | undefined {
-  return (
-    plan ??
-    (plans.size > 0
-      ? common([...limits.values()].flatMap(({ plan }) => (plan ? [plan] : [])))
-      : plan)
-  );
+  if (plan !== undefined || plans.size === 0) return plan;
+
+  const written = Array.from(limits.values(), (limit) => limit.plan);
+  return common(written.filter((source) => source !== undefined));
 }
 
-/** The value of all entries; undefined if they differ. */
+/** Returns the value that all entries have, or undefined if they differ. */
 function common<T>(values: readonly T[]): T | undefined {
   return values.every((value) => isDeepStrictEqual(value, values[0])) ? values[0] : undefined;
 }

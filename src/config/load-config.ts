@@ -65,7 +65,7 @@ type FileLoadResult = LoadResult & { readonly text: string | undefined };
  * Synchronous.
  */
 export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}): FileLoadResult {
-  const whole = (line: number, error: ErrorDescription): FileLoadResult => ({
+  const failAt = (line: number, error: ErrorDescription): FileLoadResult => ({
     errors: [{ file, line, column: Math.min(1, line), path: '', hint: undefined, ...error }],
     text: undefined,
   });
@@ -73,11 +73,11 @@ export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}
   try {
     bytes = readFileSync(file);
   } catch (error) {
-    return whole(0, { code: 'unreadable', message: `cannot be read: ${unreadableReason(error)}` });
+    return failAt(0, { code: 'unreadable', message: `cannot be read: ${unreadableReason(error)}` });
   }
-  if (bytes.length > MAX_CONFIG_BYTES) return whole(1, tooLarge);
+  if (bytes.length > MAX_CONFIG_BYTES) return failAt(1, TOO_LARGE);
   if (!isUtf8(bytes)) {
-    return whole(firstLineNotUtf8(bytes), {
+    return failAt(firstLineNotUtf8(bytes), {
       code: 'not-utf8',
       message: 'this line is not UTF-8',
       hint: 'save the file as UTF-8',
@@ -87,7 +87,7 @@ export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}
   return { ...loadConfig(text, file, env, options), text };
 }
 
-const tooLarge = {
+const TOO_LARGE = {
   code: 'too-large',
   message: `the file is larger than ${formatSize(MAX_CONFIG_BYTES)}`,
 } as const;
@@ -95,7 +95,7 @@ const tooLarge = {
 function firstLineNotUtf8(bytes: Buffer): number {
   let start = 0;
   for (let line = 1; ; line++) {
-    const end = bytes.indexOf(10, start);
+    const end = bytes.indexOf('\n', start);
     if (end < 0 || !isUtf8(bytes.subarray(start, end))) return line;
     start = end + 1;
   }
@@ -115,7 +115,7 @@ export function loadConfig(
   const plain = text.startsWith('\uFEFF') ? text.slice(1) : text;
   const errors = new ConfigErrorList(fileName, plain);
   if (plain.length > MAX_CONFIG_BYTES) {
-    errors.add(0, '', tooLarge);
+    errors.add(0, '', TOO_LARGE);
     return { errors: errors.sorted() };
   }
 

@@ -1,9 +1,11 @@
+/** Reads and validates the certificates, keys and other files that a configuration names. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { codeOf, reasonOf } from '../core/errors.ts';
 import { describeFolder } from '../core/file-watcher.ts';
 
+/** The content of a file, or an error that continues a sentence after the name of the file. */
 export type PemReading =
   | { readonly text: string }
   | { readonly error: string; readonly hint?: string };
@@ -19,7 +21,7 @@ export class PemFiles {
   readonly #directory: string;
   readonly #read = new Map<string, PemReading>();
 
-  /** @param directory for relative paths */
+  /** Relative paths start at `directory`. */
   constructor(directory: string) {
     this.#directory = directory;
   }
@@ -29,7 +31,7 @@ export class PemFiles {
     return resolve(this.#directory, path);
   }
 
-  /** Why a text file cannot be read; undefined: it can. */
+  /** Returns why a text file cannot be read, or undefined if it is readable. */
   unreadable(path: string): string | undefined {
     const reading = readText(this.resolve(path), 'a list');
     return 'error' in reading ? reading.error : undefined;
@@ -61,7 +63,7 @@ export class PemFiles {
     return folder;
   }
 
-  /** The content of a file after {@link read}; undefined: it is invalid. */
+  /** Returns the content of a file after {@link read}, or undefined if it was unreadable. */
   text(path: string): string | undefined {
     const reading = this.#read.get(path);
     return reading !== undefined && 'text' in reading ? reading.text : undefined;

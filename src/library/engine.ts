@@ -1,4 +1,7 @@
-/** Decides for applications, without HTTP. */
+/**
+ * The limiter behind `createLimiter`. It decides on the calls of an application and on the requests
+ * of adapters, with the limiter of the gateway running in the application's process.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock, withDeadline } from '../core/clock.ts';
@@ -31,56 +34,88 @@ const START_MS = 5_000;
 /** The wait after a denial without a counter, such as the denial of a blocked key. */
 const DEFAULT_RETRY_MS = 60_000;
 
+/** The connections and counters that one or more limiters use. */
+interface Instance {
+  /** The settings of the open limiters. The last limiter to close also closes the instance. */
+  readonly users: Set<LibraryConfig>;
+  /** Resolves when the start has ended, even if Redis or the peers were unreachable. */
+  readonly started: Promise<InstanceLimiter>;
+  /** Resolves like `started`, but after {@link START_MS} at the latest. */
+  readonly ready: Promise<InstanceLimiter>;
+}
+
 /**
  * Limiters with the same Redis or peers share a connection, and the part of a limit that applies
- * during an outage.
+ * during an outage. The key is `LibraryConfig.shared`, or the settings of a limiter that counts
+ * alone.
  */
 const instances = new Map<string | LibraryConfig, Instance>();
-type Instance = ReturnType<typeof createInstance>;
 
-function createInstance({ config, logger }: LibraryConfig) {
-  const limiter = InstanceLimiter.create(config, {
+function createInstance(settings: LibraryConfig): Instance {
+  const created = InstanceLimiter.create(settings.config, {
     clock: systemClock,
     random: systemRandom,
     telemetry: silentTelemetry,
-    logger,
+    logger: settings.logger,
     instance: systemRandom.hex(8),
     counterBytes: Math.min(memoryBudget().counters, MAX_COUNTER_BYTES),
   });
-  const start = async (created: InstanceLimiter): Promise<InstanceLimiter> => {
-    // Only customers need records, and the first calls would wait for them.
-    await created.start(config.customers !== undefined).catch((error: unknown) => {
-      new ErrorLog(systemClock, logger).reportIfBug('start', error);
-      logger.error({ reason: reasonOf(error) }, 'limits are not shared, applying onFailure');
-      return created.sharing.redis?.strategy.start();
-    });
-    await created.sharing.redis?.heartbeat.start();
-    return created;
-  };
-  const started = limiter.then(start);
-  const ready = withDeadline(systemClock, START_MS, started, () => new Error('late')).catch(
-    () => limiter,
-  );
-  return { users: new Set<LibraryConfig>(), started, ready };
+
+  const started = created.then((limiter) => start(limiter, settings));
+  const startedInTime = withDeadline(systemClock, START_MS, started, () => new Error('late'));
+  // After the deadline, calls are decided by `onFailure` while the start goes on.
+  const ready = startedInTime.catch(() => created);
+  return { users: new Set(), started, ready };
 }
 
+/**
+ * Connects to Redis or the peers. A failure is logged, because it must not stop the application.
+ */
+async function start(limiter: InstanceLimiter, settings: LibraryConfig): Promise<InstanceLimiter> {
+  const { config, logger } = settings;
+  // Only customers need records, and the first calls would wait for them.
+  const needsRecords = config.customers !== undefined;
+
+  try {
+    await limiter.start(needsRecords);
+  } catch (error) {
+    new ErrorLog(systemClock, logger).reportIfBug('start', error);
+    logger.error({ reason: reasonOf(error) }, 'limits are not shared, applying onFailure');
+    await limiter.sharing.redis?.strategy.start();
+  }
+
+  await limiter.sharing.redis?.heartbeat.start();
+  return limiter;
+}
+
+/**
+ * Applies the limits of one `createLimiter` call. `take`, `reserve`, `reset` and `close` are
+ * properties, so that applications can pass them on without binding them.
+ */
 export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 'close'> {
+  /** Validates the keys that an application passes, and converts them to text. */
   readonly keyTexts: KeyTextReader;
   readonly #settings: LibraryConfig;
   readonly #names: readonly string[];
   readonly #instance: Instance;
   readonly #limits: Promise<CompiledLimits>;
+  /** The prepared limits of each middleware, by its array of names. */
   readonly #sets = new WeakMap<readonly string[], LimitSet>();
   /** All limits, for `take` and `reserve`. The first call prepares them. */
   #keyLimits: KeyLimits | undefined = undefined;
 
-  /** @throws TypeError if another limiter has the same name and other rates */
+  /**
+   * Joins the instance with the same Redis or peers, or starts a new instance in the background.
+   *
+   * @throws TypeError if another limiter has the same name and other rates
+   */
   constructor(settings: LibraryConfig) {
     const { shared = settings, config } = settings;
     const instance = instances.get(shared) ?? createInstance(settings);
     checkSameRates(settings, instance.users);
     instances.set(shared, instance);
     instance.users.add(settings);
+
     this.#settings = settings;
     this.#names = [...config.limits.keys()];
     this.keyTexts = new KeyTextReader(config.limits);
@@ -90,8 +125,9 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
 
   /**
    * Decides on a request. Waits for the start. An outage never rejects it.
-   * @param limits the same array for each request, because it is prepared once
-   * @param keys replace the keys in the request. For a limit without one, `whenMissing` applies
+   *
+   * @param limits the names of the limits. Each array is prepared once, so callers should reuse it
+   * @param keys replace the keys in the request. For a limit without a key, `whenMissing` applies
    */
   async decide(
     request: LimitedRequest,
@@ -106,39 +142,57 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     return keys === undefined ? set.decide(request) : set.decideWithKeys(request, keys);
   }
 
+  /**
+   * Charges a known cost to all limits, or to none if a limit denies the call.
+   *
+   * @throws TypeError for an invalid key or cost, or a concurrency limit
+   */
   take: Limiter['take'] = async (key, { cost = 1 } = {}) => {
-    const evaluation = await this.#evaluate(key, { units: whole(cost), isEstimate: false });
+    const evaluation = await this.#evaluate(key, { units: checkedCost(cost), isEstimate: false });
     if (evaluation.isAllowed) evaluation.settle();
     if (evaluation.hasPermits) {
       throw new TypeError('take: a concurrency limit needs reserve and settle');
     }
-    return describe(evaluation);
+    return decisionOf(evaluation);
   };
 
+  /**
+   * Charges an estimate. The first call of `settle` corrects it and releases concurrency permits.
+   *
+   * @throws TypeError for an invalid key or cost
+   */
   reserve: Limiter['reserve'] = async (key, { cost = 1 } = {}) => {
-    const evaluation = await this.#evaluate(key, { units: whole(cost), isEstimate: true });
+    const evaluation = await this.#evaluate(key, { units: checkedCost(cost), isEstimate: true });
 
     let unsettled = evaluation.isAllowed ? evaluation : undefined;
     const settle = (units?: number): void => {
       if (unsettled === undefined) return;
       if (units !== undefined) {
-        for (const applied of unsettled.limits) unsettled.correct(applied, whole(units));
+        for (const applied of unsettled.limits) unsettled.correct(applied, checkedCost(units));
       }
       unsettled.settle();
       unsettled = undefined;
     };
-    return { ...describe(evaluation), settle };
+    return { ...decisionOf(evaluation), settle };
   };
 
+  /**
+   * Resets the counters of a key in all limits.
+   *
+   * @throws TypeError for an invalid key
+   */
   reset: Limiter['reset'] = async (key) => {
     const texts = this.keyTexts.read(key, this.#names);
     const { keys } = await this.#limits;
     await Promise.all(Array.from(texts, ([name, text]) => keys.reset(name, text)));
   };
 
+  /** Leaves the instance, and closes its connections if no other limiter uses them. */
   close: Limiter['close'] = async () => {
     const { users, started } = this.#instance;
-    if (!users.delete(this.#settings) || users.size > 0) return;
+    const wasOpen = users.delete(this.#settings);
+    if (!wasOpen || users.size > 0) return;
+
     instances.delete(this.#settings.shared ?? this.#settings);
     await keepAlive(started.then((limiter) => limiter.close()));
   };
@@ -164,12 +218,13 @@ function checkSameRates({ config }: LibraryConfig, others: Iterable<LibraryConfi
   }
 }
 
-function whole(units = 0): number {
+/** @throws TypeError unless the cost is a whole number in the supported range */
+function checkedCost(units = 0): number {
   if (Number.isInteger(units) && units >= 0 && units <= MAX_COST) return units;
   throw new TypeError(`cost: must be a whole number from 0 to ${MAX_COST}`);
 }
 
-function describe(evaluation: Evaluation): Decision {
+function decisionOf(evaluation: Evaluation): Decision {
   const { isAllowed, remaining, denied, shadowDenied } = evaluation;
   return {
     allowed: isAllowed,

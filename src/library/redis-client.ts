@@ -45,6 +45,7 @@ interface Server {
 
 const DEFAULT_HOST = 'localhost';
 const DEFAULT_PORT = 6379;
+/** The options of a node-redis socket that belong to TLS. */
 const TLS_OPTIONS: ReadonlySet<string> = new Set([
   'ca',
   'cert',
@@ -75,6 +76,8 @@ export function accessOfClient(redis: unknown): RedisAccess | undefined {
   const server = options.host === undefined ? nodeRedisServer(options) : ioredisServer(options);
   const address = addressOf(server, options.path ?? options.socket?.path);
   const { database, username, password } = server;
+  // The options go to `tls.connect` unchanged, which accepts more than a file can set: buffers,
+  // `pfx` or `checkServerIdentity`.
   const tls = server.tls as RedisConfig['tls'];
   const url = { address, database, tls: Boolean(tls), username: undefined, password: undefined };
   return { url, username, password, tls };
@@ -88,8 +91,14 @@ function addressOf({ host, port }: Server, socketPath: string | undefined): Addr
 
 function ioredisServer({ host, port, db, username, password, tls }: IoredisOptions): Server {
   // Missing credentials are null.
-  const credentials = { username: username ?? undefined, password: password ?? undefined };
-  return { host, port, database: db, ...credentials, tls };
+  return {
+    host,
+    port,
+    database: db,
+    username: username ?? undefined,
+    password: password ?? undefined,
+    tls,
+  };
 }
 
 function nodeRedisServer(options: NodeRedisOptions): Server {
