@@ -238,13 +238,13 @@ const ASSUMED_INSTANCES = 5;
 /** Warns of limits that are too small for replicas. */
 function checkShares({ rates = [], sharing }: LimitShape, path: string, subject: Subject): void {
   const instances = subject.file.peers?.discovery.hosts?.length ?? ASSUMED_INSTANCES;
-  const minCount = MIN_SHARE * instances;
-  const small = rates.find(({ count }) => count < minCount);
+  const small = rates.find(({ count }) => count < MIN_SHARE * instances);
   if (small === undefined) return;
 
   const rate = formatRate(small);
   const message = `${rate} is too small for sharing: ${sharing} on ${instances} instances`;
   const hint =
-    `clients within the limit would be denied; use random-leaders, or at least ${minCount}`;
+    'clients within the limit would be denied; ' +
+    `use random-leaders, or at least ${MIN_SHARE * instances}`;
   warner(subject, 'small-share').atValue(`${path}/sharing`, message, hint);
 }
