@@ -4,6 +4,7 @@
 import type { Pair, Scalar } from 'yaml';
 import { isMap, isPair, isScalar, parseDocument } from 'yaml';
 
+/** A value of the chart, as a row of the table in its documentation. */
 export interface ValueRow {
   /** `image.tag`. */
   readonly path: string;

@@ -124,6 +124,7 @@ function copyrightNoticeOf(source: string): string[] {
   return comment === null ? [] : [comment[0].replace(/^\/\/ ?/gm, '').trim()];
 }
 
+/** Returns each license text once, with the bundled packages that use it. */
 export function licenses(packages: readonly BundledPackage[]): string {
   const users = Map.groupBy(packages, licenseOf);
   return Array.from(

@@ -5,6 +5,7 @@ export interface ClientResponse {
   readonly isAllowed: boolean;
 }
 
+/** How far the decisions for one client were from those of a single, exact limiter. */
 export interface ClientAccuracy {
   /** Requests that were allowed above the limit. */
   readonly excess: number;

@@ -24,6 +24,7 @@ export interface Setting {
   readonly checkout?: string;
 }
 
+/** A server that has been started for a benchmark. */
 export interface Running {
   /** Where it accepts the load, such as `http://127.0.0.1:8080`. */
   readonly origin: string;
@@ -34,6 +35,7 @@ export interface Running {
   stop(): Promise<void>;
 }
 
+/** The server to which all contestants forward their requests. */
 export interface Upstream extends Running {
   /** Accepts HTTP/2 without TLS. */
   readonly http2Port: number;

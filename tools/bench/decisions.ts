@@ -26,6 +26,7 @@ import type { ReplicatedOptions } from '../../src/sharing/replicated/replicated-
 import type { Check, Strategy } from '../../src/sharing/strategy.ts';
 import { facts } from '../../test/limiter/setup.ts';
 import { PeerNet } from '../../test/support/peer-net.ts';
+import { quantile } from './quantile.ts';
 
 /** What a route without limits needs to know about callers. */
 const NO_LIMITS = { readsToken: false, enforcesToken: false, enforcesCustomer: false };
@@ -75,10 +76,6 @@ const WAYS: Readonly<Record<string, () => Strategy>> = {
   mesh: () => new MeshStrategy(options()),
   gossip: () => new GossipStrategy({ ...options(), fanout: 3 }),
 };
-
-function quantile(sorted: Float64Array, q: number): number {
-  return sorted[Math.min(sorted.length - 1, Math.floor(q * sorted.length))] ?? 0;
-}
 
 /** Nanoseconds per decision, including about 30 ns for reading the clock. */
 function time(strategy: Strategy, groups: readonly (readonly Check[])[], into: Float64Array): void {

@@ -14,6 +14,7 @@ import type { Redis } from '../../test/support/redis.ts';
 
 const TIMEOUT_MS = 2_000;
 
+/** One of the instances that share a Redis, reduced to its sharing strategy. */
 export interface Member {
   readonly strategy: RemoteStrategy;
   /** Checks that reached Redis. */
@@ -21,6 +22,7 @@ export interface Member {
   close(): Promise<void>;
 }
 
+/** Connects an instance to Redis, as one of `live` instances. */
 export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<Member> {
   const connection = new RedisConnection({
     address: { host: '127.0.0.1', port: redis.port, database: 0 },
@@ -59,6 +61,7 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
   return made;
 }
 
+/** What a load has asked of the instances, and what they have allowed. */
 export interface Pressed {
   readonly offered: number;
   readonly admitted: number;

@@ -6,8 +6,10 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import type { createLimiter } from '../../src/library/types/index.d.ts';
 
+/** The algorithms with which libraries are compared. */
 export type Algorithm = 'fixed-window' | 'sliding-window' | 'token-bucket';
 
+/** The library that a process measures, and its limit. */
 export interface LibrarySetting {
   readonly library: keyof typeof LIBRARIES;
   readonly algorithm: Algorithm;
@@ -23,6 +25,7 @@ export interface Load {
   readonly key?: string;
 }
 
+/** What a process reports after a load. */
 export interface LoadResult {
   readonly checks: number;
   readonly allowed: number;
@@ -31,6 +34,7 @@ export interface LoadResult {
   readonly p99Ms: number;
 }
 
+/** What a process reports when its library is ready. */
 export interface Started {
   /** From the import of the library to its first decision. */
   readonly startMs: number;

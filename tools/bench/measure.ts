@@ -8,6 +8,7 @@ import { cpuMicroseconds } from './process.ts';
 import { runLoad } from './run-load.ts';
 import type { Scenario } from './scenarios.ts';
 
+/** The servers and files that all measurements of a run share. */
 export interface Bench {
   readonly dir: string;
   readonly certificate: KeyPair;
@@ -16,6 +17,7 @@ export interface Bench {
   readonly seconds: number;
 }
 
+/** One measurement of one proxy in one scenario. */
 export interface Sample {
   /** CPU microseconds per request, user and system. */
   readonly proxyMicros: number;
@@ -58,6 +60,7 @@ export interface Prepared {
   stop(): Promise<void>;
 }
 
+/** Starts a proxy for a scenario, and returns it ready to be measured. */
 export async function prepare(
   bench: Bench,
   scenario: Scenario,

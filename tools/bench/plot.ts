@@ -21,6 +21,7 @@ const STYLE = `
     .sluice { fill: #3fb68b }
   }`;
 
+/** Draws the CPU time per request of each proxy as a bar chart in SVG. */
 export function formatPlot(results: Results): string {
   const scenarios = results.scenarios.map((scenario) => ({
     title: scenario.title,

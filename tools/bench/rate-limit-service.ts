@@ -30,6 +30,7 @@ import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';
 import { requireServer } from '../../test/support/servers.ts';
 import { cpuMicroseconds } from './process.ts';
+import { quantile, upperMedian } from './quantile.ts';
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -184,13 +185,9 @@ async function measure({ service, redis }: Contestant): Promise<Sample> {
   return {
     serviceMicros: (serviceAfter - serviceBefore) / times.length,
     redisMicros: (redisAfter - redisBefore) / times.length,
-    p50Ms: times[Math.floor(times.length * 0.5)] ?? 0,
-    p99Ms: times[Math.floor(times.length * 0.99)] ?? 0,
+    p50Ms: quantile(times, 0.5),
+    p99Ms: quantile(times, 0.99),
   };
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
 }
 
 installServers(['redis-server', 'ratelimit']);
@@ -212,13 +209,13 @@ try {
   process.stdout.write('| --- | ---: | ---: | ---: | ---: | ---: |\n');
   for (const { name, samples } of contestants) {
     const columns = [
-      median(samples.map(({ serviceMicros }) => serviceMicros)).toFixed(1),
-      median(samples.map(({ redisMicros }) => redisMicros)).toFixed(1),
-      median(samples.map(({ serviceMicros, redisMicros }) => serviceMicros + redisMicros)).toFixed(
-        1,
-      ),
-      median(samples.map(({ p50Ms }) => p50Ms)).toFixed(2),
-      median(samples.map(({ p99Ms }) => p99Ms)).toFixed(2),
+      upperMedian(samples.map(({ serviceMicros }) => serviceMicros)).toFixed(1),
+      upperMedian(samples.map(({ redisMicros }) => redisMicros)).toFixed(1),
+      upperMedian(
+        samples.map(({ serviceMicros, redisMicros }) => serviceMicros + redisMicros),
+      ).toFixed(1),
+      upperMedian(samples.map(({ p50Ms }) => p50Ms)).toFixed(2),
+      upperMedian(samples.map(({ p99Ms }) => p99Ms)).toFixed(2),
     ];
     process.stdout.write(`| ${name} | ${columns.join(' | ')} |\n`);
   }

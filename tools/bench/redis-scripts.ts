@@ -15,6 +15,7 @@ import type { Check } from '../../src/sharing/strategy.ts';
 import type * as VirtualScripts from '../../test/algorithms/support/virtual-scripts.ts';
 import { TIME_KEY } from '../../test/algorithms/support/virtual-scripts.ts';
 import { startRedis } from '../../test/support/redis.ts';
+import { upperMedian } from './quantile.ts';
 
 const CHECKS = 1_000;
 const PASSES = 36;
@@ -115,10 +116,6 @@ async function cost(
   return ((await cpuMicroseconds()) - started) / checks;
 }
 
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
-}
-
 const versions = {
   before: await loadVersion(resolve(before)),
   after: await loadVersion(join(import.meta.dirname, '../..')),
@@ -168,9 +165,9 @@ for (const [label, policyBefore, policy, size, stepMs, keyCount = CHECKS] of [
     if (round > 0) costs.push(costOf);
   }
   const numbers = [
-    median(costs.map((each) => each.before)),
-    median(costs.map((each) => each.after)),
-    median(costs.map((each) => each.after / each.before)),
+    upperMedian(costs.map((each) => each.before)),
+    upperMedian(costs.map((each) => each.after)),
+    upperMedian(costs.map((each) => each.after / each.before)),
   ];
   process.stdout.write(
     `| ${label} | ${numbers.map((number) => number.toFixed(2)).join(' | ')} |\n`,

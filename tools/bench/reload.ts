@@ -18,6 +18,7 @@ import { startGateway } from '../../test/support/gateway-process.ts';
 import { Connection, formatRequest } from '../../test/support/http.ts';
 import { startUpstream } from './contestants/nginx.ts';
 import { cpuMicroseconds } from './process.ts';
+import { upperMedian } from './quantile.ts';
 
 const CONNECTIONS = 8;
 const ROUNDS = 9;
@@ -131,8 +132,6 @@ async function costOf(route: number): Promise<number> {
 }
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const median = (numbers: readonly number[]): number =>
-  numbers.toSorted((a, b) => a - b)[numbers.length >> 1] ?? 0;
 
 print(`${routes} routes, ${CONNECTIONS} connections\n`);
 print('| | longest delay of a request |\n| --- | ---: |');
@@ -163,7 +162,7 @@ for (let i = 0; i < ROUNDS; i++) {
   last.push(await costOf(routes - 1));
 }
 print('\n| | CPU time per request (median) |\n| --- | ---: |');
-print(`| first route | ${median(first).toFixed(0)} µs |`);
-print(`| last route | ${median(last).toFixed(0)} µs |`);
+print(`| first route | ${upperMedian(first).toFixed(0)} µs |`);
+print(`| last route | ${upperMedian(last).toFixed(0)} µs |`);
 await upstream.stop();
 rmSync(folder, { recursive: true, force: true });

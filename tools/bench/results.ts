@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import type { Sample } from './measure.ts';
 
+/** All samples of a run, as they are written to a JSON file. */
 export interface Results {
   readonly machine: string;
   /** Duration of each measurement. */
@@ -9,6 +10,7 @@ export interface Results {
   readonly scenarios: readonly ScenarioResult[];
 }
 
+/** The samples of all proxies in one scenario. */
 export interface ScenarioResult {
   readonly id: string;
   readonly title: string;
@@ -19,6 +21,7 @@ export interface ScenarioResult {
   readonly proxies: Readonly<Record<string, (Sample | null)[]>>;
 }
 
+/** The rounds of one proxy in one scenario, reduced to a row of the table. */
 export interface Summary {
   readonly name: string;
   /** Medians over the rounds. CPU time is that of the proxy, its limiter and Redis. */
@@ -31,6 +34,7 @@ export interface Summary {
   readonly maxRatio: number;
 }
 
+/** Compares each proxy with the first, and leaves out proxies that failed in every round. */
 export function summarize({ proxies }: ScenarioResult): Summary[] {
   const baseline = Object.values(proxies)[0] ?? [];
   return Object.entries(proxies).flatMap(([name, rounds]) => {
@@ -58,6 +62,7 @@ export function summarize({ proxies }: ScenarioResult): Summary[] {
   });
 }
 
+/** Returns a table with a row for each proxy in each scenario. */
 export function formatTable(results: Results): string {
   const rows = results.scenarios.flatMap((scenario) =>
     summarize(scenario).map(({ name, micros, ratio, minRatio, maxRatio, p99Ms }, i) => [
@@ -86,6 +91,7 @@ function totalMicros({ proxyMicros, redisMicros }: Sample): number {
   return proxyMicros + redisMicros;
 }
 
+/** Returns the middle value, the mean of the two in the middle, or NaN without values. */
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
   const middle = (sorted.length - 1) / 2;

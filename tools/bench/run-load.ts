@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { requireServer } from '../../test/support/servers.ts';
 
+/** The requests that a load generator sends. */
 export interface Load {
   /** An empty folder for temporary files. */
   readonly dir: string;
@@ -21,6 +22,7 @@ export interface Load {
   readonly rate: number | undefined;
 }
 
+/** What a load generator has measured. */
 export interface LoadResult {
   readonly requests: number;
   readonly seconds: number;
@@ -32,6 +34,7 @@ export interface LoadResult {
   readonly p99Ms: number;
 }
 
+/** Sends a load with wrk, or with h2load for HTTP/2. Rejects if no request was answered. */
 export async function runLoad(load: Load, seconds: number): Promise<LoadResult> {
   const list = join(load.dir, 'urls');
   writeFileSync(list, `${load.urls.join('\n')}\n`);
@@ -50,16 +53,13 @@ async function runWrk(
     '--threads=1',
     `--connections=${connections}`,
     `--duration=${duration}s`,
-    ...[
-      '--script',
-      join(import.meta.dirname, 'load.lua'),
-      urls[0] ?? '',
-      '--',
-      list,
-      String(pauseMs),
-      String(connections),
-      String(bodyBytes),
-    ],
+    `--script=${join(import.meta.dirname, 'load.lua')}`,
+    urls[0] ?? '',
+    '--',
+    list,
+    String(pauseMs),
+    String(connections),
+    String(bodyBytes),
   ]);
   const numbers = /^BENCH (.*)$/m.exec(stdout)?.[1]?.split(' ').map(Number) ?? [];
   const [requests = 0, microseconds = 0, denied = 0, failed = 0, p50 = 0, p99 = 0] = numbers;
@@ -81,14 +81,9 @@ async function runH2load(
   const log = join(dir, 'responses');
   writeFileSync(log, '');
   await promisify(execFile)(requireServer('h2load'), [
-    ...[
-      '--clients',
-      String(connections),
-      '--max-concurrent-streams',
-      '10',
-      '--duration',
-      String(seconds),
-    ],
+    `--clients=${connections}`,
+    '--max-concurrent-streams=10',
+    `--duration=${seconds}`,
     `--log-file=${log}`,
     `--input-file=${list}`,
     '--header=x-api-key: client',

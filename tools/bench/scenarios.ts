@@ -8,6 +8,7 @@ import { startHttpProxy } from './contestants/http-proxy.ts';
 import { startNginx } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
 
+/** A kind of traffic, and the proxies that are compared under it. */
 export interface Scenario extends Partial<Pick<Setting, 'counters' | 'http2' | 'tls'>> {
   readonly id: string;
   readonly title: string;

@@ -15,6 +15,7 @@ import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { decodeCounters, encodeCounters } from '../../src/sharing/replicated/counter-codec.ts';
 import type { CounterMessage } from '../../src/sharing/replicated/counter-message.ts';
+import { upperMedian } from './quantile.ts';
 
 const ROUNDS = 7;
 const A = { address: '10.0.0.1:7946', incarnation: 1_700_000_000_000 };
@@ -42,13 +43,13 @@ async function compare(title: string, rows: readonly Row[]): Promise<void> {
       if (round >= 0) samples[i]?.push((user + system) / row.count);
     }
   }
-  const median = (values: readonly number[]): number =>
-    [...values].sort((x, y) => x - y)[values.length >> 1] ?? 0;
   process.stdout.write(`\n| ${title} | CPU µs | relative to the first |\n| --- | ---: | ---: |\n`);
   for (const [i, row] of rows.entries()) {
     const own = samples[i] ?? [];
-    const ratio = median(own.map((value, round) => value / (samples[0]?.[round] ?? 1)));
-    process.stdout.write(`| ${row.name} | ${median(own).toFixed(2)} | ${ratio.toFixed(2)} |\n`);
+    const ratio = upperMedian(own.map((value, round) => value / (samples[0]?.[round] ?? 1)));
+    process.stdout.write(
+      `| ${row.name} | ${upperMedian(own).toFixed(2)} | ${ratio.toFixed(2)} |\n`,
+    );
   }
 }
 

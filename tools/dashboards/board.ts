@@ -22,12 +22,14 @@ export const CHOSEN = 'job=~"$job",instance=~"$instance"';
 /** Includes at least four scrapes at any interval. */
 export const RANGE = '[$__rate_interval]';
 
+/** A PromQL expression, and the name of its series in a panel. */
 export interface Query {
   readonly expr: string;
   /** `{{label}}` becomes the value of a label. */
   readonly legend: string;
 }
 
+/** One graph or number on a dashboard. */
 export interface Panel {
   readonly title: string;
   readonly description: string;
@@ -42,11 +44,13 @@ export interface Panel {
   readonly stacked?: boolean;
 }
 
+/** Panels under a common heading. */
 export interface Row {
   readonly title: string;
   readonly panels: readonly Panel[];
 }
 
+/** A dashboard, without the details of Grafana's format. */
 export interface Board {
   readonly uid: string;
   readonly title: string;

@@ -16,6 +16,7 @@ const READY_WITHIN_MS = 60_000;
 /** The path in the packages for Debian and Red Hat. GF_PATHS_HOME overrides it. */
 const HOME = '/usr/share/grafana';
 
+/** The running Grafana of the demo. Disposing of it stops it. */
 export interface Grafana extends AsyncDisposable {
   readonly url: string;
 }

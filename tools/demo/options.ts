@@ -4,6 +4,7 @@ import type { Ports } from './ports.ts';
 import { listPorts } from './ports.ts';
 import { GREEDY_CLIENT, INSTANCE_COUNT } from './shop.ts';
 
+/** What the command line of the demo has asked for. */
 export interface DemoOptions {
   /** Whether to check the Grafana dashboards and exit, instead of telling the story. */
   readonly check: boolean;

@@ -19,6 +19,7 @@ export interface Ports {
   readonly grafana: number | undefined;
 }
 
+/** Returns the ports of all programs of the demo as one list. */
 export function listPorts({ gateways, admins, redis, prometheus, grafana }: Ports): number[] {
   return [...gateways, ...admins, redis, prometheus, grafana].filter((port) => port !== undefined);
 }

@@ -24,6 +24,7 @@ export interface Stores {
   readonly etcdUrl: string | undefined;
 }
 
+/** Where one instance of the demo listens, and where it finds its peers. */
 export interface InstanceAddresses {
   readonly listen: string;
   readonly admin: string;

@@ -28,6 +28,7 @@ const PATIENTLY = { within: 60_000, every: 200 };
 const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
 const MAX_START_ATTEMPTS = 3;
 
+/** The running programs of the demo. Disposing of the stack stops them. */
 export interface Stack extends AsyncDisposable {
   readonly instances: readonly Gateway[];
   readonly limits: readonly ShopLimit[];

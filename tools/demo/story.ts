@@ -11,6 +11,7 @@ import { NO_WAVE, ROUND_SECONDS } from './traffic.ts';
 const ATTACK_ROUNDS = 3;
 const OUTAGE_ROUNDS = 2;
 
+/** Leads through the demo, and shows on the screen what the traffic experiences. */
 export class Story {
   readonly #stack: Stack;
   readonly #traffic: Traffic;

@@ -33,6 +33,7 @@ export interface Wave {
 
 export const NO_WAVE: Wave = { limits: [], requestsPerLimit: 0 };
 
+/** The outcome of one request of the demo. */
 export interface Reply {
   /** Index of the instance that got the request. */
   readonly instance: number;
@@ -43,6 +44,7 @@ export interface Reply {
   readonly receivedAt: number;
 }
 
+/** What one limit has allowed the greedy client in one round. */
 export interface LimitResult {
   readonly limit: ShopLimit;
   /** For each instance, the requests of the greedy client that it allowed within one window. */
@@ -52,6 +54,7 @@ export interface LimitResult {
   readonly latency: Latency | undefined;
 }
 
+/** The results of one round of traffic. */
 export interface Round {
   readonly limits: readonly LimitResult[];
   readonly greedyReplies: readonly Reply[];
@@ -63,6 +66,7 @@ export function waveAgainst(limits: readonly ShopLimit[], perSecond: number): Wa
   return { limits, requestsPerLimit: Math.ceil((perSecond * ROUND_SECONDS) / limits.length) };
 }
 
+/** Sends the requests of the demo's clients to the instances. */
 export class Traffic implements AsyncDisposable {
   readonly #stack: Stack;
   readonly #stop: AbortSignal;

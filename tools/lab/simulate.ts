@@ -24,6 +24,7 @@ export interface Run {
   readonly durationMs?: number | undefined;
 }
 
+/** What the lab measures in one simulated run. */
 export interface Measures {
   readonly allowedPerSecond: number;
   /** The largest excess in any interval of one window length, as a fraction of the limit. */

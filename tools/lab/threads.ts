@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os';
 import { isMainThread, parentPort, Worker } from 'node:worker_threads';
 import type { Measures, Run } from './simulate.ts';
 
+/** A run of the lab, and what was measured in it. */
 export interface Result {
   readonly run: Run;
   readonly measures: Measures;

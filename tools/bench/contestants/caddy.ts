@@ -6,6 +6,7 @@ import type { Running, Setting } from '../contestant.ts';
 import { startServer } from '../process.ts';
 import { pythonPackage } from '../programs.ts';
 
+/** Starts Caddy on a free port, in front of the upstream. */
 export async function startCaddy({ dir, upstream }: Setting): Promise<Running> {
   const port = await freePort();
   const config = join(dir, 'Caddyfile');

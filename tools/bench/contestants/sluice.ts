@@ -6,6 +6,7 @@ import { WINDOW_SECONDS } from '../contestant.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
+/** Runs `src/main.ts` of `setting.checkout`, by default of this repository. */
 export async function startSluice(setting: Setting): Promise<Running> {
   const {
     upstream,

@@ -34,16 +34,17 @@ interface Failure {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
+/** The Unix time, in milliseconds, at which a history begins. */
 const EPOCH = 1_700_000_000_000;
 /** Time until all instances treat clients as before a failure. */
 const RECOVERY_MS = 3_000;
 /** Time in which a refund or an additional charge reaches Redis. */
 const SETTLING_MS = 100;
 /**
- * The first denial is repeated from memory for this long, although units were refunded. Later ones
- * at most for the second.
+ * The first denial is repeated from memory for this long, although units were refunded.
  */
 const DENIAL_MS = 600;
+/** Later denials are repeated from memory for at most this long. */
 const MAX_DENIAL_MS = 2_100;
 /** Time until all instances know that an operator has reset a counter. */
 const RESET_MS = 1_200;

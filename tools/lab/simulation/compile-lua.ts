@@ -8,10 +8,11 @@
 import type { LuaValue, RunCommand } from './lua-library.ts';
 import { LIBRARY } from './lua-library.ts';
 
+/** A Lua script as a function, which sends its Redis commands to `run`. */
 export type CompiledScript = (KEYS: LuaValue, ARGV: LuaValue, run: RunCommand) => LuaValue;
 
 interface Expression {
-  /** JavaScript of its value; of several values: of an array. */
+  /** The JavaScript of its value. Several values are an array. */
   readonly js: string;
   readonly type?: 'boolean' | 'number' | 'several' | undefined;
   /** JavaScript of its truth, if that is simpler than testing its value. */
@@ -63,7 +64,11 @@ const PRECEDENCE: Readonly<Record<string, number>> = {
 };
 const UNARY = 7;
 
-/** @throws SyntaxError with the name and the line */
+/**
+ * Compiles a script to a function.
+ *
+ * @throws SyntaxError with the name and the line, if the script uses unsupported Lua.
+ */
 export function compileLua(source: string, name: string): CompiledScript {
   const body = new Compiler(source, name).compile();
   const names = Object.keys(LIBRARY);

@@ -6,11 +6,12 @@ import type { Config } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import type { Delays } from './world.ts';
 
+/** A deployment, its limits, and the requests and disturbances that it meets. */
 export interface History {
-  /** Of the delays in the network, and of the randomness in the limiter. */
+  /** Determines the delays in the network and the randomness in the limiter. */
   readonly seed: number;
   readonly instances: number;
-  /** Nodes of Redis. 0: the instances do not use it. */
+  /** The number of Redis nodes, which is 0 if the instances do not use Redis. */
   readonly nodes: number;
   readonly delays: Delays;
   /** Needed if a limit uses a replicated strategy. */
@@ -29,9 +30,12 @@ export interface History {
   /** Time after the last event. Default: 10,000, in which all requests end. */
   readonly restMs?: number;
 }
+/** The settings of limits by their names, as in the configuration file. */
 export type Limits = Readonly<Record<string, object>>;
 
+/** Something that happens at the time `at` of a history. */
 export type HistoryEvent = RequestEvent | Disturbance;
+/** A client sends a request to an instance. */
 export interface RequestEvent {
   readonly at: number;
   readonly do: 'request';
@@ -79,9 +83,14 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }
 );
 
+/** How long a simulated instance waits for Redis. */
 export const TIMEOUT_MS = 50;
 
-/** @throws Error if the configuration is invalid */
+/**
+ * Returns the configuration of the instances of a history, with these limits.
+ *
+ * @throws Error if the configuration is invalid.
+ */
 export function configOf(
   { instances, nodes, peers }: Pick<History, 'instances' | 'nodes' | 'peers'>,
   limits: Limits,

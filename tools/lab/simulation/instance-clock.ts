@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';
 import type { VirtualClock } from '../../../src/core/virtual-clock.ts';
 
+/** How the clock of a process relates to true time. */
 export interface InstanceClockOptions {
   /** True time. */
   readonly base: VirtualClock;

@@ -64,6 +64,7 @@ export interface SimulatedPeers {
   /** Whether instances may fail. */
   readonly canFail: boolean;
 }
+/** What an instance needs to join the simulated peers. */
 export interface InstancePeersOptions extends SimulatedPeers {
   /** Number of the instance. */
   readonly on: number;

@@ -15,6 +15,7 @@ import { InstancePeers } from './instance-peers.ts';
 import { RedisLink } from './redis-link.ts';
 import type { World } from './world.ts';
 
+/** The place of an instance in the simulated world. */
 export interface InstanceOptions {
   readonly world: World;
   readonly name: string;

@@ -2,6 +2,7 @@
  * The standard library of Lua and Redis for compiled scripts, as far as Sluice's scripts use it.
  */
 
+/** A value of Lua in JavaScript, where nil is undefined. */
 export type LuaValue =
   | undefined
   | boolean
@@ -10,7 +11,9 @@ export type LuaValue =
   | LuaFunction
   | LuaTable
   | readonly LuaValue[];
+/** A function of Lua, which returns any number of values. */
 export type LuaFunction = (...args: LuaValue[]) => LuaValue[];
+/** A table of Lua. Keys that are strings have the prefix `$`. */
 export interface LuaTable {
   [key: number | string]: LuaValue;
 }

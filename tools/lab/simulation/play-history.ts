@@ -43,6 +43,7 @@ export interface PlayedAction {
   /** For reads. */
   counters?: readonly KeyCounterView[] | undefined;
 }
+/** What was observed while a history was played. */
 export interface PlayedHistory {
   readonly requests: readonly PlayedRequest[];
   readonly reads: readonly PlayedAction[];

@@ -27,6 +27,7 @@ const WRONG_TYPE: LuaValue = {
 const UNDO_MS = 10_000;
 const compiled = new Map<string, CompiledScript>();
 
+/** The keys of one node, with their expiry and a log that can undo recent writes. */
 export class RedisData {
   /** The clock of the node, in Unix milliseconds. */
   readonly now: () => number;

@@ -10,6 +10,7 @@ type Settle = (error: StoreError | undefined, reply?: unknown) => void;
 
 const CONNECT_TIMEOUT_MS = 2_000;
 
+/** The two ends of a simulated connection to Redis. */
 export interface RedisLinkOptions {
   readonly world: World;
   readonly clock: InstanceClock;

@@ -19,6 +19,7 @@ export interface Delays {
   readonly slowMs: number;
 }
 
+/** The Redis nodes, the network and the randomness of a simulated world. */
 export interface WorldOptions {
   readonly seed: number;
   readonly nodes: number;
