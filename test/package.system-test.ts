@@ -231,7 +231,9 @@ describe('the npm package', { concurrency: 3 }, () => {
       assert.deepEqual(await runSluice([], { program: [node(release), sluice], cwd: app }), {
         code: 1,
         stdout: '',
-        stderr: `sluice: Node.js ${release} is too old, 22.13 or later is required (install a newer one)\n`,
+        stderr:
+          `sluice: Node.js ${release} is too old, 22.13 or later is required ` +
+          `(install a newer one)\n`,
       });
     });
   }

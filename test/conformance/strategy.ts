@@ -2,8 +2,10 @@
  * The tests that every sharing strategy must pass. Call {@link strategyConformance} with a function
  * that creates it. All tests share one instance, with separate counters.
  */
+
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts';
@@ -79,13 +81,14 @@ export function strategyConformance(
       const isLater = harness.settlesLater === true || c.policy.algorithm === 'token-bucket';
       for (let i = 0; isLater && i < 200; i++) {
         if ((await strategy.peek(c)).remaining === expected) break;
-        await new Promise((resolve) => setTimeout(resolve, 10));
+        await sleep(10);
       }
       assert.equal((await strategy.peek(c)).remaining, expected);
     };
 
     for (const policy of WINDOWED) {
-      const label = `${policy.algorithm}${policy.algorithm === 'sliding-window' ? ` of ${policy.buckets} buckets` : ''}`;
+      const buckets = policy.algorithm === 'sliding-window' ? ` of ${policy.buckets} buckets` : '';
+      const label = `${policy.algorithm}${buckets}`;
 
       it(`${label}: allows exactly the limit, then returns a retry time`, async () => {
         const c = check(policy);
@@ -107,7 +110,7 @@ export function strategyConformance(
         );
       });
 
-      it(`${label}: charges the cost, and denies a request that does not fit completely`, async () => {
+      it(`${label}: charges the cost, and denies a request that fits only partly`, async () => {
         const c = check(policy, { cost: 3 });
         assert.equal((await send(c)).allowed, true);
         const second = await send(c);
@@ -125,7 +128,7 @@ export function strategyConformance(
         await assertRemaining(c, 3);
       });
 
-      it(`${label}: charges the units that a request has used in addition, even above the limit`, async () => {
+      it(`${label}: charges additional units of a request, even above the limit`, async () => {
         const c = check(policy, { cost: 2 });
         const [decision] = (await send(c)).decisions;
         assert.ok(decision);
@@ -136,7 +139,7 @@ export function strategyConformance(
         assert.equal(denial.remaining, 0);
       });
 
-      it(`${label}: corrects a charge again and again, without returning units of other requests`, async () => {
+      it(`${label}: repeated corrections never return units of other requests`, async () => {
         const c = check(policy);
         const [decision] = (await send(c)).decisions;
         assert.ok(decision);
@@ -150,7 +153,7 @@ export function strategyConformance(
         assert.equal((await send({ ...c, cost: 5 })).allowed, false);
       });
 
-      it(`${label}: a check without cost is allowed while a unit is left, and charges nothing before its response`, async () => {
+      it(`${label}: a check without cost needs a unit left, but charges nothing yet`, async () => {
         const c = check(policy, { cost: 0 });
         const first = await send(c);
         for (let i = 0; i < 9; i++) assert.equal((await send(c)).decisions[0]?.remaining, 5);
@@ -175,10 +178,10 @@ export function strategyConformance(
         strategy.settle({ ...c, cost: 2 }, decision, 4);
         await assertRemaining(c, 1);
         await strategy.reset(c);
-        await new Promise((resolve) => setTimeout(resolve, 2));
+        await sleep(2);
         assert.equal((await send(c)).decisions[0]?.remaining, 4);
         strategy.settle(large, decision, 0);
-        await new Promise((resolve) => setTimeout(resolve, harness.settlesLater === true ? 50 : 0));
+        await sleep(harness.settlesLater === true ? 50 : 0);
         assert.equal((await strategy.peek(c)).remaining, 4);
       });
 
@@ -294,6 +297,6 @@ async function eventuallyAllowed(strategy: Strategy, c: Check): Promise<Reservat
     const decision = await strategy.reserve([c]);
     if (decision.allowed) return decision;
     if (i === 200) assert.fail('the refund or release had no effect');
-    await new Promise((resolve) => setTimeout(resolve, 10));
+    await sleep(10);
   }
 }

@@ -115,7 +115,7 @@ export function transportConformance(name: string, make: () => Promise<Network>)
       for (const { transport } of others) await transport.stop();
     });
 
-    it('drops messages that are too large or have an invalid address, without an error', async () => {
+    it('drops oversized messages and those to invalid addresses, without an error', async () => {
       const before = b.inbox.messages.length;
       const large = Buffer.alloc(b.transport.maxMessage + 1);
       a.transport.send(b.address, large);
@@ -167,7 +167,7 @@ export function transportConformance(name: string, make: () => Promise<Network>)
       assert.deepEqual(responses.map(String), requests.map(String));
     });
 
-    it('rejects a request that is too large, gets no response, or has an invalid address', async () => {
+    it('rejects a request that is too large, unanswered, or to an invalid address', async () => {
       const large = Buffer.alloc(a.transport.maxRequest + 1);
       await assert.rejects(a.transport.request(b.address, large), isPeerError(false));
       await assert.rejects(a.transport.request('nonsense', Buffer.from('?')), isPeerError(false));

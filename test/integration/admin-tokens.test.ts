@@ -61,7 +61,7 @@ test('a removed token stops working, and an added one works, also for forward au
   assert.deepEqual([await checkStatus(port, NEW), await checkStatus(port, 'own')], [401, 200]);
 });
 
-test('listeners that other machines can reach stay closed after the last token is removed', async () => {
+test('listeners that other machines can reach stay closed once the last token goes', async () => {
   const port = await freePort();
   const forwardAuth = { listen: `0.0.0.0:${port}` };
   await using app = await startApp({

@@ -15,7 +15,10 @@ const SCRIPT = fileURLToPath(new URL('../support/api_clients.py', import.meta.ur
 const START = '{"Tty": true, "Detach": false}';
 
 function json(text: string): string {
-  return `HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: ${text.length}\r\n\r\n${text}`;
+  return (
+    `HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n` +
+    `Content-Length: ${text.length}\r\n\r\n${text}`
+  );
 }
 
 test('Vault lists secrets, and docker exec passes its input', async (t) => {

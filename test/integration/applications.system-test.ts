@@ -72,26 +72,30 @@ const CASES: readonly (readonly [
   [
     'nginx',
     'unchanged file',
-    'curl -so a --etag-save tag $URL/small; curl -s --etag-compare tag -w "%{http_code}" $URL/small',
+    'curl -so a --etag-save tag $URL/small; ' +
+      'curl -s --etag-compare tag -w "%{http_code}" $URL/small',
     '304',
   ],
   [
     'nginx',
     'HTTP/1.0 client that keeps its connections',
-    'ab -qkn 100 -c 4 -H "Host: nginx.localhost" $ANY/small | grep -Eo "^(Failed|Keep-Alive) .*" | tr -s " "',
+    'ab -qkn 100 -c 4 -H "Host: nginx.localhost" $ANY/small | ' +
+      'grep -Eo "^(Failed|Keep-Alive) .*" | tr -s " "',
     'Failed requests: 0\nKeep-Alive requests: 100',
   ],
   [
     'git',
     'push and clone',
-    `git clone -q $URL/repo a 2> log; cp $F/big a; cd a; git add big; git -c user.name=a -c user.email=a commit -qm a;
+    `git clone -q $URL/repo a 2> log; cp $F/big a; cd a; git add big; ` +
+      `git -c user.name=a -c user.email=a commit -qm a;
      git push -q origin HEAD; git clone -q $URL/repo ../b; cmp big ../b/big && echo same`,
     'same',
   ],
   [
     'etcd',
     'gRPC stream in both directions',
-    `etcdctl watch a --rev=1 > log & etcdctl put a 1; until [ "$(wc -l < log)" = 3 ]; do sleep 0.01; done; kill $!; cat log`,
+    `etcdctl watch a --rev=1 > log & etcdctl put a 1; ` +
+      `until [ "$(wc -l < log)" = 3 ]; do sleep 0.01; done; kill $!; cat log`,
     'OK\nPUT\na\n1',
   ],
   ['etcd', 'gRPC stream to the client', 'etcdctl snapshot save a 2> log', 'Snapshot saved at a'],
@@ -130,7 +134,9 @@ function serveGit(folder: string): Handler {
 const nginxConfig = (folder: string, port: number): string => `
   daemon off; master_process off; pid ${folder}/pid; events {}
   http {
-    ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${folder}/${name};`).join(' ')}
+    ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+      .map((name) => `${name}_temp_path ${folder}/${name};`)
+      .join(' ')}
     access_log off;
     server { listen 127.0.0.1:${port}; root ${folder}; }
   }`;

@@ -1,3 +1,4 @@
+/** How credentials in the Authorization header identify a client, however they are spelled. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
@@ -194,7 +195,7 @@ describe('an API key', () => {
   });
 
   for (const authorization of ['sk-1', 'Bearer sk-1', 'ApiKey sk-1', `Basic ${btoa('sk-1:')}`]) {
-    it(`is blocked everywhere by the hash that the dashboard shows for ${authorization}`, async () => {
+    it(`is blocked everywhere by its hash in the dashboard: ${authorization}`, async () => {
       await using app = await startApp(
         withRoutes({ key: { key: 'header:authorization', rate: '9/1h' } }),
       );

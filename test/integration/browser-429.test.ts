@@ -91,7 +91,7 @@ describe('a browser', { timeout: 60_000 }, () => {
     [429, '"calls";a=0', true, 'Rate limit exceeded'],
   ];
 
-  it('lets a page of the same site read a 429 to a request with credentials; preflights use no quota', async () => {
+  it('lets a same-site page with credentials read a 429; preflights use no quota', async () => {
     methods.length = 0;
     await using opened = await openPage(browser, app.url);
     const results = await callApi(

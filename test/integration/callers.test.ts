@@ -1,3 +1,4 @@
+/** How a running gateway recognizes a client, and applies the record of that client. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';
@@ -61,7 +62,7 @@ describe('a client', () => {
     assert.deepEqual([reply.status, reply.text()], [200, 'undefined access_token=x']);
   });
 
-  it('that is blocked gets a 403 with any credential, and through forward auth also without a route', async () => {
+  it('that is blocked gets 403 with any credential; forward auth needs no route', async () => {
     const from = { 'X-Forwarded-For': '203.0.113.7' };
     assert.equal(await get({ ...from, 'X-Api-Key': 'new' }), 403);
     const check = async (headers: Record<string, string>): Promise<number> => {

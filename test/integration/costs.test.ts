@@ -166,7 +166,8 @@ describe('costs', { concurrency: true }, () => {
 
   it('are estimated if the client disconnects', async () => {
     const body = JSON.stringify({ max_tokens: 1_000, stream: true, messages: [] });
-    const event = `data: ${JSON.stringify({ choices: [{ index: 0, delta: { content: ' word' } }] })}\n\n`;
+    const chunk = { choices: [{ index: 0, delta: { content: ' word' } }] };
+    const event = `data: ${JSON.stringify(chunk)}\n\n`;
     const answer = { headers: { 'Content-Type': 'text/event-stream' }, body: event.repeat(50) };
     const send = async (path: string): Promise<Connection> => {
       const client = await Connection.open(app.port);

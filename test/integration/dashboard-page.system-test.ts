@@ -1,8 +1,10 @@
 /** The dashboard in a real browser, with real instances, a real Redis and traffic. */
+
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { hashText } from '../../src/request/key-hash.ts';
 import { accessibilityErrors } from '../admin/axe.ts';
@@ -66,7 +68,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         // Denials are cached for a while, so the test keeps sending checks that reach Redis.
         const other = i % 9 === 1 ? `guest-${i}` : 'alice';
         await request({ port: gateway.port, headers: { 'x-api-key': other } }).catch(() => {});
-        await new Promise((resume) => setTimeout(resume, 20));
+        await sleep(20);
       }
     })();
   });
@@ -327,7 +329,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.equal(await textOf(page, '#announcer'), '');
     await redis.kill9();
     const state =
-      'Redis is unreachable per-client, monthly: each instance counts alone Last known: 2 instances';
+      'Redis is unreachable per-client, monthly: each instance counts alone ' +
+      'Last known: 2 instances';
     await eventually('the problem', async () => (await textOf(page, '#status')).includes(state));
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
     assert.match(
@@ -341,7 +344,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
-  it('supports a token, through the login dialog of the browser, and a prefix of another proxy', async () => {
+  it('supports a token, by the login dialog of the browser, and a prefix of a proxy', async () => {
     const config = {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0', token: TOKEN },

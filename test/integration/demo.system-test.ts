@@ -109,7 +109,7 @@ describe('npm run demo', () => {
     return { child, folder, output: () => output.stdout, errors: () => output.stderr, ended };
   }
 
-  it('--check: every query of every dashboard returns data, the exit code is 0, and nothing is left behind', async () => {
+  it('--check: all dashboard queries return data; exits with 0 and leaves nothing', async () => {
     const demo = start(['--check', ...(await freePortFlags())]);
     assert.equal(await demo.ended, 0, `${demo.output()}${demo.errors()}`);
     assert.equal(demo.errors(), '');
@@ -123,13 +123,14 @@ describe('npm run demo', () => {
     assert.deepEqual(readdirSync(demo.folder), []);
   });
 
-  it('tells its story on the given ports until Ctrl-C, with Grafana if it is installed', async () => {
+  it('tells its story on the given ports until Ctrl-C, with Grafana if installed', async () => {
     const bin = join(root, 'bin');
     mkdirSync(bin);
     const grafanaServer = join(bin, 'grafana-server');
     writeFileSync(grafanaServer, `#!/bin/sh\nexec '${process.execPath}' '${STAND_IN}' "$@"\n`);
     chmodSync(grafanaServer, 0o755);
-    const [prometheus, grafana] = [await freePort(), await freePort()];
+    const prometheus = await freePort();
+    const grafana = await freePort();
     const flags = ['--prometheus', `${prometheus}`, '--grafana', `${grafana}`];
     const demo = start([...flags, ...(await freePortFlags())], `${bin}${delimiter}${PATH}`);
 
@@ -180,7 +181,7 @@ describe('npm run demo', () => {
     await untilAllStopped(demo);
   });
 
-  it('shares by random-leaders without Redis, explains what is missing, and ends on SIGTERM', async () => {
+  it('uses random-leaders without Redis, says what is missing, and ends on SIGTERM', async () => {
     const demo = start(await freePortFlags(), NO_SERVERS);
     await untilPrinted(demo, /^Your turn$/m);
 
@@ -207,7 +208,8 @@ describe('npm run demo', () => {
 
   it('uses a usual port only if neither a program nor a flag has taken it', async () => {
     await using taken = await startUpstream();
-    const [free, chosen] = [await freePort(), await freePort()];
+    const free = await freePort();
+    const chosen = await freePort();
     const options = readOptions(['--redis', `${chosen}`]);
     assert.ok(options !== 'help');
 

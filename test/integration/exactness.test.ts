@@ -55,7 +55,7 @@ describe('three instances on one Redis', () => {
     { algorithm: 'sliding-window', rate: '100/1h' },
     { algorithm: 'sliding-window', rate: '100/1h', buckets: 13 },
   ]) {
-    it(`${JSON.stringify(limit)}: allow 100 requests, also while scripts are flushed and clocks are wrong`, async () => {
+    it(`${JSON.stringify(limit)}: allow 100 despite script flushes and wrong clocks`, async () => {
       const clockOffsets = [HOUR, -HOUR, 0];
       await using fleet = await startFleet({
         redisUrl: redis.url,
@@ -129,7 +129,8 @@ describe('three instances on one Redis', () => {
     });
     answers.push(...(await fleet.offer(40, 'restarted')));
     // Redis may have charged a check whose reply was lost. Such a request gets a 503.
-    const [allowed, failed] = [count(answers, 200), count(answers, 503)];
+    const allowed = count(answers, 200);
+    const failed = count(answers, 503);
     assert.ok(allowed <= 100 && allowed + failed >= 100, `${allowed} allowed, ${failed} failed`);
   });
 });

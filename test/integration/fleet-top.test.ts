@@ -25,7 +25,7 @@ interface Top {
 }
 
 describe('the busiest keys of all instances', { timeout: 120_000 }, () => {
-  it('are exact sums; a crashed instance is missing until its heartbeat expires; without Redis the status is 503', async () => {
+  it('are exact sums; a crashed instance is missing until it expires; no Redis: 503', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const options = {

@@ -42,7 +42,8 @@ function bodiesFor(
   user: string,
   other: string,
 ): readonly (readonly [type: string, body: string, query?: string])[] {
-  const [own, invented] = [part('name="username"', user), part('name="username"', other)];
+  const own = part('name="username"', user);
+  const invented = part('name="username"', other);
   const own64 = Buffer.from(user).toString('base64');
   return [
     [FORM, `username=${user}`],

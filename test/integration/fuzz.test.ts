@@ -193,7 +193,9 @@ const damagedBodies: fc.Arbitrary<Body> = fc
 
 const PHOTO: Body = {
   type: JSON_TYPE,
-  text: '{"messages":[{"content":[{"type":"image_url","image_url":{"url":"data:image/png;base64,LARGE"}}]}]}',
+  text:
+    '{"messages":[{"content":[{"type":"image_url","image_url":' +
+    '{"url":"data:image/png;base64,LARGE"}}]}]}',
   filler: 'A',
 };
 
@@ -304,10 +306,13 @@ function requestText(
   const start = head.join('\r\n');
   if (!isChunked || content === '')
     return `${start}\r\nContent-Length: ${content.length}\r\n\r\n${content}`;
-  return `${start}\r\nTransfer-Encoding: chunked\r\n\r\n${content.length.toString(16)}\r\n${content}\r\n0\r\n\r\n`;
+  return (
+    `${start}\r\nTransfer-Encoding: chunked\r\n\r\n` +
+    `${content.length.toString(16)}\r\n${content}\r\n0\r\n\r\n`
+  );
 }
 
-test('random requests neither pass a limit that is used up nor cause an unexpected error', async (t) => {
+test('random requests neither pass a used-up limit nor cause an unexpected error', async (t) => {
   const reached: string[] = [];
   const upstream = await startUpstream(t, (request, response) => {
     reached.push(String(request.url));

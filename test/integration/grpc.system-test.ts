@@ -1,3 +1,4 @@
+/** gRPC through Sluice, with a real client and a real server. */
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
 import { it } from 'node:test';

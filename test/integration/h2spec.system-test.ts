@@ -45,7 +45,8 @@ async function startNginx(): Promise<
   const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
   for (const name of ['temp', 'site']) mkdirSync(join(dir, name));
   writeFileSync(join(dir, 'site/index.html'), 'x'.repeat(1_000));
-  const [http1, http2] = [await freePort(), await freePort()];
+  const http1 = await freePort();
+  const http2 = await freePort();
   const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
     (n) => `${n}_temp_path ${dir}/temp/${n};`,
   );

@@ -90,7 +90,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
     assert.equal(upstream.requests, 1);
   });
 
-  it('deny a large upload while it is still being sent, and the client can read the response', async () => {
+  it('deny a large upload while it is being sent; the client can read the response', async () => {
     await using upstream = await startUpstream(async (message, response) => {
       let size = 0;
       for await (const piece of message) size += (piece as Buffer).length;
@@ -106,7 +106,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
     assert.equal(upstream.requests, 1);
   });
 
-  it('count a WebSocket as one request, which holds its permit while it is open and can be denied', async () => {
+  it('count a WebSocket as one request, which can be denied and holds its permit', async () => {
     await using upstream = await startUpstream();
     const sockets = new WebSocketServer({ server: upstream.server });
     sockets.on('connection', (socket) =>

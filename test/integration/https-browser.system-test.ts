@@ -87,7 +87,9 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
     await using gateway = await start('1000/1h');
     await using opened = await open(gateway.url);
     const protocols = await opened.page.evaluate(
-      "performance.getEntries().filter((e) => e.nextHopProtocol && e.name.startsWith('https:')).map((e) => e.nextHopProtocol)",
+      'performance.getEntries()' +
+        ".filter((e) => e.nextHopProtocol && e.name.startsWith('https:'))" +
+        '.map((e) => e.nextHopProtocol)',
     );
     assert.deepEqual(protocols, Array(1 + IMAGES).fill('h2'));
     const answer = await opened.page.evaluate(
@@ -104,7 +106,7 @@ describe('a browser over HTTPS', { timeout: 120_000 }, () => {
     assert.deepEqual(opened.errors, []);
   });
 
-  it('continues an interrupted event stream, and uploads a stream with a cookie and a path in any language', async () => {
+  it('resumes an event stream, and uploads a stream with a cookie to a Unicode path', async () => {
     await using gateway = await start('1000/1h');
     await using opened = await open(gateway.url);
     await opened.page.context().addCookies([{ name: 'name', value: 'café', url: gateway.url }]);

@@ -56,7 +56,11 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
   it('are exact over the workers of all instances', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
-      ...{ sharing: 'random-leaders', limit, upstream: upstream.url, instances: 2, peers },
+      sharing: 'random-leaders',
+      limit,
+      upstream: upstream.url,
+      instances: 2,
+      peers,
       more: { workers: 2 },
     });
     await leadTogether(fleet.instances);
@@ -67,7 +71,11 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
   it('have a new leader soon after a crash, which knows the counters', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
-      ...{ sharing: 'random-leaders', limit, upstream: upstream.url, instances: 3, peers },
+      sharing: 'random-leaders',
+      limit,
+      upstream: upstream.url,
+      instances: 3,
+      peers,
     });
     await leadTogether(fleet.instances);
     const keys = Array.from({ length: 12 }, (_, i) => `key-${i}`);
@@ -88,7 +96,11 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
   it('can be added by a reload', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
-      ...{ sharing: 'mesh', limit: { rate: '10/1d' }, upstream: upstream.url, instances: 2, peers },
+      sharing: 'mesh',
+      limit: { rate: '10/1d' },
+      upstream: upstream.url,
+      instances: 2,
+      peers,
     });
     await fleet.together();
     for (const { gateway } of fleet.instances) {

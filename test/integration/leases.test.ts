@@ -21,7 +21,7 @@ describe('instances with leases', () => {
     await redis.stop();
   });
 
-  it('together allow no more than the limit, partly from memory, and charge Redis correctly', async () => {
+  it('together stay within the limit, partly from memory, and charge Redis correctly', async () => {
     const limit = { rate: '2000/1h', algorithm: 'fixed-window', lease: 'auto' };
     await using fleet = await startFleet({
       redisUrl: redis.url,

@@ -157,7 +157,7 @@ describe('with all memory for clients in use', { skip: noMemoryLimit ?? false },
     [192, 120_000, 'HTTP/1.1', fillBuffers],
     [192, 120_000, 'HTTP/2', fillStreams],
   ] as const) {
-    it(`an instance in a container of ${mebibytes} MiB serves other clients, with ${version}`, async () => {
+    it(`an instance with ${mebibytes} MiB serves other clients, with ${version}`, async () => {
       using memory = limitMemory(mebibytes * 1024 ** 2);
       await using upstream = await startUpstream();
       await using gateway = await startGateway({ config: configOf(upstream), memory, env });

@@ -145,7 +145,7 @@ const LIMIT_CONFIG = {
 
 /** A test of one strategy. */
 export function holdsThroughFailures(sharing: PeerSharingName): void {
-  it(`${sharing}: stays within the limit through a crash, a restart, packet loss, a pause and a network partition`, {
+  it(`${sharing}: keeps the limit through a crash, restart, packet loss, pause and partition`, {
     skip: noNetwork,
     timeout: 235_000,
   }, async (t) => {

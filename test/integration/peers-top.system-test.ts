@@ -26,7 +26,7 @@ async function top({ gateway }: PeerInstance, limit: string): Promise<Top> {
 }
 
 describe('the busiest keys of instances without Redis', { timeout: 120_000 }, () => {
-  it('are exact sums; a frozen instance is missing, a stopped one is not; nothing is sent without a request', async () => {
+  it('are exact sums, sent on request; frozen instances are missing, stopped are not', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
       sharing: 'mesh',

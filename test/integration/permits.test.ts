@@ -9,7 +9,7 @@ import { startRedis } from '../support/redis.ts';
 
 const MAX = 6;
 
-it('three instances on a Redis that restarts without data: never more than max requests in progress', async () => {
+it('three instances never exceed max requests in progress when Redis restarts empty', async () => {
   await using redis = await startRedis();
   const inFlight = { '/local': 0, '/deny': 0 };
   // Never responds: each request is in progress until the test ends.

@@ -9,7 +9,7 @@ import { startGateway } from '../support/gateway-process.ts';
 import { startHaproxy } from '../support/haproxy.ts';
 import { startUpstream } from '../support/http.ts';
 
-it('clients behind HAProxy have limits of their own, with both versions of the PROXY protocol', async () => {
+it('clients behind HAProxy have their own limits, with both PROXY protocol versions', async () => {
   await using upstream = await startUpstream((request, response) => {
     response.end(request.headers['x-forwarded-for']);
   });

@@ -12,7 +12,8 @@ import { request, startUpstream } from '../support/http.ts';
 import { startRedis } from '../support/redis.ts';
 
 const limits = (units: number): string =>
-  `domain: shop\ndescriptors: [{ key: client, rate_limit: { unit: hour, requests_per_unit: ${units} } }]\n`;
+  'domain: shop\n' +
+  `descriptors: [{ key: client, rate_limit: { unit: hour, requests_per_unit: ${units} } }]\n`;
 
 /** The status of each of `count` requests. */
 async function ask(port: number, client: string, count: number): Promise<readonly number[]> {
@@ -26,12 +27,13 @@ async function ask(port: number, client: string, count: number): Promise<readonl
   return statuses;
 }
 
-test('without routes, only the service listens, and changed limits apply on their own', async (t) => {
+test('without routes, only the service listens; changed limits apply on their own', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, 'shop.yaml'), limits(2));
   await using redis = await startRedis();
-  const [proxyPort, otherPort] = [await freePort(), await freePort()];
+  const proxyPort = await freePort();
+  const otherPort = await freePort();
   await using app = await startApp({
     listen: `127.0.0.1:${proxyPort}`,
     redis: { url: redis.url },
@@ -55,7 +57,7 @@ test('without routes, only the service listens, and changed limits apply on thei
   );
 });
 
-test('an instance can be a proxy, too, and replaces the Unix socket of a crashed one', async (t) => {
+test('an instance can also be a proxy, and replaces the Unix socket left by a crash', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, 'shop.yaml'), limits(1));

@@ -53,7 +53,7 @@ describe('a customer', () => {
       ...shared,
     });
 
-  it('gets an upgrade on all instances, keeps the used quota, and keeps both after a restart', async () => {
+  it('is upgraded on all instances, keeps its used quota, and both survive a restart', async () => {
     await using redis = await startRedis({
       args: ['--appendonly', 'yes', '--appendfsync', 'always'],
     });

@@ -11,7 +11,7 @@ import { startRedisCluster } from '../support/redis-cluster.ts';
 const LIMIT = 20;
 
 describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
-  it('clients get only 200 and 429, and limits hold before and after a primary’s crash', async () => {
+  it('clients get only 200 and 429; limits hold before and after a primary’s crash', async () => {
     await using cluster = await startRedisCluster();
     await using upstream = await startUpstream();
     const config = {
@@ -61,7 +61,7 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
     }
   });
 
-  it('a limit that all requests share is on a frozen shard: the limits of each key hold on the others', async (t) => {
+  it('with a global limit on a frozen shard, limits per key hold on other shards', async (t) => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using upstream = await startUpstream();
     const shared = { algorithm: 'fixed-window', sharing: 'redis', onFailure: 'allow' };

@@ -33,7 +33,7 @@ describe('a cluster or sentinel setup that cannot count', {
   timeout: 60_000,
   concurrency: 2,
 }, () => {
-  it('wrong password: is logged, requests are still decided, and counting resumes with the right one', async () => {
+  it('wrong password: is logged, requests are decided, and counting resumes if fixed', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     await cluster.onPrimaries('ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all');
     const access = { ...NO_CREDENTIALS, username: 'team', password: 'wrong' };
@@ -50,7 +50,7 @@ describe('a cluster or sentinel setup that cannot count', {
     await untilDecided([gateway]);
   });
 
-  it('user without permission for scripts: every shard logs the command, and counting resumes once it is granted', async () => {
+  it('scripts not permitted: every shard logs the command; counting resumes if fixed', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     const user = ['ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all'];
     await cluster.onPrimaries(...user, '-evalsha', '-eval');
@@ -65,7 +65,7 @@ describe('a cluster or sentinel setup that cannot count', {
     await untilDecided([gateway]);
   });
 
-  it('primary demoted to replica (READONLY): finds the new primary, and no unit is allowed twice', async (t) => {
+  it('demoted primary (READONLY): finds the new primary, and allows no unit twice', async (t) => {
     await using sentinel = await startRedisSentinel();
     await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: TIMEOUT_MS });
     const old = await sentinel.primary();

@@ -151,7 +151,7 @@ const FAILURES: readonly (readonly [name: string, fail: (redis: Redis) => Promis
 
 describe('a primary under the load of four instances', { timeout: 90_000, concurrency: 2 }, () => {
   for (const [name, fail] of FAILURES) {
-    it(`of a cluster ${name}: limits hold during the failure, and exact counting resumes`, async (t) => {
+    it(`of a cluster ${name}: limits hold meanwhile, and exact counting resumes`, async (t) => {
       await using cluster = await startRedisCluster();
       await using fleet = await fleetOn(GATEWAYS, cluster.addresses, { timeoutMs: TIMEOUT_MS });
       const { gateways } = fleet;
@@ -162,7 +162,7 @@ describe('a primary under the load of four instances', { timeout: 90_000, concur
       assert.notEqual((await cluster.primaryOf(redisKey('during0'))).port, primary.port);
     });
 
-    it(`behind sentinels ${name}: limits hold during the failure, and exact counting resumes`, async (t) => {
+    it(`behind sentinels ${name}: limits hold meanwhile; exact counting resumes`, async (t) => {
       await using sentinel = await startRedisSentinel();
       await using fleet = await fleetOn(GATEWAYS, sentinelAddress(sentinel), {
         timeoutMs: TIMEOUT_MS,

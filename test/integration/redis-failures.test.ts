@@ -138,7 +138,7 @@ describe('Redis fails and recovers', () => {
     assert.deepEqual(messages().sort(), [...failures, ...recoveries].sort());
   });
 
-  it('onFailure deny: responds with 503 problem+json and Retry-After, and resumes counting by itself', async () => {
+  it('onFailure deny: sends 503 problem+json with Retry-After, and resumes counting', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     await using gateway = await startApp(config(redis.url, upstream.url, { onFailure: 'deny' }));

@@ -21,7 +21,7 @@ async function metric(adminUrl: string, pattern: RegExp): Promise<number> {
 
 describe('Redis frozen under load', { concurrency: false }, () => {
   for (const onFailure of ['allow', 'local'] as const) {
-    it(`onFailure ${onFailure}: no client sees an error, few wait for the timeout, and counting resumes`, async () => {
+    it(`onFailure ${onFailure}: no client errors, few timeouts; counting resumes`, async () => {
       await using redis = await startRedis();
       await using upstream = await startUpstream((_req, res) => {
         res.end('ok');
@@ -62,7 +62,7 @@ describe('Redis frozen under load', { concurrency: false }, () => {
     });
   }
 
-  it('starts while Redis is down, applies onFailure, and counts exactly once Redis is up', async () => {
+  it('starts without Redis, applies onFailure, and counts exactly when it is up', async () => {
     const redis = await startRedis();
     await redis.kill9();
     await using upstream = await startUpstream((_req, res) => {

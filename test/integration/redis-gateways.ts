@@ -210,7 +210,8 @@ async function ask(
 ): Promise<void> {
   const at = performance.now();
   const { allowed, failure } = await gateway.strategy.reserve([checkOf(counter, policy)]);
-  const outcome = failure === undefined ? (allowed ? 'allowed' : 'denied') : codeOf(failure);
+  const decision = allowed ? 'allowed' : 'denied';
+  const outcome = failure === undefined ? decision : codeOf(failure);
   seen.push({ at, ms: performance.now() - at, counter, outcome });
 }
 
@@ -279,7 +280,8 @@ export function compareCounts(
   held: ReadonlyMap<string, number>,
 ): CountDifferences {
   const allowed = tally(seen, 'allowed');
-  let [lost, extra] = [0, 0];
+  let lost = 0;
+  let extra = 0;
   for (const [counter, count] of held) {
     const difference = (allowed.get(counter) ?? 0) - count;
     if (difference > 0) lost += difference;

@@ -2,8 +2,10 @@
  * Several instances on one Redis from the operator's view: keys, resets, failures and the number of
  * commands.
  */
+
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { hashText } from '../../src/request/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
@@ -163,7 +165,7 @@ async function firstLeaseEnd(redis: Redis): Promise<number> {
 }
 
 describe('a failure', () => {
-  it('Redis goes down for good: with onFailure local, each of three instances allows its third of the limit', async () => {
+  it('Redis stays down: with onFailure local, each of three instances allows a third', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const limit = { rate: '300/1h', algorithm: 'fixed-window', onFailure: 'local' };
@@ -191,7 +193,7 @@ describe('a failure', () => {
     }
   });
 
-  it('Redis is down when instances start: each allows its share by redis.instances, and all of it once Redis is up', async () => {
+  it('Redis is down at the start: redis.instances divides the limit until it is up', async () => {
     await using upstream = await startUpstream();
     const port = await freePort();
     const limit = { rate: '300/1h', algorithm: 'fixed-window', onFailure: 'local' };
@@ -252,7 +254,7 @@ describe('a failure', () => {
     });
   });
 
-  it('an instance crashes: its permits are free again when they expire, and it no longer counts as live', async () => {
+  it('an instance crashes: its permits expire, and it no longer counts as live', async () => {
     await using redis = await startRedis();
     const { promise: gate, resolve: open } = Promise.withResolvers<void>();
     await using upstream = await startUpstream(async (_request, response) => {
@@ -313,7 +315,7 @@ describe('a permit', () => {
     const since = performance.now();
     while (performance.now() - since < 1_000) {
       assert.equal(await status(gateway, 'k'), 429);
-      await new Promise((resume) => setTimeout(resume, 10));
+      await sleep(10);
     }
     open();
     assert.equal(await long, 200);

@@ -44,7 +44,7 @@ async function setScene(cluster: RedisCluster): Promise<Scene> {
 }
 
 describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () => {
-  it('requests with counters on several shards are still checked on the available ones, and denials are refunded', async () => {
+  it('requests on several shards are checked on available ones; denials are refunded', async () => {
     // Without replicas, there is no failover during the test.
     await using cluster = await startRedisCluster({ replicas: 0 });
     const { fleet, doomed, lost, well } = await setScene(cluster);
@@ -88,7 +88,8 @@ describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () =
     await using _ = fleet;
     const [gateway] = fleet.gateways;
     assert.ok(gateway);
-    const [wide, narrow] = [forever(1_000_000), forever(200)];
+    const wide = forever(1_000_000);
+    const narrow = forever(200);
     const group = [
       { ...checkOf(lost, wide), lease: true, onFailure: 'allow' as const },
       { ...checkOf(well[0], narrow), lease: true },

@@ -76,7 +76,8 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     [
       'writing',
       ['-@write'],
-      'missing permission for set, incr, setrange, pexpire, del, zadd, zremrangebyscore, zrem (NOPERM): ' +
+      'missing permission for set, incr, setrange, pexpire, del, ' +
+        'zadd, zremrangebyscore, zrem (NOPERM): ' +
         'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, see docs/redis.md',
     ],
     [
@@ -100,7 +101,8 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
   it('the password is wrong', async () => {
     await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
     const message =
-      'wrong username or password (WRONGPASS): check username and password under redis, or in the URL';
+      'wrong username or password (WRONGPASS): ' +
+      'check username and password under redis, or in the URL';
     await assertRejected(as('bob:wr0ng', redis), message);
     await assertRejected({ url: redis.url, username: 'nobody', password: 'pw' }, message);
   });
@@ -109,7 +111,8 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     await using closed = await startRedis();
     await closed.cli('CONFIG', 'SET', 'requirepass', 'right');
     const message =
-      'password required (NOAUTH): set username and password under redis, or redis://user:password@host:port';
+      'password required (NOAUTH): set username and password under redis, ' +
+      'or redis://user:password@host:port';
     await assertRejected({ url: closed.url }, message);
   });
 
@@ -147,7 +150,8 @@ describe('a cluster rejects the instance', { concurrency: 2 }, () => {
     await second?.cli('ACL', 'SETUSER', 'sluice', '-zrem');
     await assertRejected(
       { cluster: nodes, ...user },
-      `127.0.0.1:${second?.port}: missing permission for zrem (NOPERM): grant +zrem, see docs/redis.md`,
+      `127.0.0.1:${second?.port}: missing permission for zrem (NOPERM): ` +
+        `grant +zrem, see docs/redis.md`,
     );
   });
 
@@ -217,7 +221,8 @@ describe('sentinels reject the instance', () => {
     const start = 'cannot get the primary from the sentinels:';
     await assertRejected(
       { sentinel: { ...where, username: 'x', password: 'y' } },
-      `${start} wrong username or password (WRONGPASS): check username and password under redis.sentinel`,
+      `${start} wrong username or password (WRONGPASS): ` +
+        `check username and password under redis.sentinel`,
     );
     const command = 'sentinel|get-master-addr-by-name';
     for (const each of sentinel.sentinels) {
@@ -252,7 +257,7 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
     ['the keys', ['resetkeys'], /missing permission for the keys \(NOPERM\)/],
   ];
   for (const [name, rules, message] of CHANGES) {
-    it(`${name}: one warning names it, onFailure applies, and counting resumes once access is restored`, async () => {
+    it(`${name}: warns once, applies onFailure, and counts again once it is fixed`, async () => {
       await using redis = await startRedis();
       await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
       await using upstream = await startUpstream();

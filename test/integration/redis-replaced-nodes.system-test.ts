@@ -42,7 +42,7 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
 }
 
 describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, () => {
-  it('one after another by their replicas (CLUSTER FAILOVER), under load: no check fails and no charge is lost', async (t) => {
+  it('in turn by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
     const { gateways } = fleet;
@@ -103,9 +103,10 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     assert.ok((await Promise.all(calls)).every(({ allowed }) => allowed));
   });
 
-  it('until no configured node is left: instances find the new ones, even after losing all connections', async (t) => {
+  it('until no configured node is left: new nodes are found, even after disconnects', async (t) => {
     await using cluster = await startRedisCluster();
-    const [primaries, replicas] = [cluster.nodes.slice(0, 3), cluster.nodes.slice(3)];
+    const primaries = cluster.nodes.slice(0, 3);
+    const replicas = cluster.nodes.slice(3);
     await using fleet = await fleetOn(1, cluster.addresses.slice(0, 3), { timeoutMs: TIMEOUT_MS });
     const { gateways } = fleet;
     const [gateway] = gateways;

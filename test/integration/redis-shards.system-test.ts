@@ -68,7 +68,7 @@ async function assertCounts(
 }
 
 describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
-  it('a frozen shard: only its circuit breaker opens, and only checks of its keys fail', async () => {
+  it('a frozen shard: only its circuit breaker opens, and only its keys fail checks', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 1_000 });
     const { gateways } = fleet;
@@ -96,7 +96,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     await assertCounts(gateway, load.seen);
   });
 
-  it('slots that move to an empty node under load: every charge is counted once, and no circuit breaker opens', async (t) => {
+  it('slots move to an empty node under load: charges count once, no breaker opens', async (t) => {
     await using cluster = await startRedisCluster({ ...PATIENT, empty: 1 });
     await using fleet = await fleetOn(3, cluster.addresses, { timeoutMs: 1_000 });
     const { gateways } = fleet;
@@ -136,7 +136,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     await assertCounts(gateway, load.seen);
   });
 
-  it('a lost shard, if the cluster requires full coverage (CLUSTERDOWN): onFailure applies until the shard recovers', async (t) => {
+  it('a lost shard under full coverage (CLUSTERDOWN): onFailure applies meanwhile', async (t) => {
     const args = ['--cluster-require-full-coverage', 'yes'];
     await using cluster = await startRedisCluster({ replicas: 0, nodeTimeoutMs: 1_500, args });
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
@@ -163,7 +163,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
       assert.ok(allowed <= POLICY.limit, name);
   });
 
-  it('scripts flushed on all nodes repeatedly: every check gets a decision and is counted once', async (t) => {
+  it('scripts flushed on all nodes repeatedly: each check is decided, counted once', async (t) => {
     await using cluster = await startRedisCluster(PATIENT);
     await using fleet = await fleetOn(3, cluster.addresses, { timeoutMs: 1_000 });
     const { gateways } = fleet;
@@ -189,7 +189,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     assert.deepEqual(compareCounts(load.seen, held), { lost: 0, extra: 0 });
   });
 
-  it('a shard that is out of memory (noeviction): onFailure applies to its keys, and other keys are counted exactly', async (t) => {
+  it('a full shard (noeviction): onFailure applies to its keys; others stay exact', async (t) => {
     await using cluster = await startRedisCluster(PATIENT);
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 1_000 });
     const { gateways } = fleet;
@@ -223,7 +223,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     await assertCounts(gateway, load.seen);
   });
 
-  it('a shard that loads its data after a restart (LOADING): onFailure applies until it is ready', async (t) => {
+  it('a shard that loads its data (LOADING): onFailure applies until it is ready', async (t) => {
     const args = ['--save', '3600 1', '--key-load-delay', '1000'];
     await using cluster = await startRedisCluster({ ...PATIENT, args });
     await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });

@@ -106,11 +106,12 @@ describe('two teams on one cluster', { timeout: 60_000 }, () => {
     }
   });
 
-  it('cannot read, change, list or delete each other’s keys, nor disturb the cluster', async () => {
+  it('cannot read, change, list or delete each other’s keys, nor harm the cluster', async () => {
     const [mine, theirs] = TEAMS;
     // Keys of one slot, so that the access rule rejects the command, and not a redirection or a
     // check inside a script.
-    const [own, key] = [`${mine}:c:{same}`, `${theirs}:c:{same}`];
+    const own = `${mine}:c:{same}`;
+    const key = `${theirs}:c:{same}`;
     const node = await cluster.primaryOf(key);
     await node.cli('SET', key, 's:1:1', 'PX', '60000');
     const forbidden: (readonly string[])[] = [

@@ -106,7 +106,7 @@ describe('Redis over TLS', () => {
     assert.match(plain, /^redis: (server does not use TLS|.*ECONNRESET|connect ETIMEDOUT)/);
   });
 
-  it('a server that is not trusted, and then violates the protocol, does not end the process', async () => {
+  it('an untrusted server that then violates the protocol does not end the process', async () => {
     const { redis: real, tlsPort } = await startTlsRedis('--tls-auth-clients', 'no');
     await using _ = real;
     let connections = 0;
@@ -141,7 +141,8 @@ describe('Redis over TLS', () => {
     const sentinel = { name: 'main', nodes: [`127.0.0.1:${tlsPort}`] };
     assert.equal(
       await reasonOf({ sentinel, tls: { ca: certificates.ca, servername: 'other.test' } }),
-      'redis: cannot get the primary from the sentinels: certificate is for another host name: set redis.tls.servername',
+      'redis: cannot get the primary from the sentinels: ' +
+        'certificate is for another host name: set redis.tls.servername',
     );
   });
 

@@ -1,3 +1,4 @@
+/** What the admin API tells an operator about a reload of the configuration. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
@@ -6,7 +7,7 @@ import { systemClock } from '../../src/core/clock.ts';
 import { startApp } from '../support/app.ts';
 import { request } from '../support/http.ts';
 
-it('POST /v1/reload says since when the file is in force, and what waits for a restart', async () => {
+it('POST /v1/reload says since when the file is in force, and what needs a restart', async () => {
   let now = '2026-11-23T10:00:00.000Z';
   const clock: Clock = Object.assign(Object.create(systemClock), { now: () => Date.parse(now) });
   await using app = await startApp({ routes: [{ respond: {} }] }, clock);

@@ -1,11 +1,13 @@
 /**
  * Configuration changes while an instance runs: by an editor, by Kubernetes, by signal, by request.
  */
+
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent } from 'undici';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
@@ -120,7 +122,7 @@ describe('a changed configuration', () => {
     }
   });
 
-  it('is rejected if invalid: logged with its position, counted, and the old limits stay', async () => {
+  it('is rejected if invalid: logged with its position, counted; the old limits stay', async () => {
     await using gateway = await startGateway({ config: config({ rate: '2/1h' }) });
     assert.ok(gateway.configFile);
     assert.equal(await status(gateway), 200);
@@ -295,7 +297,7 @@ describe('a changed configuration', () => {
     let over = false;
     const load = Array.from({ length: 4 }, async () => {
       while (!over) {
-        await new Promise((resume) => setTimeout(resume, 2));
+        await sleep(2);
         const response = await ask(agent, gateway.url, 'k');
         const what = `${response.status} ${response.body}`;
         seen.set(what, (seen.get(what) ?? 0) + 1);

@@ -144,7 +144,7 @@ describe('routes', () => {
     assert.equal(upstream.requests, before);
   });
 
-  it('set and remove headers of requests, in every spelling that an application could confuse', async () => {
+  it('set and remove request headers in every spelling that applications confuse', async () => {
     const forged = {
       'X-Real-IP': '6.6.6.6',
       X_User: 'admin',

@@ -76,7 +76,7 @@ describe('an instance that stops', () => {
     assert.equal(gateway.stderrWithoutGreeting(), '');
   });
 
-  it('accepts connections during shutdownDelay, ignores repeated signals for a second, and exits on the next', async () => {
+  it('accepts connections in shutdownDelay; a second signal ends it only after 1 s', async () => {
     await using gateway = await startGateway({ config: config({ shutdownDelay: '1h' }) });
     // A terminal signals the whole process group, and npm passes on what it gets.
     gateway.signal('SIGINT');

@@ -70,13 +70,19 @@ const note = (what: string): void => void seen.set(what, (seen.get(what) ?? 0) +
 const agent = new Agent({ connections: CLIENTS, pipelining: 1 });
 const until = performance.now() + SECONDS * 1_000;
 
+/** Names a failure for the report: by its code if it has one, otherwise by its class. */
+function kindOf(error: unknown): string {
+  if (!(error instanceof Error)) return 'thrown';
+  return 'code' in error ? String(error.code) : error.name;
+}
+
 async function client(): Promise<void> {
   while (performance.now() < until) {
     try {
       const action = ACTIONS[pick(ACTIONS.length)];
       await action?.();
     } catch (error) {
-      note(error instanceof Error ? ('code' in error ? String(error.code) : error.name) : 'thrown');
+      note(kindOf(error));
     }
   }
 }
@@ -185,7 +191,9 @@ async function report(): Promise<void> {
   const sent = [...seen.values()].reduce((sum, n) => sum + n, 0);
   const left = Math.max(0, (until - performance.now()) / 1_000).toFixed(0);
   stdout.write(
-    `${left.padStart(4)} s left  ${rssMib(gateway.pid).toFixed(0)} MiB (heap ${await mib('heap_size_used')}, external ${await mib('external_memory')})  ${openFiles(gateway.pid)} files  ${sent} responses\n`,
+    `${left.padStart(4)} s left  ${rssMib(gateway.pid).toFixed(0)} MiB ` +
+      `(heap ${await mib('heap_size_used')}, external ${await mib('external_memory')})  ` +
+      `${openFiles(gateway.pid)} files  ${sent} responses\n`,
   );
 }
 
@@ -224,7 +232,8 @@ async function settle(): Promise<void> {
     .split('\n')
     .filter((line) => /"level":"(?:error|warn)"/.test(line));
   stdout.write(
-    `${complaints.length} warnings or errors logged${complaints.length > 0 ? `:\n${complaints.slice(0, 5).join('\n')}` : ''}\n`,
+    `${complaints.length} warnings or errors logged` +
+      `${complaints.length > 0 ? `:\n${complaints.slice(0, 5).join('\n')}` : ''}\n`,
   );
   if (gateway.stderrWithoutGreeting() !== '' || complaints.length > 0) process.exitCode = 1;
 }

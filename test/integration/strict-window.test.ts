@@ -49,7 +49,8 @@ describe('a sliding window over three instances', () => {
     const random = seededRandom(11);
     const below = (end: number): number => Math.floor(random.next() * end);
     const charges = Array.from({ length: CLIENTS }, (): Charge[] => []);
-    let [allowed, denied] = [0, 0];
+    let allowed = 0;
+    let denied = 0;
 
     const ask = async (client: number, instance: number, cost: number): Promise<void> => {
       const strategy = fleet.gateways[instance]?.strategy;

@@ -1,3 +1,4 @@
+/** Limits by the claims of a JWT, through a running gateway. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';

@@ -34,7 +34,8 @@ function config(upstream: Upstream, tracing?: object): object {
 /** Prints to stderr which OpenTelemetry modules a process loads. */
 const WATCH_LOADING = `--import=data:text/javascript,${[
   "import{registerHooks}from'node:module'",
-  "registerHooks({resolve(s,c,n){if(s.includes('otlp'))process.stderr.write('loaded\\n');return(n)(s,c)}})",
+  "registerHooks({resolve(s,c,n){if(s.includes('otlp'))" +
+    "process.stderr.write('loaded\\n');return(n)(s,c)}})",
 ].join(';')}`;
 
 async function serve(port: number, count: number): Promise<void> {
@@ -42,7 +43,7 @@ async function serve(port: number, count: number): Promise<void> {
 }
 
 describe('tracing failures', () => {
-  it('while the collector is down, requests are served and their spans are lost; later spans are exported', async () => {
+  it('with the collector down, requests are served; only later spans are exported', async () => {
     await using upstream = await startUpstream();
     const port = await freePort();
     const tracing = { endpoint: `http://127.0.0.1:${port}`, timeout: '1s' };
@@ -82,7 +83,7 @@ describe('tracing failures', () => {
     assert.equal(await metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="failed"\}/), 2);
   });
 
-  it('a collector that hangs: excess spans are dropped and counted, and shutdown is not delayed for long', async () => {
+  it('a hanging collector: excess spans are dropped and counted; shutdown is prompt', async () => {
     await using upstream = await startUpstream();
     await using collector = await startCollector({ respond: () => {} });
     const tracing = { endpoint: collector.url, maxSpans: 10, timeout: '60s' };
@@ -134,7 +135,7 @@ describe('tracing failures', () => {
     assert.equal(late?.parentId, second?.spanId);
   });
 
-  it('the certificate of a collector is verified with the CA in OTEL_EXPORTER_OTLP_CERTIFICATE', async () => {
+  it('the CA in OTEL_EXPORTER_OTLP_CERTIFICATE verifies the collector', async () => {
     const certificates = await createCertificates();
     const exports: (string | undefined)[] = [];
     const files = { key: readFileSync(certificates.key), cert: readFileSync(certificates.cert) };
@@ -186,7 +187,7 @@ describe('tracing failures', () => {
     assert.equal(collector.spans.length, 400);
   });
 
-  it('without tracing, the trace context of a client is forwarded unchanged, and no library is loaded', async () => {
+  it('without tracing, a trace context is forwarded unchanged, and no library loads', async () => {
     const seen: unknown[] = [];
     await using upstream = await startUpstream((message, response) => {
       seen.push(message.headers['traceparent'], message.headers['tracestate']);

@@ -121,7 +121,7 @@ describe('tracing', { concurrency: 4 }, () => {
     return found[0] as ReceivedSpan;
   };
 
-  it('a request has one server span, with the decision, the Redis call and the upstream call below it', async () => {
+  it('a request has one server span, above the decision, Redis and upstream spans', async () => {
     const { traceId, parent } = caller('01');
     const headers = { tracestate: 'rojo=1', 'x-api-key': 'hush-7', 'user-agent': 'hush-8' };
     const reply = await ask('/v1/orders?token=hush-9', parent, { headers });
@@ -197,7 +197,7 @@ describe('tracing', { concurrency: 4 }, () => {
     assert.deepEqual(spansOf(traceId), []);
   });
 
-  it('without a trace context, the instance decides: sample: 0 records none, and forwards that decision', async () => {
+  it('without a trace context, sample: 0 records nothing and forwards that decision', async () => {
     await request({ port: gateway.port, path: '/plain/alone', headers: { tracestate: 'a=1' } });
     assert.match(
       String(received.get('/plain/alone')?.['traceparent']),
@@ -294,7 +294,7 @@ describe('tracing', { concurrency: 4 }, () => {
       assert.deepEqual([span.failed, span.attributes['error.type']], [true, '503']);
   });
 
-  it('each attempt has a separate span, and the upstream receives the span ID of its attempt', async () => {
+  it('each attempt has a separate span, whose ID the upstream receives', async () => {
     // The servers take turns, so at least one of two requests in a row tries the one that is down
     // first.
     const both = [caller('01'), caller('01')];

@@ -68,10 +68,13 @@ describe('Unix sockets', () => {
     const temp = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
     writeFileSync(
       join(temp, 'nginx.conf'),
-      `daemon off; master_process off; pid pid; error_log stderr; events {} http { access_log off;
-       client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
-       server { listen 127.0.0.1:${port}; location / {
-         proxy_pass http://unix:${socketPath}; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; } } }`,
+      'daemon off; master_process off; pid pid; error_log stderr; ' +
+        'events {} http { access_log off;\n' +
+        '       client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; ' +
+        'uwsgi_temp_path d; scgi_temp_path e;\n' +
+        `       server { listen 127.0.0.1:${port}; location / {\n` +
+        `         proxy_pass http://unix:${socketPath}; ` +
+        'proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; } } }',
     );
     const statuses: (number | undefined)[] = [];
     await using _nginx = await startReadyServer({
@@ -113,7 +116,7 @@ describe('Unix sockets', () => {
     assert.match(hints[0] ?? '', /^Set trustedProxies: \[unix\]/);
   });
 
-  it('replaces the socket of a crashed instance, but not of a running one, nor another file', async () => {
+  it('replaces the socket of a crashed instance, but no live socket or other file', async () => {
     const socketPath = join(dir, 'crashed.sock');
     const server = `require('node:net').createServer().listen(${JSON.stringify(socketPath)})`;
     const child = spawnOwned(process.execPath, ['-e', server], { stdio: 'ignore' });

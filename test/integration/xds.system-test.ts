@@ -34,7 +34,7 @@ async function start(t: TestContext) {
   return { controlPlane, app: resources.use(await startApp(config)) };
 }
 
-test('limits of an xDS server apply to all workers, and stay during a reload of the file', async (t) => {
+test('limits of an xDS server apply to all workers, and survive a file reload', async (t) => {
   const { controlPlane, app } = await start(t);
   /** From several connections, which both workers accept. */
   const limits = async (): Promise<string> => {

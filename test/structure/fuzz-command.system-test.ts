@@ -1,3 +1,4 @@
+/** Tests the command `npm run fuzz`: its seeds, and its report of a failed round. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';

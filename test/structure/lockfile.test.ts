@@ -1,3 +1,4 @@
+/** Checks that package-lock.json describes a complete installation. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';

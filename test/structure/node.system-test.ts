@@ -1,3 +1,4 @@
+/** Checks that the pinned release of Node.js can be installed on every platform. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';

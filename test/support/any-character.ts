@@ -1,3 +1,4 @@
+/** A generator of Unicode characters for property tests. */
 import fc from 'fast-check';
 
 const SURROGATES = 0xd800;

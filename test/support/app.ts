@@ -41,7 +41,8 @@ process.env['SLUICE_WARM_UP'] = 'off';
 /** Starts an instance. It uses free ports of 127.0.0.1 unless the configuration sets them. */
 export async function startApp(config: object, clock: Clock = systemClock): Promise<RunningApp> {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-app-'));
-  const [file, logFile] = [join(folder, 'sluice.yaml'), join(folder, 'log')];
+  const file = join(folder, 'sluice.yaml');
+  const logFile = join(folder, 'log');
   writeFileSync(
     file,
     JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }),

@@ -44,7 +44,8 @@ export async function openPage(
     errors.push(`CSP: ${violation}`),
   );
   await page.addInitScript(
-    "addEventListener('securitypolicyviolation', (e) => reportViolation(e.violatedDirective + ' ' + e.blockedURI));",
+    "addEventListener('securitypolicyviolation', " +
+      "(e) => reportViolation(e.violatedDirective + ' ' + e.blockedURI));",
   );
   await page.goto(url);
   return { page, errors, [Symbol.asyncDispose]: () => context.close() };

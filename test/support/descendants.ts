@@ -1,3 +1,4 @@
+/** Cleans up the processes that a test file leaves behind. */
 import { globSync, readFileSync } from 'node:fs';
 
 /**

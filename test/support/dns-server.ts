@@ -1,3 +1,4 @@
+/** A DNS server whose records a test controls, and a way to make a program use it. */
 import type { Socket } from 'node:dgram';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -13,6 +14,7 @@ const TYPE_SRV = 33;
 const NO_ERROR = 0;
 const SERVER_FAILURE = 2;
 const NAME_ERROR = 3;
+const HEADER_BYTES = 12;
 
 /** A DNS server for one test. It answers A, AAAA and SRV queries over UDP (RFC 1035, 2782). */
 export class DnsServer {
@@ -47,7 +49,7 @@ export class DnsServer {
 
   #answer(query: Buffer): Buffer {
     const labels: string[] = [];
-    let at = 12;
+    let at = HEADER_BYTES;
     for (let length = query[at] ?? 0; length > 0; length = query[at] ?? 0) {
       labels.push(query.toString('latin1', at + 1, at + 1 + length));
       at += 1 + length;
@@ -57,8 +59,10 @@ export class DnsServer {
     const answers = this.fails
       ? []
       : (addresses ?? []).filter((address) => type === typeOf(address));
-    const code = this.fails ? SERVER_FAILURE : addresses === undefined ? NAME_ERROR : NO_ERROR;
-    const head = Buffer.alloc(12);
+    const lookupCode = addresses === undefined ? NAME_ERROR : NO_ERROR;
+    const code = this.fails ? SERVER_FAILURE : lookupCode;
+
+    const head = Buffer.alloc(HEADER_BYTES);
     query.copy(head, 0, 0, 2);
     // Flags: a response, recursion desired and available.
     head.writeUInt16BE(0x8180 | code, 2);
@@ -66,7 +70,7 @@ export class DnsServer {
     head.writeUInt16BE(answers.length, 6);
     return Buffer.concat([
       head,
-      query.subarray(12, at + 5),
+      query.subarray(HEADER_BYTES, at + 5),
       ...answers.map((address) => record(type, address)),
     ]);
   }
@@ -77,9 +81,15 @@ function typeOf(address: string): number {
   return address.includes(':') ? TYPE_SRV : TYPE_A;
 }
 
+function recordData(type: number, address: string): Buffer {
+  if (type === TYPE_SRV) return srvBytes(address);
+  if (type === TYPE_AAAA) return v6Bytes(address);
+  return Buffer.from(address.split('.').map(Number));
+}
+
 function record(type: number, address: string): Buffer {
-  const v4 = (): Buffer => Buffer.from(address.split('.').map(Number));
-  const data = type === TYPE_SRV ? srvBytes(address) : type === TYPE_AAAA ? v6Bytes(address) : v4();
+  const data = recordData(type, address);
+
   const head = Buffer.alloc(12);
   // Name: a pointer to the question, at byte 12.
   head.writeUInt16BE(0xc00c, 0);
@@ -102,7 +112,8 @@ function srvBytes(target: string): Buffer {
 function v6Bytes(address: string): Buffer {
   const [left = '', right = ''] = address.split('::');
   const groups = (text: string): string[] => (text === '' ? [] : text.split(':'));
-  const [first, last] = [groups(left), groups(right)];
+  const first = groups(left);
+  const last = groups(right);
   const all = [
     ...first,
     ...Array.from({ length: 8 - first.length - last.length }, () => '0'),

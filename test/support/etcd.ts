@@ -1,9 +1,11 @@
 /** Starts an etcd server for one test, with its own ports and folder. */
+
 import type { ChildProcess } from 'node:child_process';
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Certificates } from './certificates.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
@@ -115,7 +117,8 @@ function etcdAt(settings: Settings, first: ChildProcess): Etcd {
  */
 async function launch(settings: Settings): Promise<ChildProcess | Error> {
   const { tls, args = [] } = settings.options;
-  const [client, peer] = [endpointOf(settings), `http://127.0.0.1:${settings.peerPort}`];
+  const client = endpointOf(settings);
+  const peer = `http://127.0.0.1:${settings.peerPort}`;
   const child = spawnOwned(
     requireServer('etcd'),
     [
@@ -157,7 +160,7 @@ async function launch(settings: Settings): Promise<ChildProcess | Error> {
   while (performance.now() < deadline && !hasEnded(child)) {
     // If another server uses the port, that server responds, and this process has exited.
     if ((await isHealthy(settings)) && !hasEnded(child)) return child;
-    await new Promise((resume) => setTimeout(resume, 20));
+    await sleep(20);
   }
   await end(child, 'SIGKILL');
   return new Error(

@@ -1,3 +1,4 @@
+/** Lets a test wait for a condition instead of a fixed time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface EventuallyOptions {

@@ -1,10 +1,12 @@
 /** Runs `sluice` and the lab as separate processes. */
+
 import type { ChildProcess } from 'node:child_process';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { end, hasEnded, spawnOwned } from './child.ts';
 import type { MemoryLimit } from './memory-limit.ts';
@@ -226,7 +228,7 @@ async function readyUrls(
       throw new Error(`sluice exited (code ${child.exitCode}) before it was ready\n${logs}`);
     if (performance.now() > deadline)
       throw new Error(`sluice was not ready within ${withinMs} ms\n${logs}`);
-    await new Promise((resume) => setTimeout(resume, 5));
+    await sleep(5);
   }
 }
 

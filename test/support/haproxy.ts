@@ -46,7 +46,8 @@ export async function startHaproxy(
   const config = join(dir, 'haproxy.cfg');
   const lines = servers.flatMap(({ name, port: to, adminPort, options = '' }) => [
     `  use-server ${name} if { req.hdr(x-server) ${name} }`,
-    `  server ${name} 127.0.0.1:${to} check addr 127.0.0.1 port ${adminPort} inter ${checkEveryMs} fall 2 rise 1 init-addr none ${options}`,
+    `  server ${name} 127.0.0.1:${to} check addr 127.0.0.1 port ${adminPort} ` +
+      `inter ${checkEveryMs} fall 2 rise 1 init-addr none ${options}`,
   ]);
   writeFileSync(
     config,

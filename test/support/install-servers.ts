@@ -2,8 +2,9 @@
  * Installs missing servers for tests, benchmarks and the demo: Debian packages as root, helm,
  * packages of conda-forge, and Envoy with its rate limit service.
  *
- * Usage: node test/support/install-servers.ts [--bench | NAME...]. Prints how to install what is still missing, and exits
- * with 1.
+ * Usage: node test/support/install-servers.ts [--bench | NAME...].
+ *
+ * If a server is still missing afterwards, it prints how to install the server and exits with 1.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, globSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
@@ -83,7 +84,8 @@ function installPackages(missing: readonly ServerName[]): void {
   );
   if (debianPackages(missingServers(missing)).length > 0)
     stderr.write(
-      `${installed.stdout ?? ''}${installed.stderr ?? ''}${installed.error === undefined ? '' : `${installed.error.message}\n`}`,
+      `${installed.stdout ?? ''}${installed.stderr ?? ''}` +
+        `${installed.error === undefined ? '' : `${installed.error.message}\n`}`,
     );
 }
 

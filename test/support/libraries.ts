@@ -1,3 +1,4 @@
+/** Prepares a folder in which a dynamically linked program can run after `chroot`. */
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -65,7 +65,10 @@ export async function startLlmServer(args: readonly string[] = []): Promise<LlmS
 
 /** Below 32, llama.cpp does not use BLAS, whose libraries are not installed. */
 const WIDTH = 16;
-const [NORMAL, UNKNOWN, CONTROL, BYTE] = [1, 2, 3, 6];
+const NORMAL = 1;
+const UNKNOWN = 2;
+const CONTROL = 3;
+const BYTE = 6;
 
 /**
  * A model in the GGUF format. Its layer does nothing, and its embeddings are unit vectors: the

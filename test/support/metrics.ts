@@ -1,3 +1,4 @@
+/** Reads the Prometheus metrics of an instance in tests. */
 import { text } from 'node:stream/consumers';
 import type { Metrics } from '../../src/telemetry/metrics.ts';
 

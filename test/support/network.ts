@@ -129,7 +129,8 @@ export function startNetwork(count: number): Network {
     lose(probability) {
       for (const host of hosts) {
         filter(host, [
-          `ip saddr { ${others(host).join(', ')} } numgen random mod 10000 < ${Math.round(probability * 10_000)} drop`,
+          `ip saddr { ${others(host).join(', ')} } ` +
+            `numgen random mod 10000 < ${Math.round(probability * 10_000)} drop`,
         ]);
       }
     },

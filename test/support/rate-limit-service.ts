@@ -112,12 +112,18 @@ export async function startRateLimitService(
 ): Promise<RateLimitService> {
   const root = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
   for (const [path, files] of Object.entries(options.mounts)) mount(join(root, path), files);
-  const [httpPort, grpcPort, debugPort] = [await freePort(), await freePort(), await freePort()];
+  const httpPort = await freePort();
+  const grpcPort = await freePort();
+  const debugPort = await freePort();
   const metricsPort = await freePort();
   const env = {
-    ...{ HOST: '127.0.0.1', GRPC_HOST: '127.0.0.1', DEBUG_HOST: '127.0.0.1' },
-    ...{ RUNTIME_ROOT: '/data', RUNTIME_SUBDIRECTORY: 'ratelimit' },
-    ...{ RUNTIME_WATCH_ROOT: 'false', RUNTIME_IGNOREDOTFILES: 'true' },
+    HOST: '127.0.0.1',
+    GRPC_HOST: '127.0.0.1',
+    DEBUG_HOST: '127.0.0.1',
+    RUNTIME_ROOT: '/data',
+    RUNTIME_SUBDIRECTORY: 'ratelimit',
+    RUNTIME_WATCH_ROOT: 'false',
+    RUNTIME_IGNOREDOTFILES: 'true',
     REDIS_SOCKET_TYPE: 'tcp',
     ...options.env,
   };
@@ -134,7 +140,9 @@ export async function startRateLimitService(
           value.startsWith('/') ? join(root, value) : value,
         ]),
       ),
-      ...{ PORT: String(httpPort), GRPC_PORT: String(grpcPort), DEBUG_PORT: String(debugPort) },
+      PORT: String(httpPort),
+      GRPC_PORT: String(grpcPort),
+      DEBUG_PORT: String(debugPort),
       PROMETHEUS_ADDR: `127.0.0.1:${metricsPort}`,
       REDIS_URL: `127.0.0.1:${options.redisPort}`,
       // One thread uses less CPU time than two that wait for work.
@@ -172,7 +180,10 @@ export async function startRateLimitService(
   }
   return {
     pid: child.pid,
-    ...{ grpcPort, httpPort, debugPort, metricsPort },
+    grpcPort,
+    httpPort,
+    debugPort,
+    metricsPort,
     output: () => output,
     shouldRateLimit: (message) =>
       new Promise((resolve, reject) => {

@@ -1,4 +1,7 @@
+/** Runs a server process for a test, from its start until its disposal. */
+
 import { rmSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { end, hasEnded, spawnOwned } from './child.ts';
 
 export interface ReadyServerOptions {
@@ -48,7 +51,7 @@ export async function startReadyServer(options: ReadyServerOptions): Promise<Asy
       await dispose();
       throw new Error(`${name} did not become ready; its log ends: ${log.trim()}`);
     }
-    await new Promise((resume) => setTimeout(resume, POLL_INTERVAL_MS));
+    await sleep(POLL_INTERVAL_MS);
   }
   return { [Symbol.asyncDispose]: dispose };
 }

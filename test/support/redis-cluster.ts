@@ -80,7 +80,8 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
 
 async function startNode(options: RedisClusterOptions): Promise<StartedNode> {
   for (let attempt = 1; ; attempt++) {
-    const [port, busPort] = [await freePort(), await freePort()];
+    const port = await freePort();
+    const busPort = await freePort();
     const cluster = ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)];
     const nodeTimeoutMs = options.nodeTimeoutMs ?? (options.replicas === 0 ? 15_000 : 1_500);
     const timeout = ['--cluster-node-timeout', String(nodeTimeoutMs)];

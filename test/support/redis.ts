@@ -1,4 +1,5 @@
 /** Starts a redis-server for one test, with its own port and folder. */
+
 import type { ChildProcess } from 'node:child_process';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -6,6 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { RedisAccess } from '../../src/sharing/redis/ioredis-client.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
@@ -169,7 +171,7 @@ async function respondsToPing(port: number): Promise<boolean> {
     const [reply] = (await once(socket, 'data')) as [Buffer];
     return reply.toString('latin1').startsWith('+PONG');
   } catch {
-    await new Promise((resume) => setTimeout(resume, 5));
+    await sleep(5);
     return false;
   } finally {
     socket.destroy();

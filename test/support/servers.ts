@@ -251,7 +251,8 @@ export function installHint(names: readonly ServerName[]): string {
     names.includes('ratelimit') &&
       'node test/support/install-servers.ts ratelimit, which needs Go 1.25 or newer',
   ];
-  return `missing on this machine: ${names.join(', ')}; install with: ${commands.filter(Boolean).join('; ')}`;
+  const installation = commands.filter(Boolean).join('; ');
+  return `missing on this machine: ${names.join(', ')}; install with: ${installation}`;
 }
 
 /** Whether this is Debian, or a distribution based on it. */

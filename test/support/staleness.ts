@@ -1,3 +1,4 @@
+/** Calculates how long a count may take to reach all instances. */
 import type { SharingName } from '../../src/core/types.ts';
 
 export interface Spread {

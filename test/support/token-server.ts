@@ -33,7 +33,8 @@ interface ChatRequest {
 
 export async function startTokenServer(options: TokenServerOptions): Promise<TokenServer> {
   const { length, pause = () => sleep(5) } = options;
-  let [tokens, streams] = [0, 0];
+  let tokens = 0;
+  let streams = 0;
   const upstream = await startUpstream(async (request, response) => {
     const asked = JSON.parse(await text(request)) as ChatRequest;
     const most = Math.min(length(), asked.max_tokens ?? Number.POSITIVE_INFINITY);
@@ -78,7 +79,8 @@ export async function startTokenServer(options: TokenServerOptions): Promise<Tok
 }
 
 function event(fields: object): string {
-  return `data: ${JSON.stringify({ id: 'chatcmpl-1', object: 'chat.completion.chunk', model: 'test', ...fields })}\n\n`;
+  const chunk = { id: 'chatcmpl-1', object: 'chat.completion.chunk', model: 'test', ...fields };
+  return `data: ${JSON.stringify(chunk)}\n\n`;
 }
 
 /**
