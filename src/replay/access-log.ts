@@ -1,3 +1,6 @@
+/**
+ * Reads access logs from files or standard input, and yields their requests in the order of time.
+ */
 import type { Stats } from 'node:fs';
 import { createReadStream, statSync } from 'node:fs';
 import { pipeline } from 'node:stream';
@@ -5,7 +8,7 @@ import { StringDecoder } from 'node:string_decoder';
 import { createGunzip } from 'node:zlib';
 import { unreadableReason } from '../config/pem-files.ts';
 import { SluiceError } from '../core/errors.ts';
-import type { LogEntry } from './log-formats.ts';
+import type { LogEntry } from './log-entry.ts';
 import { parseLogLine } from './log-formats.ts';
 import { showCount } from './numbers.ts';
 import type { Progress } from './progress.ts';
@@ -17,6 +20,7 @@ interface LoggedRequest {
   readonly line: number;
 }
 
+/** A logged request with the time at which it is replayed. */
 export interface TimedRequest extends LoggedRequest {
   /** Unix milliseconds, whole. Never less than that of the request before. */
   readonly at: number;

@@ -1,7 +1,9 @@
+/** `sluice replay --against`: finds the requests on which two configurations disagree. */
 import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { TimedRequest } from './access-log.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
+/** How often two configurations agree, and which requests only one of them denies. */
 export type DifferenceReport = ReturnType<Difference['report']>;
 /** Requests that only one of the configurations denies. */
 export type SideReport = DifferenceReport['onlyFirst'];
@@ -23,14 +25,17 @@ export class Difference {
   #bothDeny = 0;
   #bothAllow = 0;
 
+  /** Counts the decisions of both configurations on one request. */
   add(request: TimedRequest, first: ReplayDecision, second: ReplayDecision): void {
-    const [firstDenies, secondDenies] = [first.denied.length > 0, second.denied.length > 0];
+    const firstDenies = first.denied.length > 0;
+    const secondDenies = second.denied.length > 0;
     if (firstDenies && secondDenies) this.#bothDeny += 1;
     else if (firstDenies) this.#onlyFirst.add(request, first);
     else if (secondDenies) this.#onlySecond.add(request, second);
     else this.#bothAllow += 1;
   }
 
+  /** Returns the comparison of all requests so far. */
   report() {
     return {
       bothDeny: this.#bothDeny,
@@ -44,7 +49,9 @@ export class Difference {
 const CLIENTS_FOLLOWED = 256;
 const CLIENTS_SHOWN = 10;
 const EXAMPLES = 3;
+const MAX_TARGET_CHARACTERS = 200;
 
+/** Sums up the requests that one configuration denies and the other allows. */
 class Side {
   readonly #limits = new Map<string, number>();
   readonly #routes = new Map<string, number>();
@@ -67,7 +74,7 @@ class Side {
       line,
       atMs: at,
       method,
-      target: target.slice(0, 200),
+      target: target.slice(0, MAX_TARGET_CHARACTERS),
       client,
       limits: denied,
     });
@@ -89,6 +96,7 @@ function increment(counts: Map<string, number>, name: string): void {
   counts.set(name, (counts.get(name) ?? 0) + 1);
 }
 
+/** Sorts by count, the highest first, and equal counts by name. */
 function mostFirst(counts: ReadonlyMap<string, number>): [string, number][] {
   return [...counts].sort(([a, m], [b, n]) => n - m || (a < b ? -1 : 1));
 }

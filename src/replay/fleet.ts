@@ -1,14 +1,23 @@
+/**
+ * `sluice replay --hosts`: measures how many decisions would be wrong if several instances did not
+ * share their counters.
+ */
+import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import type { Config } from '../config/config.ts';
 import type { Random } from '../core/random.ts';
 import type { Rate } from '../core/types.ts';
-import type { LogEntry } from './log-formats.ts';
+import type { LogEntry } from './log-entry.ts';
 import type { ReplayDecision, VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
-/** How a load balancer spreads requests: each to any instance, or all of a client to the same. */
+/**
+ * How a load balancer spreads traffic: each request goes to a random instance, or all requests of a
+ * client go to one instance.
+ */
 export type Spread = 'requests' | 'clients';
 
+/** The size of a fleet, and how requests reach its instances. */
 export interface FleetOptions extends VirtualInstanceOptions {
   /** Number of instances. */
   readonly hosts: number;
@@ -16,8 +25,9 @@ export interface FleetOptions extends VirtualInstanceOptions {
   readonly random: Random;
 }
 
+/** The denials with shared counters, and with two ways to do without them. */
 export type FleetReport = ReturnType<Fleet['report']>;
-/** Compared with a shared count. */
+/** The denials of separate counters, and how many decisions differ from shared counters. */
 export type WithoutSharing = FleetReport['none'];
 
 /** Several instances that share no counters, compared with one count for all. */
@@ -36,7 +46,7 @@ export class Fleet {
     });
   }
 
-  /** @param shared the decision with a shared count */
+  /** Lets the fleet decide on a request, and compares that with the `shared` decision. */
   decide(entry: LogEntry, shared: ReplayDecision): void {
     const instance = this.#instanceFor(shared.client);
     const isDenied = shared.denied.length > 0;
@@ -45,6 +55,7 @@ export class Fleet {
     this.#split.decide(instance, entry, isDenied);
   }
 
+  /** Returns the counts of all requests so far. */
   report() {
     const { hosts, spread } = this.#options;
     return {
@@ -66,6 +77,7 @@ export class Fleet {
   }
 }
 
+/** Instances that each count alone, with the number of their wrong decisions. */
 class UnsharedInstances {
   readonly counts = { denied: 0, wronglyAllowed: 0, wronglyDenied: 0 };
   readonly #instances: readonly VirtualInstance[];
@@ -75,14 +87,18 @@ class UnsharedInstances {
   }
 
   /** @param expected whether a shared count denies the request */
-  decide(instance: number, entry: LogEntry, expected: boolean): void {
-    const isDenied = (this.#instances[instance]?.decide(entry).denied.length ?? 0) > 0;
+  decide(index: number, entry: LogEntry, expected: boolean): void {
+    const instance = this.#instances[index];
+    assert(instance !== undefined, `the fleet has no instance ${index}`);
+
+    const isDenied = instance.decide(entry).denied.length > 0;
     if (isDenied) this.counts.denied += 1;
     if (isDenied && !expected) this.counts.wronglyDenied += 1;
     if (!isDenied && expected) this.counts.wronglyAllowed += 1;
   }
 }
 
+/** The numbers of a limit or of an override. */
 interface Divisible {
   readonly rates?: readonly Rate[] | undefined;
   readonly burst?: number | undefined;

@@ -1,8 +1,13 @@
+/**
+ * Finds out what a limit needs that an access log does not contain, such as the header of its key.
+ * A replay skips the limit for such requests and says so, because a guess would be misleading.
+ */
 import type { KeySource, LimitConfig } from '../config/config.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { LogEntry } from './log-formats.ts';
-import { knowsHeader } from './log-formats.ts';
+import type { LogEntry } from './log-entry.ts';
+import { knowsHeader } from './log-entry.ts';
 
+/** What the log lacks for one limit, and how many requests that affected. */
 export type GapReport = NonNullable<ReturnType<LimitGaps['report']>>;
 
 /** Records which data a limit depends on but the log does not contain. */
@@ -28,23 +33,11 @@ export class LimitGaps {
     this.#isHostKnown = isHostKnown;
   }
 
-  /**
-   * Records what is missing for a request.
-   * @returns whether the limit cannot decide on it
-   */
+  /** Records what the log lacks for a request. Returns true if the limit cannot decide on it. */
   recordGaps(entry: LogEntry, request: LimitedRequest): boolean {
-    const { key, algorithm, charge } = this.#limit;
-    const { request: cost, response, llmTokens } = this.#limit.cost;
     let byAlternative = false;
-    for (const alternatives of key) {
-      let isUnknown = false;
-      const isPresent = alternatives.some((source) => {
-        const missing = this.#missingFor(source, entry);
-        if (missing === undefined) return hasValue(source, request);
-        this.#missing.add(missing);
-        isUnknown = true;
-        return false;
-      });
+    for (const alternatives of this.#limit.key) {
+      const { isPresent, isUnknown } = this.#inspectKeyPart(alternatives, entry, request);
       if (isUnknown && !isPresent) {
         this.#counts.unjudged += 1;
         return true;
@@ -52,17 +45,15 @@ export class LimitGaps {
       byAlternative ||= isUnknown;
     }
     if (byAlternative) this.#counts.byAlternative += 1;
-    const unknown = [
-      algorithm === 'concurrency' && entry.durationMs === undefined && 'durations',
-      charge !== undefined && entry.status === undefined && 'statuses',
-      (response ?? llmTokens) !== undefined && 'responses',
-      (cost === 'bytes' || (typeof cost === 'object' && 'body' in cost)) && 'request bodies',
-    ].find((what) => what !== false);
-    if (unknown !== undefined) {
-      this.#missing.add(unknown);
+
+    const missing = this.#missingForCharge(entry);
+    if (missing !== undefined) {
+      this.#missing.add(missing);
       this.#counts.unjudged += 1;
       return true;
     }
+
+    const cost = this.#limit.cost.request;
     if (typeof cost === 'object' && 'header' in cost && !knowsHeader(entry, cost.header)) {
       this.#missing.add(`header ${cost.header}`);
       this.#counts.costUnknown += 1;
@@ -70,14 +61,47 @@ export class LimitGaps {
     return false;
   }
 
-  /** @returns undefined if nothing is missing */
+  /** Returns the gaps so far, or undefined if the log has contained everything. */
   report() {
     if (this.#missing.size === 0) return undefined;
     /** `missing` is what the log does not contain, such as `header x-api-key`. */
     return { limit: this.#limit.name, ...this.#counts, missing: [...this.#missing].sort() };
   }
 
-  /** The name of the source; undefined if the log contains it. */
+  /**
+   * Tries the alternatives of one part of the key in order, until the request has a value for one.
+   * The part `isUnknown` if the log lacks an alternative that was tried.
+   */
+  #inspectKeyPart(
+    alternatives: readonly KeySource[],
+    entry: LogEntry,
+    request: LimitedRequest,
+  ): { isPresent: boolean; isUnknown: boolean } {
+    let isUnknown = false;
+    for (const source of alternatives) {
+      const missing = this.#missingFor(source, entry);
+      if (missing !== undefined) {
+        this.#missing.add(missing);
+        isUnknown = true;
+      } else if (hasValue(source, request)) {
+        return { isPresent: true, isUnknown };
+      }
+    }
+    return { isPresent: false, isUnknown };
+  }
+
+  /** Names what the log lacks to tell how much a request is charged, or for how long. */
+  #missingForCharge({ durationMs, status }: LogEntry): string | undefined {
+    const { algorithm, charge, cost } = this.#limit;
+    if (algorithm === 'concurrency' && durationMs === undefined) return 'durations';
+    if (charge !== undefined && status === undefined) return 'statuses';
+    if (cost.response !== undefined || cost.llmTokens !== undefined) return 'responses';
+
+    const isFromBodyField = typeof cost.request === 'object' && 'body' in cost.request;
+    return cost.request === 'bytes' || isFromBodyField ? 'request bodies' : undefined;
+  }
+
+  /** Names a source of a key if the log lacks it, and returns undefined otherwise. */
   #missingFor(source: KeySource, entry: LogEntry): string | undefined {
     switch (source.kind) {
       case 'header':

@@ -2,10 +2,11 @@
 
 const LARGE = ['', 'k', 'M', 'G', 'T', 'P'] as const;
 
-/** `0`, `0.25`, `12.3`, `999`, `1.2k`, `3.45M` */
+/** Formats a count, for example as `0.25`, `999`, `1.2k` or `3.45M`. */
 export function showCount(value: number): string {
   if (Math.abs(value) < 0.0005) return '0';
-  let [scaled, unit] = [threeDigits(value), 0];
+  let scaled = threeDigits(value);
+  let unit = 0;
   while (Math.abs(scaled) >= 1_000 && unit < LARGE.length - 1) {
     scaled /= 1_000;
     unit += 1;
@@ -13,7 +14,7 @@ export function showCount(value: number): string {
   return `${threeDigits(scaled)}${LARGE[unit]}`;
 }
 
-/** `0 %`, `0.012 %`, `4.5 %`, `120 %`, `99.9k %` */
+/** Formats a fraction as a percentage, for example as `0.012 %` or `120 %`. */
 export function showPart(part: number): string {
   return `${showCount(part * 100)} %`;
 }
@@ -25,7 +26,7 @@ const SMALL = [
   [1e-9, 'ns'],
 ] as const;
 
-/** `0`, `450 ns`, `12.3 µs`, `4.5 ms`, `1.2 s`, `150 s` */
+/** Formats a duration in seconds, for example as `450 ns`, `4.5 ms` or `150 s`. */
 export function showSeconds(seconds: number): string {
   for (const [size, unit] of SMALL) {
     const scaled = threeDigits(seconds / size);
@@ -34,7 +35,7 @@ export function showSeconds(seconds: number): string {
   return '0';
 }
 
-/** A whole number in groups of three: `1,234,567` */
+/** Formats a whole number in groups of three digits, for example as `1,234,567`. */
 export function showWhole(value: number): string {
   return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ',');
 }

@@ -1,6 +1,7 @@
+/** Tells the user that a long command is still working. */
 import type { Clock } from '../core/clock.ts';
 
-/** @param part of the work that is done, 0 to 1; undefined: unknown */
+/** Reports progress. `part` is the fraction of the work that is done, if that is known. */
 export type Progress = (part: number | undefined, text: string) => void;
 
 const EVERY_MS = 3_000;

@@ -1,3 +1,4 @@
+/** Formats the result of a replay as text for a terminal, one paragraph for each part of it. */
 import type { DifferenceReport, SideReport } from './difference.ts';
 import type { FleetReport, WithoutSharing } from './fleet.ts';
 import type { GapReport } from './limit-gaps.ts';
@@ -5,14 +6,15 @@ import { showPart, showSeconds, showWhole } from './numbers.ts';
 import type { ConfigResult, ReplayResult } from './replay.ts';
 import type { LimitReport, TimelineReport } from './tally.ts';
 
-/** Keys of a limit, and names in a list. */
+/** The number of keys that are shown for a limit, and of names in a list. */
 const MAX_SHOWN = 5;
 /** Longest key or path, in characters. */
 const MAX_NAME = 60;
+/** The greatest width of a timeline, in characters. */
 const COLUMNS = 60;
 const BARS = '▁▂▃▄▅▆▇█';
 
-/** The result of a replay for a terminal. Ends with a line feed. */
+/** Formats the result of a replay. The text ends with a line feed. */
 export function replayText(result: ReplayResult): string {
   const { difference, against, fleet } = result;
   const parts = [
@@ -27,19 +29,14 @@ export function replayText(result: ReplayResult): string {
   return `${texts.join('\n\n')}\n`;
 }
 
-export function logLines({
-  logs,
-  lines,
-  fromMs,
-  untilMs,
-  order,
-  wholeSeconds,
-  loggedDenials,
-}: ReplayResult): string[] {
+/** Describes the logs: the time that they cover, and the lines that could not be used. */
+export function logLines(result: ReplayResult): string[] {
+  const { logs, lines, fromMs, untilMs, order, wholeSeconds, loggedDenials } = result;
+  const period = `from ${secondText(fromMs)} to ${secondText(untilMs)} UTC`;
   const span = (untilMs - fromMs) / 1_000;
   const names = logs.map((file) => (file === '-' ? 'standard input' : file)).join(', ');
   return withoutFalse([
-    `${names}: ${showWhole(lines.requests)} requests from ${when(fromMs)} to ${when(untilMs)} UTC (${spanText(span)})`,
+    `${names}: ${showWhole(lines.requests)} requests ${period} (${spanText(span)})`,
     lines.other > 0 && `  ${counted(lines.other, 'line')} ignored: not a request`,
     lines.bad > 0 && `  ${counted(lines.bad, 'invalid line')} skipped`,
     ...lines.firstBad.map(
@@ -48,7 +45,8 @@ export function logLines({
     ...lines.broken.map(({ file, reason }) => `  ${file}: ${reason}; the part before is included`),
     order.outOfOrder > 0 && `  ${disorderText(order)}`,
     wholeSeconds > 0 &&
-      `  times in whole seconds (${counted(wholeSeconds, 'request')}): distributed evenly over each second, so shorter bursts are not visible`,
+      `  times in whole seconds (${counted(wholeSeconds, 'request')}): ` +
+        'distributed evenly over each second, so shorter bursts are not visible',
     loggedDenials > 0 && `  ${counted(loggedDenials, 'request')} with status 429 in the log`,
   ]);
 }
@@ -57,42 +55,41 @@ function disorderText({ outOfOrder, late, latestMs }: ReplayResult['order']): st
   const sorted = `${counted(outOfOrder, 'line')} out of order, sorted by time`;
   if (late === 0) return sorted;
   const by = showSeconds(latestMs / 1_000);
-  return `${sorted}; ${showWhole(late)} of them too late to be sorted (by up to ${by}): replayed at the time of the previous line`;
+  const tooLate = `${showWhole(late)} of them too late to be sorted (by up to ${by})`;
+  return `${sorted}; ${tooLate}: replayed at the time of the previous line`;
 }
 
 function configLines(result: ConfigResult, isFirst: boolean): string[] {
-  const {
-    config,
-    requests,
-    denied,
-    unrouted,
-    malformed,
-    busiestSecond,
-    busiestMinute,
-    routes,
-    limits,
-  } = result;
-  const busiest =
-    isFirst &&
-    busiestSecond !== undefined &&
-    busiestMinute !== undefined &&
-    `  busiest: ${showWhole(busiestSecond.count)} requests in the second ${when(busiestSecond.fromMs)}, ${showWhole(busiestMinute.count)} in the minute ${minute(busiestMinute.fromMs)}`;
+  const { config, requests, denied, unrouted, malformed, routes, limits } = result;
+  const share = showPart(denied / requests);
   return withoutFalse([
-    `${config}: ${showWhole(denied)} of ${counted(requests, 'request')} throttled (${showPart(denied / requests)})`,
+    `${config}: ${showWhole(denied)} of ${counted(requests, 'request')} throttled (${share})`,
     unrouted > 0 && `  ${showWhole(unrouted)} would get a 404: no route matches`,
     malformed > 0 && `  ${showWhole(malformed)} would get a 400: invalid path, host or cost`,
-    busiest,
+    // The traffic is the same for both configurations.
+    isFirst && busiestLine(result),
     ...timelineLines(result.timeline),
     ...(routes.length > 1 ? ['', ...routeLines(routes)] : []),
     ...limits.flatMap((limit) => ['', ...limitLines(limit)]),
   ]);
 }
 
+function busiestLine({
+  busiestSecond: second,
+  busiestMinute: minute,
+}: ConfigResult): string | false {
+  if (second === undefined || minute === undefined) return false;
+  return (
+    `  busiest: ${showWhole(second.count)} requests in the second ${secondText(second.fromMs)}, ` +
+    `${showWhole(minute.count)} in the minute ${minuteText(minute.fromMs)}`
+  );
+}
+
 function routeLines(routes: ConfigResult['routes']): string[] {
   return aligned([
     ['  route', 'requests', 'throttled', ''],
     ...routes.map(({ route, requests, denied }) => [
-      `  ${cut(route)}`,
+      `  ${shortName(route)}`,
       showWhole(requests),
       showWhole(denied),
       requests === 0 ? '' : showPart(denied / requests),
@@ -111,13 +108,14 @@ function limitLines(limit: LimitReport): string[] {
     deniedKeys,
     keysAtLeast,
   } = limit;
-  if (requests === 0) return [`  limit ${cut(limit.limit)}: no requests`];
+  if (requests === 0) return [`  limit ${shortName(limit.limit)}: no requests`];
   const verb = shadow ? 'would be throttled' : 'throttled';
-  const head = `  limit ${cut(limit.limit)}${shadow ? ' (shadow)' : ''}: ${showWhole(denied)} of ${counted(requests, 'request')} ${verb}`;
+  const name = `${shortName(limit.limit)}${shadow ? ' (shadow)' : ''}`;
+  const head = `  limit ${name}: ${showWhole(denied)} of ${counted(requests, 'request')} ${verb}`;
   if (denied === 0) return [head];
   const keys = limit.topDenied.slice(0, MAX_SHOWN).map(({ key, count, error }) => {
     return [
-      `      ${cut(key)}`,
+      `      ${shortName(key)}`,
       showWhole(count),
       error > 0 ? `at least ${showWhole(count - error)}` : '',
     ];
@@ -128,14 +126,15 @@ function limitLines(limit: LimitReport): string[] {
       `    ${keysAtLeast ? 'at least ' : ''}${counted(deniedKeys, 'throttled key')}:`,
     ...aligned(keys),
     worstMinute !== undefined &&
-      `    worst minute: ${minute(worstMinute.fromMs)} with ${showWhole(worstMinute.count)} throttled`,
+      `    worst minute: ${minuteText(worstMinute.fromMs)} ` +
+        `with ${showWhole(worstMinute.count)} throttled`,
     firstDenialMs !== undefined &&
       lastDenialMs !== undefined &&
-      `    first at ${when(firstDenialMs)}, last at ${when(lastDenialMs)}`,
+      `    first at ${secondText(firstDenialMs)}, last at ${secondText(lastDenialMs)}`,
   ]);
 }
 
-/** All requests and denied ones over time, each with a scale of its own. */
+/** Draws all requests and the denied requests over time, each with a scale of its own. */
 function timelineLines({ bucketSeconds, requests, denied }: TimelineReport): string[] {
   if (requests.length < 2) return [];
   // Adjacent buckets are added up until the line is short enough.
@@ -152,11 +151,10 @@ function timelineLines({ bucketSeconds, requests, denied }: TimelineReport): str
       .join('');
     return `  ${name.padEnd(9)}  ${bars.padEnd(counts.length)}  up to ${showWhole(most)} in ${per}`;
   };
-  const all = folded(denied);
-  return [
-    line('requests', folded(requests)),
-    ...(all.some((count) => count > 0) ? [line('throttled', all)] : []),
-  ];
+
+  const lines = [line('requests', folded(requests))];
+  if (denied.some((count) => count > 0)) lines.push(line('throttled', folded(denied)));
+  return lines;
 }
 
 function differenceLines(
@@ -186,7 +184,7 @@ function sideLines(
   const list = (items: readonly (readonly [string, number])[]): string =>
     items
       .slice(0, MAX_SHOWN)
-      .map(([name, count]) => `${cut(name)} ${showWhole(count)}`)
+      .map(([name, count]) => `${shortName(name)} ${showWhole(count)}`)
       .join(', ');
   return [
     '',
@@ -196,7 +194,7 @@ function sideLines(
     `    clients  ${list(topClients.map(({ key, count }) => [key, count]))}`,
     ...examples.map(
       ({ file, line, atMs, method, target, client }) =>
-        `    ${file}:${line}: ${when(atMs)} ${client} ${method} ${cut(target)}`,
+        `    ${file}:${line}: ${secondText(atMs)} ${client} ${method} ${shortName(target)}`,
     ),
   ];
 }
@@ -239,14 +237,18 @@ function noteLines(result: ReplayResult): string[] {
       ...gaps.map(gapText),
       withoutHost > 0 &&
         routesByHost.length > 0 &&
-        `the log does not contain the host of ${counted(withoutHost, 'request')}, but these routes match by host: ${routesByHost.map(cut).join(', ')} (add --host NAME)`,
+        `the log does not contain the host of ${counted(withoutHost, 'request')}, ` +
+          `but these routes match by host: ${routesByHost.map(shortName).join(', ')} ` +
+          '(add --host NAME)',
       evicted > 0 &&
-        `${counted(evicted, 'counter')} evicted before the end of the window, so their keys started at zero (raise memory.maxKeys)`,
+        `${counted(evicted, 'counter')} evicted before the end of the window, ` +
+          'so their keys started at zero (raise memory.maxKeys)',
     ]).map((note) => prefix + note);
   });
   const proxy =
     behindOneProxy &&
-    'all requests come from one address and have X-Forwarded-For: without trustedProxies, they count as one client';
+    'all requests come from one address and have X-Forwarded-For: ' +
+      'without trustedProxies, they count as one client';
   return withoutFalse([...notes, proxy]).map((note) => `note: ${note}`);
 }
 
@@ -257,7 +259,8 @@ function gapText({ limit, unjudged, byAlternative, costUnknown, missing }: GapRe
       `counted ${counted(byAlternative, 'request')} by a later alternative of its key`,
     costUnknown > 0 && `counted ${counted(costUnknown, 'request')} with cost 1`,
   ]);
-  return `limit ${cut(limit)} ${parts.join(', ')}: the log does not contain ${missing.join(', ')}`;
+  const cause = `the log does not contain ${missing.join(', ')}`;
+  return `limit ${shortName(limit)} ${parts.join(', ')}: ${cause}`;
 }
 
 function withoutFalse(lines: readonly (string | false)[]): string[] {
@@ -283,13 +286,14 @@ function counted(count: number, noun: string): string {
   return `${showWhole(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-/** `2026-07-01 12:34:56` */
-function when(ms: number): string {
-  return new Date(ms).toISOString().slice(0, 19).replace('T', ' ');
+/** Formats Unix milliseconds as `2026-07-01 12:34:56`. */
+function secondText(ms: number): string {
+  return new Date(ms).toISOString().slice(0, 'YYYY-MM-DDThh:mm:ss'.length).replace('T', ' ');
 }
 
-function minute(ms: number): string {
-  return when(ms).slice(0, 16);
+/** Formats Unix milliseconds as `2026-07-01 12:34`. */
+function minuteText(ms: number): string {
+  return secondText(ms).slice(0, -':ss'.length);
 }
 
 function spanText(seconds: number): string {
@@ -304,7 +308,7 @@ function spanText(seconds: number): string {
 }
 
 /** Shortens a name, and replaces characters that could change the terminal. */
-function cut(text: string): string {
+function shortName(text: string): string {
   const plain = text.replace(/[^\P{C}]/gu, '?');
   return plain.length > MAX_NAME ? `${plain.slice(0, MAX_NAME)}…` : plain;
 }

@@ -15,12 +15,14 @@ import { Tally } from './tally.ts';
 import type { ReplayDecision, VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
+/** A configuration, with the name under which the report shows it. */
 export interface NamedConfig {
   /** For the report: the file, or the flag with its value. */
   readonly name: string;
   readonly config: Config;
 }
 
+/** The logs of a replay, and the configurations through which they run. */
 export interface ReplayOptions {
   readonly config: NamedConfig;
   /** Another configuration to compare with. */
@@ -34,10 +36,15 @@ export interface ReplayOptions {
   readonly progress: Progress;
 }
 
+/** Everything that a replay found. `sluice replay --json` prints it as it is. */
 export type ReplayResult = Awaited<ReturnType<typeof replay>>;
+/** The part of the result that belongs to one configuration. */
 export type ConfigResult = ReplayResult['result'];
 
-/** @throws SluiceError SLUICE_USAGE if a log cannot be read, or no log has a request */
+/**
+ * Runs the requests of the logs through the configurations, in virtual time.
+ * @throws SluiceError SLUICE_USAGE if a log cannot be read, or no log has a request
+ */
 export async function replay(options: ReplayOptions) {
   const { against, logs, host, seed } = options;
   const { config } = options.config;

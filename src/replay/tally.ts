@@ -1,9 +1,15 @@
+/**
+ * The statistics of a replay: totals for each route and limit, the busiest keys, peaks and a
+ * timeline. Their memory does not grow with the length of the log.
+ */
 import type { Config } from '../config/config.ts';
 import type { Mode } from '../core/types.ts';
 import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
+/** The statistics of one configuration. */
 export type TallyReport = ReturnType<Tally['report']>;
+/** The statistics of one limit. */
 export type LimitReport = TallyReport['limits'][number];
 
 /** Sums up the decisions on a whole log, in bounded memory. */
@@ -30,7 +36,10 @@ export class Tally {
     );
   }
 
-  /** @param at Unix milliseconds; never goes back */
+  /**
+   * Counts a decision.
+   * @param at Unix milliseconds, which must not be less than in the previous call
+   */
   add(at: number, { route, isMalformed, denied, shadowDenied, checked }: ReplayDecision): void {
     const isDenied = denied.length > 0;
     this.#counts.requests += 1;
@@ -51,6 +60,7 @@ export class Tally {
     }
   }
 
+  /** Returns the statistics of all decisions so far. */
   report() {
     return {
       ...this.#counts,
@@ -94,8 +104,8 @@ class LimitTally {
   }
 
   /**
-   * @param key undefined: the request was denied without a check, because it has no key or an
-   *   override denies it
+   * Counts a denial at a time in Unix milliseconds. The key is undefined if the request was denied
+   * without a check, because it has no key or an override denies it.
    */
   addDenied(at: number, key: string | undefined): void {
     this.#denied += 1;
@@ -115,7 +125,7 @@ class LimitTally {
       limit: this.#name,
       /** Requests that the limit applied to. */
       requests: this.#checked,
-      /** Those of them that it denied, or in shadow mode would have. */
+      /** Requests that the limit denied, or would have denied if it is in shadow mode. */
       denied: this.#denied,
       shadow: this.#mode === 'shadow',
       keys: this.#keys.size,
@@ -123,7 +133,7 @@ class LimitTally {
       deniedKeys: this.#deniedKeys.size,
       /** There may be more keys: at most {@link KEYS_COUNTED} are counted. */
       keysAtLeast: this.#deniedKeys.size >= KEYS_COUNTED,
-      /** Unix milliseconds; undefined: nothing was denied. */
+      /** The first and last denial in Unix milliseconds, if there was any. */
       firstDenialMs: this.#firstAt,
       lastDenialMs: this.#lastAt,
       /** The minute with the most denied requests. */
@@ -135,6 +145,7 @@ class LimitTally {
   }
 }
 
+/** The span of time with the most events. */
 export interface PeakReport {
   readonly count: number;
   /** Unix milliseconds at which it begins. */
@@ -142,8 +153,8 @@ export interface PeakReport {
 }
 
 /**
- * Finds the span with the most events, aligned to Unix time. Of several, the first. Times must not
- * go back.
+ * Finds the span with the most events. Spans are aligned to Unix time, and the first span wins a
+ * tie. Times must not go back.
  */
 export class Peak {
   readonly #spanMs: number;
@@ -155,20 +166,26 @@ export class Peak {
     this.#spanMs = spanMs;
   }
 
+  /** Counts an event at a time in Unix milliseconds. */
   add(at: number): void {
     const index = Math.floor(at / this.#spanMs);
-    if (index !== this.#index) [this.#index, this.#count] = [index, 0];
+    if (index !== this.#index) {
+      this.#index = index;
+      this.#count = 0;
+    }
+
     this.#count += 1;
     if (this.#count > (this.#highest?.count ?? 0))
       this.#highest = { count: this.#count, fromMs: index * this.#spanMs };
   }
 
-  /** undefined: there was no event. */
+  /** The busiest span, or undefined if there was no event. */
   get report(): PeakReport | undefined {
     return this.#highest;
   }
 }
 
+/** All requests and denied requests in consecutive buckets of equal length. */
 export type TimelineReport = ReturnType<Timeline['report']>;
 
 const MAX_BUCKETS = 120;
@@ -186,7 +203,7 @@ export class Timeline {
   #first = Number.POSITIVE_INFINITY;
   #last = Number.NEGATIVE_INFINITY;
 
-  /** @param at Unix milliseconds */
+  /** Counts a request at a time in Unix milliseconds. */
   add(at: number, isDenied: boolean): void {
     this.#count(at, 1, isDenied ? 1 : 0);
     while (this.#last - this.#first >= MAX_BUCKETS) this.#widen();
@@ -216,7 +233,9 @@ export class Timeline {
 
   /** Takes the next size, and from days on twice the size. */
   #widen(): void {
-    const [buckets, bucketMs] = [this.#buckets, this.#bucketMs];
+    const buckets = this.#buckets;
+    const bucketMs = this.#bucketMs;
+
     this.#buckets = new Map();
     this.#bucketMs = BUCKET_SIZES_MS.find((size) => size > bucketMs) ?? bucketMs * 2;
     this.#first = Number.POSITIVE_INFINITY;

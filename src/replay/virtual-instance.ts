@@ -1,3 +1,4 @@
+/** An instance without listeners or upstreams, which decides on logged requests in virtual time. */
 import type { Config, LimitConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
@@ -12,8 +13,9 @@ import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../sharing/strategy.ts';
 import type { GapReport } from './limit-gaps.ts';
 import { LimitGaps } from './limit-gaps.ts';
-import type { LogEntry } from './log-formats.ts';
+import type { LogEntry } from './log-entry.ts';
 
+/** What a virtual instance runs with. */
 export interface VirtualInstanceOptions {
   readonly config: Config;
   /** The caller sets it to the time of each request. */
@@ -24,7 +26,7 @@ export interface VirtualInstanceOptions {
 
 /** The decision on one logged request. */
 export interface ReplayDecision {
-  /** undefined: no route matches, or the request is malformed. */
+  /** The name of the route. It is undefined if no route matches or the request is malformed. */
   readonly route: string | undefined;
   /** The gateway would respond with 400. */
   readonly isMalformed: boolean;
@@ -90,6 +92,7 @@ export class VirtualInstance {
     return this.#evicted;
   }
 
+  /** Decides on a request at the current time of the clock, and charges its limits. */
   decide(entry: LogEntry): ReplayDecision {
     const { method, target, headers, client } = entry;
     const host = entry.host ?? this.#host;

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { TimedRequest } from '../../src/replay/access-log.ts';
 import { LineSplitter, MAX_LINE, RequestSorter } from '../../src/replay/access-log.ts';
-import type { LogEntry } from '../../src/replay/log-formats.ts';
-import { NO_NAMES } from '../../src/replay/log-formats.ts';
+import type { LogEntry } from '../../src/replay/log-entry.ts';
+import { NO_NAMES } from '../../src/replay/log-entry.ts';
 
 function split(bytes: Buffer, cuts: readonly number[]): string[] {
   const splitter = new LineSplitter();

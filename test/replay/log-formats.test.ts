@@ -2,13 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { LogEntry } from '../../src/replay/log-formats.ts';
-import {
-  knowsHeader,
-  logTimeOf,
-  parseLogLine,
-  parseLogTime,
-} from '../../src/replay/log-formats.ts';
+import type { LogEntry } from '../../src/replay/log-entry.ts';
+import { knowsHeader } from '../../src/replay/log-entry.ts';
+import { parseLogLine } from '../../src/replay/log-formats.ts';
+import { logTimeOf, parseLogTime } from '../../src/replay/log-time.ts';
 
 function entryOf(line: string | object): LogEntry {
   const read = parseLogLine(typeof line === 'string' ? line : JSON.stringify(line));
