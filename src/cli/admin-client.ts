@@ -11,10 +11,11 @@ const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 9090 };
 /** Less than container runtimes wait for a health check. */
 const TIMEOUT_MS = 3_000;
 const MAX_BODY_CHARACTERS = 1024 * 1024;
+const MAX_DETAIL_CHARACTERS = 300;
 
 /**
- * The address that `--admin` names; undefined: the default.
- * @throws SluiceError SLUICE_USAGE if it is invalid
+ * Returns the address that `--admin` names, or the default address without the flag.
+ * @throws SluiceError SLUICE_USAGE if the address is invalid
  */
 export function parseAdminFlag(text: string | undefined): Address {
   if (text === undefined) return DEFAULT_ADDRESS;
@@ -24,16 +25,17 @@ export function parseAdminFlag(text: string | undefined): Address {
   throw usageError(`--admin: ${why} (host:port, for example 127.0.0.1:9090)`);
 }
 
-/** For a listener on all addresses, the URL on loopback. */
+/** Returns the URL of a listener. A listener on all addresses is reached over loopback. */
 export function adminUrl({ host, port }: Address): string {
-  const name = isWildcard(host) ? (host.includes(':') ? '::1' : '127.0.0.1') : host;
+  const loopback = host.includes(':') ? '::1' : '127.0.0.1';
+  const name = isWildcard(host) ? loopback : host;
   return `http://${name.includes(':') ? `[${name}]` : name}:${port}`;
 }
 
 /**
  * Requests a path with the token in `SLUICE_ADMIN_TOKEN`, and returns the JSON of the response.
- * Rejects with an Error of one line if it is an error.
- * @param change undefined: GET
+ * Without a `change`, the method is GET.
+ * @throws Error with a message of one line if there is no successful response
  */
 export async function callAdmin(url: string, path: string, change?: Change): Promise<unknown> {
   const { status, body } = await getAdmin(
@@ -64,11 +66,12 @@ export async function getAdmin(
   token?: string,
   { method, body }: Partial<Change> = {},
 ): Promise<{ readonly status: number; readonly body: string }> {
-  const authorization = token === undefined ? {} : { authorization: `Bearer ${token}` };
-  const type = body && { 'content-type': 'application/json' };
-  const { promise, resolve, reject } = Promise.withResolvers<{ status: number; body: string }>();
   // A listener without a token accepts no other host.
-  const headers = { host: 'localhost', ...authorization, ...type };
+  const headers: Record<string, string> = { host: 'localhost' };
+  if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
+  if (body !== undefined) headers['content-type'] = 'application/json';
+
+  const { promise, resolve, reject } = Promise.withResolvers<{ status: number; body: string }>();
   const sent = request(url, { method, headers, agent: false }, (response) => {
     readBody(response).then((body) => resolve({ status: response.statusCode ?? 0, body }), reject);
   });
@@ -78,6 +81,7 @@ export async function getAdmin(
   );
   sent.on('close', () => late.cancel());
   sent.end(body && JSON.stringify(body));
+
   try {
     return await promise;
   } catch (error) {
@@ -102,7 +106,7 @@ export function problemDetail(body: string): string {
     const { detail, hint } = JSON.parse(body) as { detail?: unknown; hint?: unknown };
     if (typeof detail !== 'string') return '';
     const text = typeof hint === 'string' ? `${detail} (${hint})` : detail;
-    return `: ${text.replaceAll(/\s+/g, ' ').slice(0, 300)}`;
+    return `: ${text.replaceAll(/\s+/g, ' ').slice(0, MAX_DETAIL_CHARACTERS)}`;
   } catch {
     return '';
   }

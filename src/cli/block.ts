@@ -6,6 +6,7 @@ import { parseClient } from '../customers/client-id.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
 
+/** The flags of `sluice block`. `for` is the duration of the block, such as `1h`. */
 export interface BlockFlags {
   readonly admin?: string;
   readonly for?: string;
@@ -13,7 +14,8 @@ export interface BlockFlags {
 }
 
 /**
- * Returns the exit code: 1 if the instance does not accept the change.
+ * Blocks (PUT) or unblocks (DELETE) the client that the text names. Returns the exit code, which is
+ * 1 if the instance does not accept the change.
  * @throws SluiceError SLUICE_USAGE if the client or a flag is wrong
  */
 export async function blockCommand(
@@ -23,10 +25,9 @@ export async function blockCommand(
 ): Promise<number> {
   const client = parseClient(text);
   if ('error' in client) throw usageError(`${client.error.message} (${client.error.hint})`);
-  const ms = flags.for === undefined ? undefined : parseDuration(flags.for);
-  if (flags.for !== undefined && !ms) throw usageError(`--for: ${DURATION_HINT}`);
-  const expires = ms && new Date(systemClock.now() + ms).toISOString();
+  const expires = flags.for === undefined ? undefined : expiryAfter(flags.for);
   const body = method === 'PUT' ? { reason: flags.reason, expires } : undefined;
+
   try {
     // The ID contains no credential.
     const path = `/v1/blocked/${encodeURIComponent(client.value)}`;
@@ -35,8 +36,16 @@ export async function blockCommand(
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
     return 1;
   }
-  await print(
-    `${client.value} is ${body ? 'blocked' : 'unblocked'}${expires ? ` until ${expires}` : ''}\n`,
-  );
+
+  const state = method === 'PUT' ? 'blocked' : 'unblocked';
+  const until = expires === undefined ? '' : ` until ${expires}`;
+  await print(`${client.value} is ${state}${until}\n`);
   return 0;
+}
+
+/** Returns the time at which a block of this duration ends, in ISO 8601. */
+function expiryAfter(duration: string): string {
+  const ms = parseDuration(duration);
+  if (!ms) throw usageError(`--for: ${DURATION_HINT}`);
+  return new Date(systemClock.now() + ms).toISOString();
 }

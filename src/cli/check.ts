@@ -5,6 +5,7 @@ import { loadFromFile } from '../runtime/config-source.ts';
 import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';
 
+/** The flags of `sluice check`. */
 export interface CheckFlags {
   readonly config?: string;
   /** Whether a warning fails the check. */

@@ -1,4 +1,4 @@
-/** Loads configurations for commands. If one has errors, prints them and returns undefined. */
+/** Loads the configuration of a command, and shows its errors on standard error. */
 import type { Config } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
 import type { ListenerFlags } from '../config/load-config.ts';
@@ -6,6 +6,7 @@ import type { QuickResult } from '../config/quick-config.ts';
 import type { FlagSource } from '../runtime/config-source.ts';
 import { loadFromFile, loadFromFlags } from '../runtime/config-source.ts';
 
+/** Loads a configuration file. If it has errors, prints them and returns undefined. */
 export function configFromFile(
   file: string,
   flags: ListenerFlags = {},
@@ -16,6 +17,7 @@ export function configFromFile(
   return undefined;
 }
 
+/** Builds a configuration from flags. If they have errors, prints them and returns undefined. */
 export function configFromFlags(
   flags: FlagSource,
 ): Extract<QuickResult, { config: Config }> | undefined {

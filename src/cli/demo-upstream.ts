@@ -1,6 +1,14 @@
+/** The echo service that `sluice` protects when it is started without any configuration. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { createServer } from '../core/http.ts';
 
+const MAX_MESSAGE_BYTES = 65_536;
+/** How long an idle connection from the gateway stays open. */
+const KEEP_ALIVE_MS = 120_000;
+
+/** A running echo service. */
 export interface DemoUpstream {
   /** `http://127.0.0.1:<port>` */
   readonly origin: string;
@@ -8,43 +16,18 @@ export interface DemoUpstream {
 }
 
 /**
- * An upstream for a first try without a configuration. Responds to each request with its method,
- * URL and headers, and returns the messages of WebSockets.
+ * Starts the service on a free port of loopback. It responds to each request with its method, URL
+ * and headers, and returns the messages of WebSockets.
  */
 export async function startDemoUpstream(): Promise<DemoUpstream> {
-  const server = createServer((req, res) => {
-    req.resume();
-    req.on('end', () => {
-      const body = `${JSON.stringify({ message: 'Hello from behind Sluice.', method: req.method, url: req.url, headers: req.headers }, undefined, 2)}\n`;
-      res.writeHead(200, {
-        'content-type': 'application/json',
-        'content-length': Buffer.byteLength(body),
-      });
-      res.end(body);
-    });
-  });
-  server.on('upgrade', async (req, socket, head) => {
-    socket.on('error', () => {});
-    const { WebSocketServer } = await import('ws');
-    new WebSocketServer({ noServer: true, maxPayload: 65_536 }).handleUpgrade(
-      req,
-      socket,
-      head,
-      (client) => {
-        client.on('error', () => {});
-        client.on('message', (data, binary) => {
-          // Clients that do not read would fill the memory.
-          client.pause();
-          client.send(data, { binary }, () => client.resume());
-        });
-      },
-    );
-  });
-  server.keepAliveTimeout = 120_000;
+  const server = createServer(echoRequest);
+  server.on('upgrade', echoMessages);
+  server.keepAliveTimeout = KEEP_ALIVE_MS;
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
     server.listen(0, '127.0.0.1', resolve);
   });
+
   const { port } = server.address() as AddressInfo;
   return {
     origin: `http://127.0.0.1:${port}`,
@@ -54,4 +37,32 @@ export async function startDemoUpstream(): Promise<DemoUpstream> {
         server.closeAllConnections();
       }),
   };
+}
+
+function echoRequest(request: IncomingMessage, response: ServerResponse): void {
+  request.resume();
+  request.on('end', () => {
+    const { method, url, headers } = request;
+    const echo = { message: 'Hello from behind Sluice.', method, url, headers };
+    const body = `${JSON.stringify(echo, undefined, 2)}\n`;
+    response.writeHead(200, {
+      'content-type': 'application/json',
+      'content-length': Buffer.byteLength(body),
+    });
+    response.end(body);
+  });
+}
+
+async function echoMessages(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+  socket.on('error', () => {});
+  const { WebSocketServer } = await import('ws');
+  const server = new WebSocketServer({ noServer: true, maxPayload: MAX_MESSAGE_BYTES });
+  server.handleUpgrade(request, socket, head, (client) => {
+    client.on('error', () => {});
+    client.on('message', (data, binary) => {
+      // Clients that do not read would fill the memory.
+      client.pause();
+      client.send(data, { binary }, () => client.resume());
+    });
+  });
 }

@@ -18,6 +18,7 @@ import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import { configFromFile } from './configs.ts';
 import { print, usageError } from './program.ts';
 
+/** The flags of `sluice explain`, which are named like those of curl. */
 export interface ExplainFlags {
   readonly config: string;
   readonly request: string;
@@ -28,7 +29,7 @@ export interface ExplainFlags {
 }
 
 /**
- * Returns the exit code: 1 for a configuration with errors.
+ * Prints the explanation. Returns the exit code, which is 1 if the configuration has errors.
  * @throws SluiceError SLUICE_USAGE if the method, the URL, a header or the address is invalid
  */
 export async function explainCommand(url: string, flags: ExplainFlags): Promise<number> {
@@ -67,6 +68,7 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
   return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);
 }
 
+/** The syntax of methods and of the names of headers (RFC 9110, section 5.6.2). */
 const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 /** What a field value may hold, tabs included (RFC 9110, section 5.5). */
 const FIELD_VALUE = /^[\t\x20-\x7e\x80-\u{10ffff}]*$/u;
@@ -106,24 +108,26 @@ function describe(explanation: Explanation): string {
   const lines = [
     `request   ${method} ${path}${host === '' ? '' : ` on ${host}`} from ${clientIp}`,
     `route     ${route ?? 'none (404)'}`,
-    ...(upstream === undefined ? [] : [`upstream  ${upstream}`]),
-    ...(response === undefined ? [] : [`response  ${response}`]),
   ];
+  if (upstream !== undefined) lines.push(`upstream  ${upstream}`);
+  if (response !== undefined) lines.push(`response  ${response}`);
   if (route !== undefined && limits.length === 0) lines.push('limits    none');
-  for (const limit of limits) {
-    const mode = limit.mode === 'shadow' ? ', shadow mode' : '';
-    lines.push(
-      '',
-      `limit     ${limit.limit} (${limit.sharing}, on failure ${limit.onFailure}${mode})`,
-    );
-    if (!limit.applies) lines.push(`  does not apply: ${limit.reason ?? ''}`);
-    if (limit.key !== undefined) lines.push(`  key      ${limit.key}`);
-    if (limit.override !== undefined) lines.push(`  override ${limit.override}`);
-    if (limit.applies) {
-      for (const policy of limit.policies) lines.push(`  policy   ${policy}`);
-      lines.push(`  cost     ${limit.cost ?? 'depends on the response'}`);
-      for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
-    }
-  }
+  for (const limit of limits) lines.push('', ...limitLines(limit));
   return `${lines.join('\n')}\n`;
+}
+
+function limitLines(limit: Explanation['limits'][number]): string[] {
+  const mode = limit.mode === 'shadow' ? ', shadow mode' : '';
+  const lines = [
+    `limit     ${limit.limit} (${limit.sharing}, on failure ${limit.onFailure}${mode})`,
+  ];
+  if (!limit.applies) lines.push(`  does not apply: ${limit.reason ?? ''}`);
+  if (limit.key !== undefined) lines.push(`  key      ${limit.key}`);
+  if (limit.override !== undefined) lines.push(`  override ${limit.override}`);
+  if (!limit.applies) return lines;
+
+  for (const policy of limit.policies) lines.push(`  policy   ${policy}`);
+  lines.push(`  cost     ${limit.cost ?? 'depends on the response'}`);
+  for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
+  return lines;
 }

@@ -1,3 +1,4 @@
+/** Decides which configuration file a command reads. */
 import { existsSync } from 'node:fs';
 import { usageError } from './program.ts';
 

@@ -7,6 +7,7 @@ import { reasonOf } from '../core/errors.ts';
 import { adminUrl, getAdmin, parseAdminFlag, problemDetail } from './admin-client.ts';
 import { print } from './program.ts';
 
+/** The flags of `sluice healthcheck`. Each of them tells where the admin listener is. */
 export interface HealthcheckFlags {
   readonly admin?: string;
   readonly config?: string;

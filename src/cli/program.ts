@@ -1,14 +1,14 @@
-/**
- * What the command lines of Sluice and its lab share: one-line errors, exit codes, output and
- * signals.
- */
-import { existsSync, readFileSync } from 'node:fs';
 import { Command, CommanderError } from 'commander';
-import type { Clock } from '../core/clock.ts';
 import { describeCrash, EXIT_CODE_OF_BUG, isBug, reasonOf, SluiceError } from '../core/errors.ts';
 import { didYouMean } from '../core/suggest.ts';
 
-/** @param name what users type to start the program, for help and error messages */
+/** The exit code for a wrong flag or argument, as in most Unix tools. */
+export const EXIT_CODE_OF_USAGE = 2;
+
+/**
+ * Creates a program without commands, whose errors are one line.
+ * @param name what users type to start the program, for help and error messages
+ */
 export function createProgram(name: string): Command {
   return new Command(name)
     .helpOption('-h, --help', 'print help')
@@ -43,7 +43,7 @@ export async function runProgram(program: Command, exit: (code: number) => never
     checkCommandName(program, process.argv[2]);
     await program.parseAsync();
   } catch (error) {
-    if (error instanceof CommanderError) exit(error.exitCode === 0 ? 0 : 2);
+    if (error instanceof CommanderError) exit(error.exitCode === 0 ? 0 : EXIT_CODE_OF_USAGE);
     if (isBug(error)) crash(error);
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
     exit(error instanceof SluiceError ? error.exitCode : EXIT_CODE_OF_BUG);
@@ -64,7 +64,7 @@ function checkCommandName(program: Command, word: string | undefined): void {
   throw usageError(`unknown command ${JSON.stringify(word)} (${hint})`);
 }
 
-/** A wrong flag or argument. */
+/** Creates the error for a wrong flag or argument. */
 export function usageError(message: string): SluiceError {
   return new SluiceError('SLUICE_USAGE', message);
 }
@@ -83,57 +83,4 @@ export async function print(text: string): Promise<void> {
       cause: error,
     });
   }
-}
-
-type StopSignal = 'SIGTERM' | 'SIGINT';
-
-/** By convention, 128 plus the number of the signal. */
-export const EXIT_CODES: Readonly<Record<StopSignal, number>> = { SIGTERM: 143, SIGINT: 130 };
-
-/**
- * A terminal signals the whole process group, and npm forwards what it receives: one Ctrl-C arrives
- * twice.
- */
-const SAME_SIGNAL_MS = 1_000;
-
-/** How soon the end of npm's shell is noticed. */
-const SHELL_CHECK_MS = 250;
-
-/**
- * Listens until the process ends. `stop` resolves with the first signal, `stopNow` with another one
- * that is not a duplicate.
- */
-export function listenForSignals(clock: Clock, onHangup: () => void) {
-  const stop = Promise.withResolvers<StopSignal>();
-  const stopNow = Promise.withResolvers<StopSignal>();
-  let firstAt: number | undefined;
-  const onStop = (signal: StopSignal): void => {
-    const now = clock.monotonic();
-    firstAt ??= now;
-    stop.resolve(signal);
-    if (now - firstAt >= SAME_SIGNAL_MS) stopNow.resolve(signal);
-  };
-  process.on('SIGTERM', onStop);
-  process.on('SIGINT', onStop);
-  process.on('SIGHUP', onHangup);
-  const { ppid } = process;
-  // `npx sluice` passes signals only to the shell that it has started, and some shells, such as
-  // dash, end without passing them on.
-  if (isNpmShell(ppid))
-    clock.every(SHELL_CHECK_MS, () => process.ppid === ppid || stop.resolve('SIGTERM'));
-  return { stop: stop.promise, stopNow: stopNow.promise };
-}
-
-/**
- * Whether a process is the shell in which npm runs a command. Daemons that npm has started inherit
- * only its variables.
- */
-function isNpmShell(pid: number): boolean {
-  const script = process.env['npm_lifecycle_script'];
-  const file = `/proc/${pid}/cmdline`;
-  return (
-    script !== undefined &&
-    existsSync(file) &&
-    readFileSync(file, 'utf8').startsWith(`sh\0-c\0${script}`)
-  );
 }

@@ -7,8 +7,9 @@ import { replay } from '../replay/replay.ts';
 import { replayText } from '../replay/replay-text.ts';
 import { normalizeHost } from '../request/host.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
-import { print, usageError } from './program.ts';
+import { EXIT_CODE_OF_USAGE, print, usageError } from './program.ts';
 
+/** The flags of `sluice replay`, as they were typed. */
 export interface ReplayFlags {
   /** Either this or `limit` is required. */
   readonly config?: string;
@@ -24,6 +25,7 @@ export interface ReplayFlags {
 }
 
 const MAX_HOSTS = 1_000;
+const MAX_SEED = 2 ** 31 - 1;
 
 /**
  * Prints the result. Returns the exit code: 1 if a configuration file has errors, 2 if `--limit`
@@ -34,7 +36,7 @@ const MAX_HOSTS = 1_000;
 export async function replayCommand(flags: ReplayFlags): Promise<number> {
   const hosts =
     flags.hosts === undefined ? undefined : parseWhole('--hosts', flags.hosts, 2, MAX_HOSTS);
-  const seed = parseWhole('--seed', flags.seed, 0, 2 ** 31 - 1);
+  const seed = parseWhole('--seed', flags.seed, 0, MAX_SEED);
   const spread = parseSpread(flags.spread);
   const { limit, log: logs } = flags;
   if (logs.length === 0)
@@ -43,10 +45,12 @@ export async function replayCommand(flags: ReplayFlags): Promise<number> {
     throw usageError('- may be given only once');
   }
   const host = flags.host === undefined ? undefined : parseHost(flags.host);
+
   const config = fromFileOrLimit(flags);
-  if (config === undefined) return limit === undefined ? 1 : 2;
+  if (config === undefined) return limit === undefined ? 1 : EXIT_CODE_OF_USAGE;
   const against = flags.against === undefined ? undefined : fromFile(flags.against);
   if (flags.against !== undefined && against === undefined) return 1;
+
   const result = await replay({
     config,
     against,

@@ -17,8 +17,10 @@ import { configFromFile, configFromFlags } from './configs.ts';
 import type { DemoUpstream } from './demo-upstream.ts';
 import { startDemoUpstream } from './demo-upstream.ts';
 import { findConfigFile } from './find-config-file.ts';
-import { EXIT_CODES, listenForSignals, usageError } from './program.ts';
+import { EXIT_CODE_OF_USAGE, usageError } from './program.ts';
+import { EXIT_CODES, listenForSignals } from './signals.ts';
 
+/** The flags of `sluice run`, as they were typed. */
 export interface RunFlags {
   readonly config?: string;
   readonly upstream?: string;
@@ -43,9 +45,9 @@ export interface RunFlags {
 interface Loaded {
   readonly config: Config;
   readonly source: ConfigSource;
-  /** Content of the file; undefined: the source are flags. */
+  /** The content of the file, or undefined if the configuration comes from flags. */
   readonly text: string | undefined;
-  /** One line each. */
+  /** Each warning is one line. */
   readonly warnings: readonly string[];
 }
 
@@ -65,13 +67,22 @@ export async function runCommand(
   const usesOnlyFlags = hasPurpose(flags) && (argument ?? flags.config) === undefined;
   const file = usesOnlyFlags ? undefined : findConfigFile(argument, flags.config);
   const demo = file === undefined && !hasPurpose(flags) ? await startDemoUpstream() : undefined;
-  const token = flags.ratelimit && { SLUICE_ADMIN_TOKEN: systemRandom.hex(16) };
-  const env = { ...token, ...process.env, ...(demo && { SLUICE_DEMO_UPSTREAM: demo.origin }) };
-  const loaded = file === undefined ? fromFlags({ ...flags, env }) : fromFile(file, flags);
-  if (loaded !== undefined)
-    return serve(loaded, flags.logLevel ?? loaded.config.log.level, version, demo);
-  await demo?.close();
-  return file === undefined ? 2 : 1;
+  const loaded =
+    file === undefined ? fromFlags({ ...flags, env: envOf(flags, demo) }) : fromFile(file, flags);
+  if (loaded === undefined) {
+    await demo?.close();
+    return file === undefined ? EXIT_CODE_OF_USAGE : 1;
+  }
+
+  return serve(loaded, flags.logLevel ?? loaded.config.log.level, version, demo);
+}
+
+/** Returns the variables to which a configuration from flags can refer. */
+function envOf(flags: RunFlags, demo: DemoUpstream | undefined): NodeJS.ProcessEnv {
+  const env = { ...process.env };
+  if (flags.ratelimit) env['SLUICE_ADMIN_TOKEN'] ??= systemRandom.hex(16);
+  if (demo !== undefined) env['SLUICE_DEMO_UPSTREAM'] = demo.origin;
+  return env;
 }
 
 /** Whether the flags alone are a configuration. */
@@ -121,6 +132,10 @@ function parseAddressFlag(
   throw usageError(`${flag}: ${reading.error.message} (${reading.error.hint})`);
 }
 
+/**
+ * Starts the instance, and returns the exit code when it has stopped. The first signal lets
+ * requests in flight finish, and a second signal ends the wait.
+ */
 async function serve(
   { config, source, text, warnings }: Loaded,
   level: LogConfig['level'],
@@ -131,11 +146,16 @@ async function serve(
   const logs = createLogger({ level });
   const { logger } = logs;
   for (const warning of warnings) logger.warn({ warning }, 'configuration warning');
-  const reload = async (): Promise<void> => void (await (await created).reload());
-  // First, because a signal without a listener ends the process, or is lost if it is process 1.
+
+  const reload = async (): Promise<void> => {
+    const app = await created;
+    await app.reload();
+  };
+  // Signals are handled before anything starts, because a signal without a listener ends the
+  // process, or is lost if the process has the ID 1.
   const signals = listenForSignals(clock, () => void reload());
-  // Attempts to reach Redis do not keep the process running, and the listeners open after the first
-  // one.
+  // The listeners open after the first attempt to reach Redis, which does not keep the process
+  // running.
   // biome-ignore lint/style/noRestrictedGlobals: neither do timers of the clock
   setInterval(() => {}, 60_000);
   const created = App.create({ config, source, version, clock, random: systemRandom, logs });
@@ -156,12 +176,14 @@ async function serve(
           })
         : undefined;
     if (watcher) await watcher.start();
+
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);
     // Standard output is for the log only, so that tools such as jq can parse each line.
     process.stderr.write(
       `sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`,
     );
     if (demo !== undefined) process.stderr.write(`${demoHint(url, config)}\n`);
+
     const signal = await signals.stop;
     logger.info({ signal }, 'shutting down, finishing requests in flight');
     if (watcher) await watcher.close();
@@ -175,6 +197,7 @@ async function serve(
     logger.warn({ signal }, 'second signal received, exiting immediately');
     return EXIT_CODES[signal];
   };
+
   const code = await Promise.race([runToEnd(), exitOnSecondSignal()]);
   logs.flush();
   return code;
@@ -186,16 +209,24 @@ function urlOf(scheme: 'http' | 'https', address: Address): string {
     : address.host;
 }
 
+/** Tells a new user how to see the limit of the demo at work, and what to try next. */
 function demoHint(url: string, { limits }: Config): string {
   const rates = [...limits.values()].flatMap((limit) => limit.rates);
   const target = url.replace(/^unix:(.*)/, '--unix-socket $1 http://localhost');
   const count = Math.min(...rates.map((rate) => rate.count));
-  const { npm_lifecycle_event: started } = process.env;
-  const command =
-    started === 'npx' ? 'npx sluice-gateway' : started ? `npm run ${started} --` : 'sluice';
+  const insecure = url.startsWith('https:') ? '-k ' : '';
+  const curl = `curl ${insecure}-s -o /dev/null -w '%{http_code}\\n' ${target}/`;
+  const ownService = `${startCommand()} --upstream http://localhost:3000 --limit 100/1m`;
   return [
     `demo: an echo service with the limit ${rates.map(formatRate).join(', ')}. Try:`,
-    `  for i in $(seq ${count + 2}); do curl ${url.startsWith('https:') ? '-k ' : ''}-s -o /dev/null -w '%{http_code}\\n' ${target}/; done`,
-    `To protect your own service: ${command} --upstream http://localhost:3000 --limit 100/1m`,
+    `  for i in $(seq ${count + 2}); do ${curl}; done`,
+    `To protect your own service: ${ownService}`,
   ].join('\n');
+}
+
+/** Returns what the user has typed to start Sluice, without the flags. */
+function startCommand(): string {
+  const script = process.env['npm_lifecycle_event'];
+  if (script === 'npx') return 'npx sluice-gateway';
+  return script ? `npm run ${script} --` : 'sluice';
 }

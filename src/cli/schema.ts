@@ -1,7 +1,8 @@
+/** `sluice schema`: gives editors and validators the JSON Schema of the configuration. */
 import { printedSchema } from '../config/schema.ts';
 import { print } from './program.ts';
 
-/** `sluice schema`: prints the JSON Schema of the configuration. Returns the exit code. */
+/** Prints the schema. Returns the exit code. */
 export async function schemaCommand(): Promise<number> {
   await print(`${printedSchema()}\n`);
   return 0;

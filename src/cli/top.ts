@@ -1,12 +1,16 @@
 /** `sluice top`: shows the busiest and most throttled keys of a running instance. */
 import { once } from 'node:events';
-import { setTimeout } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../core/clock.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
+import { ENTER_FULL_SCREEN, frameText, LEAVE_FULL_SCREEN, listenForQuit } from './terminal.ts';
+import type { ShownLimit, Top } from './top-table.ts';
+import { printable, topLines } from './top-table.ts';
 
+/** The flags of `sluice top`, as they were typed. */
 export interface TopFlags {
   readonly admin?: string;
   readonly limit?: string;
@@ -21,35 +25,16 @@ interface LimitTop {
   readonly top: Top;
 }
 
-/** A limit in the response to `GET /v1/limits`. */
-interface ShownLimit {
-  readonly name: string;
-  readonly key: readonly string[];
-  readonly rates: readonly string[];
-  readonly max?: number;
-  readonly mode: string;
-}
-
-/** The response to `GET /v1/top`. */
-interface Top {
-  readonly limit: string;
-  readonly seconds: number;
-  readonly requested: readonly TopKey[];
-  readonly denied: readonly TopKey[];
-  /** In units. Empty if each request costs one. */
-  readonly used: readonly TopKey[];
-  readonly fleet?: { readonly instances: readonly object[]; readonly missing: readonly string[] };
-}
-
-interface TopKey {
-  readonly key: string;
-  readonly count: number;
-}
-
-/** Keys requested of each limit, and those printed without a terminal. */
+/** The number of keys that are requested for each limit. */
 const MAX_KEYS = 100;
+/** The number of keys that are printed for each limit without a terminal. */
 const PRINTED_KEYS = 10;
 const MIN_INTERVAL_MS = 200;
+/** The size that is assumed if the terminal does not report one. */
+const DEFAULT_ROWS = 24;
+const DEFAULT_COLUMNS = 80;
+/** The description of a limit, the names of the columns, and an empty line. */
+const LINES_AROUND_KEYS = 3;
 
 /**
  * Refreshes every interval until a signal or `q`; prints plain lines if standard output is not a
@@ -62,6 +47,7 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   if (intervalMs === undefined || intervalMs < MIN_INTERVAL_MS) {
     throw usageError(`--interval: at least ${MIN_INTERVAL_MS}ms (${DURATION_HINT})`);
   }
+
   let limits: readonly LimitTop[];
   try {
     limits = await fetchTop(url, flags);
@@ -69,10 +55,12 @@ export async function topCommand(flags: TopFlags): Promise<number> {
     printError(error);
     return 1;
   }
+
   if (process.stdout.isTTY && flags.once !== true && flags.json !== true) {
     await showOnScreen(url, limits, flags, intervalMs);
     return 0;
   }
+
   await print(plainText(limits, flags));
   if (flags.once === true) return 0;
   const outputClosed = new Promise<void>((resolve) =>
@@ -113,9 +101,11 @@ async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop
 function plainText(limits: readonly LimitTop[], { json }: TopFlags): string {
   if (json === true) return limits.map(({ top }) => `${JSON.stringify(top)}\n`).join('');
   if (limits.length === 0) return 'no limits are configured\n';
-  return `${limits.map(({ limit, top }) => topLines(limit, top, PRINTED_KEYS, undefined).join('\n')).join('\n\n')}\n`;
+  const tables = limits.map(({ limit, top }) => topLines(limit, top, PRINTED_KEYS, undefined));
+  return `${tables.map((lines) => lines.join('\n')).join('\n\n')}\n`;
 }
 
+/** Fills the terminal, and refreshes it until the user quits. An error keeps the last keys. */
 async function showOnScreen(
   url: string,
   first: readonly LimitTop[],
@@ -126,17 +116,16 @@ async function showOnScreen(
   let limits = first;
   let error = '';
   const draw = (): void => {
-    const rows = stdout.rows || 24;
+    const rows = stdout.rows || DEFAULT_ROWS;
     // In a line that fills the last column, the command that clears the rest would delete the last
     // character.
-    const lines = frameLines(url, limits, error, (stdout.columns || 80) - 1, rows);
-    // Overwriting each line up to its end does not flicker.
-    const shown = lines.slice(0, rows).map((line) => `${line}\x1b[K`);
-    stdout.write(`${BEGIN}${shown.join('\r\n')}${END}`);
+    const lines = frameLines(url, limits, error, (stdout.columns || DEFAULT_COLUMNS) - 1, rows);
+    stdout.write(frameText(lines.slice(0, rows)));
   };
+
   const keyboard = listenForQuit();
   stdout.on('resize', draw);
-  stdout.write(ENTER);
+  stdout.write(ENTER_FULL_SCREEN);
   try {
     draw();
     await repeat(intervalMs, keyboard.quit, async () => {
@@ -150,7 +139,7 @@ async function showOnScreen(
     });
   } finally {
     keyboard.stop();
-    stdout.write(LEAVE);
+    stdout.write(LEAVE_FULL_SCREEN);
   }
 }
 
@@ -161,13 +150,16 @@ function frameLines(
   columns: number,
   rows: number,
 ): string[] {
-  const time = new Date(systemClock.now()).toISOString().slice(11, 19);
+  const time = new Date(systemClock.now())
+    .toISOString()
+    .slice('YYYY-MM-DDT'.length, -'.000Z'.length);
   const head = [`sluice top  ${url}  ${time} UTC  q: quit`, error].map((line) =>
     line.slice(0, columns),
   );
   if (limits.length === 0) return [...head, 'no limits are configured'];
-  // Each limit takes three more lines: its description, the column names, and an empty one.
-  const keys = Math.max(1, Math.floor((rows - head.length) / limits.length) - 3);
+
+  const rowsPerLimit = Math.floor((rows - head.length) / limits.length);
+  const keys = Math.max(1, rowsPerLimit - LINES_AROUND_KEYS);
   return [
     ...head,
     ...limits.flatMap(({ limit, top }) => [...topLines(limit, top, keys, columns), '']),
@@ -189,105 +181,7 @@ async function repeat(
   });
   while (!isOver) {
     // The timers of the clock do not keep the process alive.
-    await Promise.race([over, setTimeout(ms)]);
+    await Promise.race([over, sleep(ms)]);
     if (!isOver) await Promise.race([over, refresh()]);
   }
 }
-
-/** q, Q, Ctrl-C (in raw mode, the terminal sends no signal for it) and Ctrl-D. */
-const QUIT_KEYS: ReadonlySet<number> = new Set([0x71, 0x51, 3, 4]);
-
-function listenForQuit(): { readonly quit: Promise<void>; stop(): void } {
-  const { promise: quit, resolve } = Promise.withResolvers<void>();
-  const input = process.stdin;
-  if (!input.isTTY) return { quit, stop() {} };
-  const onData = (bytes: Buffer): void => {
-    if (bytes.some((byte) => QUIT_KEYS.has(byte))) resolve();
-  };
-  input.setRawMode(true);
-  input.on('data', onData);
-  return {
-    quit,
-    stop() {
-      input.off('data', onData);
-      input.setRawMode(false);
-      input.pause();
-    },
-  };
-}
-
-/** Width of a column of numbers: up to 9,999,999. */
-const COLUMN = 10;
-const BAR = 16;
-const EIGHTHS = ['', '▏', '▎', '▍', '▌', '▋', '▊', '▉'];
-
-/**
- * A line that describes the limit, a line of column names, and one for each key, at most `rows` of
- * these.
- * @param columns width of the terminal; undefined: lines are not cut and have no bars
- */
-export function topLines(
-  limit: ShownLimit,
-  top: Top,
-  rows: number,
-  columns: number | undefined,
-): string[] {
-  const [unit, busiest] = top.used.length > 0 ? ['units', top.used] : ['requests', top.requested];
-  const denied = new Map(top.denied.map(({ key, count }) => [key, count]));
-  const checked = new Set(busiest.map(({ key }) => key));
-  const keys: { readonly key: string; readonly checked?: number; readonly denied: number }[] = [
-    ...busiest.map(({ key, count }) => ({ key, checked: count, denied: denied.get(key) ?? 0 })),
-    ...top.denied
-      .filter(({ key }) => !checked.has(key))
-      .map(({ key, count }) => ({ key, denied: count })),
-  ];
-  const most = Math.max(1, busiest[0]?.count ?? 0);
-  const bar = (part: number): string => (columns === undefined ? '' : `${barOf(part)} `);
-  const lines = keys
-    .slice(0, rows)
-    .map(
-      (each) =>
-        `${cell(each.checked)}${cell(each.denied)}  ${bar((each.checked ?? 0) / most)}${printable(each.key)}`,
-    );
-  const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;
-  const body = lines.length === 0 ? ['  no recent requests'] : [names, ...lines];
-  return [printable(describe(limit, top)), ...body].map((line) =>
-    columns === undefined ? line : [...line].slice(0, columns).join(''),
-  );
-}
-
-function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet }: Top): string {
-  const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
-  const shadow = mode === 'shadow' ? ', shadow mode' : '';
-  const text = `${name}: ${rule} by ${key.join(' + ')}${shadow}; last ${Math.round(seconds)} s`;
-  if (fleet === undefined) return text;
-  const { instances, missing } = fleet;
-  const all = instances.length + missing.length;
-  const absent = missing.length === 0 ? '' : ` (no response: ${missing.join(', ')})`;
-  return `${text}; ${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}${absent}`;
-}
-
-/** @param value undefined: not among the busiest keys */
-function cell(value: number | undefined): string {
-  return (value === undefined ? 'few' : value.toLocaleString('en-GB')).padStart(COLUMN);
-}
-
-function barOf(part: number): string {
-  const eighths = Math.round(Math.min(1, part) * BAR * 8);
-  return `${'█'.repeat(eighths >> 3)}${EIGHTHS[eighths & 7] ?? ''}`.padEnd(BAR);
-}
-
-/**
- * Replaces characters that could move the cursor, or change colors or the writing direction: names
- * and keys come from others.
- */
-export function printable(text: string): string {
-  return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu, '\ufffd');
-}
-
-/** The alternate screen, without a cursor and line wrapping. */
-const ENTER = '\x1b[?1049h\x1b[?25l\x1b[?7l';
-const LEAVE = '\x1b[?7h\x1b[?25h\x1b[?1049l';
-/** Terminals with synchronized updates show a frame at once. Others ignore this. */
-const BEGIN = '\x1b[?2026h\x1b[H';
-const END = '\x1b[J\x1b[?2026l';

@@ -4,8 +4,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
-import { printable, topLines } from '../../src/cli/top.ts';
 import { hashText } from '../../src/request/key-hash.ts';
+import { printable, topLines } from '../../src/cli/top-table.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { end, spawnOwned } from '../support/child.ts';
@@ -61,7 +61,8 @@ describe('sluice top', { timeout: 120_000 }, () => {
     assert.match(
       stdout,
       new RegExp(
-        `^per-client: 5/1h by header:x-api-key\\|ip; last \\d+ s\n +requests +throttled {2}key\n +8 +3 {2}${ALICE}\n`,
+        `^per-client: 5/1h by header:x-api-key\\|ip; last \\d+ s\n` +
+          ` +requests +throttled {2}key\n +8 +3 {2}${ALICE}\n`,
       ),
     );
     assert.match(
@@ -75,7 +76,8 @@ describe('sluice top', { timeout: 120_000 }, () => {
     assert.match(
       stdout,
       new RegExp(
-        `^per-client: .*; 2 of 2 instances\n.*\n +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n$`,
+        `^per-client: .*; 2 of 2 instances\n.*\n` +
+          ` +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n$`,
       ),
     );
   });
@@ -104,7 +106,8 @@ describe('sluice top', { timeout: 120_000 }, () => {
       `127.0.0.1:${going.adminPort}`,
     ];
     const child = spawnOwned(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-    const [out, err] = [collected(child.stdout), collected(child.stderr)];
+    const out = collected(child.stdout);
+    const err = collected(child.stderr);
     await eventually('twice', () => out().split('per-client: ').length > 2, { within: 20_000 });
     await going.stop();
     await eventually(
@@ -184,7 +187,7 @@ describe('sluice top with an error: one line on stderr', {
     server.close();
   });
 
-  it('exits with 1 if the token is missing, the limit is unknown, or --fleet is not available', async () => {
+  it('exits with 1 for a missing token, an unknown limit, or an unavailable --fleet', async () => {
     await using gateway = await startApp({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0', token: TOKEN },
@@ -275,7 +278,9 @@ interface Terminal {
 
 /** `sluice ARGS` in a pseudo-terminal of `script` (util-linux). */
 function inTerminal(args: readonly string[], rows: number, columns: number): Terminal {
-  const command = `stty rows ${rows} cols ${columns}; echo pid $$; exec '${process.execPath}' src/main.ts ${args.join(' ')}`;
+  const command =
+    `stty rows ${rows} cols ${columns}; echo pid $$; ` +
+    `exec '${process.execPath}' src/main.ts ${args.join(' ')}`;
   const child = spawnOwned('script', ['-qfec', command, '/dev/null'], {
     stdio: ['pipe', 'pipe', 'pipe'],
     env: { ...process.env, ...env, TERM: 'xterm' },

@@ -1,0 +1,108 @@
+/** Formats the busiest keys of a limit as the table that `sluice top` shows. */
+
+/** A limit in the response to `GET /v1/limits`. */
+export interface ShownLimit {
+  readonly name: string;
+  readonly key: readonly string[];
+  readonly rates: readonly string[];
+  readonly max?: number;
+  readonly mode: string;
+}
+
+/** The response to `GET /v1/top`. */
+export interface Top {
+  readonly limit: string;
+  readonly seconds: number;
+  readonly requested: readonly TopKey[];
+  readonly denied: readonly TopKey[];
+  /** In units. Empty if each request costs one. */
+  readonly used: readonly TopKey[];
+  readonly fleet?: { readonly instances: readonly object[]; readonly missing: readonly string[] };
+}
+
+interface TopKey {
+  readonly key: string;
+  readonly count: number;
+}
+
+/** Width of a column of numbers: up to 9,999,999. */
+const COLUMN = 10;
+/** Width of the longest bar, in characters. */
+const BAR = 16;
+/** The last character of a bar, by the number of eighths that it fills. */
+const EIGHTHS = ['', '▏', '▎', '▍', '▌', '▋', '▊', '▉'];
+
+interface Row {
+  readonly key: string;
+  /** Requests or units. The number is unknown for a throttled key that is not among the busiest. */
+  readonly checked: number | undefined;
+  readonly denied: number;
+}
+
+/**
+ * Returns a line that describes the limit, the names of the columns, and at most `rows` keys.
+ * @param columns the width of the terminal; without one, lines are not cut and have no bars
+ */
+export function topLines(
+  limit: ShownLimit,
+  top: Top,
+  rows: number,
+  columns: number | undefined,
+): string[] {
+  const hasCosts = top.used.length > 0;
+  const unit = hasCosts ? 'units' : 'requests';
+  const busiest = hasCosts ? top.used : top.requested;
+
+  const most = Math.max(1, busiest[0]?.count ?? 0);
+  const bar = (count = 0): string => (columns === undefined ? '' : `${barOf(count / most)} `);
+  const lineOf = ({ key, checked, denied }: Row): string =>
+    `${cell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
+
+  const lines = rowsOf(busiest, top.denied).slice(0, rows).map(lineOf);
+  const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;
+  const body = lines.length === 0 ? ['  no recent requests'] : [names, ...lines];
+  return [printable(describe(limit, top)), ...body].map((line) =>
+    columns === undefined ? line : [...line].slice(0, columns).join(''),
+  );
+}
+
+/** Lists the busiest keys, followed by the throttled keys that are not among them. */
+function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[] {
+  const denials = new Map(throttled.map(({ key, count }) => [key, count]));
+  const busyKeys = new Set(busiest.map(({ key }) => key));
+  const others = throttled.filter(({ key }) => !busyKeys.has(key));
+  return [
+    ...busiest.map(({ key, count }) => ({ key, checked: count, denied: denials.get(key) ?? 0 })),
+    ...others.map(({ key, count }) => ({ key, checked: undefined, denied: count })),
+  ];
+}
+
+function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet }: Top): string {
+  const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
+  const shadow = mode === 'shadow' ? ', shadow mode' : '';
+  const text = `${name}: ${rule} by ${key.join(' + ')}${shadow}; last ${Math.round(seconds)} s`;
+  if (fleet === undefined) return text;
+  const { instances, missing } = fleet;
+  const all = instances.length + missing.length;
+  const absent = missing.length === 0 ? '' : ` (no response: ${missing.join(', ')})`;
+  return `${text}; ${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}${absent}`;
+}
+
+/** Aligns a number in its column. An unknown number is shown as `few`. */
+function cell(value: number | undefined): string {
+  return (value === undefined ? 'few' : value.toLocaleString('en-GB')).padStart(COLUMN);
+}
+
+function barOf(part: number): string {
+  const eighths = Math.round(Math.min(1, part) * BAR * EIGHTHS.length);
+  const whole = '█'.repeat(Math.floor(eighths / EIGHTHS.length));
+  return `${whole}${EIGHTHS[eighths % EIGHTHS.length]}`.padEnd(BAR);
+}
+
+/**
+ * Replaces characters that could move the cursor, or change colors or the writing direction: names
+ * and keys come from others.
+ */
+export function printable(text: string): string {
+  return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu, '\ufffd');
+}
