@@ -1,3 +1,4 @@
+/** Forward auth on the admin listener: other proxies ask whether a request is allowed. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/http.ts';
@@ -105,7 +106,7 @@ function tests(watched: (outcome?: RequestDecision) => ReturnType<typeof watched
       assert.equal(checked.length, 21);
     });
 
-    it('for a page of another site: its Sec-Fetch fields belong to the original request', async () => {
+    it('for another site, whose Sec-Fetch fields belong to the original request', async () => {
       const { running } = await watched();
       await using _ = running;
       const headers = {

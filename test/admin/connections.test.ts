@@ -1,3 +1,4 @@
+/** The limits on connections to the admin listener. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
@@ -5,7 +6,7 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 import { startAdmin } from './harness.ts';
 
-test('health probes succeed while one client opens more connections than the listener holds', async () => {
+test('health probes succeed while one client opens too many connections', async () => {
   const warnings: unknown[] = [];
   const logger = {
     debug() {},

@@ -1,3 +1,4 @@
+/** The explanation of a request, which the command line and the admin API share. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ExplainedRequest } from '../../src/admin/explain.ts';

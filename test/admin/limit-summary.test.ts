@@ -1,3 +1,4 @@
+/** How the admin API describes the limits of a configuration. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { summarizeLimits } from '../../src/admin/limit-routes.ts';

@@ -52,7 +52,8 @@ async function serviceWithRoomFor(room: number, token?: string) {
 async function startNginx(locations: string) {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
   mkdirSync(join(dir, 'temp'));
-  const [port, site] = [await freePort(), await freePort()];
+  const port = await freePort();
+  const site = await freePort();
   const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
     (n) => `${n}_temp_path ${dir}/temp/${n};`,
   );
@@ -63,8 +64,15 @@ async function startNginx(locations: string) {
      events { worker_connections 64; }
      http {
        access_log off; ${temp.join(' ')}
-       server { listen 127.0.0.1:${site}; location / { return 200 "hello\\n"; } location /forbidden { return 403 "the site says no\\n"; } }
-       server { listen 127.0.0.1:${port}; ${locations.replaceAll('SITE', `http://127.0.0.1:${site}`)} }
+       server {
+         listen 127.0.0.1:${site};
+         location / { return 200 "hello\\n"; }
+         location /forbidden { return 403 "the site says no\\n"; }
+       }
+       server {
+         listen 127.0.0.1:${port};
+         ${locations.replaceAll('SITE', `http://127.0.0.1:${site}`)}
+       }
      }`,
   );
   const program = requireServer('nginx');
@@ -122,11 +130,12 @@ const RECOMMENDED = (admin: number, extra = '') => `
     add_header RateLimit-Policy $ratelimit_policy always;
     add_header Retry-After $retry_after always;
     default_type application/problem+json;
-    return 429 '{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","status":429}';
+    return 429
+      '{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","status":429}';
   }`;
 
 describe('nginx auth_request', () => {
-  it('forwards allowed requests and responds with 429 to the rest, with the fields of the limits', async () => {
+  it('forwards allowed requests, and gives the rest a 429 with rate limit fields', async () => {
     const { checked, running } = await serviceWithRoomFor(2);
     await using _ = running;
     await using nginx = await startNginx(RECOMMENDED(running.port));
@@ -152,7 +161,8 @@ describe('nginx auth_request', () => {
     const [original] = checked;
     assert.ok(original);
     const { method, target, peer, fields } = original;
-    const [host, key] = [fieldValue(fields, 'host'), fieldValue(fields, 'x-api-key')];
+    const host = fieldValue(fields, 'host');
+    const key = fieldValue(fields, 'x-api-key');
     assert.deepEqual(
       { method, host, target, peer, key },
       {
@@ -175,7 +185,7 @@ describe('nginx auth_request', () => {
     assert.equal(reply.text(), 'the site says no\n');
   });
 
-  it('sends the token in a separate field, next to the Authorization field of the client', async () => {
+  it('sends the token in its own field, next to the Authorization of the client', async () => {
     const { checked, running } = await serviceWithRoomFor(9, 'secret-token');
     await using _ = running;
     await using nginx = await startNginx(
@@ -219,7 +229,7 @@ describe('nginx auth_request', () => {
     assert.equal(checked.length, 1);
   });
 
-  it('with the configuration from the nginx manual, gets an error that names the missing fields', async () => {
+  it('configured as in the nginx manual, gets an error that names missing fields', async () => {
     const { running } = await serviceWithRoomFor(9);
     await using _ = running;
     await using nginx = await startNginx(`

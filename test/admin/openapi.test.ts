@@ -1,3 +1,4 @@
+/** The OpenAPI document that the admin API serves. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { OpenApi } from './harness.ts';
@@ -49,7 +50,7 @@ describe('the OpenAPI document', () => {
     ]);
   });
 
-  it('is valid: unique operations, described responses, declared path parameters, and references that resolve', async () => {
+  it('has unique operations, and valid responses, path parameters and references', async () => {
     await using running = await startAdmin();
     const reply = await running.call({ path: '/openapi.json' });
     const document = reply.json() as OpenApi;

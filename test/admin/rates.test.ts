@@ -1,3 +1,4 @@
+/** The rates and quantiles that the dashboard gets from two readings of the metrics. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ratesBetween } from '../../src/admin/rates.ts';

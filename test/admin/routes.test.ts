@@ -1,3 +1,4 @@
+/** The responses of the routes of the admin API. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
@@ -364,7 +365,8 @@ describe('listening', () => {
         assert.equal(error.code, 'SLUICE_LISTEN');
         assert.equal(
           error.message,
-          `cannot listen on 127.0.0.1:${running.port}: address in use (another Sluice? choose another with --admin, or admin.listen in the file)`,
+          `cannot listen on 127.0.0.1:${running.port}: address in use ` +
+            '(another Sluice? choose another with --admin, or admin.listen in the file)',
         );
         return true;
       },

@@ -1,3 +1,4 @@
+/** Who may use the admin listener, with and without tokens, and what other sites cannot do. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/http.ts';
@@ -63,7 +64,7 @@ describe('with a token', () => {
     }
   });
 
-  it('a browser may send it as a password, for the page and its requests, but not from other sites', async () => {
+  it('the dashboard in a browser may send it as a password, but no other site may', async () => {
     await using running = await startAdmin({ token: TOKEN });
     const headers = { authorization: `Basic ${btoa(`me:${TOKEN}`)}` };
     for (const path of ['/', '/page/main.js', '/v1/limits/per-client/keys/a']) {
@@ -87,7 +88,7 @@ describe('with a token', () => {
     assert.equal((await running.call({ path: '/v1/reload', method: 'POST', headers })).status, 401);
   });
 
-  it('a proxy sends it in a separate field, and the Authorization field of the client is ignored', async () => {
+  it('a proxy sends it in its own field, and the client’s Authorization is ignored', async () => {
     const seen: unknown[] = [];
     await using running = await startAdmin({
       token: TOKEN,
@@ -219,7 +220,7 @@ describe('changes', () => {
     }
   });
 
-  it('cannot be sent by a form or without a preflight: no response allows another origin, and explain accepts only JSON', async () => {
+  it('need a preflight, which fails: no other origin or media type is allowed', async () => {
     await using running = await startAdmin();
     const preflight = await running.call({
       method: 'OPTIONS',

@@ -85,7 +85,7 @@ describe('a snapshot', () => {
     }
   });
 
-  it('shows the share of failed requests of an upstream in the last minute, if there were enough', async () => {
+  it('shows the failed share of an upstream’s last minute, given enough requests', async () => {
     await using instance = await watched({ upstreams: () => [{ name: 'shop', servers: [] }] });
     const { clock, metrics } = instance;
     const share = async () => (await instance.snapshot()).upstreams[0]?.failedShare;
@@ -100,7 +100,7 @@ describe('a snapshot', () => {
     assert.equal(await share(), undefined);
   });
 
-  it('has the busiest keys of each limit that throttles, however many others are busier', async () => {
+  it('has the busiest keys of each limit that throttles, even if others are busier', async () => {
     const all = Array.from({ length: 300 }, (_, i) => ({ ...LIMIT, name: `l${i}` }));
     const top = new TopKeys(new VirtualClock());
     await using instance = await watched({ limits: () => all, top: (limit) => top.of(limit) });

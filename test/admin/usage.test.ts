@@ -28,7 +28,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     });
   }
 
-  it('has the period of each customer, also if several end on the last day of February', async () => {
+  it('has the period of each customer, also if several end with February', async () => {
     await using admin = await start();
     const periods = async (query: string): Promise<readonly string[]> => {
       const { usage } = (await admin.call({ path: `/v1/limits/monthly/usage${query}` })).json() as {
@@ -39,7 +39,8 @@ describe('GET /v1/limits/{limit}/usage', () => {
         ({ from, to }) => `${date.format(new Date(from))} ${date.format(new Date(to))}`,
       );
     };
-    const [current, last] = [await periods(''), await periods('?period=last')];
+    const current = await periods('');
+    const last = await periods('?period=last');
     assert.deepEqual([current.length, last.length], [31, 31]);
     assert.ok(
       current.includes('2027-02-28 2027-03-30') && current.includes('2027-02-28 2027-03-31'),

@@ -1,3 +1,4 @@
+/** `sluice check`: its output and exit code for valid and invalid files. */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -79,9 +80,6 @@ describe('sluice check', { concurrency: 3 }, () => {
       'test/config/invalid/bad-rate.yaml',
     ]);
     assert.deepEqual([code, stdout], [1, '']);
-    assert.match(
-      stderr,
-      /^test\/config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\ntest\/config\/invalid\/bad-rate\.yaml: 1 error\n$/,
-    );
+    assert.match(stderr, /^(test\/config\/invalid\/bad-rate\.yaml):11:19: [^\n]*\n\1: 1 error\n$/);
   });
 });

@@ -1,3 +1,4 @@
+/** `sluice explain`: what it prints about a request, without a running instance. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -58,7 +59,8 @@ describe('sluice explain', { concurrency: 3 }, () => {
     const limits = '{ all: { key: ip, rate: 1/1m } }';
     writeFileSync(
       config,
-      `{ block: [10.0.0.1], exempt: [10.0.0.2], routes: [{ respond: {}, limits: [all] }], limits: ${limits} }`,
+      `{ block: [10.0.0.1], exempt: [10.0.0.2], ` +
+        `routes: [{ respond: {}, limits: [all] }], limits: ${limits} }`,
     );
     const from = async (client: string) => {
       return (await runSluice(['explain', '--config', config, '--client-ip', client, 'http://a/']))

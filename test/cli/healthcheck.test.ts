@@ -29,7 +29,7 @@ describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
   });
   after(() => gateway[Symbol.asyncDispose]());
 
-  it('prints one line, needs no token, and uses loopback if the listener has a wildcard address', async () => {
+  it('prints one line, needs no token, and uses loopback for a wildcard address', async () => {
     assert.deepEqual(await runSluice(['healthcheck', '--admin', `0.0.0.0:${gateway.adminPort}`]), {
       code: 0,
       stdout: `healthy: http://127.0.0.1:${gateway.adminPort}/readyz responded with 200\n`,
@@ -42,7 +42,7 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-healthcheck-'));
   after(() => rmSync(dir, { recursive: true }));
 
-  it('reads the address from the file, even if the file has errors that the instance rejected', async () => {
+  it('reads the address from the file, even if the instance has rejected the file', async () => {
     const port = await freePort();
     await using gateway = await startApp(config({ listen: `127.0.0.1:${port}` }));
     const file = gateway.configFile ?? '';
@@ -116,7 +116,8 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
     assert.equal(code, 1);
     assert.equal(
       stderr,
-      `unhealthy: http://127.0.0.1:${port}/readyz cannot be reached: connect ECONNREFUSED 127.0.0.1:${port}\n`,
+      `unhealthy: http://127.0.0.1:${port}/readyz cannot be reached: ` +
+        `connect ECONNREFUSED 127.0.0.1:${port}\n`,
     );
   });
 

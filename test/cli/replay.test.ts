@@ -92,10 +92,8 @@ const FROM = Date.UTC(2026, 6, 1);
 describe('a replay of generated logs', { concurrency: 3 }, () => {
   it('denies the same requests as a direct implementation of a fixed window', async () => {
     const random = seededRandom(3);
-    const [left, right] = [
-      new Map<string, number>(),
-      { denied: 0, byClient: new Map<string, number>() },
-    ];
+    const left = new Map<string, number>();
+    const right = { denied: 0, byClient: new Map<string, number>() };
     let at = FROM;
     const lines = Array.from({ length: 5_000 }, () => {
       at += random.below(40);
@@ -138,11 +136,9 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const limit = (rate: string) => ({
       each: { key: 'ip', rate, algorithm: 'fixed-window', sharing: 'local' },
     });
-    const [config, against, log] = [
-      configOf(limit('50/1m')),
-      configOf(limit('80/1m')),
-      file(lines.join('\n')),
-    ];
+    const config = configOf(limit('50/1m'));
+    const against = configOf(limit('80/1m'));
+    const log = file(lines.join('\n'));
     const fleetOf = (spread: 'requests' | 'clients') =>
       replayed(config, log, { against, fleet: { hosts: 4, spread } });
     const { difference, against: other, fleet } = await fleetOf('clients');
@@ -210,7 +206,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     );
   });
 
-  it('charges only the responses that a limit counts, and skips limits whose costs it does not know', async () => {
+  it('charges only responses that a limit counts, and skips limits of unknown cost', async () => {
     const limits = {
       failures: { key: 'ip', rate: '2/1h', charge: { status: [401] }, sharing: 'local' },
       accounts: { key: 'body:username', rate: '1/1h', sharing: 'local' },
@@ -333,7 +329,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     );
   });
 
-  it('reads gzip, standard input, several files, and the intact part of a damaged one', async () => {
+  it('reads gzip, standard input, several files, and a file up to its damage', async () => {
     const config = configOf({
       each: { key: 'ip', rate: '150/1h', algorithm: 'fixed-window', sharing: 'local' },
     });
@@ -485,7 +481,8 @@ describe('a replay of logs of real servers', () => {
        events { worker_connections 64; }
        http {
          ${temp.join(' ')}
-         log_format fields escape=json '{${fields.map((name) => `"${name}":"$${name}"`).join(',')}}';
+         log_format fields escape=json
+           '{${fields.map((name) => `"${name}":"$${name}"`).join(',')}}';
          access_log ${dir}/nginx/combined.log; access_log ${dir}/nginx/json.log fields;
          server { listen 127.0.0.1:${port}; location / { return 200; } }
        }`,
@@ -525,10 +522,8 @@ describe('a replay of logs of real servers', () => {
     });
     const logs = ['combined', 'json'].map((name) => join(dir, 'nginx', `${name}.log`));
     assert.match(readFileSync(logs[0] ?? '', 'utf8'), /\\x22/);
-    const [plain, json] = [
-      await replayed(rules, logs[0] ?? ''),
-      await replayed(rules, logs[1] ?? ''),
-    ];
+    const plain = await replayed(rules, logs[0] ?? '');
+    const json = await replayed(rules, logs[1] ?? '');
     for (const { lines, result } of [plain, json]) {
       assert.equal(lines.bad, 0, JSON.stringify(lines));
       assert.equal(result.denied, result.requests - 5);

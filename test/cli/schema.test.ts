@@ -1,3 +1,4 @@
+/** `sluice schema`: the JSON Schema that it prints. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

@@ -30,7 +30,8 @@ registerHooks({
   },
 });
 process.on('exit', () => {
-  if (process.moduleLoadList.includes('NativeModule internal/deps/undici/undici')) loaded.add('fetch');
+  const undici = 'NativeModule internal/deps/undici/undici';
+  if (process.moduleLoadList.includes(undici)) loaded.add('fetch');
   writeFileSync(process.env.LOADED, JSON.stringify([...loaded]));
 });`,
 );
@@ -53,7 +54,7 @@ function assertAbsent(loaded: ReadonlySet<string>, names: readonly string[]): vo
 }
 
 describe('loaded packages', { concurrency: 2 }, () => {
-  it('an instance without Redis, tracing and the service for Envoy loads none of their libraries', async () => {
+  it('an instance without Redis, tracing and Envoy loads none of their libraries', async () => {
     const args = [
       '--upstream',
       'http://127.0.0.1:1',

@@ -32,7 +32,7 @@ const lines = times
   });
 writeFileSync(log, lines.join('\n'));
 
-it('proposes the lowest limit that throttles at most 1 % of the clients, and as many as replay reports', async () => {
+it('proposes the lowest limit that throttles up to 1 % of clients, as in a replay', async () => {
   const { code, stdout, stderr } = await runSluice([
     'suggest',
     '--trusted-proxies',
@@ -70,7 +70,7 @@ it('proposes the lowest limit that throttles at most 1 % of the clients, and as 
   assert.ok(replayed.stdout.includes(`limit each: ${rows[1]?.[3]} of `), replayed.stdout);
 });
 
-it('proposes nothing if all clients have the address of a load balancer, or the log is too short', async () => {
+it('proposes nothing for a short log, or one with only a load balancer’s address', async () => {
   const short = join(dir, 'short.log');
   writeFileSync(short, lines.slice(0, 1_000).join('\n'));
   const failures = [

@@ -82,7 +82,8 @@ describe('bin/sluice.cjs, which npm start runs', { concurrency: 2 }, () => {
         code: 1,
         stdout: '',
         stderr:
-          'sluice: Node.js 20.19.0 is too old, 22.18 or later is required (run npm ci, which installs one for npm start)\n',
+          'sluice: Node.js 20.19.0 is too old, 22.18 or later is required ' +
+          '(run npm ci, which installs one for npm start)\n',
       },
     );
   });
@@ -95,7 +96,10 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
     [['chekc', 'sluice.yaml'], /^sluice: unknown command "chekc" \(did you mean "check"\?\)$/],
     [
       ['frobnicate'],
-      /unknown command "frobnicate" \(known: run, check, explain, schema, healthcheck, top, block, unblock, replay, suggest\)/,
+      new RegExp(
+        'unknown command "frobnicate" \\(known: run, check, explain, schema, healthcheck, ' +
+          'top, block, unblock, replay, suggest\\)',
+      ),
     ],
     [
       ['http://localhost:3000'],
@@ -159,7 +163,8 @@ describe('sluice run with an invalid value: names the flag', { concurrency: 3 },
       '127.0.0.1',
     ]);
     const expected =
-      '--trusted-proxies cannot be combined with a configuration file (set it in config/sluice.yaml)';
+      '--trusted-proxies cannot be combined with a configuration file ' +
+      '(set it in config/sluice.yaml)';
     assert.equal(line, `sluice: ${expected}`);
   });
 });

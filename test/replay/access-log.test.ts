@@ -1,3 +1,4 @@
+/** How an access log is split into lines, and its requests are sorted by time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

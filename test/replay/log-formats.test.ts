@@ -89,7 +89,7 @@ describe('the combined format', () => {
     );
   });
 
-  it('may be shorter or longer: the common format, a virtual host, X-Forwarded-For, a duration', () => {
+  it('may be in the common format, or add a virtual host, X-Forwarded-For or a duration', () => {
     assert.equal(knowsHeader(entryOf(common), 'referer'), false);
     assert.equal(entryOf(`shop.example:443 ${common} "-" "-"`).host, 'shop.example:443');
     const forwarded = entryOf(`${common} "-" "-" "198.51.100.1, 10.0.0.1"`);

@@ -1,3 +1,4 @@
+/** How reports round and format numbers. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

@@ -1,3 +1,4 @@
+/** The lines that show the progress of a long command. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';

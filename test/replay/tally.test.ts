@@ -1,3 +1,4 @@
+/** The statistics of a replay over time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
