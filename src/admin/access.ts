@@ -13,8 +13,12 @@ export function adminRules({ listen, token, tokens }: AdminSettings): AccessRule
 }
 
 /** Headers that proxies, CDNs and tunnels add to a request. */
-const PROXY_HEADER =
-  /^(?:via|forwarded|cdn-loop|x-forwarded(?:-.*)?|x-(?:envoy|original)-.*|.*-(?:real|client|connecting)-ip)$/;
+const PROXY_HEADERS = [
+  /^(?:via|forwarded|cdn-loop)$/,
+  /^x-forwarded(?:-|$)/,
+  /^x-(?:envoy|original)-/,
+  /-(?:real|client|connecting)-ip$/,
+];
 
 /**
  * Rejects a request that a proxy has forwarded. An open listener trusts the programs on its
@@ -25,7 +29,9 @@ const PROXY_HEADER =
 export function checkNotForwarded({ headers, httpVersion }: IncomingMessage): Problem | undefined {
   // By default, nginx adds no header. It uses HTTP/1.0 with a Host, which other clients rarely do.
   const isLikeNginx = httpVersion === '1.0' && headers.host !== undefined;
-  const header = Object.keys(headers).find((name) => PROXY_HEADER.test(name));
+  const header = Object.keys(headers).find((name) =>
+    PROXY_HEADERS.some((pattern) => pattern.test(name)),
+  );
   if (header === undefined && !isLikeNginx) return undefined;
 
   const evidence = header === undefined ? 'uses HTTP/1.0' : `has the header ${header}`;

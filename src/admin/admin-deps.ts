@@ -1,3 +1,4 @@
+/** The interface between the admin API and the instance that it inspects and controls. */
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
@@ -10,7 +11,7 @@ import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
-import type { LimitSummary } from './problems.ts';
+import type { LimitSummary } from './schemas.ts';
 
 /** The functions and data of an instance that the admin API needs. */
 export interface AdminDeps {
@@ -27,13 +28,13 @@ export interface AdminDeps {
   readonly keys: KeyAdmin;
   /** What operators change at run time. */
   readonly records: Records;
-  /** The ID of the record that overrides the numbers of a key; undefined: unknown limit. */
+  /** Returns the ID of the record that overrides a key, or undefined if the limit is unknown. */
   recordId(limit: string, key: string): OverrideId | undefined;
   /** The active configuration. */
   config(): Config;
   /** @returns `reasons` why the instance is not ready, one line each */
   readiness(): { readonly ready: boolean; readonly reasons: readonly string[] };
-  /** In the order of the configuration. */
+  /** Returns the limits in the order of the configuration. */
   limits(): readonly LimitSummary[];
   /**
    * Explains a request, without charging it. The method is in upper case, names of headers are in
@@ -46,28 +47,30 @@ export interface AdminDeps {
     readonly headers: Readonly<Record<string, string>>;
     readonly clientIp: string | undefined;
   }): Promise<Explanation>;
-  /** The busiest keys of a limit on this instance; undefined: unknown limit. */
+  /** Returns the busiest keys on this instance, or undefined if the limit is unknown. */
   top(limit: string): TopSummary | undefined;
   /**
-   * The busiest keys over all instances; undefined: this instance shares no limits.
+   * Collects the busiest keys of all instances. It is undefined if this instance shares no limits.
    * @throws StoreError
    */
   readonly fleetTop: { collect(limit: string): Promise<FleetTop> } | undefined;
-  /** The units of all keys in one period, see `totalName`. undefined: they are not counted. */
+  /** Reads the units of all keys in the period that `totalName` names, if usage is counted. */
   readonly usage: { read(total: string): Promise<ReadonlyMap<string, number>> } | undefined;
+  /** Reloads the configuration. Errors in it are reported in the result. */
   reload(): Promise<ReloadReport>;
-  /** undefined: no reload yet. */
+  /** Returns the result of the latest reload, if there was one. */
   lastReload(): TimedReload | undefined;
   /** Addresses of possible load balancers that are missing in `trustedProxies`. */
   untrustedProxies(): readonly string[];
-  /** undefined: this instance has no store. */
+  /** Describes the Redis of this instance, if it uses one. */
   store(): StoreReport | undefined;
-  /** In the order of the configuration. */
+  /** Returns the upstreams in the order of the configuration. */
   upstreams(): readonly UpstreamState[];
-  /** undefined: this instance has no peers. */
+  /** Describes the peers of this instance, if it is configured to have any. */
   peers(): PeersReport | undefined;
 }
 
+/** The result of a reload. */
 export interface ReloadReport {
   readonly result: 'success' | 'unchanged' | 'failure';
   /** Errors in the new configuration, one line each. */
@@ -80,11 +83,13 @@ export interface ReloadReport {
   readonly pendingRestart?: readonly string[];
 }
 
+/** The result of a reload, with its time. */
 export interface TimedReload extends ReloadReport {
   /** Milliseconds since the Unix epoch. */
   readonly at: number;
 }
 
+/** The deployment of Redis that an instance uses. */
 export interface StoreReport {
   readonly kind: 'single' | 'cluster' | 'sentinel';
   /** Number of live instances that use it, including this one. */

@@ -1,3 +1,7 @@
+/**
+ * The Fastify server of the admin listener, without its routes: timeouts, limits on connections,
+ * errors as problem details, and the OpenAPI document.
+ */
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import swagger from '@fastify/swagger';
@@ -16,18 +20,17 @@ import { reasonOf } from '../core/errors.ts';
 import { STATUS_CODES } from '../core/http.ts';
 import { canonicalIp } from '../core/ip-address.ts';
 import { ErrorLog } from '../core/logger.ts';
-import type { AccessRules } from '../http/access-rules.ts';
-import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import type { OpenConnection } from '../http/connection-limits.ts';
 import { ConnectionLimits } from '../http/connection-limits.ts';
 import type { Problem } from '../http/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
 import { countedAddress } from '../request/counted-address.ts';
-import { checkNotForwarded } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import type { TypeBoxProvider } from './problems.ts';
+import { guard } from './guard.ts';
 import { ProblemSchema, sendProblem } from './problems.ts';
+import type { TypeBoxProvider } from './schemas.ts';
 
+/** The server to which routes are added. The types of its handlers follow from their schemas. */
 export type AdminApp = FastifyInstance<
   RawServerDefault,
   RawRequestDefaultExpression,
@@ -47,8 +50,18 @@ const MAX_PARAMETER = 4096;
 /** Proxies that use forward auth keep several connections open each. */
 const MAX_CONNECTIONS = 4096;
 const MAX_CONNECTIONS_PER_CLIENT = 1024;
+/** The IPv6 addresses of a network of this size count as one client. */
 const IPV6_PREFIX = 56;
 const HEADERS_TIMEOUT_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 10_000;
+/** This is longer than the 60 s for which proxies usually keep an idle connection. */
+const KEEP_ALIVE_MS = 65_000;
+
+/** The statuses for errors of the HTTP parser of Node.js. All other errors get 400. */
+const STATUS_OF_ERROR = new Map<string | undefined, number>([
+  ['HPE_HEADER_OVERFLOW', 431],
+  ['ERR_HTTP_REQUEST_TIMEOUT', 408],
+]);
 
 /**
  * Creates a server without routes. It authenticates requests, limits their size, and describes its
@@ -58,8 +71,8 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   const app = fastify({
     logger: false,
     bodyLimit: BODY_LIMIT,
-    requestTimeout: 10_000,
-    keepAliveTimeout: 65_000,
+    requestTimeout: REQUEST_TIMEOUT_MS,
+    keepAliveTimeout: KEEP_ALIVE_MS,
     http: { headersTimeout: HEADERS_TIMEOUT_MS, connectionsCheckingInterval: 1_000 },
     // During shutdown, requests are handled as usual. readyz sends its own 503, with the reason.
     return503OnClosing: false,
@@ -86,7 +99,14 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     return sendProblem(this, what);
   });
   guard(app, deps);
-  // JSON only: pages of other sites can send text/plain without a CORS preflight.
+  acceptOnlyJson(app);
+  handleErrors(app, deps);
+  await describeWithOpenApi(app, deps.version);
+  return app;
+}
+
+/** Refuses text/plain, which pages of other sites can send without a CORS preflight. */
+function acceptOnlyJson(app: AdminApp): void {
   app.removeContentTypeParser('text/plain');
   const parseJson = app.getDefaultJsonParser('error', 'error');
   app.addContentTypeParser<string>(
@@ -94,6 +114,10 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     { parseAs: 'string' },
     (request, body, done) => (body === '' ? done(null) : parseJson(request, body, done)),
   );
+}
+
+/** Responds to errors, unknown paths and wrong methods with problem details. */
+function handleErrors(app: AdminApp, deps: AdminDeps): void {
   app.addSchema(ProblemSchema);
   const methods = new MethodTable();
   app.addHook('onRoute', (route) => methods.add(route.url, route.method));
@@ -102,6 +126,10 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     sendError(error, request, reply, errors),
   );
   app.setNotFoundHandler((request, reply) => sendNotFound(request, reply, methods));
+}
+
+/** Collects the schemas of all routes that are added later into an OpenAPI document. */
+async function describeWithOpenApi(app: AdminApp, version: string): Promise<void> {
   await app.register(swagger, {
     refResolver: {
       buildLocalReference: (schema, _base, _fragment, i) => String(schema['$id'] ?? `schema-${i}`),
@@ -110,7 +138,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
       openapi: '3.1.0',
       info: {
         title: 'Sluice admin API',
-        version: deps.version,
+        version,
         description: 'Inspects and controls one Sluice instance.',
         license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
       },
@@ -128,7 +156,6 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
       security: [{ token: [] }, {}],
     },
   });
-  return app;
 }
 
 /** Closes idle connections if there are too many, so that health probes can still connect. */
@@ -201,16 +228,16 @@ function sendMalformed(error: Error & { readonly code?: string }, socket: Socket
     socket.destroy();
     return;
   }
-  const status =
-    error.code === 'HPE_HEADER_OVERFLOW'
-      ? 431
-      : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
-        ? 408
-        : 400;
+
+  const status = STATUS_OF_ERROR.get(error.code) ?? 400;
   const body = problemBody({ status, detail: 'malformed HTTP request' });
-  socket.end(
-    `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nContent-Type: ${PROBLEM_TYPE}\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`,
-  );
+  const head = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+    `Content-Type: ${PROBLEM_TYPE}`,
+    `Content-Length: ${Buffer.byteLength(body)}`,
+    'Connection: close',
+  ];
+  socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
 }
 
 /** The methods of each path, to distinguish 405 from 404 (RFC 9110, section 15.5). */
@@ -225,114 +252,10 @@ class MethodTable {
     this.#routes.push({ pattern, methods: typeof methods === 'string' ? [methods] : methods });
   }
 
-  /** Empty if no route matches. */
+  /** Returns the methods of a path in alphabetical order, or none if no route matches. */
   of(path: string): string[] {
-    return [
-      ...new Set(this.#routes.filter((r) => r.pattern.test(path)).flatMap((r) => r.methods)),
-    ].sort();
+    const matching = this.#routes.filter(({ pattern }) => pattern.test(path));
+    const methods = new Set(matching.flatMap((route) => route.methods));
+    return [...methods].sort();
   }
-}
-
-/**
- * How a route authenticates requests if a token is configured. Default: `Authorization: Bearer`.
- */
-export type Access =
-  /** No authentication. */
-  | 'public'
-  /** `X-Sluice-Token`, because Authorization is a field of the original request. */
-  | 'proxy'
-  /** Also `Authorization: Basic` with the token as password, for browsers. */
-  | 'page';
-
-declare module 'fastify' {
-  interface FastifyContextConfig {
-    access?: Access;
-  }
-  interface FastifyRequest {
-    /** The name of its token, for the log. undefined: none is configured. */
-    by?: string;
-  }
-}
-
-const SECURITY_HEADERS = {
-  'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
-  'cross-origin-resource-policy': 'same-origin',
-  'referrer-policy': 'no-referrer',
-  'x-content-type-options': 'nosniff',
-};
-
-/**
- * Checks before every route:
- * - The token, if one is configured.
- * - Without a token, the Host must be an address or `localhost`. This prevents DNS rebinding
- *   attacks.
- * - Without a token, a request that would need one must not come through a proxy.
- * - Changes must not come from pages of other sites, according to Sec-Fetch-Site and Origin.
- */
-function guard(app: FastifyInstance, deps: AdminDeps): void {
-  app.decorateRequest('by');
-  app.addHook('onRequest', async (request, reply) => {
-    const { access } = request.routeOptions.config;
-    reply.header('cache-control', 'no-store');
-    // Proxies may forward the response to their client, so it contains only the headers of the
-    // limits.
-    if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
-
-    const found = authenticate(request, deps.access());
-    if (typeof found === 'object') {
-      if (found.status === 401) reply.header('www-authenticate', challenge(access));
-      return sendProblem(reply, found);
-    }
-    const crossSite = access === 'proxy' ? undefined : checkSite(request);
-    if (crossSite !== undefined) return sendProblem(reply, crossSite);
-    if (found !== undefined) request.by = found;
-  });
-}
-
-/**
- * Returns the name of the request's token, a problem, or undefined if the request needs no token.
- */
-function authenticate(request: FastifyRequest, rules: AccessRules): string | Problem | undefined {
-  const { access } = request.routeOptions.config;
-  const { host, [TOKEN_HEADER]: proxyToken } = request.headers;
-  if (access === 'proxy') return checkAccess(rules, host, proxyToken, 'X-Sluice-Token: TOKEN');
-  if (access === 'public' && !rules.isOpen) return undefined;
-
-  if (access !== 'public' && rules.isOpen) {
-    const forwarded = checkNotForwarded(request.raw);
-    if (forwarded !== undefined) return forwarded;
-  }
-  const token = credentials(request, access === 'page');
-  return checkAccess(rules, host, token, 'Authorization: Bearer TOKEN');
-}
-
-function challenge(access: Access | undefined): string {
-  return access === 'page' ? 'Basic realm="sluice", charset="UTF-8"' : 'Bearer realm="sluice"';
-}
-
-function credentials(request: FastifyRequest, basicToo: boolean): string | undefined {
-  const [, scheme = '', value = ''] =
-    /^(\w+) +(\S+) *$/.exec(request.headers.authorization ?? '') ?? [];
-  if (scheme.toLowerCase() === 'bearer') return value;
-  if (!basicToo || scheme.toLowerCase() !== 'basic') return undefined;
-  const pair = Buffer.from(value, 'base64').toString('utf8');
-  return pair.slice(pair.indexOf(':') + 1);
-}
-
-function checkSite(request: FastifyRequest): Problem | undefined {
-  if (request.method === 'GET' || request.method === 'HEAD') return undefined;
-  const { origin, host } = request.headers;
-  const site = request.headers['sec-fetch-site'];
-  const ownSite = site === undefined || site === 'same-origin' || site === 'none';
-  const ownOrigin = origin === undefined || hostOf(origin) === host?.toLowerCase();
-  if (ownSite && ownOrigin) return undefined;
-  return {
-    status: 403,
-    detail: 'cross-site requests cannot change anything',
-    hint: 'use curl or a script',
-  };
-}
-
-function hostOf(origin: string): string | undefined {
-  return URL.parse(origin)?.host;
 }

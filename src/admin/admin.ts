@@ -1,3 +1,4 @@
+/** Puts the admin listener together from its server and its routes. */
 import { cannotListen } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -5,10 +6,12 @@ import type { AdminApp } from './admin-server.ts';
 import { createServer } from './admin-server.ts';
 import { pageRoutes, snapshotRoutes } from './dashboard-routes.ts';
 import { healthRoutes, metricsRoutes, openApiRoutes } from './health-routes.ts';
-import { peerRoutes, reloadRoutes, upstreamRoutes } from './instance-routes.ts';
 import { explainRoutes, keyRoutes, limitRoutes } from './limit-routes.ts';
+import { peerRoutes } from './peer-routes.ts';
 import { recordRoutes } from './record-routes.ts';
+import { reloadRoutes } from './reload-routes.ts';
 import { topRoutes } from './top-routes.ts';
+import { upstreamRoutes } from './upstream-routes.ts';
 import { usageRoutes } from './usage-routes.ts';
 
 /**
@@ -26,6 +29,7 @@ export interface Admin {
 }
 
 /**
+ * Creates the admin listener with all its routes. It does not listen yet.
  * @param services adds the routes of other services that share the listener, such as forward auth
  */
 export async function createAdmin(

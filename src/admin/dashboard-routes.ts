@@ -1,3 +1,4 @@
+/** Serves the dashboard: its page, its scripts and styles, and the snapshot that it shows. */
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
 import { problems } from '../http/openapi-problems.ts';
@@ -5,7 +6,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { FleetView } from './fleet-view.ts';
 import { History } from './history.ts';
-import { asIs, content, PAGE } from './problems.ts';
+import { asIs, content, PAGE } from './schemas.ts';
 import { Snapshot, snapshot } from './snapshot.ts';
 
 /**
@@ -117,11 +118,9 @@ function read(file: FileName | 'index.html'): string {
 }
 
 function mediaType(file: string): string {
-  return file.endsWith('.css')
-    ? MEDIA_TYPES.css
-    : file.endsWith('.svg')
-      ? MEDIA_TYPES.svg
-      : MEDIA_TYPES.js;
+  if (file.endsWith('.css')) return MEDIA_TYPES.css;
+  if (file.endsWith('.svg')) return MEDIA_TYPES.svg;
+  return MEDIA_TYPES.js;
 }
 
 const SnapshotQuery = Type.Object({
@@ -133,6 +132,7 @@ const SnapshotQuery = Type.Object({
   ),
 });
 
+/** Adds `GET /v1/snapshot`, and samples the metrics for it until the server closes. */
 export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
   const history = new History(deps);
   const fleetView = deps.fleetTop && new FleetView(deps, deps.fleetTop);

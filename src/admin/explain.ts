@@ -1,3 +1,6 @@
+/**
+ * Tells which route, limits and keys apply to a request, for the command line and the admin API.
+ */
 import { SluiceError } from '../core/errors.ts';
 import { HTTP_ERRORS } from '../http/http-errors.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
@@ -14,7 +17,7 @@ export interface ExplainedRequest {
   readonly url: string;
   /** Names in lower case. */
   readonly headers: Readonly<Record<string, string | readonly string[]>>;
-  /** undefined: 127.0.0.1. */
+  /** The address from which the request comes. The default is 127.0.0.1. */
   readonly clientIp: string | undefined;
 }
 

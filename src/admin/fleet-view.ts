@@ -1,3 +1,4 @@
+/** Collects the busiest keys of all instances for the dashboard. */
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';

@@ -1,10 +1,12 @@
+/** The routes for machines: health probes, Prometheus metrics, and the OpenAPI document. */
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
 import { problems } from '../http/openapi-problems.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { content, PUBLIC } from './problems.ts';
+import { content, PUBLIC } from './schemas.ts';
 
+/** Adds the probes `GET /healthz` for liveness and `GET /readyz` for readiness. */
 export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/healthz',
@@ -58,6 +60,7 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
+/** Adds `GET /metrics`, which Prometheus scrapes. */
 export function metricsRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/metrics',
@@ -82,6 +85,7 @@ export function metricsRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
+/** Adds `GET /openapi.json`, which describes all routes. */
 export function openApiRoutes(app: AdminApp): void {
   app.get(
     '/openapi.json',

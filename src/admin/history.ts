@@ -1,3 +1,6 @@
+/**
+ * The recent past of the metrics of this instance, for the chart and the rates of the dashboard.
+ */
 import type { Timer } from '../core/clock.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import { RESULTS } from '../telemetry/metrics.ts';
@@ -6,6 +9,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { Rates } from './rates.ts';
 import { ratesBetween } from './rates.ts';
 
+/** The time between two samples. */
 export const STEP_SECONDS = 5;
 /** 15 minutes. */
 const MAX_STEPS = 180;
@@ -45,6 +49,7 @@ export class History {
     };
   }
 
+  /** Stops sampling. */
   close(): void {
     this.#sampling.cancel();
   }
@@ -59,7 +64,8 @@ export class History {
     for (const result of RESULTS) {
       const rates = this.requests[result];
       const count = now.totals.requests[result] - before.totals.requests[result];
-      rates.push(Math.round((10_000 * count) / (now.at - before.at)) / 10);
+      const tenthsPerSecond = Math.round((10 * 1_000 * count) / (now.at - before.at));
+      rates.push(tenthsPerSecond / 10);
       if (rates.length > MAX_STEPS) rates.shift();
     }
     this.#samples.push(now);

@@ -1,3 +1,4 @@
+/** The routes that show the limits, read and reset the counters of a key, and explain a request. */
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
 import type { Config } from '../config/config.ts';
@@ -10,17 +11,11 @@ import type { Problem } from '../http/problem-error.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import type { LimitSummary } from './problems.ts';
-import {
-  LimitName,
-  LimitSummarySchema,
-  Mode,
-  OnFailure,
-  orUnavailable,
-  PAGE,
-  Sharing,
-} from './problems.ts';
+import { orUnavailable } from './problems.ts';
+import type { LimitSummary } from './schemas.ts';
+import { LimitName, LimitSummarySchema, Mode, OnFailure, PAGE, Sharing } from './schemas.ts';
 
+/** Adds `GET /v1/limits`. */
 export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits',
@@ -59,7 +54,8 @@ const Params = Type.Object({
   limit: LimitName,
   key: Type.String({
     description:
-      'The key as `POST /v1/explain` and `sluice explain` show it, percent-encoded (a slash as %2F).',
+      'The key as `POST /v1/explain` and `sluice explain` show it, ' +
+      'percent-encoded (a slash as %2F).',
     minLength: 1,
   }),
 });
@@ -74,6 +70,7 @@ const Counter = Type.Object({
   present: Type.Boolean({ description: 'False if there is no counter: never used, or expired.' }),
 });
 
+/** Adds the routes that read and reset the counters at `/v1/limits/:limit/keys/:key`. */
 export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits/:limit/keys/:key',
@@ -190,6 +187,7 @@ const Explanation = Type.Object(
   { description: 'Route, limits and keys.' },
 );
 
+/** Adds `POST /v1/explain`, which charges no counter. */
 export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
   app.post(
     '/v1/explain',

@@ -1,34 +1,41 @@
+/** Computes rates and quantiles from two readings of the metrics, as a Prometheus query would. */
 import type { SharingName } from '../core/types.ts';
 import type { ResponseClass } from '../telemetry/declared-series.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import type { HistogramTotals } from '../telemetry/series.ts';
 import { eachOf } from '../telemetry/series.ts';
 
+/** The traffic and the latencies between two readings. */
 export type Rates = ReturnType<typeof ratesBetween>;
 
 /** One failure in fewer requests would look like an outage. */
 const MIN_REQUESTS = 10;
 
-/** Per second, unless stated otherwise. Quantiles without observations are undefined. */
+/**
+ * Compares two readings that are `seconds` apart. Rates are per second, and quantiles without
+ * observations are undefined.
+ */
 export function ratesBetween(before: Totals, now: Totals, seconds: number) {
   const per = (then: number, count: number): number =>
     seconds > 0 ? Math.max(0, count - then) / seconds : 0;
   return {
     limit(name: string) {
-      const [then, count] = [before.limits.get(name), now.limits.get(name)];
+      const then = before.limits.get(name);
+      const count = now.limits.get(name);
       return eachOf(['allowed', 'denied', 'shadowDenied'], (hits) =>
         per(then?.[hits] ?? 0, count?.[hits] ?? 0),
       );
     },
     upstream(name: string) {
-      const [then, totals] = [before.upstreams.get(name), now.upstreams.get(name)];
+      const then = before.upstreams.get(name);
+      const totals = now.upstreams.get(name);
       const countOf = (...names: readonly ResponseClass[]): number =>
         sum(names.map((each) => (totals?.responses[each] ?? 0) - (then?.responses[each] ?? 0)));
       const failed = countOf('5xx', 'failed');
       const requests = countOf('2xx', '3xx', '4xx') + failed;
       return {
         requests: per(0, requests),
-        /** The fraction that failed or got a 5xx. undefined: there were too few requests. */
+        /** The fraction that failed or got a 5xx, if there were enough requests to tell. */
         failedShare: requests < MIN_REQUESTS ? undefined : failed / requests,
         seconds: totals && quantiles(then?.seconds, totals.seconds),
       };
@@ -52,8 +59,9 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
 }
 
 /**
- * In seconds.
- * @param before undefined: since the process started
+ * Returns the median and the 99th percentile, in seconds, of the observations between two readings.
+ * Without `before`, all observations since the start of the process count. Returns undefined if
+ * there are none.
  */
 export function quantiles(before: HistogramTotals | undefined, now: HistogramTotals) {
   const counts = now.counts.map((value, i) => value - (before?.counts[i] ?? 0));

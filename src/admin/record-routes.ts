@@ -26,7 +26,8 @@ import { countedAddress } from '../request/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { orUnavailable, PAGE } from './problems.ts';
+import { orUnavailable } from './problems.ts';
+import { PAGE } from './schemas.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
 const Text = Type.Optional(Type.String({ maxLength: 500 }));
@@ -55,6 +56,7 @@ const RECORDS_PER_TURN = 100;
 /** Of the limit or client that a route names. */
 type Params = Readonly<Partial<Record<'limit' | 'key' | 'client', string>>>;
 
+/** Adds the routes that list, set and remove each kind of record. */
 export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
   const { records, logger, clock } = deps;
   const route = <T extends object>(summary: string, result: TObject, more: T) => ({

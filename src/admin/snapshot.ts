@@ -1,3 +1,4 @@
+/** The state of an instance in one response, `GET /v1/snapshot`, which the dashboard polls. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { SHARING_NAMES } from '../core/sharings.ts';
@@ -8,17 +9,12 @@ import type { FleetState } from './fleet-view.ts';
 import { MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
 import { STEP_SECONDS } from './history.ts';
-import {
-  PeersReport,
-  peersReport,
-  ServerReport,
-  serverReport,
-  some,
-  timeText,
-} from './instance-routes.ts';
-import { LimitSummarySchema, Quantiles } from './problems.ts';
+import { definedFields, timeText } from './json-values.ts';
+import { PeersReport, peersReport } from './peer-routes.ts';
 import type { Rates } from './rates.ts';
+import { LimitSummarySchema, Quantiles } from './schemas.ts';
 import { TopSchema, topReport } from './top-routes.ts';
+import { ServerReport, serverReport } from './upstream-routes.ts';
 
 /** Limits the size of snapshots, because every open dashboard gets one every few seconds. */
 const MAX_LIMITS = 200;
@@ -51,14 +47,14 @@ export function snapshot(
     ready,
     reasons: lines(reasons),
     untrustedProxies: [...deps.untrustedProxies()],
-    requests: some({ latency: rates.requestSeconds }),
+    requests: definedFields({ latency: rates.requestSeconds }),
     history: { stepSeconds: STEP_SECONDS, ...history.requests },
     decisions: decisionsOf(deps, rates),
-    ...some({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
+    ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
     ...snapshotUpstreams(deps, rates),
     ...snapshotLimits(deps, totals, rates, fleet),
-    ...some({ fleet: fleet && fleetOf(deps, fleet) }),
+    ...definedFields({ fleet: fleet && fleetOf(deps, fleet) }),
     fleetTop: deps.fleetTop !== undefined,
     peers: { ...peers, peers: shown, leaders: peers.leaders.slice(0, MAX_PEERS) },
     peersLeftOut: Math.max(0, peers.peers.length - MAX_PEERS),
@@ -74,11 +70,11 @@ function decisionsOf(deps: AdminDeps, rates: Rates): Snapshot['decisions'] {
   const bySharing = SHARING_NAMES.flatMap((sharing) => {
     const { perSecond, seconds } = rates.decisions(sharing);
     const isInUse = configured.has(sharing) || perSecond > 0;
-    return isInUse ? [{ sharing, perSecond, ...some({ latency: seconds }) }] : [];
+    return isInUse ? [{ sharing, perSecond, ...definedFields({ latency: seconds }) }] : [];
   });
   return {
     fallbackPerSecond: rates.fallbacks,
-    ...some({ latency: rates.decisionSeconds }),
+    ...definedFields({ latency: rates.decisionSeconds }),
     bySharing,
   };
 }
@@ -88,7 +84,7 @@ function fleetOf(deps: AdminDeps, fleet: FleetState): Snapshot['fleet'] {
   const shadowLimits = deps.limits().filter(({ mode }) => mode === 'shadow');
   const shadowNames = new Set(shadowLimits.map(({ name }) => name));
   const others = denyingLimits.filter((name) => !tops.has(name) && !shadowNames.has(name));
-  return { instances, missing, ...some({ error }), otherThrottlingLimits: others };
+  return { instances, missing, ...definedFields({ error }), otherThrottlingLimits: others };
 }
 
 function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store'] {
@@ -100,7 +96,7 @@ function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store
     callsPerSecond: rates.storeCalls,
     errorsPerSecond: rates.storeErrors,
     errors: Object.fromEntries(totals.storeErrors),
-    ...some({ latency: rates.storeSeconds }),
+    ...definedFields({ latency: rates.storeSeconds }),
   };
 }
 
@@ -151,7 +147,7 @@ function snapshotLimits(
       allowedPerSecond: now.allowed,
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
-      ...some({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
+      ...definedFields({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };
   };
   return {
@@ -214,6 +210,7 @@ const Fleet = Type.Object(
   { description: 'What `top` of each limit covers. Left out: no other instance was asked.' },
 );
 
+/** The schema of the response to `GET /v1/snapshot`. */
 export const Snapshot = Type.Object(
   {
     version: Type.String(),
@@ -302,7 +299,9 @@ export const Snapshot = Type.Object(
   },
 );
 
+/** The state of an instance. The scripts of the dashboard are checked against this type. */
 export type Snapshot = Static<typeof Snapshot>;
+/** One limit in a snapshot. */
 export type SnapshotLimit = Static<typeof Limit>;
 
 const MAX_UPSTREAMS = 50;
@@ -323,7 +322,7 @@ function snapshotUpstreams(
       name,
       routes: lines((routes.get(name) ?? []).map((route) => route.name)),
       requestsPerSecond: requests,
-      ...some({ failedShare, latency: seconds }),
+      ...definedFields({ failedShare, latency: seconds }),
       servers: mostFailing(servers, MAX_SERVERS, failures).map(serverReport),
       serversLeftOut: Math.max(0, servers.length - MAX_SERVERS),
     };

@@ -1,3 +1,4 @@
+/** `GET /v1/top`: the busiest and the most throttled keys of a limit. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../customers/callers.ts';
@@ -7,9 +8,10 @@ import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { Summary, TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { some, timeText } from './instance-routes.ts';
+import { definedFields, timeText } from './json-values.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { LimitName, orUnavailable, PAGE } from './problems.ts';
+import { orUnavailable } from './problems.ts';
+import { LimitName, PAGE } from './schemas.ts';
 
 const MAX_KEYS = 100;
 const DEFAULT_KEYS = 10;
@@ -50,6 +52,7 @@ const DeniedKey = Type.Object({
   ),
 });
 
+/** The schema of the busiest keys of a limit. */
 export const TopSchema = Type.Object({
   seconds: Type.Number({ description: 'Time that the counts cover.' }),
   requested: Type.Array(Key),
@@ -57,7 +60,10 @@ export const TopSchema = Type.Object({
   used: Type.Array(Key, { description: 'In units. Empty if each request costs one.' }),
 });
 
-/** @param count maximum number of keys in each list */
+/**
+ * Converts the busiest keys of a limit to their form in responses.
+ * @param count the maximum number of keys in each list
+ */
 export function topReport(
   limit: string,
   top: TopSummary,
@@ -69,7 +75,7 @@ export function topReport(
   const report = ({ keys }: Summary): Static<typeof DeniedKey>[] =>
     keys.slice(0, count).map(({ denials, ...rest }) => ({
       ...rest,
-      ...some({ label: settings && customerWith(rest.key, settings, records)?.label }),
+      ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
     }));
   const { seconds, requested, denied, used } = top;
@@ -95,6 +101,7 @@ const Fleet = Type.Object(
   { description: 'With fleet=true.' },
 );
 
+/** Adds `GET /v1/top`. */
 export function topRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/top',
@@ -106,7 +113,8 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'topKeys',
         summary: 'The busiest and most throttled keys',
         description:
-          'Over the last one to two minutes, on this instance or on all that share limits with it. Counts are approximate (Space-Saving).',
+          'Over the last one to two minutes, on this instance or on all that share limits with it. ' +
+          'Counts are approximate (Space-Saving).',
         querystring: Query,
         response: {
           200: Type.Object(

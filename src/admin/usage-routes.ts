@@ -1,3 +1,4 @@
+/** Exports how many units each key of a limit has used in a period, for example for billing. */
 import { Readable } from 'node:stream';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
@@ -13,7 +14,8 @@ import { totalName, usageUnitOf } from '../limiter/usage-periods.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { LimitName, orUnavailable } from './problems.ts';
+import { orUnavailable } from './problems.ts';
+import { LimitName } from './schemas.ts';
 
 const Row = Type.Object({
   key: Type.String({ description: 'Credentials are hashed.' }),
@@ -36,6 +38,7 @@ interface Total {
 const ROWS_PER_TURN = 250;
 const LONGEST_MONTH_DAYS = 31;
 
+/** Adds `GET /v1/limits/:limit/usage`. */
 export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits/:limit/usage',

@@ -10,7 +10,7 @@ import { adminRules } from '../../src/admin/access.ts';
 import type { Admin } from '../../src/admin/admin.ts';
 import { createAdmin } from '../../src/admin/admin.ts';
 import type { AdminDeps } from '../../src/admin/admin-deps.ts';
-import type { LimitSummary } from '../../src/admin/problems.ts';
+import type { LimitSummary } from '../../src/admin/schemas.ts';
 import type { Config } from '../../src/config/config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
@@ -226,7 +226,8 @@ function mustBeDocumented(document: OpenApi, method: string, target: string, rep
   const schema = response.content[mediaType]?.schema;
   assert.ok(
     schema,
-    `${method} ${template} ${reply.status} responds with ${mediaType}, which is not in the OpenAPI document`,
+    `${method} ${template} ${reply.status} responds with ${mediaType}, ` +
+      'which is not in the OpenAPI document',
   );
   if (!mediaType.endsWith('json')) return;
   const text = JSON.stringify({ ...schema, components: document.components });

@@ -11,12 +11,18 @@ import { counterItem } from './explain.js';
 /** @typedef {{ readonly counters: readonly import('./explain.js').Counter[] }} Quota */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
-const [ofKey, quota, error] = [byId('client-key'), byId('client-quota'), byId('client-error')];
-const [client, address] = ['c-client', 'x-address'].map(
-  (id) => /** @type {HTMLInputElement} */ (byId(id)),
-);
-/** The path of the key that is shown, and its address if it is one. */
-let [path, ip] = ['', ''];
+const ofKey = byId('client-key');
+const quota = byId('client-quota');
+const error = byId('client-error');
+const client = /** @type {HTMLInputElement} */ (byId('c-client'));
+const address = /** @type {HTMLInputElement} */ (byId('x-address'));
+
+const HOUR_MS = 3_600_000;
+
+/** The path in the admin API of the key that is shown. */
+let path = '';
+/** The IP address in the key that is shown. It is empty if the key is no address. */
+let ip = '';
 
 /** Shows the short name of a key, and opens its dialog. */
 export class KeyButton {
@@ -42,12 +48,13 @@ export class KeyButton {
   }
 }
 
+/** Connects the buttons and the form of the dialog. The page calls it once. */
 export function clientDialog() {
   byId('client-close').addEventListener('click', () => dialog.close());
   byId('client-add').addEventListener('click', () => openClient('Block or exempt a client'));
   byId('client-explain').addEventListener('click', () => {
     dialog.close();
-    if (address !== undefined) address.value = ip;
+    address.value = ip;
     byId('x-url').focus();
   });
   byId('client-reset').addEventListener('click', () => {
@@ -61,7 +68,7 @@ export function clientDialog() {
     event.preventDefault();
     const { client, reason, hours } = Object.fromEntries(new FormData(form));
     const expires = hours
-      ? new Date(Date.now() + Number(hours) * 3_600_000).toISOString()
+      ? new Date(Date.now() + Number(hours) * HOUR_MS).toISOString()
       : undefined;
     void attempt(async () => {
       await changeList(event.submitter?.dataset['list'], client, { reason, expires });
@@ -79,7 +86,7 @@ function openClient(title, limit, key = '') {
   setText(byId('client-title'), title);
   setText(error, '');
   ofKey.hidden = limit === undefined;
-  if (client !== undefined) client.value = (limit && clientOf(limit, key)) ?? '';
+  client.value = (limit && clientOf(limit, key)) ?? '';
   if (limit !== undefined) {
     setText(byId('client-id'), `${limit.name}: ${key}`);
     path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${encodeURIComponent(key)}`;
@@ -89,7 +96,7 @@ function openClient(title, limit, key = '') {
     void attempt(showQuota);
   }
   dialog.showModal();
-  if (limit === undefined) client?.focus();
+  if (limit === undefined) client.focus();
 }
 
 async function showQuota() {

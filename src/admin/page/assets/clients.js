@@ -9,14 +9,17 @@ import { byId, el, th } from './dom.js';
  */
 
 const LISTS = ['blocked', 'exempt'];
+/** This text sorts after every time in ISO 8601. */
+const NEVER = '9';
 
+/** The table of blocked and exempt clients. It is requested again when the lists change. */
 export class Clients {
   #table = byId('clients');
   #none = byId('no-clients');
   /** The version of the lists that was requested last. */
   #requested = '';
   /** When the next entry expires. */
-  #until = '9';
+  #until = NEVER;
 
   constructor() {
     this.#table.addEventListener('change', () => void this.#request());
@@ -38,8 +41,8 @@ export class Clients {
         clients.map((entry) => ({ ...entry, list: LISTS[i] ?? '' })),
       );
       this.#until = listed
-        .map(({ expires = '9' }) => expires)
-        .reduce((a, b) => (a < b ? a : b), '9');
+        .map(({ expires = NEVER }) => expires)
+        .reduce((a, b) => (a < b ? a : b), NEVER);
       this.#table.hidden = listed.length === 0;
       this.#none.hidden = listed.length > 0;
       this.#table.replaceChildren(
@@ -57,7 +60,7 @@ export class Clients {
  * Changes a list, and shows it.
  * @param {unknown} list
  * @param {unknown} client
- * @param {object} [record] undefined: removes it
+ * @param {object} [record] the entry of the client; without one, the client is removed
  */
 export async function changeList(list, client, record) {
   await callApi(
@@ -77,7 +80,11 @@ function row({ client, list, reason, expires, source }) {
   );
   end.addEventListener('click', async () => {
     end.disabled = true;
-    await changeList(list, client).catch(() => (end.disabled = false));
+    try {
+      await changeList(list, client);
+    } catch {
+      end.disabled = false;
+    }
   });
   const until = expires && `until ${expires.slice(0, 16).replace('T', ' ')} UTC`;
   const status = [list, until, source ? 'by the configuration file' : reason]

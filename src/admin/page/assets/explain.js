@@ -36,6 +36,7 @@ import { count, span } from './format.js';
 const error = byId('x-error');
 const result = byId('explained');
 
+/** Connects the form that explains a request. The page calls it once. */
 export function explainBox() {
   const form = byId('explain');
   form.addEventListener('submit', (event) => {

@@ -4,6 +4,7 @@ import { count, plural } from './format.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
 
+/** The choice between all instances and this instance, and the notes on what is covered. */
 export class Fleet {
   #choice = byId('fleet-choice');
   #box = /** @type {HTMLInputElement} */ (byId('fleet'));

@@ -4,6 +4,7 @@ import { amount, secondsText } from './format.js';
 
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
 
+/** The table of latencies, with one row for each strategy. */
 export class Latency {
   #panel = byId('latency-panel');
   #rows = byId('latency-rows');
@@ -19,7 +20,7 @@ export class Latency {
 
 /** @param {Snapshot['decisions']['bySharing'][number]} strategy */
 function row({ sharing, perSecond, latency }) {
-  const times = latency === undefined ? ['–', '–'] : [latency.p50, latency.p99].map(secondsText);
+  const times = latency ? [secondsText(latency.p50), secondsText(latency.p99)] : ['–', '–'];
   const cells = [amount(perSecond), ...times].map((text) => el('td', {}, text));
   return el('tr', {}, th(sharing, '', 'row'), ...cells);
 }

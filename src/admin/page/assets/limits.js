@@ -78,6 +78,7 @@ class Card {
   }
 }
 
+/** The section of the page that shows the limits. */
 export class Limits {
   #cards = new Rows(byId('limits'), () => new Card());
   #others = byId('other-limits');

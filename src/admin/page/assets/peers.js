@@ -5,7 +5,10 @@ import { ago, count } from './format.js';
 /** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
 
 const MAX_ROWS = 32;
+/** A greater difference between the clocks of two instances is shown. */
+const MAX_CLOCK_OFFSET_MS = 1_000;
 
+/** The table of instances. It is hidden if no peers are configured. */
 export class Peers {
   #panel = byId('peers-panel');
   #note = byId('peers-note');
@@ -50,10 +53,11 @@ export class Peers {
 
 /** @param {Snapshot['peers']['peers'][number]} peer */
 function stateOf({ state, clockAheadMs = 0 }) {
-  const isOff = Math.abs(clockAheadMs) > 1_000;
-  return isOff
-    ? `${state}, clock ${clockAheadMs > 0 ? 'ahead' : 'behind'} by ${Math.abs(clockAheadMs / 1_000).toFixed(1)} s`
-    : state;
+  const offsetMs = Math.abs(clockAheadMs);
+  if (offsetMs <= MAX_CLOCK_OFFSET_MS) return state;
+
+  const direction = clockAheadMs > 0 ? 'ahead' : 'behind';
+  return `${state}, clock ${direction} by ${(offsetMs / 1_000).toFixed(1)} s`;
 }
 
 /**
@@ -62,7 +66,6 @@ function stateOf({ state, clockAheadMs = 0 }) {
  */
 function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
-  return (
-    led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`).join(', ') || '–'
-  );
+  const texts = led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`);
+  return texts.join(', ') || '–';
 }

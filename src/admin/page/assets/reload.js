@@ -10,6 +10,7 @@ const RESULTS = {
   failure: 'failed; the previous configuration stays active',
 };
 
+/** The panel that shows the result of the last reload. */
 export class Reload {
   #panel = byId('reload-panel');
   #note = byId('reload-note');

@@ -14,6 +14,7 @@ const KINDS = /** @type {const} */ (['failed', 'throttled', 'successful']);
  */
 const MIN_POINTS = 24;
 
+/** The chart of requests per second. */
 export class Requests {
   #time = byId('requests-time');
   #parts = KINDS.map((kind) => ({

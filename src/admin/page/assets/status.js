@@ -30,6 +30,7 @@ class Row {
   }
 }
 
+/** The box at the top of the page, which also sets the title and informs screen readers. */
 export class Status {
   #rows = new Rows(byId('problems'), () => new Row());
   #healthy = byId('healthy');
@@ -63,7 +64,15 @@ export class Status {
     setText(this.#healthy, problems.length === 0 ? '' : rest + healthy);
     document.title =
       problems.length === 0 ? 'Sluice' : `${SIGNS[problems[0]?.level ?? 'bad']} Sluice`;
-    // Without numbers, which change all the time.
+    this.#announce(problems);
+  }
+
+  /**
+   * Tells screen readers when the problems change. Percentages are left out, because they change
+   * all the time.
+   * @param {readonly Problem[]} problems
+   */
+  #announce(problems) {
     const states =
       problems.map(({ title }) => title.replaceAll(/\d+%/g, 'some')).join('. ') || 'No problems';
     if (this.#announced !== undefined && this.#announced !== states)
@@ -153,7 +162,8 @@ function partsOf({
 /** @param {string} address */
 function proxyProblem(address) {
   const hint =
-    'If it is your load balancer, add it to trustedProxies. Otherwise, a client forges X-Forwarded-For';
+    'If it is your load balancer, add it to trustedProxies. ' +
+    'Otherwise, a client forges X-Forwarded-For';
   return warn(`All clients of ${address} share their limits`, hint);
 }
 
@@ -225,9 +235,8 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
  * @returns {Problem[]}
  */
 function peerProblems({ peers, visibleShare }, all) {
-  const [dead, suspect] = ['dead', 'suspect'].map(
-    (wanted) => peers.filter(({ state }) => state === wanted).length,
-  );
+  const dead = peers.filter(({ state }) => state === 'dead').length;
+  const suspect = peers.filter(({ state }) => state === 'suspect').length;
   if (dead || visibleShare < 1)
     return [
       bad(`${dead} of ${all} instances are unreachable`, 'Limits apply onFailure to their share'),

@@ -11,6 +11,7 @@ const CIRCUITS = {
   half_open: 'half-open: waiting for a probe',
 };
 
+/** The panel with the circuit breaker, latency, calls and errors of Redis. */
 export class Store {
   #panel = byId('store-panel');
   #note = byId('store-note');
@@ -22,7 +23,10 @@ export class Store {
     if (store === undefined) return;
     setText(this.#note, KINDS[store.kind]);
     const { circuit, instances, callsPerSecond, errors, latency } = store;
-    const kinds = Object.entries(errors).filter(([, n]) => n > 0);
+    const errorTexts = Object.entries(errors)
+      .filter(([, times]) => times > 0)
+      .map(([kind, times]) => `${count(times)} ${kind.replaceAll('_', ' ')}`);
+    const fallbacks = amount(decisions.fallbackPerSecond);
     const facts = [
       ['Circuit breaker', CIRCUITS[circuit]],
       [
@@ -31,14 +35,8 @@ export class Store {
           ? 'no calls now'
           : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
       ],
-      [
-        'Calls',
-        `${amount(callsPerSecond)}/s; ${amount(decisions.fallbackPerSecond)}/s decided without Redis`,
-      ],
-      [
-        'Errors',
-        `${kinds.map(([kind, n]) => `${count(n)} ${kind.replaceAll('_', ' ')}`).join(', ') || 'none'} since the start`,
-      ],
+      ['Calls', `${amount(callsPerSecond)}/s; ${fallbacks}/s decided without Redis`],
+      ['Errors', `${errorTexts.join(', ') || 'none'} since the start`],
       [
         'Shared by',
         `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, 'instance')}`,

@@ -32,6 +32,7 @@ class Row {
   }
 }
 
+/** The section of the page that lists the throttled clients. */
 export class Throttled {
   #rows = new Rows(byId('throttled'), () => new Row());
   #none = byId('not-throttled');

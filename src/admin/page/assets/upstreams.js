@@ -72,6 +72,7 @@ class Group {
   }
 }
 
+/** The section of the page that shows the upstreams. */
 export class Upstreams {
   #rows = new Rows(byId('upstreams'), () => new Group());
   #note = byId('upstreams-note');

@@ -1,0 +1,113 @@
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { AccessRules } from '../http/access-rules.ts';
+import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
+import type { Problem } from '../http/problem-error.ts';
+import { checkNotForwarded } from './access.ts';
+import type { AdminDeps } from './admin-deps.ts';
+import { sendProblem } from './problems.ts';
+
+/**
+ * How a route authenticates requests if a token is configured. Default: `Authorization: Bearer`.
+ */
+export type Access =
+  /** No authentication. */
+  | 'public'
+  /** `X-Sluice-Token`, because Authorization is a field of the original request. */
+  | 'proxy'
+  /** Also `Authorization: Basic` with the token as password, for browsers. */
+  | 'page';
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    access?: Access;
+  }
+  interface FastifyRequest {
+    /** The name of the token of the request, for the log. It is missing if no token was needed. */
+    by?: string;
+  }
+}
+
+const SECURITY_HEADERS = {
+  'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
+  'cross-origin-resource-policy': 'same-origin',
+  'referrer-policy': 'no-referrer',
+  'x-content-type-options': 'nosniff',
+};
+
+/**
+ * Checks before every route:
+ * - The token, if one is configured.
+ * - Without a token, the Host must be an address or `localhost`. This prevents DNS rebinding
+ *   attacks.
+ * - Without a token, a request that would need one must not come through a proxy.
+ * - Changes must not come from pages of other sites, according to Sec-Fetch-Site and Origin.
+ */
+export function guard(app: FastifyInstance, deps: AdminDeps): void {
+  app.decorateRequest('by');
+  app.addHook('onRequest', async (request, reply) => {
+    const { access } = request.routeOptions.config;
+    reply.header('cache-control', 'no-store');
+    // Proxies may forward the response to their client, so it contains only the headers of the
+    // limits.
+    if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
+
+    const found = authenticate(request, deps.access());
+    if (typeof found === 'object') {
+      if (found.status === 401) reply.header('www-authenticate', challenge(access));
+      return sendProblem(reply, found);
+    }
+    const crossSite = access === 'proxy' ? undefined : checkSite(request);
+    if (crossSite !== undefined) return sendProblem(reply, crossSite);
+    if (found !== undefined) request.by = found;
+  });
+}
+
+/**
+ * Returns the name of the request's token, a problem, or undefined if the request needs no token.
+ */
+function authenticate(request: FastifyRequest, rules: AccessRules): string | Problem | undefined {
+  const { access } = request.routeOptions.config;
+  const { host, [TOKEN_HEADER]: proxyToken } = request.headers;
+  if (access === 'proxy') return checkAccess(rules, host, proxyToken, 'X-Sluice-Token: TOKEN');
+  if (access === 'public' && !rules.isOpen) return undefined;
+
+  if (access !== 'public' && rules.isOpen) {
+    const forwarded = checkNotForwarded(request.raw);
+    if (forwarded !== undefined) return forwarded;
+  }
+  const token = credentials(request, access === 'page');
+  return checkAccess(rules, host, token, 'Authorization: Bearer TOKEN');
+}
+
+function challenge(access: Access | undefined): string {
+  return access === 'page' ? 'Basic realm="sluice", charset="UTF-8"' : 'Bearer realm="sluice"';
+}
+
+/** Returns the bearer token, or the password of basic authentication if that is accepted. */
+function credentials(request: FastifyRequest, acceptsBasic: boolean): string | undefined {
+  const [, scheme = '', value = ''] =
+    /^(\w+) +(\S+) *$/.exec(request.headers.authorization ?? '') ?? [];
+  if (scheme.toLowerCase() === 'bearer') return value;
+  if (!acceptsBasic || scheme.toLowerCase() !== 'basic') return undefined;
+  const pair = Buffer.from(value, 'base64').toString('utf8');
+  return pair.slice(pair.indexOf(':') + 1);
+}
+
+/** Rejects a change that a browser sends on behalf of another site. */
+function checkSite(request: FastifyRequest): Problem | undefined {
+  if (request.method === 'GET' || request.method === 'HEAD') return undefined;
+  const { origin, host } = request.headers;
+  const site = request.headers['sec-fetch-site'];
+  const ownSite = site === undefined || site === 'same-origin' || site === 'none';
+  const ownOrigin = origin === undefined || hostOf(origin) === host?.toLowerCase();
+  if (ownSite && ownOrigin) return undefined;
+  return {
+    status: 403,
+    detail: 'cross-site requests cannot change anything',
+    hint: 'use curl or a script',
+  };
+}
+
+function hostOf(origin: string): string | undefined {
+  return URL.parse(origin)?.host;
+}

@@ -1,0 +1,78 @@
+/** The TypeBox schemas and OpenAPI fragments that several routes of the admin API share. */
+import type { FastifyTypeProvider } from 'fastify';
+import type { Static, TSchema } from 'typebox';
+import { Type } from 'typebox';
+import type { AlgorithmName } from '../algorithms/algorithm.ts';
+import { ALGORITHM_NAMES } from '../algorithms/registry.ts';
+import { SHARING_NAMES } from '../core/sharings.ts';
+import type { SharingName } from '../core/types.ts';
+
+/**
+ * Derives the types of handlers from their TypeBox schemas, except for responses, which tests
+ * check.
+ */
+export interface TypeBoxProvider extends FastifyTypeProvider {
+  validator: this['schema'] extends TSchema ? Static<this['schema']> : unknown;
+  serializer: unknown;
+}
+
+/** Describes a response that has another media type than JSON. */
+export function content(description: string, mediaType: string, schema: TSchema) {
+  return { description, content: { [mediaType]: { schema } } };
+}
+
+/** Serializes a text without the quotes of JSON. */
+export function asIs(body: unknown): string {
+  return String(body);
+}
+
+/** For routes without authentication. */
+export const PUBLIC = { security: [] };
+
+/** For routes that the dashboard uses: browsers send the token by basic authentication. */
+export const PAGE = { security: [{ token: [] }, { page: [] }, {}] };
+
+/** The name of a limit, in a path, a query or a response. */
+export const LimitName = Type.String({ description: 'Name of a limit.', maxLength: 512 });
+/** The strategy by which instances share the counters of a limit. */
+export const Sharing = Type.Unsafe<SharingName>(
+  Type.Union(SHARING_NAMES.map((name) => Type.Literal(name))),
+);
+/** Whether a limit denies requests, or only reports what it would deny. */
+export const Mode = Type.Union([Type.Literal('enforce'), Type.Literal('shadow')]);
+/** What a limit does while its shared counters are unreachable. */
+export const OnFailure = Type.Union([
+  Type.Literal('allow'),
+  Type.Literal('deny'),
+  Type.Literal('local'),
+]);
+const Algorithm = Type.Unsafe<AlgorithmName>(
+  Type.Union(ALGORITHM_NAMES.map((name) => Type.Literal(name))),
+);
+
+/** The median and the 99th percentile of a duration, in seconds. */
+export const Quantiles = Type.Object(
+  { p50: Type.Number(), p99: Type.Number() },
+  { description: 'In seconds, from a histogram. Left out: no observations.' },
+);
+
+/** The schema of a limit in `GET /v1/limits` and in a snapshot. */
+export const LimitSummarySchema = Type.Object({
+  name: LimitName,
+  key: Type.Array(Type.String(), { description: 'Parts of the key; a|b: the first one present.' }),
+  rates: Type.Array(Type.String(), {
+    description: 'count/window. All of them apply. Empty for concurrency.',
+  }),
+  max: Type.Optional(
+    Type.Integer({ description: 'concurrency only: maximum number of requests in flight.' }),
+  ),
+  algorithm: Algorithm,
+  sharing: Sharing,
+  mode: Mode,
+  onFailure: OnFailure,
+  overrides: Type.Integer({ description: 'Number of overrides.' }),
+  routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
+});
+
+/** The settings of a limit, as the admin API shows them. */
+export type LimitSummary = Static<typeof LimitSummarySchema>;
