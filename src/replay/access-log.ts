@@ -4,38 +4,28 @@
 import type { Stats } from 'node:fs';
 import { createReadStream, statSync } from 'node:fs';
 import { pipeline } from 'node:stream';
-import { StringDecoder } from 'node:string_decoder';
 import { createGunzip } from 'node:zlib';
 import { unreadableReason } from '../config/pem-files.ts';
 import { SluiceError } from '../core/errors.ts';
-import type { LogEntry } from './log-entry.ts';
+import { LineSplitter, MAX_LINE } from './line-splitter.ts';
 import { parseLogLine } from './log-formats.ts';
 import { showCount } from './numbers.ts';
 import type { Progress } from './progress.ts';
-
-/** A request with its place in the log. */
-interface LoggedRequest {
-  readonly entry: LogEntry;
-  readonly file: string;
-  readonly line: number;
-}
-
-/** A logged request with the time at which it is replayed. */
-export interface TimedRequest extends LoggedRequest {
-  /** Unix milliseconds, whole. Never less than that of the request before. */
-  readonly at: number;
-}
+import type { TimedRequest } from './request-sorter.ts';
+import { RequestSorter } from './request-sorter.ts';
 
 interface BadLine {
   readonly file: string;
   readonly line: number;
   readonly reason: string;
-  /** Its beginning. */
+  /** The beginning of the line. */
   readonly text: string;
 }
 
 const BAD_LINES_SHOWN = 5;
 const BAD_TEXT_SHOWN = 80;
+/** The first bytes of every gzip file (RFC 1952, section 2.3.1). */
+const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 
 /**
  * Reads access logs, compressed or not, in bounded memory, and sorts their requests by start time:
@@ -44,7 +34,7 @@ const BAD_TEXT_SHOWN = 80;
 export class AccessLog {
   readonly #files: readonly string[];
   readonly #sorter = new RequestSorter();
-  /** At most two. */
+  /** Up to two addresses of clients, which is enough to tell whether there are several. */
   readonly #clients = new Set<string>();
   #isForwarded = false;
   #bytesRead = 0;
@@ -90,9 +80,13 @@ export class AccessLog {
     const size = sizeOf(this.#files);
     for (const file of this.#files) {
       const splitter = new LineSplitter();
-      let number = 0;
+      let lineNumber = 0;
       const parse = (lines: readonly string[]) =>
-        lines.flatMap((line) => this.#parse(line, file, ++number));
+        lines.flatMap((line) => {
+          lineNumber += 1;
+          return this.#parse(line, file, lineNumber);
+        });
+
       for await (const piece of this.#unzip(file)) {
         yield this.#timed(parse(splitter.push(piece)));
         progress(
@@ -103,11 +97,12 @@ export class AccessLog {
       yield this.#timed(parse(splitter.end()));
     }
     yield this.#timed(this.#sorter.end());
+
     if (this.report.lines.requests === 0) throw new SluiceError('SLUICE_USAGE', this.#whyEmpty());
     this.report.behindOneProxy = this.#clients.size === 1 && this.#isForwarded;
   }
 
-  /** The content of the file. If gzip is damaged or truncated, what comes before. */
+  /** Yields the content of a file. If gzip is damaged, yields the part before the damage. */
   async *#unzip(file: string): AsyncGenerator<Buffer> {
     const pieces = this.#readFile(file);
     let { value: head } = await pieces.next();
@@ -118,11 +113,13 @@ export class AccessLog {
       head = Buffer.concat([head, more]);
     }
     if (head === undefined) return;
-    if (head[0] !== 0x1f || head[1] !== 0x8b) {
+
+    if (!GZIP_MAGIC.equals(head.subarray(0, GZIP_MAGIC.length))) {
       yield head;
       yield* pieces;
       return;
     }
+
     const compressed = async function* (first: Buffer): AsyncGenerator<Buffer> {
       yield first;
       yield* pieces;
@@ -176,6 +173,7 @@ export class AccessLog {
       }
       return NONE;
     }
+
     const { entry } = parsed;
     lines.requests += 1;
     if (entry.wholeSecond) report.wholeSeconds += 1;
@@ -186,6 +184,7 @@ export class AccessLog {
     return this.#sorter.push({ entry, file, line });
   }
 
+  /** Extends the time that the report covers to the requests, and returns them. */
   #timed(requests: readonly TimedRequest[]): readonly TimedRequest[] {
     this.report.fromMs ||= requests[0]?.at ?? 0;
     this.report.untilMs = requests.at(-1)?.at ?? this.report.untilMs;
@@ -230,129 +229,4 @@ function unreadable(file: string, error: unknown): SluiceError {
   return new SluiceError('SLUICE_USAGE', `${name} cannot be read: ${unreadableReason(error)}`, {
     cause: error,
   });
-}
-
-/** Longest line that is parsed, in characters. The rest of a longer one is dropped. */
-export const MAX_LINE = 64 * 1024;
-
-/**
- * Splits UTF-8 text that arrives in pieces into lines, without their line ends and without a byte
- * order mark.
- */
-export class LineSplitter {
-  readonly #decoder = new StringDecoder('utf8');
-  #rest = '';
-  #hasBegun = false;
-
-  /** Returns the lines that are complete. */
-  push(piece: Buffer): string[] {
-    return this.#take(this.#decoder.write(piece));
-  }
-
-  /** Returns what is left: at most one line. */
-  end(): string[] {
-    const lines = this.#take(this.#decoder.end());
-    const last = this.#rest;
-    this.#rest = '';
-    return last === '' ? lines : [...lines, withoutReturn(last)];
-  }
-
-  #take(decoded: string): string[] {
-    const text = this.#hasBegun || !decoded.startsWith('\uFEFF') ? decoded : decoded.slice(1);
-    if (decoded !== '') this.#hasBegun = true;
-    const lines = text.split('\n');
-    const head = lines[0] ?? '';
-    // One character above the maximum marks the line as too long.
-    lines[0] = this.#rest + head.slice(0, Math.max(0, MAX_LINE + 1 - this.#rest.length));
-    this.#rest = (lines.pop() ?? '').slice(0, MAX_LINE + 1);
-    return lines.map(withoutReturn);
-  }
-}
-
-function withoutReturn(line: string): string {
-  return line.endsWith('\r') ? line.slice(0, -1) : line;
-}
-
-/** Size of the sorting buffer: two minutes at a few hundred requests per second. */
-const HELD = 20_000;
-/** Maximum number of requests that are distributed over the same second together. */
-const SECOND = 50_000;
-
-/**
- * Sorts requests by time if no more than {@link HELD} lie between their places. Spreads those with
- * a time in whole seconds evenly over the second, in the order of the log, because as a burst they
- * would exceed limits.
- */
-export class RequestSorter {
-  readonly #held: number;
-  #waiting: LoggedRequest[] = [];
-  #latest = Number.NEGATIVE_INFINITY;
-  #released = Number.NEGATIVE_INFINITY;
-  #now = Number.NEGATIVE_INFINITY;
-  /** Requests of the same whole second. */
-  #second: LoggedRequest[] = [];
-  readonly disorder = {
-    /** Requests that were logged after later ones. */
-    outOfOrder: 0,
-    /**
-     * Those of them that were too late to be sorted. They are replayed at the time of the previous
-     * request.
-     */
-    late: 0,
-    /** Maximum delay of these, in milliseconds. */
-    latestMs: 0,
-  };
-
-  constructor(held = HELD) {
-    this.#held = held;
-  }
-
-  /** Returns the requests that are next, if any. */
-  push(request: LoggedRequest): readonly TimedRequest[] {
-    const { atMs } = request.entry;
-    if (atMs < this.#latest) this.disorder.outOfOrder += 1;
-    else this.#latest = atMs;
-    this.#waiting.push(request);
-    // A quarter more is held, because sorting for each request would be slow.
-    return this.#waiting.length > this.#held * 1.25
-      ? this.#release(this.#waiting.length - this.#held)
-      : NONE;
-  }
-
-  /** Returns the remaining requests. */
-  end(): readonly TimedRequest[] {
-    return [...this.#release(this.#waiting.length), ...this.#spreadSecond()];
-  }
-
-  #release(count: number): readonly TimedRequest[] {
-    this.#waiting.sort((a, b) => a.entry.atMs - b.entry.atMs);
-    return this.#waiting.splice(0, count).flatMap((request) => this.#next(request));
-  }
-
-  #next(request: LoggedRequest): readonly TimedRequest[] {
-    const { atMs, wholeSecond } = request.entry;
-    if (atMs < this.#released) {
-      this.disorder.late += 1;
-      this.disorder.latestMs = Math.max(this.disorder.latestMs, this.#released - atMs);
-    } else this.#released = atMs;
-    const isSameSecond =
-      wholeSecond && atMs === this.#second[0]?.entry.atMs && this.#second.length < SECOND;
-    const before = isSameSecond ? NONE : this.#spreadSecond();
-    if (!wholeSecond) return [...before, this.#timed(request, atMs)];
-    this.#second.push(request);
-    return before;
-  }
-
-  #spreadSecond(): readonly TimedRequest[] {
-    const requests = this.#second;
-    this.#second = [];
-    return requests.map((request, i) =>
-      this.#timed(request, request.entry.atMs + (i * 1_000) / requests.length),
-    );
-  }
-
-  #timed(request: LoggedRequest, at: number): TimedRequest {
-    this.#now = Math.max(this.#now, Math.floor(at));
-    return { ...request, at: this.#now };
-  }
 }

@@ -5,12 +5,12 @@
 import type { Config } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
 import { VirtualClock } from '../core/virtual-clock.ts';
-import type { TimedRequest } from './access-log.ts';
 import { AccessLog } from './access-log.ts';
 import { Difference } from './difference.ts';
 import type { Spread } from './fleet.ts';
 import { Fleet } from './fleet.ts';
 import type { Progress } from './progress.ts';
+import type { TimedRequest } from './request-sorter.ts';
 import { Tally } from './tally.ts';
 import type { ReplayDecision, VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';

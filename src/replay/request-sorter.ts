@@ -1,0 +1,104 @@
+/** Puts logged requests in the order in which they began. Servers log them when they end. */
+import type { LogEntry } from './log-entry.ts';
+
+/** A request with its place in the log. */
+export interface LoggedRequest {
+  readonly entry: LogEntry;
+  readonly file: string;
+  readonly line: number;
+}
+
+/** A logged request with the time at which it is replayed. */
+export interface TimedRequest extends LoggedRequest {
+  /** Unix milliseconds, whole. Never less than that of the request before. */
+  readonly at: number;
+}
+
+const NONE: readonly never[] = [];
+/** The buffer grows by this factor before it is sorted, because sorting is slow. */
+const SORT_AT = 1.25;
+/** Size of the sorting buffer: two minutes at a few hundred requests per second. */
+const HELD = 20_000;
+/** Maximum number of requests that are distributed over the same second together. */
+const MAX_PER_SECOND = 50_000;
+
+/**
+ * Sorts requests by time if no more than {@link HELD} others lie between their places. Requests
+ * with a time in whole seconds are spread evenly over the second, in the order of the log, because
+ * as a burst they would exceed limits.
+ */
+export class RequestSorter {
+  readonly #held: number;
+  #waiting: LoggedRequest[] = [];
+  #latest = Number.NEGATIVE_INFINITY;
+  #released = Number.NEGATIVE_INFINITY;
+  #now = Number.NEGATIVE_INFINITY;
+  /** Requests of the same whole second. */
+  #second: LoggedRequest[] = [];
+  /** How far the log deviates from the order of time. */
+  readonly disorder = {
+    /** Requests that were logged after later ones. */
+    outOfOrder: 0,
+    /**
+     * Requests that were logged too late to be sorted. They are replayed at the time of the
+     * previous request.
+     */
+    late: 0,
+    /** The greatest delay of a late request, in milliseconds. */
+    latestMs: 0,
+  };
+
+  constructor(held = HELD) {
+    this.#held = held;
+  }
+
+  /** Returns the requests that are next, if any. */
+  push(request: LoggedRequest): readonly TimedRequest[] {
+    const { atMs } = request.entry;
+    if (atMs < this.#latest) this.disorder.outOfOrder += 1;
+    else this.#latest = atMs;
+    this.#waiting.push(request);
+    if (this.#waiting.length <= this.#held * SORT_AT) return NONE;
+    return this.#release(this.#waiting.length - this.#held);
+  }
+
+  /** Returns the remaining requests. */
+  end(): readonly TimedRequest[] {
+    return [...this.#release(this.#waiting.length), ...this.#spreadSecond()];
+  }
+
+  #release(count: number): readonly TimedRequest[] {
+    this.#waiting.sort((a, b) => a.entry.atMs - b.entry.atMs);
+    return this.#waiting.splice(0, count).flatMap((request) => this.#next(request));
+  }
+
+  #next(request: LoggedRequest): readonly TimedRequest[] {
+    const { atMs, wholeSecond } = request.entry;
+    if (atMs < this.#released) {
+      this.disorder.late += 1;
+      this.disorder.latestMs = Math.max(this.disorder.latestMs, this.#released - atMs);
+    } else {
+      this.#released = atMs;
+    }
+
+    const isSameSecond =
+      wholeSecond && atMs === this.#second[0]?.entry.atMs && this.#second.length < MAX_PER_SECOND;
+    const before = isSameSecond ? NONE : this.#spreadSecond();
+    if (!wholeSecond) return [...before, this.#timed(request, atMs)];
+    this.#second.push(request);
+    return before;
+  }
+
+  #spreadSecond(): readonly TimedRequest[] {
+    const requests = this.#second;
+    this.#second = [];
+    return requests.map((request, i) =>
+      this.#timed(request, request.entry.atMs + (i * 1_000) / requests.length),
+    );
+  }
+
+  #timed(request: LoggedRequest, at: number): TimedRequest {
+    this.#now = Math.max(this.#now, Math.floor(at));
+    return { ...request, at: this.#now };
+  }
+}
