@@ -1,4 +1,7 @@
-/** Serves the dashboard: its page, its scripts and styles, and the snapshot that it shows. */
+/**
+ * Serves the dashboard: its page, its scripts and styles, and the snapshot that it polls. The
+ * scripts are JavaScript with types in comments, because browsers get them without a build step.
+ */
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
 import { problems } from '../http/openapi-problems.ts';
@@ -7,7 +10,8 @@ import type { AdminApp } from './admin-server.ts';
 import { FleetView } from './fleet-view.ts';
 import { History } from './history.ts';
 import { asIs, content, PAGE } from './schemas.ts';
-import { Snapshot, snapshot } from './snapshot.ts';
+import { snapshot } from './snapshot.ts';
+import { Snapshot } from './snapshot-schema.ts';
 
 /**
  * Allows only the files of the dashboard. Forbids inline scripts, other origins, and markup from

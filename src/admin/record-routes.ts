@@ -4,17 +4,10 @@
  */
 import type { TObject } from 'typebox';
 import { Type } from 'typebox';
-import type { Config } from '../config/config.ts';
-import { formatSource } from '../config/key-sources.ts';
-import { validateConfig } from '../config/load-config.ts';
-import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import { pagesInTurns } from '../core/pages.ts';
-import { formatRate } from '../core/units.ts';
-import { clientId, parseClient } from '../customers/client-id.ts';
+import { clientId } from '../customers/client-id.ts';
 import type {
-  ClientRecordId,
   ClientRecordKind,
-  Customer as CustomerValue,
   RecordChange,
   RecordId,
   RecordValue,
@@ -22,11 +15,11 @@ import type {
 import { formatRecordId } from '../customers/records/record-format.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
-import { countedAddress } from '../request/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
 import { orUnavailable } from './problems.ts';
+import { checkOverride, idOfClient } from './record-checks.ts';
 import { PAGE } from './schemas.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
@@ -53,13 +46,137 @@ const IMPORT_BYTES = 2 * 1024 * 1024;
 /** Records of an import that are checked or logged in one turn of the event loop. */
 const RECORDS_PER_TURN = 100;
 
-/** Of the limit or client that a route names. */
+/** The parameters in the path of a record: a limit and a key, or a client. */
 type Params = Readonly<Partial<Record<'limit' | 'key' | 'client', string>>>;
+
+/** One kind of record, as the routes that get, set and delete a single record see it. */
+interface Resource {
+  readonly url: string;
+  /** The word for the record in messages and in the OpenAPI document. */
+  readonly name: string;
+  readonly body: TObject;
+  /** @throws ProblemError if the ID or the new value of the record is invalid */
+  idOf(params: Params, value?: RecordValue): RecordId;
+}
+
+/** A kind of record that belongs to a client, with the last segment of the path of its list. */
+interface ClientList {
+  readonly kind: ClientRecordKind;
+  readonly path: string;
+  readonly body: TObject;
+}
+
+const CLIENT_LISTS: readonly ClientList[] = [
+  { kind: 'customer', path: 'customers', body: Customer },
+  { kind: 'block', path: 'blocked', body: Listed },
+  { kind: 'exemption', path: 'exempt', body: Listed },
+];
 
 /** Adds the routes that list, set and remove each kind of record. */
 export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
-  const { records, logger, clock } = deps;
-  const route = <T extends object>(summary: string, result: TObject, more: T) => ({
+  addResource(app, deps, {
+    url: '/v1/limits/:limit/overrides/:key',
+    name: 'override',
+    body: Override,
+    idOf({ limit = '', key = '' }, value) {
+      const id = deps.recordId(limit, key);
+      if (id === undefined) throw new ProblemError(unknownLimit(limit, deps));
+      if (value !== undefined) checkOverride(limit, key, value, deps.config());
+      return id;
+    },
+  });
+
+  for (const list of CLIENT_LISTS) {
+    addResource(app, deps, {
+      url: `/v1/${list.path}/:client`,
+      name: list.kind,
+      body: list.body,
+      idOf: ({ client = '' }, value) => idOfClient(list.kind, client, value, deps),
+    });
+    addList(app, deps, list);
+  }
+
+  addImport(app, deps);
+}
+
+/** Adds GET, PUT and DELETE for a single record. Each responds with the value of the record. */
+function addResource(app: AdminApp, deps: AdminDeps, { url, name, body, idOf }: Resource): void {
+  const existing = (id: RecordId): RecordValue => {
+    const value = deps.records.read(id);
+    if (value !== undefined) return value;
+    const hint = 'entries of the configuration file can only be changed there';
+    throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
+  };
+
+  app.get(url, routeOptions(`get ${name}`, body, {}), ({ params }) =>
+    existing(idOf(params as Params)),
+  );
+  app.put(url, routeOptions(`set ${name}`, body, { body }), async ({ params, body: value, by }) => {
+    await write(deps, by, [{ ...idOf(params as Params, value), value }]);
+    return value;
+  });
+  app.delete(url, routeOptions(`delete ${name}`, body, {}), async ({ params, by }) => {
+    const id = idOf(params as Params);
+    const value = existing(id);
+    await write(deps, by, [{ ...id, value: null }]);
+    return value;
+  });
+}
+
+/** Adds a list in pages. The first page also has the clients from the configuration file. */
+function addList(app: AdminApp, deps: AdminDeps, { kind, path, body }: ClientList): void {
+  const Client = Type.Object({
+    client: Type.String(),
+    source: Type.Optional(Type.Literal('file')),
+    ...body.properties,
+  });
+  const Page = Type.Object({ clients: Type.Array(Client), next: Text });
+  const querystring = Type.Object({ after: Text }, closed);
+
+  app.get(`/v1/${path}`, routeOptions(`list ${path}`, Page, { querystring }), async ({ query }) => {
+    const { after = '' } = query;
+    const page = await deps.records.list(kind, after, PAGE_SIZE);
+    const { block, exempt } = deps.config();
+    const configured = { customer: [], block, exemption: exempt };
+    const inFile = after === '' ? configured[kind] : [];
+    return {
+      clients: [
+        ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
+        ...page.map(({ client, value }) => ({ client, ...value })),
+      ],
+      next: page.length === PAGE_SIZE ? page.at(-1)?.client : undefined,
+    };
+  });
+}
+
+/** Adds the import of many customers. All of them are checked before the first is stored. */
+function addImport(app: AdminApp, deps: AdminDeps): void {
+  const customers = Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE });
+  const Imported = Type.Object({ imported: Type.Integer() });
+  const options = routeOptions('import customers', Imported, {
+    body: Type.Object({ customers }, closed),
+  });
+
+  app.put('/v1/customers', options, async ({ body, by }) => {
+    const entries = Object.entries(body.customers);
+    const changes: RecordChange[] = [];
+    for await (const page of pagesInTurns(deps.clock, entries, RECORDS_PER_TURN)) {
+      for (const [client, value] of page) {
+        changes.push({ ...idOfClient('customer', client, value, deps), value });
+      }
+    }
+    await write(deps, by, changes);
+    return { imported: changes.length };
+  });
+}
+
+/**
+ * Returns the options that all routes of records share.
+ * @param summary two words, which in camel case are also the ID of the operation
+ * @param input the schemas of the body or the query
+ */
+function routeOptions<T extends object>(summary: string, result: TObject, input: T) {
+  return {
     config: { access: 'page' as const },
     bodyLimit: IMPORT_BYTES,
     schema: {
@@ -71,178 +188,24 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
         200: { ...result, description: 'Done.' },
         ...problems(400, 401, 404, 413, 415, 503),
       },
-      ...more,
+      ...input,
     },
-  });
-  const write = async (by: string | undefined, changes: readonly RecordChange[]) => {
-    await orUnavailable(records.put(changes));
-    for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
-      for (const change of page) {
-        logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
-      }
+  };
+}
+
+/**
+ * Stores the changes, and logs each with the name of the token `by` which it was made.
+ * @throws ProblemError 503 if the store is unreachable
+ */
+async function write(
+  { records, logger, clock }: AdminDeps,
+  by: string | undefined,
+  changes: readonly RecordChange[],
+): Promise<void> {
+  await orUnavailable(records.put(changes));
+  for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
+    for (const change of page) {
+      logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
     }
-  };
-
-  /** @param idOf throws a ProblemError if the ID or the new value of the record is invalid */
-  const addRecord = (
-    url: string,
-    name: string,
-    body: TObject,
-    idOf: (params: Params, value?: RecordValue) => RecordId,
-  ) => {
-    const existing = (id: RecordId): RecordValue => {
-      const value = records.read(id);
-      const hint = 'entries of the configuration file can only be changed there';
-      if (value === undefined)
-        throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
-      return value;
-    };
-    app.get(url, route(`get ${name}`, body, {}), ({ params }) => existing(idOf(params as Params)));
-    app.put(url, route(`set ${name}`, body, { body }), async ({ params, body: value, by }) => {
-      await write(by, [{ ...idOf(params as Params, value), value }]);
-      return value;
-    });
-    app.delete(url, route(`delete ${name}`, body, {}), async ({ params, by }) => {
-      const id = idOf(params as Params);
-      const value = existing(id);
-      await write(by, [{ ...id, value: null }]);
-      return value;
-    });
-  };
-
-  addRecord(
-    '/v1/limits/:limit/overrides/:key',
-    'override',
-    Override,
-    ({ limit = '', key = '' }, value) => {
-      const id = deps.recordId(limit, key);
-      if (id === undefined) throw new ProblemError(unknownLimit(limit, deps));
-      if (value !== undefined) checkOverride(limit, key, value, deps.config());
-      return id;
-    },
-  );
-  for (const [kind, path, body] of [
-    ['customer', 'customers', Customer],
-    ['block', 'blocked', Listed],
-    ['exemption', 'exempt', Listed],
-  ] as const) {
-    addRecord(`/v1/${path}/:client`, kind, body, ({ client = '' }, value) =>
-      idOfClient(kind, client, value, deps),
-    );
-    const Client = Type.Object({
-      client: Type.String(),
-      source: Type.Optional(Type.Literal('file')),
-      ...body.properties,
-    });
-    const Page = Type.Object({ clients: Type.Array(Client), next: Text });
-    const querystring = Type.Object({ after: Text }, closed);
-    app.get(
-      `/v1/${path}`,
-      route(`list ${path}`, Page, { querystring }),
-      async ({ query: { after = '' } }) => {
-        const page = await records.list(kind, after, PAGE_SIZE);
-        const { block, exempt } = deps.config();
-        const inFile = after === '' ? { customer: [], block, exemption: exempt }[kind] : [];
-        return {
-          clients: [
-            ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
-            ...page.map(({ client, value }) => ({ client, ...value })),
-          ],
-          ...(page.length === PAGE_SIZE && { next: page.at(-1)?.client }),
-        };
-      },
-    );
   }
-  const body = Type.Object(
-    { customers: Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE }) },
-    closed,
-  );
-  const Imported = Type.Object({ imported: Type.Integer() });
-  app.put(
-    '/v1/customers',
-    route('import customers', Imported, { body }),
-    async ({ body: { customers }, by }) => {
-      // All customers are checked before the first is stored.
-      const changes: RecordChange[] = [];
-      for await (const page of pagesInTurns(clock, Object.entries(customers), RECORDS_PER_TURN)) {
-        for (const [client, value] of page) {
-          changes.push({ ...idOfClient('customer', client, value, deps), value });
-        }
-      }
-      await write(by, changes);
-      return { imported: changes.length };
-    },
-  );
-}
-
-function invalid(detail: string, hint?: string): ProblemError {
-  return new ProblemError({ status: 400, detail, hint });
-}
-
-function idOfClient(
-  kind: ClientRecordKind,
-  text: string,
-  value: CustomerValue | undefined,
-  deps: AdminDeps,
-): ClientRecordId {
-  const { customers: [first] = [], trustedProxies, limits } = deps.config();
-  const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
-  const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
-  if ('error' in client) throw invalid(client.error.message, client.error.hint);
-  const { plan } = value ?? {};
-  if (typeof plan === 'string' && ![...limits.values()].some(({ plans }) => plans.has(plan))) {
-    throw invalid(
-      `no limit has the plan ${JSON.stringify(plan)}`,
-      'add it to plans in the configuration first',
-    );
-  }
-  const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
-  if (value && kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
-    throw invalid(
-      'this is a trusted proxy, whose health checks would fail',
-      'block the address of the client instead',
-    );
-  }
-  return { kind, client: client.value };
-}
-
-/** Checks an override like those of the configuration file. */
-function checkOverride(
-  name: string,
-  key: string,
-  { expires: _, ...numbers }: RecordValue,
-  { limits }: Config,
-): void {
-  if (key.includes('*'))
-    throw invalid('patterns are not supported here', 'use overrides in the configuration file');
-  const {
-    algorithm,
-    rates = [],
-    max,
-    sharing,
-    calendar,
-    key: parts = [],
-    ipv6Prefix = 0,
-  } = limits.get(name) ?? {};
-  const written = key.replace(/^ip=/, '');
-  const address =
-    parts.flat().some(({ kind }) => kind === 'ip') && canonicalIp(written.replace(/\/\d+$/, ''));
-  const counted = address ? countedAddress(address, ipv6Prefix) : written;
-  if (counted !== written)
-    throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
-  const own = rates.length === 0 ? { max } : { rate: rates.map(formatRate) };
-  const limit = {
-    ...own,
-    key: 'path',
-    algorithm,
-    sharing,
-    calendar,
-    overrides: [{ ...numbers, key: '/' }],
-  };
-  const file = { routes: [{ respond: {}, limits: ['limit'] }], limits: { limit } };
-  const result = validateConfig(file, '');
-  // Redis and peers are configured elsewhere.
-  const error =
-    'errors' in result && result.errors.find(({ path }) => path !== 'limits/limit/sharing');
-  if (error) throw invalid(error.message, error.hint);
 }

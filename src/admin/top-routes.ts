@@ -113,7 +113,8 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'topKeys',
         summary: 'The busiest and most throttled keys',
         description:
-          'Over the last one to two minutes, on this instance or on all that share limits with it. ' +
+          'Over the last one to two minutes, ' +
+          'on this instance or on all that share limits with it. ' +
           'Counts are approximate (Space-Saving).',
         querystring: Query,
         response: {
@@ -137,15 +138,12 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
       const own = limit === ALL_LIMITS ? undefined : deps.top(limit);
       if (own === undefined) throw new ProblemError(unknownLimit(limit, deps));
       const report = fleet === 'true' ? await topOfAll(limit, deps) : undefined;
-      const { requested, denied, used } = report ?? own;
+      const top = report ?? own;
+      const { requested, denied, used } = top;
+      const maxKeys = count === undefined ? DEFAULT_KEYS : Number(count);
       return {
         limit,
-        ...topReport(
-          limit,
-          report ?? own,
-          count === undefined ? DEFAULT_KEYS : Number(count),
-          deps,
-        ),
+        ...topReport(limit, top, maxKeys, deps),
         others: { requested: requested.floor, denied: denied.floor, used: used.floor },
         ...(report && { fleet: { instances: report.instances, missing: report.missing } }),
       };

@@ -1,7 +1,7 @@
 /** `GET /v1/snapshot`, and the files of the dashboard. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Snapshot } from '../../src/admin/snapshot.ts';
+import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { Metrics } from '../../src/telemetry/metrics.ts';

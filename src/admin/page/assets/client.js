@@ -6,7 +6,7 @@ import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
 import { counterItem } from './explain.js';
 
-/** @typedef {import('../../snapshot.ts').SnapshotLimit} Limit */
+/** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {{ readonly key: string, readonly label?: string }} Key */
 /** @typedef {{ readonly counters: readonly import('./explain.js').Counter[] }} Quota */
 

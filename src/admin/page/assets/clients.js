@@ -2,7 +2,7 @@
 import { callApi } from './api.js';
 import { byId, el, th } from './dom.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
  * @typedef {{ readonly client: string, readonly reason?: string, readonly expires?: string,
  *   readonly source?: 'file' }} Listed

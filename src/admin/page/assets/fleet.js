@@ -2,7 +2,7 @@
 import { byId, setText } from './dom.js';
 import { count, plural } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 /** The choice between all instances and this instance, and the notes on what is covered. */
 export class Fleet {

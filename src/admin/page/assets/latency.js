@@ -2,7 +2,7 @@
 import { byId, el, rebuild, th } from './dom.js';
 import { amount, secondsText } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 /** The table of latencies, with one row for each strategy. */
 export class Latency {

@@ -3,8 +3,8 @@ import { KeyButton } from './client.js';
 import { byId, el, Rows, rebuild, setText, th } from './dom.js';
 import { amount, count, percent, plural } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
-/** @typedef {import('../../snapshot.ts').SnapshotLimit} Limit */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /**
  * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string,
  *   readonly checked: number | undefined, readonly denied: number, readonly most: number }} Key

@@ -15,7 +15,7 @@ import { Store } from './store.js';
 import { Throttled } from './throttled.js';
 import { Upstreams } from './upstreams.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const INTERVAL_MS = 2_000;
 /** The title also shows problems while another tab is open. */
@@ -70,7 +70,9 @@ async function run() {
   }
 }
 
-document.addEventListener('visibilitychange', () => void (document.hidden || update()));
+document.addEventListener('visibilitychange', () => {
+  if (!document.hidden) void update();
+});
 explainBox();
 clientDialog();
 void run();

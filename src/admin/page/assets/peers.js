@@ -2,7 +2,7 @@
 import { byId, el, rebuild, setText, th } from './dom.js';
 import { ago, count } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const MAX_ROWS = 32;
 /** A greater difference between the clocks of two instances is shown. */

@@ -2,7 +2,7 @@
 import { byId, el, rebuild, setText } from './dom.js';
 import { ago } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const RESULTS = {
   success: 'applied',

@@ -2,7 +2,7 @@
 import { byId, el, setText, svg } from './dom.js';
 import { amount, count, percent, secondsText, span } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const WIDTH = 900;
 const HEIGHT = 200;
@@ -30,7 +30,10 @@ export class Requests {
   #facts = el('p', { class: 'quiet' });
   /** @type {Snapshot['history'] | undefined} */
   #history;
-  /** The point below the pointer, as a part of the width. @type {number | undefined} */
+  /**
+   * The position of the pointer, as a fraction of the width.
+   * @type {number | undefined}
+   */
   #pointer;
 
   constructor() {
@@ -73,7 +76,10 @@ export class Requests {
     if (this.#history !== undefined) this.#draw(this.#history);
   }
 
-  /** @param {Snapshot['history']} history */
+  /**
+   * Draws one stacked bar for each step of the history. The newest step is at the right edge.
+   * @param {Snapshot['history']} history
+   */
   #draw(history) {
     const length = history.successful.length;
     const steps = Math.max(MIN_POINTS, length);
@@ -82,39 +88,58 @@ export class Requests {
       this.#pointer === undefined
         ? length - 1
         : Math.max(0, Math.floor(this.#pointer * steps) - steps + length);
+
     const sums = history.successful.map(
       (value, i) => value + (history.throttled[i] ?? 0) + (history.failed[i] ?? 0),
     );
     const top = niceAbove(Math.max(1, ...sums));
     const y = (/** @type {number} */ value) => (HEIGHT * (1 - value / top)).toFixed(1);
+
     let below = sums.map(() => 0);
-    for (const { kind, number, share, area } of this.#parts) {
+    for (const { kind, area } of this.#parts) {
       const above = below.map((value, i) => value + (history[kind][i] ?? 0));
       const bars = above.map(
         (value, i) => `M${x(i)} ${y(value)}H${x(i + 1)}V${y(below[i] ?? 0)}H${x(i)}Z`,
       );
       area.setAttribute('d', bars.join(''));
       below = above;
-      const value = history[kind][chosen] ?? 0;
-      setText(number, amount(value));
-      setText(
-        share,
-        kind === 'successful' || value === 0 ? '' : percent(value / (sums[chosen] ?? 1)),
-      );
     }
-    this.#cursor.setAttribute('d', this.#pointer === undefined ? '' : `M${x(chosen)} 0V${HEIGHT}`);
-    setText(
-      this.#time,
-      this.#pointer === undefined
-        ? ''
-        : `${span((length - 1 - chosen) * history.stepSeconds * 1_000)} ago`,
-    );
-    setText(this.#start, `${span(steps * history.stepSeconds * 1_000)} ago`);
+
+    const isPointing = this.#pointer !== undefined;
+    const ago = (/** @type {number} */ back) => `${span(back * history.stepSeconds * 1_000)} ago`;
+    this.#cursor.setAttribute('d', isPointing ? `M${x(chosen)} 0V${HEIGHT}` : '');
+    setText(this.#time, isPointing ? ago(length - 1 - chosen) : '');
+    setText(this.#start, ago(steps));
     setText(this.#top, count(top));
+
+    this.#showFigures(history, chosen, sums[chosen] ?? 1);
+    this.#describe(history, Math.max(0, ...sums));
+  }
+
+  /**
+   * Shows the numbers of one step above the chart.
+   * @param {Snapshot['history']} history
+   * @param {number} step
+   * @param {number} total the requests per second of all kinds in this step
+   */
+  #showFigures(history, step, total) {
+    for (const { kind, number, share } of this.#parts) {
+      const value = history[kind][step] ?? 0;
+      setText(number, amount(value));
+      setText(share, kind === 'successful' || value === 0 ? '' : percent(value / total));
+    }
+  }
+
+  /**
+   * Describes the chart for screen readers.
+   * @param {Snapshot['history']} history
+   * @param {number} maximum the requests per second of the busiest step
+   */
+  #describe(history, maximum) {
     const now = this.#parts
       .map(({ kind }) => `${amount(history[kind].at(-1) ?? 0)} ${kind}`)
       .reverse();
-    setText(this.#description, `Now ${now.join(', ')}. Maximum: ${amount(Math.max(0, ...sums))}.`);
+    setText(this.#description, `Now ${now.join(', ')}. Maximum: ${amount(maximum)}.`);
   }
 }
 

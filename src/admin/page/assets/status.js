@@ -2,7 +2,7 @@
 import { byId, el, Rows, setText } from './dom.js';
 import { causeOf, listed, plural } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
  * @typedef {{ readonly level: 'good' | 'warn' | 'bad', readonly title: string, readonly more:
  *   readonly (string | undefined)[] }} Problem the parts of `more` are lines

@@ -2,7 +2,7 @@
 import { byId, el, rebuild, setText } from './dom.js';
 import { amount, count, plural, secondsText } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const KINDS = { single: 'single server', cluster: 'Redis Cluster', sentinel: 'Redis Sentinel' };
 const CIRCUITS = {

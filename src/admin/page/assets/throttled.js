@@ -3,8 +3,8 @@ import { KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { listed, plural, timeOf } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
-/** @typedef {import('../../snapshot.ts').SnapshotLimit} Limit */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {NonNullable<Limit['top']>['denied'][number] & { readonly limit: Limit }} Denied */
 
 const ROWS = 6;

@@ -2,7 +2,7 @@
 import { byId, el, Rows, setText, th } from './dom.js';
 import { ago, amount, causeOf, percent, plural, secondsText } from './format.js';
 
-/** @typedef {import('../../snapshot.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
 /** @typedef {{ readonly server: Upstream['servers'][number], readonly at: string }} ServerAt */
 

@@ -1,0 +1,103 @@
+/** Checks the records that operators send against the active configuration. */
+import type { Config } from '../config/config.ts';
+import { formatSource } from '../config/key-sources.ts';
+import { validateConfig } from '../config/load-config.ts';
+import { CidrSet, canonicalIp } from '../core/ip-address.ts';
+import { formatRate } from '../core/units.ts';
+import { parseClient } from '../customers/client-id.ts';
+import type {
+  ClientRecordId,
+  ClientRecordKind,
+  Customer,
+  RecordValue,
+} from '../customers/records/record.ts';
+import { ProblemError } from '../http/problem-error.ts';
+import { countedAddress } from '../request/counted-address.ts';
+import type { AdminDeps } from './admin-deps.ts';
+
+function invalid(detail: string, hint?: string): ProblemError {
+  return new ProblemError({ status: 400, detail, hint });
+}
+
+/**
+ * Returns the ID of the record of a client. A customer may be named by the bare value of the first
+ * source in `customers`.
+ * @throws ProblemError 400 if the client or its plan is invalid, or a trusted proxy would be
+ *   blocked
+ */
+export function idOfClient(
+  kind: ClientRecordKind,
+  text: string,
+  value: Customer | undefined,
+  deps: AdminDeps,
+): ClientRecordId {
+  const { customers: [first] = [], trustedProxies, limits } = deps.config();
+  const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
+  const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
+  if ('error' in client) throw invalid(client.error.message, client.error.hint);
+
+  const { plan } = value ?? {};
+  if (typeof plan === 'string' && ![...limits.values()].some(({ plans }) => plans.has(plan))) {
+    throw invalid(
+      `no limit has the plan ${JSON.stringify(plan)}`,
+      'add it to plans in the configuration first',
+    );
+  }
+
+  const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
+  if (value && kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
+    throw invalid(
+      'this is a trusted proxy, whose health checks would fail',
+      'block the address of the client instead',
+    );
+  }
+  return { kind, client: client.value };
+}
+
+/**
+ * Checks an override like the overrides of the configuration file, by validating a configuration
+ * that has only this limit.
+ * @throws ProblemError 400 if the key or the numbers are invalid
+ */
+export function checkOverride(
+  name: string,
+  key: string,
+  { expires: _, ...numbers }: RecordValue,
+  { limits }: Config,
+): void {
+  if (key.includes('*'))
+    throw invalid('patterns are not supported here', 'use overrides in the configuration file');
+
+  const {
+    algorithm,
+    rates = [],
+    max,
+    sharing,
+    calendar,
+    key: parts = [],
+    ipv6Prefix = 0,
+  } = limits.get(name) ?? {};
+  const written = key.replace(/^ip=/, '');
+  const isByAddress = parts.flat().some(({ kind }) => kind === 'ip');
+  const address = isByAddress ? canonicalIp(written.replace(/\/\d+$/, '')) : undefined;
+  const counted = address ? countedAddress(address, ipv6Prefix) : written;
+  if (counted !== written)
+    throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
+
+  const own = rates.length === 0 ? { max } : { rate: rates.map(formatRate) };
+  const limit = {
+    ...own,
+    key: 'path',
+    algorithm,
+    sharing,
+    calendar,
+    overrides: [{ ...numbers, key: '/' }],
+  };
+  const file = { routes: [{ respond: {}, limits: ['limit'] }], limits: { limit } };
+  const result = validateConfig(file, '');
+  if (!('errors' in result)) return;
+
+  // The sharing of the limit is always an error here, because Redis and peers are left out.
+  const error = result.errors.find(({ path }) => path !== 'limits/limit/sharing');
+  if (error) throw invalid(error.message, error.hint);
+}

@@ -1,0 +1,150 @@
+/** The schema of `GET /v1/snapshot`: the contract between an instance and its dashboard. */
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+import { PeersReport } from './peer-routes.ts';
+import { LimitSummarySchema, Quantiles } from './schemas.ts';
+import { TopSchema } from './top-routes.ts';
+import { ServerReport } from './upstream-routes.ts';
+
+const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
+
+const Limit = Type.Object({
+  ...LimitSummarySchema.properties,
+  allowedPerSecond: PerSecond,
+  deniedPerSecond: PerSecond,
+  shadowDeniedPerSecond: PerSecond,
+  top: Type.Optional(
+    Type.Object(TopSchema.properties, {
+      description:
+        'Busiest keys on the instances in `fleet`, or else on this instance. ' +
+        'Left out if other limits are busier: use GET /v1/top.',
+    }),
+  ),
+});
+
+const Upstream = Type.Object({
+  name: Type.String(),
+  routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
+  requestsPerSecond: PerSecond,
+  failedShare: Type.Optional(
+    Type.Number({
+      description:
+        'Fraction of its requests that failed or got a 5xx. Left out below 10 requests per minute.',
+    }),
+  ),
+  latency: Type.Optional(Quantiles),
+  servers: Type.Array(ServerReport),
+  serversLeftOut: Type.Integer({ description: 'Servers beyond those listed.' }),
+});
+
+const SharingDecisions = Type.Object({
+  sharing: Type.String({ description: 'The sharing strategy.' }),
+  perSecond: PerSecond,
+  latency: Type.Optional(Quantiles),
+});
+
+const Fleet = Type.Object(
+  {
+    instances: Type.Integer({ description: 'Instances whose keys are included, with this one.' }),
+    missing: Type.Integer({ description: 'Known instances whose keys are not included.' }),
+    error: Type.Optional(Type.String({ description: 'Why other instances could not be asked.' })),
+    otherThrottlingLimits: Type.Array(Type.String(), {
+      description: 'Limits that throttle on some instance, and whose keys are not included.',
+    }),
+  },
+  { description: 'What `top` of each limit covers. Left out: no other instance was asked.' },
+);
+
+/** The schema of the response to `GET /v1/snapshot`. */
+export const Snapshot = Type.Object(
+  {
+    version: Type.String(),
+    instance: Type.String({ description: 'This instance, unique among those that share a store.' }),
+    at: Type.String({ format: 'date-time' }),
+    ready: Type.Boolean(),
+    reasons: Type.Array(Type.String(), { description: 'Why it is not ready.' }),
+    untrustedProxies: Type.Array(Type.String(), {
+      description: 'Addresses that send requests of many clients and are not in trustedProxies.',
+    }),
+    requests: Type.Object({ latency: Type.Optional(Quantiles) }),
+    history: Type.Object(
+      {
+        stepSeconds: Type.Integer(),
+        successful: Type.Array(PerSecond, {
+          description: 'All others, also those with a status 4xx.',
+        }),
+        throttled: Type.Array(PerSecond, {
+          description: 'Denied by a limit, or because the client is blocked.',
+        }),
+        failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx.' }),
+      },
+      { description: 'Requests per second in the last 15 minutes, the oldest first.' },
+    ),
+    decisions: Type.Object({
+      fallbackPerSecond: PerSecond,
+      latency: Type.Optional(Quantiles),
+      bySharing: Type.Array(SharingDecisions, {
+        description: 'The latency that each sharing strategy in use adds, without cached denials.',
+      }),
+    }),
+    store: Type.Optional(
+      Type.Object({
+        kind: Type.Union([
+          Type.Literal('single'),
+          Type.Literal('cluster'),
+          Type.Literal('sentinel'),
+        ]),
+        circuit: Type.Union([
+          Type.Literal('closed'),
+          Type.Literal('open'),
+          Type.Literal('half_open'),
+        ]),
+        instances: Type.Integer({ description: 'Live instances that share it.' }),
+        callsPerSecond: PerSecond,
+        errorsPerSecond: PerSecond,
+        errors: Type.Record(Type.String(), Type.Integer(), {
+          description: 'By kind, since the process started.',
+        }),
+        latency: Type.Optional(Quantiles),
+      }),
+    ),
+    records: Type.Integer({
+      description: 'Differs after customers, overrides, or blocked or exempt clients change.',
+    }),
+    upstreams: Type.Array(Upstream, {
+      description: 'Those with the most failures, if some are left out.',
+    }),
+    upstreamsLeftOut: Type.Integer({ description: 'Upstreams beyond those listed.' }),
+    limits: Type.Array(Limit),
+    fleet: Type.Optional(Fleet),
+    fleetTop: Type.Boolean({ description: 'Whether GET /v1/top?fleet=true is available.' }),
+    limitsLeftOut: Type.Integer({ description: 'Limits beyond those listed.' }),
+    peers: PeersReport,
+    peersLeftOut: Type.Integer({ description: 'Peers beyond those listed.' }),
+    reload: Type.Optional(
+      Type.Object(
+        {
+          at: Type.String({ format: 'date-time' }),
+          result: Type.Union([
+            Type.Literal('success'),
+            Type.Literal('unchanged'),
+            Type.Literal('failure'),
+          ]),
+          changes: Type.Array(Type.String()),
+          errors: Type.Array(Type.String()),
+        },
+        { description: 'The last one. Left out: there was none.' },
+      ),
+    ),
+  },
+  {
+    description:
+      'State of one instance, with the busiest keys of all instances. ' +
+      'Rates and latency are those of the last minute.',
+  },
+);
+
+/** The state of an instance. The scripts of the dashboard are checked against this type. */
+export type Snapshot = Static<typeof Snapshot>;
+/** One limit in a snapshot. */
+export type SnapshotLimit = Static<typeof Limit>;
