@@ -15,7 +15,13 @@ const MODULE = 'github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible';
 const run = promisify(execFile);
 /** They run at the same time, because each case that the server fails takes a second. */
 const SECTIONS = [
-  ...['generic', 'hpack', 'http2/3', 'http2/4', 'http2/5', 'http2/6', 'http2/7'],
+  'generic',
+  'hpack',
+  'http2/3',
+  'http2/4',
+  'http2/5',
+  'http2/6',
+  'http2/7',
   ...['8.1/1', '8.1.2/1', '8.1.2.1', '8.1.2.2', '8.1.2.3', '8.1.2.6', '8.2'].map(
     (section) => `http2/${section}`,
   ),

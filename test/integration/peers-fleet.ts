@@ -162,7 +162,7 @@ export interface Seen {
   readonly at: number;
   /** Index of the instance. */
   readonly instance: number;
-  /** 0: no response. */
+  /** The HTTP status, or 0 if no response arrived. */
   readonly status: number;
 }
 

@@ -188,7 +188,7 @@ describe('three instances on a Redis that restarts without its data', { concurre
     let excess = 0;
     const schedule: string[] = [];
     for (let failures = 0; failures < 4; failures++) {
-      const [relay = fleet.relays[0]] = [fleet.relays[random.below(3)]];
+      const relay = fleet.relays[random.below(3)] ?? fleet.relays[0];
       const failure = ['restart', 'flush', 'partition'][random.below(3)];
       schedule.push(String(failure));
       if (failure === 'restart') {

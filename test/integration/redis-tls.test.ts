@@ -148,8 +148,16 @@ describe('Redis over TLS', () => {
 
   it('a cluster', async () => {
     const { redis, tlsPort } = await startTlsRedis(
-      ...['--tls-auth-clients', 'no', '--cluster-enabled', 'yes', '--tls-cluster', 'yes'],
-      ...['--cluster-announce-ip', '127.0.0.1', '--cluster-port', String(await freePort())],
+      '--tls-auth-clients',
+      'no',
+      '--cluster-enabled',
+      'yes',
+      '--tls-cluster',
+      'yes',
+      '--cluster-announce-ip',
+      '127.0.0.1',
+      '--cluster-port',
+      String(await freePort()),
     );
     await using _ = redis;
     await redis.cli('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');

@@ -56,8 +56,8 @@ describe('a failed upstream', { timeout: 120_000 }, () => {
     return `127.0.0.1:${(server.address() as AddressInfo).port}`;
   };
   /**
-   * Starts a server that sends these bytes on each connection and closes it; undefined: never
-   * responds.
+   * Starts a server that sends these bytes on each connection and closes it. Without bytes, the
+   * server never responds.
    */
   const respondWith = async (bytes: string | undefined): Promise<string> => {
     const server = createServer((socket) => {

@@ -46,19 +46,17 @@ export async function createCertificates(): Promise<Certificates> {
     promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: 20_000 });
   const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
   await openssl(
-    ...[
-      'req',
-      '-x509',
-      ...newKey,
-      '-keyout',
-      'ca.key',
-      '-out',
-      'ca.pem',
-      '-days',
-      '2',
-      '-subj',
-      '/CN=test authority',
-    ],
+    'req',
+    '-x509',
+    ...newKey,
+    '-keyout',
+    'ca.key',
+    '-out',
+    'ca.pem',
+    '-days',
+    '2',
+    '-subj',
+    '/CN=test authority',
   );
   const file = (name: string): string => join(dir, name);
   let serial = 0;
@@ -76,19 +74,22 @@ export async function createCertificates(): Promise<Certificates> {
     );
     writeFileSync(file(`${name}.hosts`), `subjectAltName=${hosts}\n`);
     await openssl(
-      ...[
-        'x509',
-        '-req',
-        '-in',
-        `${name}.csr`,
-        '-CA',
-        'ca.pem',
-        '-CAkey',
-        'ca.key',
-        '-set_serial',
-        number,
-      ],
-      ...['-out', `${name}.pem`, '-days', String(days), '-extfile', `${name}.hosts`],
+      'x509',
+      '-req',
+      '-in',
+      `${name}.csr`,
+      '-CA',
+      'ca.pem',
+      '-CAkey',
+      'ca.key',
+      '-set_serial',
+      number,
+      '-out',
+      `${name}.pem`,
+      '-days',
+      String(days),
+      '-extfile',
+      `${name}.hosts`,
     );
     return { cert: file(`${name}.pem`), key: file(`${name}.key`) };
   };

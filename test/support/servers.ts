@@ -188,10 +188,13 @@ const SBIN = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
 /** Folder for helm, whose version differs from other ones on this machine. */
 export const HELM = fileURLToPath(new URL('../../.cache/helm-4.2.3', import.meta.url));
 const SEARCH = [
-  ...[HELM, RATELIMIT, join(ENVOY, 'envoy/_bin')],
+  HELM,
+  RATELIMIT,
+  join(ENVOY, 'envoy/_bin'),
   ...(process.env['PATH'] ?? '').split(delimiter),
   ...SBIN,
-  ...[join(CONDA, 'bin'), join(LLAMA, 'bin')],
+  join(CONDA, 'bin'),
+  join(LLAMA, 'bin'),
 ];
 
 /** The path of a server's program (or file); undefined if it is not installed. */
