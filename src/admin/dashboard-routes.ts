@@ -59,7 +59,10 @@ const FILES = [
 
 type FileName = (typeof FILES)[number];
 
-/** Serves the static files of the dashboard from memory. */
+/**
+ * Serves the static files of the dashboard from memory. Browsers get them without a build step, so
+ * the scripts are JavaScript with types in comments.
+ */
 export function pageRoutes(app: AdminApp): void {
   const html = read('index.html');
   app.get(

@@ -35,6 +35,7 @@ const MIN_PERIOD_RATIO = 0.9;
  *
  * A period that has begun runs to its end, even if the calendar changes. Near the boundary, an
  * instance with a slow clock continues the new period, and one with a fast clock the old period.
+ * Therefore neither a changed first day nor a clock that differs gives anyone a second quota.
  *
  * Bound: at most `limit` in each period.
  */

@@ -51,6 +51,10 @@ export interface Receiver {
  * `alive`: seen recently. `suspect`: does not respond, but still counts and receives messages.
  * `dead`: unreachable for too long, perhaps by a network partition. `gone`: stopped. It has left
  * the cluster, its machine refuses connections, or a new incarnation has started.
+ *
+ * Silence alone does not show that a peer has stopped; only a refused connection, a goodbye message
+ * or a restart does. Guessing would either halve the limits after each crash, or double them in
+ * each network partition.
  */
 export type MemberState = 'alive' | 'suspect' | 'dead' | 'gone';
 

@@ -210,7 +210,10 @@ export function checkSharing(limit: LimitShape, path: string, subject: Subject):
   }
 }
 
-/** Reports windows that end before replicas have exchanged their counters twice. */
+/**
+ * Reports windows that end before replicas have exchanged their counters twice. The counters of
+ * such a window would always arrive too late.
+ */
 function checkWindows({ rates = [] }: LimitShape, path: string, subject: Subject): void {
   const { file, places } = subject;
   if (file.peers === undefined) return;

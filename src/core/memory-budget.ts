@@ -14,6 +14,9 @@ const MIN_USABLE_SHARE = 1 / 8;
  * counters and a third for connections with their buffers. The rest is for upstream connections,
  * socket buffers of the kernel, and garbage. Both shares may be in the heap, so a small heap limits
  * them to a quarter and a half of it.
+ *
+ * With a single pool, a client could fill buffers until the counters of other clients are evicted,
+ * which would reset their limits.
  */
 export function memoryBudget(
   total = availableMemory(),

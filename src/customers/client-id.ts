@@ -2,6 +2,9 @@
  * The IDs of clients that are blocked, exempt or customers: `ip=203.0.113.0/24`, `jwt:sub=42`,
  * `credential=sha256=…`. They contain neither spaces nor credentials. `credential` is an API key or
  * token, wherever a request contains it.
+ *
+ * Clients are looked up by ID, and so are networks such as the one above. A request therefore
+ * costs one lookup for each prefix length in use, however many clients are blocked.
  */
 import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';

@@ -55,7 +55,7 @@ const IPV6_PREFIX = 56;
 
 /**
  * Verifies JWTs with the public keys of their issuer. If its server fails, the last keys stay
- * valid.
+ * valid. Otherwise, an outage of the issuer would be an outage of every API behind Sluice.
  */
 export class Tokens {
   readonly #clock: Clock;
@@ -64,6 +64,8 @@ export class Tokens {
   readonly #outages: OutageLog;
   readonly #unusableKeys: OutageLog;
   readonly #errors: ErrorLog;
+  // Addresses take turns, because the thread pool of Node.js serves a flood of signature checks in
+  // the order of arrival, and other clients would wait behind it.
   readonly #checks = new Turns({ maxRunning: MAX_RUNNING_CHECKS, maxWaiting: MAX_WAITING_CHECKS });
   /** By hash. */
   readonly #verified = new Map<

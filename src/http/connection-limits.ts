@@ -63,6 +63,9 @@ export class OpenConnection {
  * Limits the open connections of a listener, in total and per client. At a limit, a new connection
  * replaces the longest-idle one: at the client's limit that of the same client, at the total limit
  * that of any client. Idle connections therefore never block new clients.
+ *
+ * Refusing the new connection would not do, because the idle connections of an attacker look like
+ * any others, and could fill the listener.
  */
 export class ConnectionLimits {
   readonly #options: ConnectionLimitsOptions;

@@ -52,7 +52,8 @@ export class TlsAcceptor {
     const server = createServer({
       ...(first && contextOptions(first, clientCa)),
       requestCert: clientCa !== undefined,
-      // Clients without a valid certificate get an HTTP response that explains the problem.
+      // Clients without a valid certificate get an HTTP response that explains the problem. Most
+      // clients report a failed handshake without a reason.
       rejectUnauthorized: false,
       ALPNProtocols: ['h2', 'http/1.1'],
       ticketKeys,

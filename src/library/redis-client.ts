@@ -1,4 +1,8 @@
-/** Reads the address and the credentials from an application's client of ioredis or node-redis. */
+/**
+ * Reads the address and the credentials from an application's client of ioredis or node-redis. The
+ * client itself is not used: by default, it queues commands and sends them again, which would
+ * charge twice.
+ */
 import type { RedisOptions as IoredisOptions } from 'ioredis';
 import { readRedisUrl } from '../config/addresses.ts';
 import type { Address, RedisConfig } from '../config/config.ts';

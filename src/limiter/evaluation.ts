@@ -27,7 +27,10 @@ export interface EvaluationContext {
 export interface RouteContext extends EvaluationContext {
   /** The strategies of the route's limits, in the order in which they are asked. */
   readonly strategies: readonly Strategy[];
-  /** The names of the route's limits that let no request pass after a bug. */
+  /**
+   * The names of the route's limits that let no request pass after a bug. Clients may be able to
+   * cause the bug, so only shadow limits and those with `onFailure: allow` let the request pass.
+   */
   readonly strictLimits: readonly string[];
 }
 

@@ -89,6 +89,8 @@ export class RequestDemands extends Demands {
 
     const cost = readCost(limit.cost.request, this.#subject.request);
     if (cost === undefined) {
+      // The request gets a 400, because counting an invalid cost as 1 would be a way around the
+      // limit.
       const source = sourceOf(limit.cost.request);
       const detail = `The ${source} must be a whole number from 1 to ${MAX_COST}.`;
       return { kind: 'invalid', code: 'bad_cost', detail };

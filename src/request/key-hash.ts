@@ -20,7 +20,11 @@ export function hasHash(pattern: string): boolean {
   return pattern.includes(HASH_TAG);
 }
 
-/** Returns `sha256=` and the first 16 bytes of the text's hash in base64url. */
+/**
+ * Returns `sha256=` and the first 16 bytes of the text's hash in base64url. The hash has no salt,
+ * because all instances must agree on it, and an operator who has the key must be able to compute
+ * it.
+ */
 export const hashText = remembered((text) => {
   // Cutting the digits is four times as fast as slicing a buffer.
   const digest = hash('sha256', text, 'base64url');

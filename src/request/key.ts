@@ -168,6 +168,8 @@ export class KeyReader {
 }
 
 function partOf(sources: readonly KeySource[], ipv6Prefix: number, isRequired: boolean): Part {
+  // Only sources with a usual name of a credential share counters. If all did, a cookie
+  // `visitor=alice` would use up the quota of the user Alice.
   const hasSeveralCredentials = sources.filter(isCredential).length > 1;
   let credentialTag: string | undefined;
 

@@ -25,7 +25,10 @@ export interface NeededBody {
    * request is decided without its body.
    */
   readonly isRequired: boolean;
-  /** The paths of the fields that limits read, such as `user.name`. */
+  /**
+   * The paths of the fields that limits read, such as `user.name`. Only these fields are decoded,
+   * because the rest of a body can have megabytes.
+   */
   readonly paths: readonly string[];
   /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
   readonly keyPaths: readonly string[];

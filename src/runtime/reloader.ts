@@ -32,6 +32,10 @@ const PEM_DEBOUNCE_MS = 500;
 /**
  * Reloads the configuration, one reload at a time, also when a PEM file changes to which it refers.
  * Reports, logs and counts the result.
+ *
+ * A changed certificate starts a normal reload, so that it passes the same checks as at the start,
+ * with the same error messages. The price is that an error in the configuration file also delays
+ * the certificate.
  */
 export class Reloader {
   readonly #options: ReloaderOptions;

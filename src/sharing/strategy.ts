@@ -105,6 +105,9 @@ export interface Strategy {
    *
    * Releases a permit, whatever `units` is. Call it only if the reservation is allowed. Best
    * effort: never throws. A lost refund can only deny more.
+   *
+   * Units that are charged while a response streams go to the bucket of the decision, so that a
+   * later refund finds them there, and never returns the units of other requests.
    */
   settle(check: Check, decision: Decision, units: number): void;
   /**

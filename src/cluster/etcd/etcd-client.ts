@@ -1,4 +1,7 @@
-/** A small client of etcd, in which instances register for discovery. */
+/**
+ * A small client of etcd, in which instances register for discovery. It uses the JSON API over
+ * `node:http`, because gRPC would add 37 packages for a few calls.
+ */
 import type { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';

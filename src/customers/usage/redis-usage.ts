@@ -44,6 +44,8 @@ const NAMES = 'names';
  * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches,
  * so that none counts twice. If Redis loses data, all processes first write their copies back, and
  * then add new units.
+ *
+ * Usage is counted apart from limits, because their counters include leases and reservations.
  */
 export class RedisUsage {
   readonly #options: Options;

@@ -45,6 +45,9 @@ interface HeartbeatReply {
  * Registers this instance in Redis, and reads the number of live instances, which determines the
  * share of each instance during an outage. After Redis has lost its data, a lower number is ignored
  * for the duration of one lease, until the other instances have registered again.
+ *
+ * The reply also reports the resets of operators, so that all instances discard what they know
+ * about these counters, and none restores them.
  */
 export class Heartbeat {
   readonly #options: HeartbeatOptions;

@@ -586,7 +586,11 @@ export class Accounts {
     else this.#late.set(decision, refundIfCharged + units);
   }
 
-  /** Records a reply after the deadline. Refunds what the store has charged for nothing. */
+  /**
+   * Records a reply after the deadline. Refunds what the store has charged for nothing. The units
+   * of a check that has timed out are only refunded here, because nothing but its reply proves that
+   * they were charged.
+   */
   observeLate(checks: readonly Check[], fallback: Reservation, replies: GroupReply): void {
     if (!replies.allowed) return;
     for (const [i, check] of checks.entries()) {

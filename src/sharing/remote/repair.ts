@@ -57,6 +57,13 @@ interface Batch {
  * When a node is available again, the instances join a recovery, which the node times. Until the
  * recovery ends, limits with `onFailure: local` continue to decide without the node, because no
  * instance knows what the other instances have allowed.
+ *
+ * All instances end a recovery together, because one that returned earlier would give out the units
+ * of the others again.
+ *
+ * A missing counter reveals a loss of data. A marker key would need a read in each call to the
+ * store, and would not notice evictions. Operators reset counters through the admin API, which
+ * announces the reset, so that it is not undone.
  */
 export class Repair {
   readonly #options: RepairOptions;

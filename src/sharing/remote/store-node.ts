@@ -73,6 +73,8 @@ interface WaitingGroup {
  * One node of a store, as this instance sees it. It collects the checks of one turn of the event
  * loop, and sends one batch for each slot. Every group gets exactly one decision: from the node, or
  * from `decideFallback` if the node fails, is late, is overloaded or has an open circuit breaker.
+ *
+ * Each node has its own circuit breaker, because nodes fail independently of each other.
  */
 export class StoreNode {
   readonly #options: StoreNodeOptions;

@@ -146,6 +146,9 @@ export abstract class ReplicatedStrategy implements Strategy {
   /**
    * Applies failure policies while some peers are unreachable, because their counts may be missing.
    * `local` enforces the share of the visible instances, `allow` uses the known counts.
+   *
+   * Unreachable peers are a state, and not an error, so that each side of a network partition
+   * continues with its share of the limit.
    */
   #reserveShare(checks: readonly Check[], visibleShare: number): Reservation {
     const isDenied = checks.some(({ onFailure, shadow }) => onFailure === 'deny' && !shadow);

@@ -4,7 +4,8 @@ import { MAX_LEVEL } from './counter-message.ts';
 /**
  * Instances have positions in a tree, so that counts can be added up by subtree. A position has 32
  * bits, and each two of them select one of four branches. It depends only on the address, so all
- * instances agree on it, whatever peers they see.
+ * instances agree on it, whatever peers they see. Totals of subtrees that are merged by maximum
+ * therefore never count a unit twice.
  */
 const SUBTREE = /^~[0-3]*$/;
 

@@ -18,6 +18,9 @@ const FLUSH_MS = 2_000;
  *
  * This module imports OpenTelemetry's libraries, which take long to load: import it only if
  * requests are traced.
+ *
+ * Sluice creates the spans itself, and uses OpenTelemetry to export them, because the tracer of
+ * OpenTelemetry creates a context for each request.
  */
 export class TracingEngine implements Tracer {
   readonly #sample: number;
