@@ -59,6 +59,21 @@ describe('while the counters of a limit are unavailable', () => {
     }
   });
 
+  it('a limit that lacks one of its counters reports no numbers, and a short wait', async () => {
+    const rates = [...per(1), { count: 8, windowMs: 1_000 }];
+    for (const onFailure of ['allow', 'local', 'deny'] as const) {
+      const { set, redis } = bench([{ ...down, onFailure, rates }]);
+      assert.equal((await set.decide(facts())).response, undefined);
+      redis.lost = (counter) => counter.includes('1s');
+
+      // The rate per minute denies by its counter, which alone would ask for 13 seconds.
+      const denial = await set.decide(facts());
+      assert.equal(denial.response?.status, 429);
+      assert.deepEqual(denial.denied, ['down']);
+      assert.deepEqual(denial.headers, ['Retry-After', '1']);
+    }
+  });
+
   it('deny in shadow mode does not deny requests', async () => {
     const rates = [...per(8), { count: 8, windowMs: 1_000 }];
     const { set, redis, events } = bench([
