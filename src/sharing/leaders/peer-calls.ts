@@ -46,7 +46,7 @@ const STOPPED: Answer = {
 };
 
 /**
- * All calls and answers of one turn of the event loop to one peer are one message:
+ * All calls and answers of one turn of the event loop to one peer are one message, if they fit:
  * `[incarnation, calls, answers]`. The incarnation names the process that the message is meant for,
  * so that the next process at its address does not act on it. No call is sent twice.
  *
@@ -160,9 +160,24 @@ export class PeerCalls {
     if (this.#outgoing.size === 0) return;
     const outgoing = this.#outgoing;
     this.#outgoing = new Map();
-    for (const { to, calls, answers } of outgoing.values()) {
-      this.#options.link.send(to.address, 'call', [to.incarnation, calls, answers]);
+    for (const message of outgoing.values()) this.#send(message);
+  }
+
+  /** Halves a message that the peer would reject as too large, until its parts fit. */
+  #send({ to, calls, answers }: OutgoingMessage): void {
+    const { link } = this.#options;
+    const body = [to.incarnation, calls, answers];
+    if (calls.length + answers.length === 1) {
+      link.send(to.address, 'call', body);
+      return;
     }
+    if (link.sendIfFits(to.address, 'call', body)) return;
+
+    // The opposite rounding also separates one call from one answer.
+    const callsEnd = Math.ceil(calls.length / 2);
+    const answersEnd = Math.floor(answers.length / 2);
+    this.#send({ to, calls: calls.slice(0, callsEnd), answers: answers.slice(0, answersEnd) });
+    this.#send({ to, calls: calls.slice(callsEnd), answers: answers.slice(answersEnd) });
   }
 }
 

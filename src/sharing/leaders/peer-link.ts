@@ -30,7 +30,19 @@ export class PeerLink {
    * displace messages in the queue of the peer.
    */
   send(to: string, kind: Kind, body: Json): void {
+    this.#transmit(to, encode(kind, body));
+  }
+
+  /** Sends like {@link send} and returns true, unless the message is too large for a request. */
+  sendIfFits(to: string, kind: Kind, body: Json): boolean {
     const payload = encode(kind, body);
+    if (payload.length > this.#channel.maxRequest) return false;
+
+    this.#transmit(to, payload);
+    return true;
+  }
+
+  #transmit(to: string, payload: Buffer): void {
     if (payload.length <= this.#channel.maxPayload) this.#channel.send(to, payload);
     else this.#channel.request(to, payload).catch(() => {});
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
-import type { Member, Membership } from '../../../src/cluster/cluster.ts';
+import type { Channel, Member, Membership } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
@@ -78,13 +78,28 @@ interface TestPeer {
   readonly store: PeerStore;
 }
 
+/** Lowers the size limits of a channel, so that a test needs no megabytes to reach them. */
+function narrowed(channel: Channel, maxBytes: number): Channel {
+  return {
+    ...channel,
+    maxPayload: maxBytes / 2,
+    maxRequest: maxBytes,
+    async request(to, payload) {
+      if (payload.length > maxBytes) throw new RangeError('the request is too large');
+      return channel.request(to, payload);
+    },
+  };
+}
+
 async function startPeer(
-  options: { address?: string; incarnation?: number } = {},
+  options: { address?: string; incarnation?: number; maxBytes?: number } = {},
 ): Promise<TestPeer> {
   const instance = await startInstance('tcp', options);
   const membership = new TestMembership(instance.self);
   const holdings = new AssignedHoldings();
-  const link = new PeerLink(instance.messenger.channel('random-leaders'));
+  const { maxBytes } = options;
+  const channel = instance.messenger.channel('random-leaders');
+  const link = new PeerLink(maxBytes === undefined ? channel : narrowed(channel, maxBytes));
   const ledger = new Ledger({
     clock: systemClock,
     telemetry: silentTelemetry,
@@ -235,6 +250,20 @@ describe('calls of the strategy to the instance that decides', () => {
     const many = Array<string>(10_000).fill(key);
     const remaining = await charge(a, many, { ...TEN_A_DAY, limit: 20_000 });
     assert.deepEqual([remaining.length, remaining.at(-1)], [10_000, 10_000]);
+  });
+
+  it('are split if they, or their answers, exceed the size of a request', async () => {
+    const a = await startPeer({ maxBytes: 2_000 });
+    const b = await startPeer({ maxBytes: 1_000 });
+    meet(a, b);
+    a.holdings.holders.set(partition, b.address);
+    b.holdings.held.add(partition);
+    const policy = { ...TEN_A_DAY, limit: 100 };
+
+    const calls = Array.from({ length: policy.limit }, () => charge(a, [key], policy));
+
+    const remaining = (await Promise.all(calls)).flat().sort((first, second) => first - second);
+    assert.deepEqual(remaining, [...calls.keys()], 'each call is charged exactly once');
   });
 
   it('fail as not charged if the holder has stopped, and otherwise after a second', async () => {
