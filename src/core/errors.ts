@@ -1,6 +1,9 @@
+/** The errors that Sluice throws, and functions that describe and classify anything thrown. */
+
 /**
  * All errors that users can see, by code. Codes are never reused. `exit` is the exit code of a
- * command that fails with the error.
+ * command that fails with the error. `text` only explains the code to readers of this file; users
+ * see the message of the error.
  */
 const ERROR_CATALOG = {
   SLUICE_CONFIG_INVALID: { exit: 1, text: 'the configuration is invalid' },

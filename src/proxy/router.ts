@@ -59,6 +59,7 @@ export class Router {
   readonly #foundLoose: LoosePattern[] = [];
   readonly #foundExact: ExactPattern[] = [];
 
+  /** Routing does not use them. Callers need them to normalize a request before `find`. */
   readonly trustedProxies: TrustedProxies;
 
   /** Indexes the routes. `trustedProxies` are CIDR blocks. */
@@ -80,9 +81,10 @@ export class Router {
     let route = this.match(request.method, request.host, request.spellings);
     if (typeof route === 'object') {
       request.routeTo(route.name, route.match.paths);
-      const isCovered = route.match.paths === 'loose' && route.upstream !== undefined;
-      if (isCovered && request.spellings.match.includes('.'))
-        route = this.#withCovering(route, request);
+      const mayHaveOtherReadings = route.match.paths === 'loose' && route.upstream !== undefined;
+      // Each of the `IGNORED_PARTS` contains a dot.
+      if (mayHaveOtherReadings && request.spellings.match.includes('.'))
+        route = this.#withLimitsOfReadings(route, request);
     }
     if (typeof route === 'object') return route;
     request.error = route === 'ambiguous' ? HTTP_ERRORS.ambiguousPath : HTTP_ERRORS.noRoute;
@@ -97,17 +99,24 @@ export class Router {
     const { match, decoded, loose } = path;
     if (loose === undefined) return this.#first(method, host, match, match);
     const route = this.#first(method, host, match, loose.match);
+
+    // An upstream that reads `%2F` or `%5C` as a slash would serve the path of another route.
     if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route)
       return 'ambiguous';
+
     if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
+
+    // Frameworks disagree about backslashes, and about some `;parameters`.
     return loose.ambiguous && route?.match.paths !== 'exact' ? 'ambiguous' : route;
   }
 
   /**
-   * Adds the limits of the routes for the paths that the upstream could read instead, without
-   * {@link IGNORED_PARTS}. A route that names the path has only its own limits.
+   * Returns the route with the limits of all readings of the path. A reading is the path without
+   * some {@link IGNORED_PARTS}: the upstream may serve `/login.json` as `/login`, so the route of
+   * `/login` covers the request too, if it has the same upstream. A path that its route names
+   * explicitly ({@link isNamed}) is not shortened further.
    */
-  #withCovering(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
+  #withLimitsOfReadings(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
     const { method, host, spellings } = request;
     const received = (spellings.loose ?? spellings).match;
     const readings = [received];

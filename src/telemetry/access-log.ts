@@ -35,8 +35,8 @@ export function createAccessLog({
   let writtenAt = Number.NaN;
   let time = '';
   return (event) => {
-    const isSampled = event.outcome === 'allowed' && event.error === undefined;
-    if (isSampled && access < 1 && random.next() >= access) return;
+    const mayBeSkipped = event.outcome === 'allowed' && event.error === undefined;
+    if (mayBeSkipped && access < 1 && random.next() >= access) return;
     const now = clock.now();
     if (now !== writtenAt) {
       writtenAt = now;
@@ -61,7 +61,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
   const explanation = explainError(event);
   const { cause, hint } = explanation ?? {};
   const details = explanation ? fieldsOf({ server: event.upstreamError?.server, cause, hint }) : '';
-  const server = upstream === undefined ? '' : `,"upstream":${quote(upstream)}`;
+  const upstreamName = upstream === undefined ? '' : `,"upstream":${quote(upstream)}`;
   const upstreamTime = upstreamMs === undefined ? '' : `,"upstreamMs":${roundMs(upstreamMs)}`;
   const trace = traceId === undefined ? '' : `,"trace_id":"${traceId}"`;
 
@@ -69,7 +69,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
     `{"level":"info","time":"${time}","route":${quote(event.route)},` +
     `"method":${quote(event.method)},"path":${quote(truncate(event.path))},` +
     `"status":${event.status},"outcome":"${event.outcome}"${reason},` +
-    `"client":${quote(event.clientIp)}${server}${details},` +
+    `"client":${quote(event.clientIp)}${upstreamName}${details},` +
     `"durationMs":${roundMs(event.durationMs)},` +
     `"decisionMs":${roundMs(event.decisionMs)}${upstreamTime},` +
     `"bytesIn":${event.bytesIn},"bytesOut":${event.bytesOut}${trace},"msg":"request"}\n`
@@ -81,9 +81,12 @@ function fieldsOf(fields: object): string {
   return `,${JSON.stringify(fields).slice(1, -1)}`;
 }
 
+/** Matches a quote, a backslash, or any character that is not printable ASCII. */
+const MAY_NEED_ESCAPE = /[^ !#-[\]-~]/;
+
 /** Returns a text as JSON. Most texts need no escapes, which makes them faster to quote. */
 function quote(text: string): string {
-  return /[^ !#-[\]-~]/.test(text) ? JSON.stringify(text) : `"${text}"`;
+  return MAY_NEED_ESCAPE.test(text) ? JSON.stringify(text) : `"${text}"`;
 }
 
 /** Returns the key of each violated limit, by the name of the limit. */

@@ -174,7 +174,7 @@ export async function startCheckService({
   });
   await gateway.listen({ host: '127.0.0.1', port: 0 });
   const rules = forwardAuthRules({
-    admin: { listen: LOOPBACK, token, tokens: {} },
+    admin: { listen: LOOPBACK, token },
     forwardAuth: undefined,
   });
   const service = checkService(check, () => rules, { clock: systemClock, logger: silentLogger });

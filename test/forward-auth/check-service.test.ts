@@ -18,7 +18,7 @@ const headers = {
 };
 
 function accessWith(token: string | undefined) {
-  const admin = { listen: { host: '127.0.0.1', port: 0 }, token, tokens: {} };
+  const admin = { listen: { host: '127.0.0.1', port: 0 }, token };
   return () => forwardAuthRules({ admin, forwardAuth: undefined });
 }
 

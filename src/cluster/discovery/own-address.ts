@@ -13,11 +13,13 @@ import { parseHostPort } from '../transport/peer-address.ts';
 import { parseHostList } from './host-list.ts';
 
 /** Maximum time for DNS lookups. */
-const WAIT_MS = 2_000;
+const LOOKUP_TIMEOUT_MS = 2_000;
 /** Number of peers to which a route is looked up. */
-const ROUTES = 3;
+const MAX_ROUTED_PEERS = 3;
 /** Addresses for documentation (RFC 5737, RFC 3849), to which the default route leads. */
-const ELSEWHERE = ['192.0.2.1', '2001:db8::1'];
+const DEFAULT_ROUTE_HOSTS = ['192.0.2.1', '2001:db8::1'];
+/** The port of the discard service (RFC 863). Any port would do, because nothing is sent. */
+const DISCARD_PORT = 9;
 
 /**
  * The address at which peers reach this instance: `peers.advertise`. If that is not set, the
@@ -30,12 +32,15 @@ export async function ownAddress(
   clock: Clock,
 ): Promise<Address> {
   if (advertise !== undefined) return advertise;
+
   const { port } = listen;
-  const isUsable = (host: string): boolean => listen.host !== '0.0.0.0' || !isIPv6(host);
-  const late = (): Error => new Error('the name server is slow');
-  const listed = await withDeadline(clock, WAIT_MS, addressesIn(discovery), late).catch(() => []);
-  const peers = listed.filter(({ host }) => isUsable(host));
+  // A listener at 0.0.0.0 accepts only IPv4.
+  const fitsListener = (host: string): boolean => listen.host !== '0.0.0.0' || !isIPv6(host);
+  const listed = (await resultInTime(clock, addressesIn(discovery))) ?? [];
+  const peers = listed.filter(({ host }) => fitsListener(host));
+
   const interfaces = Object.values(networkInterfaces()).flatMap((addresses = []) => addresses);
+  // An IPv6 address with a scope is link-local, and has no meaning on other networks.
   const own = interfaces.filter(({ scopeid }) => !scopeid).map(({ address }) => address);
   const self = peers.find(
     (peer) => peer.port === port && (own.includes(peer.host) || isLoopback(peer.host)),
@@ -43,16 +48,20 @@ export async function ownAddress(
   if (self !== undefined) return self;
 
   const isReachable = (host: string | undefined): host is string =>
-    host !== undefined && isUsable(host) && !isLoopback(host);
+    host !== undefined && fitsListener(host) && !isLoopback(host);
   const routesTo = async (hosts: readonly string[]): Promise<readonly string[]> => {
-    const routes = hosts.map((host) =>
-      withDeadline(clock, WAIT_MS, localAddress(host), late).catch(() => undefined),
-    );
+    const routes = hosts.map((host) => resultInTime(clock, localAddress(host)));
     return (await Promise.all(routes)).filter(isReachable);
   };
-  const [toPeer] = await routesTo(peers.slice(0, ROUTES).map(({ host }) => host));
-  const others = [...(await routesTo(ELSEWHERE)), ...own.filter(isReachable)];
+  const [toPeer] = await routesTo(peers.slice(0, MAX_ROUTED_PEERS).map(({ host }) => host));
+  const others = [...(await routesTo(DEFAULT_ROUTE_HOSTS)), ...own.filter(isReachable)];
   return { host: toPeer ?? others.find(isPrivate) ?? others[0] ?? '127.0.0.1', port };
+}
+
+/** Returns the result of a lookup, or undefined if the lookup fails or takes too long. */
+function resultInTime<T>(clock: Clock, result: Promise<T>): Promise<T | undefined> {
+  const timeoutError = (): Error => new Error('the name server is slow');
+  return withDeadline(clock, LOOKUP_TIMEOUT_MS, result, timeoutError).catch(() => undefined);
 }
 
 /**
@@ -81,7 +90,7 @@ function localAddress(host: string): Promise<string> {
   const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4');
   return new Promise<string>((resolve, reject) => {
     socket.on('error', reject).on('connect', () => resolve(socket.address().address));
-    socket.connect(9, host);
+    socket.connect(DISCARD_PORT, host);
   }).finally(() => socket.close());
 }
 

@@ -48,7 +48,8 @@ export function writeDiscoveryRequest(request: DiscoveryRequest): Uint8Array {
 }
 
 /**
- * Reads a response, except for the content of its resources.
+ * Reads a response, except for the content of its resources. `readDomains` reads them separately,
+ * so that the client has the nonce with which to reject a malformed resource.
  *
  * @throws MalformedMessageError
  */
@@ -90,6 +91,7 @@ function descriptorOf(descriptor: RateLimitDescriptor): DescriptorConfig {
     shadow: descriptor.shadowMode,
     quota: descriptor.quotaMode,
     detailedMetric: descriptor.detailedMetric,
+    // `xds.proto` has no fields for these two settings.
     valueToMetric: false,
     shareThreshold: false,
   };
@@ -99,6 +101,7 @@ function limitOf(policy: RateLimitPolicy): RateLimit {
   return {
     units: policy.requestsPerUnit,
     unit: policy.unit,
+    // `xds.proto` has no field for the multiplier.
     multiplier: 1,
     isUnlimited: policy.unlimited,
     name: policy.name,

@@ -6,14 +6,17 @@ import type { Clock } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
 import type { ServerAddress } from '../../http/upstream-client.ts';
 
-/** A new connection waits this long for DNS, much less than `connectTimeout`. */
+/**
+ * If earlier addresses are known, a new connection waits at most this long for DNS, much less than
+ * `connectTimeout`. Otherwise it waits until the lookup ends.
+ */
 const MAX_LOOKUP_MS = 250;
 
-/** Targets of the records with the lowest priority, with equal weights. */
+/** Returns the targets of the SRV records with the lowest priority. Weights are ignored. */
 export function srvAddresses(records: readonly SrvRecord[], clock: Clock): ServerAddress[] {
-  const first = Math.min(...records.map(({ priority }) => priority));
+  const lowest = Math.min(...records.map(({ priority }) => priority));
   return records
-    .filter(({ priority }) => priority === first)
+    .filter(({ priority }) => priority === lowest)
     .map(({ name, port }) => ({
       name: `${name}:${port}`,
       port,
@@ -23,6 +26,8 @@ export function srvAddresses(records: readonly SrvRecord[], clock: Clock): Serve
 
 /**
  * Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay.
+ *
+ * @param known the addresses to use until a lookup succeeds
  */
 export function lookUpAgain(
   name: string,
@@ -43,9 +48,9 @@ export function lookUpAgain(
   return (_host, options, callback) => {
     // Connections share a lookup, because each occupies a thread.
     pending ??= lookUp();
-    const late = sleep(clock, MAX_LOOKUP_MS);
-    const enough = last.length === 0 ? pending : Promise.race([pending, late]);
-    enough.then(
+    const timeout = sleep(clock, MAX_LOOKUP_MS);
+    const readyToAnswer = last.length === 0 ? pending : Promise.race([pending, timeout]);
+    readyToAnswer.then(
       () => answerLookup(last, options, callback),
       (error: NodeJS.ErrnoException) => callback(error, ''),
     );

@@ -50,8 +50,10 @@ const STOPPED: Answer = {
  * `[incarnation, calls, answers]`. The incarnation names the process that the message is meant for,
  * so that the next process at its address does not act on it. No call is sent twice.
  *
- * A missing answer counts as charged, and a call to a stopped peer as not charged. What an instance
- * allows in the meantime is sent to the next leader only in the second case.
+ * A call without an answer ends in one of two ways. If the peer has stopped, the call resolves as
+ * `failed`, and counts as not charged: the caller may send the cost to the next leader. If the peer
+ * is only silent, the call rejects with a timeout. That peer may have charged the cost, so the
+ * caller must not send it again.
  */
 export class PeerCalls {
   readonly #options: PeerCallsOptions;
@@ -60,12 +62,14 @@ export class PeerCalls {
   #lastSerial = 0;
   /** The messages of this turn, by address. */
   #outgoing = new Map<string, OutgoingMessage>();
+  /** Whether `together` is running, which sends the messages itself when it ends. */
   #isTogether = false;
 
   constructor(options: PeerCallsOptions) {
     this.#options = options;
     options.link.on('call', (from, body) => {
       this.together(() => this.#receive(from, new ListReader(body)));
+      // The answers travel in a message of their own, not in a response.
       return null;
     });
   }

@@ -1,3 +1,4 @@
+/** Exchanges the busiest keys of a limit with peers, to show them for all instances together. */
 import type { Channel, Membership, Peer, Receiver } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -22,11 +23,9 @@ export interface PeerTopKeysOptions {
   readonly own: (limit: string) => TopSummary | undefined;
 }
 
-/**
- * The result lists peers as missing if they do not respond within this time, or exceed the maximum
- * number.
- */
+/** The result lists a peer as missing if it does not respond within this time. */
 const TIMEOUT_MS = 1_500;
+/** At most this many peers are asked. The result lists the other peers as missing. */
 const MAX_PEERS = 256;
 /** Maximum number of concurrent requests, over all limits. */
 const MAX_REQUESTS = 32;
@@ -34,14 +33,15 @@ const MAX_REQUESTS = 32;
 /**
  * Collects the busiest keys of a limit from all instances, on request of an operator. A request
  * contains the name of the limit. A response contains at most a hundred keys of each kind, or
- * nothing if the instance does not have the limit.
+ * nothing if the instance does not have the limit. The result lists that instance as missing.
  */
 export class PeerTopKeys implements Receiver {
   readonly #options: PeerTopKeysOptions;
   readonly #errors: ErrorLog;
   readonly #collections = new SharedRequests<FleetTop>();
+  /** Resumes the requests that wait because `MAX_REQUESTS` are in progress, oldest first. */
   readonly #waiting: (() => void)[] = [];
-  #requests = 0;
+  #requestsInProgress = 0;
 
   constructor(options: PeerTopKeysOptions) {
     this.#options = options;
@@ -67,7 +67,7 @@ export class PeerTopKeys implements Receiver {
     const request = Buffer.from(limit);
     let isOpen = true;
     const requests = candidates.slice(0, MAX_PEERS).map(async ({ address }) => {
-      const top = await this.#request(address, request, () => isOpen);
+      const top = await this.#askPeer(address, request, () => isOpen);
       if (top !== undefined && isOpen) found.set(address, top);
     });
     await withDeadline(clock, TIMEOUT_MS, Promise.all(requests), () => new Error('timeout')).catch(
@@ -86,12 +86,12 @@ export class PeerTopKeys implements Receiver {
    * Returns undefined if there is no valid response.
    * @param isNeeded whether the result is still needed
    */
-  async #request(
+  async #askPeer(
     address: string,
     request: Uint8Array,
     isNeeded: () => boolean,
   ): Promise<SentTop | undefined> {
-    if (this.#requests < MAX_REQUESTS) this.#requests += 1;
+    if (this.#requestsInProgress < MAX_REQUESTS) this.#requestsInProgress += 1;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       return isNeeded()
@@ -101,8 +101,9 @@ export class PeerTopKeys implements Receiver {
       this.#errors.reportIfBug('busiest keys', error);
       return undefined;
     } finally {
+      // A waiting request takes the place of this request, so the count stays the same.
       const next = this.#waiting.shift();
-      if (next === undefined) this.#requests -= 1;
+      if (next === undefined) this.#requestsInProgress -= 1;
       else next();
     }
   }
@@ -115,10 +116,12 @@ export class PeerTopKeys implements Receiver {
     return summary;
   }
 
+  /** Rejects a one-way message, because this channel only has requests. */
   message(): void {
     throw new WireError('is not a request for the busiest keys');
   }
 
+  /** Answers the request of a peer with the busiest keys of this instance. */
   request(_from: Peer, payload: Uint8Array): Uint8Array {
     const { host, own } = this.#options;
     const summary = own(Buffer.from(payload).toString());

@@ -43,6 +43,7 @@ export class RedisClusterConnection implements ScriptRunner {
   readonly #connecting = new Map<string, Promise<void>>();
   /** Names of nodes whose connection was lost. */
   readonly #lost = new Set<string>();
+  /** The scripts that each node has received, which `runScript` can call by their hash. */
   readonly #sentScripts = new Set<string>();
   #onReconnect: (node: string) => void = () => {};
   /** Other nodes of the cluster, for reconnecting if all configured ones are unreachable. */
@@ -51,6 +52,7 @@ export class RedisClusterConnection implements ScriptRunner {
   #timer: Timer | undefined;
   #isStarted = false;
   #isClosed = false;
+  /** The last failure of a connection. It explains errors of ioredis that name no cause. */
   #failure: RedisFailure | undefined;
 
   /** `options.nodes` are some nodes of the cluster. The other nodes are discovered from them. */
@@ -186,8 +188,9 @@ export class RedisClusterConnection implements ScriptRunner {
 
     try {
       if (this.#isGone(slot)) await this.#refresh();
-      if (this.#connecting.size > 0) await this.#connected(slot);
+      if (this.#connecting.size > 0) await this.#waitForConnection(slot);
       // Fails here, because ioredis would try another node, which redirects to the unreachable one.
+      // The message is that of ioredis, which `storeError` recognizes as a missing connection.
       if (this.#isGone(slot)) throw new Error('Connection is closed.');
 
       const run = () =>
@@ -195,7 +198,7 @@ export class RedisClusterConnection implements ScriptRunner {
       return await run().catch(async (error: unknown) => {
         // The call was redirected, without being executed, to a node that is not connected yet.
         if (!isClosedAfterRedirection(error) || !this.#isNew(slot)) throw error;
-        await this.#connected(slot);
+        await this.#waitForConnection(slot);
         if (this.#isGone(slot)) throw error;
         return run();
       });
@@ -246,7 +249,7 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /** Waits until the connection attempt to the slot's node has succeeded or failed. */
-  #connected(slot: number): Promise<void> | undefined {
+  #waitForConnection(slot: number): Promise<void> | undefined {
     const name = this.nodeOf(slot);
     return name === undefined ? undefined : this.#connecting.get(name);
   }
