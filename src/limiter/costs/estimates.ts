@@ -1,6 +1,16 @@
 /** How many keys are remembered, and how many responses of each. */
 const MAX_KEYS = 2_000;
 const RECENT = 100;
+/** Until responses arrive, the capacity of a limit is assumed to suffice for this many. */
+const ASSUMED_RESPONSES = 20;
+/** The responses of other keys raise an estimate to at most the capacity divided by this number. */
+const OTHER_KEYS_DIVISOR = 200;
+/** A stream in progress is expected to cost at least this multiple of its units so far. */
+const STREAM_GROWTH = 1.5;
+/** The learned units per byte stay above the initial value divided by this number. */
+const MAX_PADDING = 2;
+/** Each stream closes the gap to its own units per byte by one part in this many. */
+const SMOOTHING = 8;
 
 /** Learns from recent responses of a limit how much a response will have cost in the end. */
 export class Estimates {
@@ -22,7 +32,7 @@ export class Estimates {
     this.#capacity = capacity;
     this.#share = share;
     this.#unitsPerByte = unitsPerByte;
-    this.#all = { units: [capacity / 20], next: 1, unitsPerByte };
+    this.#all = { units: [capacity / ASSUMED_RESPONSES], next: 1, unitsPerByte };
   }
 
   /**
@@ -36,7 +46,11 @@ export class Estimates {
     return sum;
   }
 
-  /** @param streamedBytes undefined: the response was not streamed */
+  /**
+   * Records the units of a complete response.
+   *
+   * @param streamedBytes is the size of the response, or `undefined` if it was not streamed
+   */
   learn(key: string, units: number, streamedBytes: number | undefined): void {
     if (this.#keys.size >= MAX_KEYS && !this.#keys.has(key)) this.#keys.clear();
     const recent = this.#keys.get(key) ?? {
@@ -46,13 +60,15 @@ export class Estimates {
     };
     this.#keys.set(key, recent);
     // Clients can make their streams longer, for example with `logprobs`.
-    const unitsPerByte = streamedBytes && Math.max(units / streamedBytes, this.#unitsPerByte / 2);
+    const unitsPerByte =
+      streamedBytes && Math.max(units / streamedBytes, this.#unitsPerByte / MAX_PADDING);
     for (const each of [recent, this.#all]) {
       each.units[each.next] = units;
       each.next = (each.next + 1) % RECENT;
       // Hidden tokens, such as those of reasoning, have no bytes.
       if (unitsPerByte)
-        each.unitsPerByte += Math.min(unitsPerByte - each.unitsPerByte, each.unitsPerByte) / 8;
+        each.unitsPerByte +=
+          Math.min(unitsPerByte - each.unitsPerByte, each.unitsPerByte) / SMOOTHING;
     }
   }
 
@@ -65,8 +81,8 @@ export class Estimates {
     const own = this.#expect(this.#keys.get(key) ?? this.#all, soFar);
     // After many short responses, a client could request many long ones at once. So those of others
     // count, too.
-    const others = Math.min(this.#expect(this.#all, soFar), this.#capacity / 200);
-    return Math.min(most, Math.max(own, others, soFar * 1.5));
+    const others = Math.min(this.#expect(this.#all, soFar), this.#capacity / OTHER_KEYS_DIVISOR);
+    return Math.min(most, Math.max(own, others, soFar * STREAM_GROWTH));
   }
 
   /** The units of a response that was cut short. */

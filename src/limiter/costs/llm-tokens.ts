@@ -38,7 +38,10 @@ export const LLM_RESPONSE_PATHS = [
   ...['cache_read_input_tokens', 'cache_creation_input_tokens', 'total_tokens'],
 ].flatMap((name) => PARENTS.map((parent) => `${parent}.${name}`));
 
-/** The tokens that a response reports; undefined: none. `cachedInput` is a part of `input`. */
+/**
+ * Returns the tokens that a response reports, or `undefined` if it reports none. `cachedInput` is a
+ * part of `input`.
+ */
 export function tokensOf(
   fields: ResponseFields,
 ): { input: number; cachedInput: number; output: number } | undefined {
@@ -77,21 +80,23 @@ export function usesTokens({ method, path }: LimitedRequest): boolean {
 export class LlmCall {
   /** Most tokens of the input. Servers may add some, such as earlier messages. */
   readonly input: number;
-  /** Most tokens of the output; undefined: nothing bounds it. */
+  /** The most tokens that the output can have. It is undefined if the output has no bound. */
   readonly output: number | undefined;
-  /** Replaces the request body; undefined: the original is sent. */
+  /** Replaces the request body. If it is undefined, the original body is sent. */
   body: Buffer | undefined = undefined;
   #content: Buffer | undefined;
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
   #additions: string[] = [];
   /**
-   * Of a stream that loses its usage: the incomplete event at the end; undefined: the response
-   * stays as it is.
+   * The incomplete event at the end of a stream whose usage event is being removed. It is undefined
+   * if the response passes unchanged.
    */
   #held: string | undefined = undefined;
 
   /**
-   * @param maxOutput the maximum for requests without one; undefined: they stay without
+   * Reads the bounds of a request, and prepares the fields to add to it.
+   *
+   * @param maxOutput is added to requests that have no maximum, unless it is undefined
    * @throws AmbiguousField
    */
   constructor(request: LimitedRequest, maxOutput: number | undefined) {
@@ -171,8 +176,8 @@ export class LlmCall {
 }
 
 /**
- * The largest maximum, because servers differ in which one counts; undefined: none, or one that
- * they may ignore.
+ * Returns the largest maximum of a request, because servers differ in which maximum counts. Returns
+ * `undefined` if the request has no maximum, or has one that servers may ignore.
  */
 function maximumOf(body: RequestFields): number | undefined {
   const given = MAXIMUMS.map((name) => body.field(name)).filter((value) => value !== undefined);

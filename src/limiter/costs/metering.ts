@@ -25,6 +25,18 @@ const TOKENS_PER_BYTE = 1 / 4;
 const TOKENS_PER_STREAMED_BYTE = 1 / 200;
 
 /**
+ * The share of responses that an estimate should cover. Sliding windows always contain
+ * reservations, so their estimates must be closer to the real costs than those of limits that
+ * reset at once.
+ */
+const COVERED_SHARE_RESETTING = 0.96;
+const COVERED_SHARE_SLIDING = 0.88;
+/** Responses with this status or a higher one are errors. */
+const FIRST_ERROR_STATUS = 400;
+/** A fraction of a unit up to this size is an error of binary arithmetic, and is not charged. */
+const ROUNDING_ERROR = 1e-6;
+
+/**
  * Charges a request whose cost is only known after its response: reserves an estimate, raises it
  * while a longer response streams, and corrects it at the end.
  */
@@ -38,7 +50,10 @@ export class Metering implements Meter, Charges {
   readonly #maxOutput: number | undefined;
   /** The limits whose cost is still an estimate. */
   readonly #open = new Set<OpenCost>();
-  /** undefined: no enforced limit counts tokens. Shadow limits never change a request. */
+  /**
+   * Edits the request and its response. It is undefined unless an enforced limit counts tokens,
+   * because shadow limits never change a request.
+   */
   #editor: LlmCall | undefined = undefined;
   #amounts: ResponseFields | undefined = undefined;
   // The response: its status (0 before it), header, and bytes of its body so far.
@@ -46,7 +61,7 @@ export class Metering implements Meter, Charges {
   #fields: readonly string[] = [];
   #bytes = 0;
 
-  /** @param maxOutput for LLM calls without a maximum; undefined: they stay without one */
+  /** `maxOutput`, if given, is added to LLM calls that have no maximum for their output. */
   constructor(request: LimitedRequest, context: MeteringContext, maxOutput?: number) {
     this.#request = request;
     this.#context = context;
@@ -207,7 +222,7 @@ export class Metering implements Meter, Charges {
   #close(open: OpenCost, isComplete: boolean): void {
     const { applied, estimates, perByte, most = Number.POSITIVE_INFINITY, reserved } = open;
     const { name, cost, reserve } = applied.demand.limit;
-    const isSuccess = this.#status < 400;
+    const isSuccess = this.#status < FIRST_ERROR_STATUS;
     // Streams arrive while they are generated, and need 50 times as many bytes for a token.
     const isStream =
       fieldValue(this.#fields, 'content-type')?.startsWith('text/event-stream') === true;
@@ -263,10 +278,10 @@ export class Metering implements Meter, Charges {
     if (known !== undefined) return known;
     const perByte =
       cost.response === 'bytes' ? 1 : (cost.llmTokens?.output ?? 0) * TOKENS_PER_STREAMED_BYTE;
-    // Sliding windows always contain reservations, so these must be closer to the real costs.
     const { rates = [] } = plans.own();
     const [firstRate] = rates;
-    const share = firstRate !== undefined && resetsAtOnce(firstRate.policy) ? 0.96 : 0.88;
+    const isResetting = firstRate !== undefined && resetsAtOnce(firstRate.policy);
+    const share = isResetting ? COVERED_SHARE_RESETTING : COVERED_SHARE_SLIDING;
     const capacity = smallestCapacity(rates);
     const created = new Estimates(perByte, capacity, share);
     estimates.set(name, created);
@@ -289,7 +304,7 @@ function costAboveLimit(
 
 function wholeUnits(units: number): number {
   // Without the errors of binary fractions, 30 × 0.1 is 3, and not 4.
-  return Math.ceil(units - 1e-6);
+  return Math.ceil(units - ROUNDING_ERROR);
 }
 
 /** A limit whose cost is still an estimate. All numbers are units. */
@@ -298,9 +313,9 @@ interface OpenCost {
   readonly estimates: Estimates;
   /** The part of the request. */
   request: number;
-  /** The same for each byte of its body; 0: it does not depend on the size. */
+  /** The cost of each byte of the request body. It is 0 if the size does not matter. */
   readonly perByte: number;
-  /** The most that the response can cost; undefined: unknown. */
+  /** The most that the response can cost. It is undefined if no bound is known. */
   readonly most: number | undefined;
   readonly reserved: number;
 }

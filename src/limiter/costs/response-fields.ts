@@ -55,7 +55,10 @@ export class ResponseFields {
     else decoder.once('close', done).end();
   }
 
-  /** undefined: missing, or not a number from 0 to {@link MAX_COST} */
+  /**
+   * Returns the amount at a path, or `undefined` if it is missing or is not a number from 0 to
+   * {@link MAX_COST}.
+   */
   get(path: string): number | undefined {
     return this.#amounts.get(path);
   }
