@@ -134,7 +134,7 @@ describe('blocked clients', () => {
     assert.equal(await status({ ip }), undefined);
   });
 
-  it('take precedence over exempt ones, and headers only exempt requests of trusted proxies', async () => {
+  it('override exemptions, and headers only exempt requests of trusted proxies', async () => {
     const { find } = setup({
       block: ['192.0.2.1'],
       exempt: ['192.0.2.0/24', 'header:user-agent=probe'],

@@ -29,7 +29,7 @@ async function start(t: TestContext, works = true) {
   return { clock, issuer, tokens, read, isValid, logged };
 }
 
-test('the claims of a valid token are strings, numbers and booleans, by their literal names', async (t) => {
+test('valid claims are strings, numbers and booleans, by their literal names', async (t) => {
   const { issuer, tokens } = await start(t);
   const name = 'https://example.com/plan';
   const jwt = await issuer.sign({
@@ -173,7 +173,7 @@ test('a new key replaces the previous one at the next load', async (t) => {
   assert.equal(await isValid(before), false);
 });
 
-test('a token of the issuer counts under any scheme, and a token of another one does not', async (t) => {
+test('only a token of the configured issuer counts under any scheme', async (t) => {
   const { issuer, tokens } = await start(t);
   const jwt = await issuer.sign();
   const basic = `Basic ${btoa(`oauth2:${jwt}`)}`;

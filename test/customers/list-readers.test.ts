@@ -4,7 +4,7 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { ListedKinds, listReadersOf } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
 
-test('requests are not searched for a kind of client after its last record has expired', async () => {
+test('the search for a kind of client ends when its last record has expired', async () => {
   const clock = new VirtualClock();
   const records = new Records(clock);
   const kinds = new ListedKinds(records);

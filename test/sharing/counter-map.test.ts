@@ -40,7 +40,7 @@ describe('a map of counters', () => {
     assert.equal(map.size, 4);
   });
 
-  it('evicts on later insertions, not immediately, if entries have grown beyond the memory limit', () => {
+  it('evicts only on later insertions if entries have grown beyond the memory limit', () => {
     const memory = new CounterMemory(1_000);
     const map = new CounterMap<CounterEntry>(100, () => {}, undefined, memory);
     for (const key of ['a', 'b', 'c']) map.add(key, entry());

@@ -14,7 +14,8 @@ import { MAX_LEVEL } from './counter-message.ts';
  * Format of counter messages, version 1. Numbers as in `Writer.number`, buckets as in
  * `writeBucket`, strings preceded by their length.
  *
- *     message: 1 | number of origins | each: address as in `writeName`, incarnation, age | records to the end
+ *     message: 1 | number of origins | each: address as in `writeName`, incarnation, age
+ *       | records to the end
  *     record: bucket, with the depth × 8 in its flags | counts of each origin, the last one marked
  *     counts: origin × 8 + flags | charged | refunded, if present | requested, if present
  *
@@ -275,7 +276,8 @@ function wholeMs(ms: number): number {
 /**
  * Writes a bucket as the differences from the one before:
  *
- *     flags | unless SAME_COUNTER: name as in `writeName` | unless SAME_SHAPE: bucketMs, bucketCount
+ *     flags | unless SAME_COUNTER: name as in `writeName`
+ *     | unless SAME_SHAPE: bucketMs, bucketCount
  *     | unless SAME_EPOCH: epoch | index; with SAME_SHAPE its zigzag difference
  */
 function writeBucket(out: Writer, bucket: BucketId, before: BucketId, flags: number): void {

@@ -1,3 +1,4 @@
+/** The strategy `gossip`, in which instances relay counts to a few peers at a time. */
 import type { Member } from '../../cluster/cluster.ts';
 import { RoundRobin } from '../../cluster/membership/member-list.ts';
 import { Delta } from './delta.ts';
@@ -30,10 +31,10 @@ const MAX_SYNCED_COUNTS = 20_000;
  * only complete once one instance in it has all counts.
  *
  * Staleness τ: the number of rounds until all N instances have a change, times interval plus
- * network delay. With a fanout of 3, that is log₄ N + ln N / 3 + 1 rounds on average, and one more
- * for each level of subtrees; a message loss of 5% adds a third of a round. With D units requested
- * per second, no window exceeds its limit L (token bucket: B + L × τ) by more than min(D × τ, (N −
- * 1) × L).
+ * network delay. With a fanout of 3, that is log₄ N + ln N / 3 + 1 rounds on average, and one
+ * more for each level of subtrees; a message loss of 5% adds a third of a round. With D units
+ * requested per second, no window exceeds its limit L (token bucket: B + L × τ) by more than
+ * min(D × τ, (N − 1) × L).
  */
 export class GossipStrategy extends ReplicatedStrategy {
   readonly sharing = 'gossip';

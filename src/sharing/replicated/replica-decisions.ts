@@ -389,8 +389,11 @@ function decideWindow(
     const resetMs = Math.min(windowMs, (index + bucketCount) * bucketMs - now);
     return { allowed: true, remaining: free - cost, retryAfterMs: 0, resetMs };
   }
+
   // Finds the buckets after whose expiry enough units, and all units, are available.
-  let [missing, enough, last] = [need - free, index, -1];
+  let missing = need - free;
+  let enough = index;
+  let last = -1;
   for (let i = counter.buckets.length - 1; i >= 0; i--) {
     const bucket = counter.buckets[i];
     if (bucket === undefined || bucket.index > index || bucket.index <= index - bucketCount)
@@ -401,11 +404,13 @@ function decideWindow(
     missing -= units;
     last = bucket.index;
   }
+
+  // A cost above the limit never fits, so its client is told to wait for a whole window.
+  const waitMs = cost > limit ? windowMs : (enough + bucketCount) * bucketMs - now;
   return {
     allowed: need <= free,
     remaining: Math.max(0, free),
-    retryAfterMs:
-      need <= free ? 0 : cost > limit ? windowMs : (enough + bucketCount) * bucketMs - now,
+    retryAfterMs: need <= free ? 0 : waitMs,
     resetMs: last < 0 ? 0 : Math.min(windowMs, (last + bucketCount) * bucketMs - now),
   };
 }

@@ -168,6 +168,7 @@ export class Replica {
       }
       bucket.owner.merged(now);
     }
+
     for (const [i, { ageMs }] of origins.entries()) {
       const peer = peers[i];
       if (peer === undefined) continue;
@@ -177,8 +178,17 @@ export class Replica {
       }
       if (peer.references === 0) this.#unreferenced.push(peer);
     }
-    while (this.#peerCounts > this.#maxPeerCounts && this.#counters.evictOne());
+
+    this.#evictExcessCounts();
     this.#removePeers();
+  }
+
+  /** Evicts counters until the number of stored peer counts is within its limit. */
+  #evictExcessCounts(): void {
+    while (this.#peerCounts > this.#maxPeerCounts) {
+      const hasEvicted = this.#counters.evictOne();
+      if (!hasEvicted) return;
+    }
   }
 
   /** Checks the next `steps` counters and removes expired ones. */
@@ -188,8 +198,8 @@ export class Replica {
   }
 
   /**
-   * The bucket for a record from a peer; undefined if it has expired or this instance uses
-   * different buckets.
+   * Finds or creates the bucket for a record from a peer. Returns `undefined` if the bucket has
+   * expired or lies in the future, or if this instance uses different buckets.
    */
   #bucketOf(id: BucketId, now: number): ReplicaBucket | undefined {
     const { bucketMs, bucketCount, index, epoch } = id;

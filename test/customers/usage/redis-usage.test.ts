@@ -112,7 +112,7 @@ test('no key is missing if some are used while all are read', async () => {
   assert.deepEqual([...(await start('reader').read(TOTAL)).keys()].sort(), ids.sort());
 });
 
-test('an instance restores the usage of those that have ended, also of the last period', async () => {
+test('an instance restores the usage of ended instances, also of the last period', async () => {
   const { data, start, pass } = redis();
   const last = 'monthly:1697000000-1699000000';
   const first = start('first');
@@ -130,7 +130,7 @@ test('an instance restores the usage of those that have ended, also of the last 
   assert.ok([...found.values()].slice(-200).every((units) => units < 3));
 });
 
-test('clients that invent a million keys neither fill the memory nor hide the usage of others', async () => {
+test('a million invented keys neither fill the memory nor hide the usage of others', async () => {
   const runner = {
     run: async (_script: unknown, _keys: unknown, [rank, count]: readonly [number, number]) => [
       1_000_000,

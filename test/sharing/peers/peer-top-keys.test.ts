@@ -79,7 +79,7 @@ function setup(
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 describe('the busiest keys of all instances', () => {
-  it('are added up over real sockets, with a list of unreachable peers and peers without the limit', async () => {
+  it('are added up over real sockets, listing peers that are down or lack the limit', async () => {
     const instances = [
       await startInstance('udp'),
       await startInstance('udp'),
@@ -144,7 +144,7 @@ describe('the busiest keys of all instances', () => {
     assert.deepEqual(found.missing, ['slow:1', 'broken:1']);
   });
 
-  it('are requested once for concurrent callers, from 32 peers at a time and 256 in total', async () => {
+  it('are requested once for all callers, from 32 peers at a time and 256 in total', async () => {
     let [under, most, requested] = [0, 0, 0];
     const { top } = setup(
       Array.from({ length: 1_000 }, (_, i) => member(`h${i}:1`)),
@@ -197,7 +197,7 @@ describe('an invalid response', () => {
     ],
     ['has an empty key', Buffer.from('[1,"h",1,[0,[["",1,0]]],[0,[]]]')],
   ] as const) {
-    it(`${what}: the peer is listed as missing, and the response is counted as refused`, async () => {
+    it(`${what}: the peer is listed as missing, and its response counts as refused`, async () => {
       const { found, refused } = await resultOf(bytes);
       assert.deepEqual([found.instances, found.missing, refused], [[], ['b:1'], ['malformed']]);
     });

@@ -208,7 +208,7 @@ describe('an invalid counter message', () => {
     }
   });
 
-  it('is decoded or causes a WireError, with limited memory, for random and mutated payloads', () => {
+  it('is decoded or causes a WireError, in limited memory, if random or mutated', () => {
     const seed = chosenSeed ?? 1;
     const next = numbers(seed);
     const samples = fc

@@ -8,7 +8,7 @@ const POLICY: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000
 const INSTANCES = 40;
 
 describe('gossip', () => {
-  it('sends at most `fanout` messages per instance and interval, reaches all instances, and then stops', async () => {
+  it('sends to at most `fanout` peers per interval, reaches all instances, and stops', async () => {
     const fleet = new Fleet(gossip);
     await fleet.start(INSTANCES);
     const c = check(POLICY);

@@ -70,7 +70,7 @@ describe('mesh', () => {
     await fleet.close();
   });
 
-  it('receives the current counts before the first decision, after a start or restart', async () => {
+  it('receives the current counts before the first decision after each start', async () => {
     const fleet = new Fleet(mesh);
     await fleet.start(3);
     const c = check(POLICY);

@@ -47,7 +47,7 @@ test('the address of this machine that discovery lists is its own', async (t) =>
   assert.deepEqual(await found({ file: join(directory, 'peers.txt') }), own);
 });
 
-test('otherwise, it is an address that peers may reach, even if discovery does not work', async () => {
+test('otherwise, it is an address that peers may reach, even if discovery fails', async () => {
   for (const discovery of [
     { hosts: ['203.0.113.9:7946'] },
     { dns: 'none.invalid' },
@@ -94,7 +94,7 @@ async function start(
   return errors;
 }
 
-test('an instance does not start if peers cannot connect to the address that it has found', async (t) => {
+test('an instance does not start if peers cannot reach the address that it found', async (t) => {
   const [first, second, closed] = [await freePort(), await freePort(), await freePort()];
   const host = '127.0.0.1';
   const discovery = { hosts: [`${host}:${first}`] };
@@ -112,7 +112,7 @@ test('an instance does not start if peers cannot connect to the address that it 
   assert.deepEqual(await start(t, closed, { host, port: closed }, { discovery }), []);
 });
 
-test('an instance does not start if another one has found the same address, as in networks of Docker', async (t) => {
+test('an instance does not start if a peer found the same address, as in Docker', async (t) => {
   const [first, second] = [await freePort(), await freePort()];
   const same = { host: '172.17.0.2', port: 7946 };
   const discovery = { hosts: [`127.0.0.1:${first}`] };

@@ -69,6 +69,12 @@ const steps = fc.array(
   { maxLength: 40 },
 );
 
+/** Gives a policy the buckets that a replica uses, because `local` uses as many as it states. */
+function withReplicaBuckets(policy: Policy): Policy {
+  if (!('buckets' in policy)) return policy;
+  return { ...policy, buckets: algorithmOf(policy).replicaBuckets(policy, INTERVAL).bucketCount };
+}
+
 describe('a key that one instance uses', () => {
   it('gets the same decisions as from `local`, even if the clock is set back', async () => {
     await fc.assert(
@@ -80,40 +86,40 @@ describe('a key that one instance uses', () => {
           telemetry: silentTelemetry,
         });
         const c = check(policy);
-        // `local` uses as many buckets as the policy states.
-        const localPolicy =
-          'buckets' in policy
-            ? {
-                ...policy,
-                buckets: algorithmOf(policy).replicaBuckets(policy, INTERVAL).bucketCount,
-              }
-            : policy;
+        const localPolicy = withReplicaBuckets(policy);
         let last: { actual: [Check, Decision]; expected: [Check, Decision] } | undefined;
+
+        const take = (cost: number): void => {
+          const own = { ...c, cost };
+          const [actual] = instance.counts.reserve([own], 1).decisions;
+          const reference = { ...own, policy: localPolicy };
+          const [expected] = local.reserve([reference]).decisions;
+          assert.ok(actual && expected);
+          assert.deepEqual(
+            [actual.allowed, actual.remaining, actual.retryAfterMs, actual.resetMs],
+            [expected.allowed, expected.remaining, expected.retryAfterMs, expected.resetMs],
+          );
+          last = actual.allowed
+            ? { actual: [own, actual], expected: [reference, expected] }
+            : undefined;
+        };
+        const refund = (): void => {
+          if (last === undefined) return;
+          instance.counts.settle(...last.actual, 0);
+          local.settle(...last.expected, 0);
+          last = undefined;
+        };
+        const reset = async (): Promise<void> => {
+          if (await local.reset(c)) instance.counts.reset(c);
+          last = undefined;
+        };
+
         for (const step of script) {
           if (step.op === 'pass') simulation.clock.advance(step.ms);
           else if (step.op === 'back') simulation.clock.stepWall(-step.ms);
-          else if (step.op === 'reset') {
-            if (await local.reset(c)) instance.counts.reset(c);
-            last = undefined;
-          } else if (step.op === 'refund') {
-            if (last === undefined) continue;
-            instance.counts.settle(...last.actual, 0);
-            local.settle(...last.expected, 0);
-            last = undefined;
-          } else {
-            const own = { ...c, cost: step.cost };
-            const [actual] = instance.counts.reserve([own], 1).decisions;
-            const reference = { ...own, policy: localPolicy };
-            const [expected] = local.reserve([reference]).decisions;
-            assert.ok(actual && expected);
-            assert.deepEqual(
-              [actual.allowed, actual.remaining, actual.retryAfterMs, actual.resetMs],
-              [expected.allowed, expected.remaining, expected.retryAfterMs, expected.resetMs],
-            );
-            last = actual.allowed
-              ? { actual: [own, actual], expected: [reference, expected] }
-              : undefined;
-          }
+          else if (step.op === 'reset') await reset();
+          else if (step.op === 'refund') refund();
+          else take(step.cost);
         }
       }),
       { numRuns: randomRuns(1_000) },
@@ -226,7 +232,7 @@ describe('the share of an instance', () => {
     assert.ok(perWindow > 2.4 && perWindow < 3.45, `${perWindow} of 3 a window`);
   });
 
-  it('is kept during denials, so that clients that retry at the same time do not exceed the limit again', () => {
+  it('is kept during denials, so that simultaneous retries do not exceed the limit again', () => {
     const simulation = new Simulation(8);
     const c = check({ algorithm: 'fixed-window', limit: 4, windowMs: 60_000 });
     // Like clients that respect Retry-After: a burst at the start of each window, then a pause.
@@ -381,7 +387,7 @@ describe('while peers are unreachable', () => {
     );
   });
 
-  it('a token bucket refills at its share of the rate, and at the full rate once all peers are back', () => {
+  it('a token bucket refills at its share of the rate, and fully once all peers are back', () => {
     const simulation = new Simulation(1);
     const [a] = simulation.instances;
     assert.ok(a);

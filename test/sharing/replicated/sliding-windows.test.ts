@@ -16,7 +16,9 @@ interface Charge {
 
 /** The maximum number of units in any half-open interval of `lengthMs`. */
 function mostWithin(charges: readonly Charge[], lengthMs: number): number {
-  let [most, sum, first] = [0, 0, 0];
+  let most = 0;
+  let sum = 0;
+  let first = 0;
   for (const { at, units } of charges) {
     sum += units;
     for (
@@ -89,6 +91,35 @@ describe('a sliding window on one instance', () => {
   });
 });
 
+/**
+ * Sends bursts of twice the limit to every instance, at random moments during ten windows. Returns
+ * the allowed requests, and the highest number of requests between two broadcasts.
+ */
+function sendBursts(instances: number, limit: number, windowMs: number) {
+  const simulation = new Simulation(instances);
+  const c = check(sliding(limit, windowMs));
+  const random = seededRandom(instances);
+  const charges: Charge[] = [];
+  let requested = 0;
+  let mostRequested = 0;
+
+  for (let t = 0; t < 10 * windowMs; t++) {
+    for (const instance of simulation.instances) {
+      if (random.next() * windowMs > 3) continue;
+      requested += 2 * limit;
+      for (let i = 0; i < 2 * limit; i++)
+        if (instance.check(c)) charges.push({ at: simulation.clock.now(), units: 1 });
+    }
+    simulation.clock.advance(1);
+    if (t % INTERVAL !== INTERVAL - 1) continue;
+
+    simulation.broadcast();
+    mostRequested = Math.max(mostRequested, requested);
+    requested = 0;
+  }
+  return { charges, mostRequested };
+}
+
 describe('a sliding window on several instances', () => {
   it('exceeds the limit by at most the requests between two broadcasts', () => {
     for (const instances of [2, 5]) {
@@ -96,25 +127,7 @@ describe('a sliding window on several instances', () => {
         [1_000, 100],
         [10_000, 1_000],
       ] as const) {
-        const simulation = new Simulation(instances);
-        const c = check(sliding(limit, windowMs));
-        const random = seededRandom(instances);
-        const charges: Charge[] = [];
-        let [requested, mostRequested] = [0, 0];
-        // Every instance gets bursts of twice the limit, at random moments.
-        for (let t = 0; t < 10 * windowMs; t++) {
-          for (const instance of simulation.instances) {
-            if (random.next() * windowMs > 3) continue;
-            requested += 2 * limit;
-            for (let i = 0; i < 2 * limit; i++)
-              if (instance.check(c)) charges.push({ at: simulation.clock.now(), units: 1 });
-          }
-          simulation.clock.advance(1);
-          if (t % INTERVAL !== INTERVAL - 1) continue;
-          simulation.broadcast();
-          mostRequested = Math.max(mostRequested, requested);
-          requested = 0;
-        }
+        const { charges, mostRequested } = sendBursts(instances, limit, windowMs);
         const bound = limit + Math.min(mostRequested, (instances - 1) * limit);
         const most = mostWithin(charges, windowMs);
         assert.ok(

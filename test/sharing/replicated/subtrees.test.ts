@@ -158,6 +158,13 @@ describe('a total of a subtree', () => {
   });
 });
 
+/** Lets every replica send its counts to every replica once. */
+function sendBetweenAll(replicas: readonly Replica[]): void {
+  for (const from of replicas) {
+    for (const to of replicas) send(from, to);
+  }
+}
+
 /**
  * Instances see different numbers of peers, restart, and exchange messages in any order, several
  * times.
@@ -175,6 +182,13 @@ it('no instance counts a unit twice, and all have the same total in the end', ()
       const known = replica.find('c')?.buckets[0]?.net ?? 0;
       assert.ok(known <= charged, `seed ${seed}: ${known} of ${charged}`);
     };
+    // A message may be lost or repeated later, and an earlier message may arrive after it.
+    const deliverUnreliably = (to: Replica, message: CounterMessage): void => {
+      if (random.below(5) === 0) late.push(() => to.merge(message, NOW, 0));
+      if (random.below(5) > 0) to.merge(message, NOW, 0);
+      if (random.below(5) === 0) late.splice(random.below(late.length), 1)[0]?.();
+    };
+
     for (let step = 0; step < 400; step++) {
       const [from, to] = [pick(), pick()];
       if (random.below(4) === 0) {
@@ -185,13 +199,11 @@ it('no instance counts a unit twice, and all have the same total in the end', ()
       if (random.below(20) === 0) from.levels = random.below(3);
       const message = messageTo(to, from);
       if (from === to) continue;
-      if (random.below(5) === 0) late.push(() => to.merge(message, NOW, 0));
-      if (random.below(5) > 0) to.merge(message, NOW, 0);
-      if (random.below(5) === 0) late.splice(random.below(late.length), 1)[0]?.();
+      deliverUnreliably(to, message);
       assertNotHigher(to);
     }
-    for (let round = 0; round < 4; round++)
-      for (const from of replicas) for (const to of replicas) send(from, to);
+
+    for (let round = 0; round < 4; round++) sendBetweenAll(replicas);
     assert.deepEqual(new Set(replicas.map(netOf)), new Set([charged]), `seed ${seed}`);
   }
 });
