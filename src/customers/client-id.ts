@@ -1,6 +1,6 @@
 /**
  * The IDs of clients that are blocked, exempt or customers: `ip=203.0.113.0/24`, `jwt:sub=42`,
- * `credential=sha256=…`. They contain neither spaces nor credentials. `credential` is an API key or
+ * `credential=sha256=…`. IDs contain neither spaces nor credentials. `credential` is an API key or
  * token, wherever a request contains it.
  *
  * Clients are looked up by ID, and so are networks such as the one above. A request therefore
@@ -27,51 +27,63 @@ import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';
 
-/** Reads a client as written in `block`, or its ID. */
+/** The prefix lengths that keep all bits of an address. */
+const WHOLE_IPV4_ADDRESS = 32;
+const WHOLE_IPV6_ADDRESS = 128;
+/** The positions of the four bytes of an IPv4 address, in bits from the right. */
+const IPV4_BYTE_SHIFTS = [24, 16, 8, 0];
+const BYTE_VALUES = 256;
+
+const NO_IDS: readonly string[] = [];
+
+/** Parses a client as it is written in `block`, or as an ID. Returns its ID, or an error. */
 export function parseClient(text: string): Reading<string> {
-  const client = readClient(text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key='));
+  const pattern = text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key=');
+  const client = readClient(pattern);
   return 'error' in client ? client : { value: clientId(client.value) };
 }
 
+/** Returns the ID of a client that the configuration or an operator names. */
 export function clientId({ source, value }: ClientPattern): string {
-  if (source.kind === 'ip') {
-    const [address = '', length = ''] = value.split('/');
-    const isSingle = length === '' || length === (address.includes(':') ? '128' : '32');
-    return `ip=${isSingle ? address : networkOf(address, Number(length))}`;
-  }
-  const key = new KeyReader([[source]], 128);
+  if (source.kind === 'ip') return addressId(value);
+
+  const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
   const text = key.normalize(value);
-  return kindOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
+  return idPrefixOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
 }
 
-function kindOf(source: KeySource): string {
+/** Returns the ID of an address or a block. A block of one address has the ID of that address. */
+function addressId(addressOrBlock: string): string {
+  const [address = '', length = ''] = addressOrBlock.split('/');
+  const wholeLength = address.includes(':') ? WHOLE_IPV6_ADDRESS : WHOLE_IPV4_ADDRESS;
+  const isSingle = length === '' || length === String(wholeLength);
+  return `ip=${isSingle ? address : networkOf(address, Number(length))}`;
+}
+
+/** Returns the start of all IDs from a source, such as `jwt:sub=`. */
+function idPrefixOf(source: KeySource): string {
   return isCredential(source) ? 'credential=' : `${formatSource(source)}=`;
 }
 
 /** Returns the IDs that the client of a request could have. */
 export type ClientReader = (request: LimitedRequest, identity?: Identity) => readonly string[];
 
-/** The prefix length that keeps all bits of an IPv6 address. */
-const WHOLE_IPV6_ADDRESS = 128;
-
 /** Creates a reader for the IDs of a client in one source. */
 export function clientReader(source: KeySource): ClientReader {
   const read = readerOf(source, WHOLE_IPV6_ADDRESS);
   const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
-  const kind = kindOf(source);
+  const prefix = idPrefixOf(source);
   const idsOf = remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
     const bare = isCredential(source) ? withoutBearer(text) : text;
     // The keys of a limit by `header:authorization` include `Bearer`.
-    return [...new Set([bare, text])].map((each) => kind + key.idOf(each));
+    return [...new Set([bare, text])].map((spelling) => prefix + key.idOf(spelling));
   });
   return (request, identity) => {
     const value = read(request, identity);
     return value ? idsOf(value) : NO_IDS;
   };
 }
-
-const NO_IDS: readonly string[] = [];
 
 /** Reads the IDs of all readers. */
 function combined(readers: readonly ClientReader[]): ClientReader {
@@ -122,14 +134,16 @@ function blockedKeyReader(): ClientReader {
 }
 
 /**
- * The values by which limits can count an API key. The dashboard blocks the hash of one of them.
+ * Returns the values by which limits can count an API key. The dashboard blocks the hash of the
+ * value that a limit has counted.
  */
 function countedSpellings(key: string): readonly string[] {
   return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }
 
 /**
- * What a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a kind.
+ * Returns what a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a
+ * kind.
  */
 export function kindOfClient(id: string): string {
   if (!id.startsWith('ip=')) return id.slice(0, id.indexOf('='));
@@ -144,6 +158,7 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
     const idsOf = remembered((ip) => [`ip=${length ? networkOf(ip, Number(length)) : ip}`]);
     return ({ clientIp }) => idsOf(clientIp);
   }
+
   const kind = kindOfClient(id);
   if (kind === 'credential' && list === 'block') return blockedKeyReader();
 
@@ -156,7 +171,11 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
 /** The address block of this length that contains the address. */
 function networkOf(address: string, length: number): string {
   if (address.includes(':')) return countedAddress(address, length);
-  const size = 2 ** (32 - length);
-  const first = Math.floor(ipv4Bits(address) / size) * size;
-  return `${[24, 16, 8, 0].map((shift) => Math.floor(first / 2 ** shift) % 256).join('.')}/${length}`;
+
+  const size = 2 ** (WHOLE_IPV4_ADDRESS - length);
+  const firstAddress = Math.floor(ipv4Bits(address) / size) * size;
+  const bytes = IPV4_BYTE_SHIFTS.map(
+    (shift) => Math.floor(firstAddress / 2 ** shift) % BYTE_VALUES,
+  );
+  return `${bytes.join('.')}/${length}`;
 }

@@ -1,8 +1,11 @@
+/** Verifies the JWTs of requests, so that limits and lists can rely on their claims. */
+import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import type { CryptoKey, JWSHeaderParameters, JWTVerifyOptions, RemoteJWKSet } from 'jose';
 import { createRemoteJWKSet, decodeJwt, decodeProtectedHeader, errors, jwtVerify } from 'jose';
 import type { JwtConfig } from '../config/config.ts';
-import type { Clock } from '../core/clock.ts';
+import { BoundedCache } from '../core/bounded-cache.ts';
+import type { Clock, Timer } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, OutageLog } from '../core/logger.ts';
@@ -34,11 +37,14 @@ const JWT = /^ey[^.]*\.[^.]*\.[^.]*$/;
  * at most twice as long.
  */
 const RELOAD_MS = 600_000;
+/** Until the first download has succeeded, it is repeated at this interval. */
 const RETRY_MS = 5_000;
 /** Unknown key IDs cause no download for this time after the last one, even if that has failed. */
 const DOWNLOAD_PAUSE_MS = 30_000;
 const DOWNLOAD_TIMEOUT_MS = 2_000;
+/** The clock of the issuer may differ from this instance's clock by this many seconds. */
 const TOLERANCE_S = 30;
+/** At most this many valid tokens are remembered, to save their signature checks. */
 const MAX_VERIFIED = 10_000;
 /** RFC 7518 requires RSA keys of at least this size. */
 const MIN_RSA_BITS = 2_048;
@@ -52,6 +58,13 @@ const MAX_RUNNING_CHECKS = 16;
 const MAX_WAITING_CHECKS = 10_000;
 /** The addresses of an IPv6 block of this length belong to one client (RFC 6177). */
 const IPV6_PREFIX = 56;
+
+/** A JWT whose signature and claims have been checked. */
+interface VerifiedJwt {
+  readonly claims: ReadonlyMap<string, string>;
+  /** From this time on, in Unix milliseconds, the JWT must be checked again. */
+  readonly until: number;
+}
 
 /**
  * Verifies JWTs with the public keys of their issuer. If its server fails, the last keys stay
@@ -67,15 +80,12 @@ export class Tokens {
   // Addresses take turns, because the thread pool of Node.js serves a flood of signature checks in
   // the order of arrival, and other clients would wait behind it.
   readonly #checks = new Turns({ maxRunning: MAX_RUNNING_CHECKS, maxWaiting: MAX_WAITING_CHECKS });
-  /** By hash. */
-  readonly #verified = new Map<
-    string,
-    { readonly claims: ReadonlyMap<string, string>; readonly until: number }
-  >();
+  /** The valid JWTs that were used recently, by their SHA-256 hash. */
+  readonly #verified = new BoundedCache<string, VerifiedJwt>(MAX_VERIFIED);
   /** When the last download ended, in monotonic milliseconds. */
   #downloadedAt = Number.NEGATIVE_INFINITY;
   #download: Promise<void> | undefined;
-  #timer = { cancel: () => {} };
+  #timer: Timer | undefined;
 
   constructor({ jwks, issuer, audience }: JwtConfig, clock: Clock, logger: Logger) {
     this.#clock = clock;
@@ -86,6 +96,7 @@ export class Tokens {
       timeoutDuration: DOWNLOAD_TIMEOUT_MS,
     });
     this.#required = { issuer, audience, requiredClaims: ['exp'], clockTolerance: TOLERANCE_S };
+
     this.#outages = new OutageLog({
       clock,
       logger,
@@ -113,14 +124,16 @@ export class Tokens {
     await this.#download;
   }
 
+  /** Stops the periodic download of keys. */
   close(): void {
-    this.#timer.cancel();
+    this.#timer?.cancel();
   }
 
   /**
-   * Reads the JWT in an Authorization header. Returns no promise if it is known or absent.
+   * Reads the JWT in an Authorization header. The result is a promise only if a signature must be
+   * checked, and that promise never rejects.
    *
-   * @param clientIp addresses take turns for signature checks, so a flood only delays its sender
+   * Client addresses take turns for signature checks, so a flood only delays its sender.
    */
   read(authorization: string | undefined, clientIp: string): Token | Promise<Token> {
     const jwt = authorization === undefined ? undefined : this.#jwtIn(authorization);
@@ -156,11 +169,13 @@ export class Tokens {
     }
   }
 
+  /** Verifies a JWT that is not remembered, in the turn of the client. */
   async #verify(jwt: string, id: string, client: string): Promise<Token> {
     try {
       // The key comes first, because a download must not occupy a turn.
       const key = await this.#keyOf(jwt);
-      return (await this.#checks.run(client, () => this.#check(jwt, id, key))) ?? 'busy';
+      const checking = this.#checks.run(client, () => this.#check(jwt, id, key));
+      return (await checking) ?? 'busy';
     } catch (error) {
       if (!(error instanceof errors.JOSEError)) this.#errors.report('jwt', error);
 
@@ -205,12 +220,15 @@ export class Tokens {
     }
   }
 
+  /** Replaces the known keys. A failure is logged, and leaves the keys as they are. */
   async #downloadKeys(): Promise<void> {
     try {
       await this.#keys.reload();
       this.#outages.works();
     } catch (error) {
-      this.#outages.failed(reasonOf((error as Error).cause ?? error));
+      // `fetch` reports the reason of a network error as its cause.
+      const cause = error instanceof Error ? error.cause : undefined;
+      this.#outages.failed(reasonOf(cause ?? error));
     }
     this.#downloadedAt = this.#clock.monotonic();
     this.#download = undefined;
@@ -224,14 +242,20 @@ export class Tokens {
 
     const values = Object.entries(payload).filter(([, value]) => typeof value !== 'object');
     const claims = new Map(values.map(([name, value]) => [name, String(value)]));
-    const until = Math.min(now + RELOAD_MS, ((payload.exp ?? 0) + TOLERANCE_S) * 1_000);
-    if (this.#verified.size >= MAX_VERIFIED) this.#verified.clear();
+
+    assert(payload.exp !== undefined, 'jose has accepted a JWT without the required claim exp');
+    const expiresAt = (payload.exp + TOLERANCE_S) * 1_000;
+    const until = Math.min(now + RELOAD_MS, expiresAt);
     this.#verified.set(id, { claims, until });
     return { claims };
   }
 }
 
-/** @throws JOSEError if the header is malformed, for which jose itself throws a TypeError */
+/**
+ * Decodes the header of a JWT without verifying it.
+ *
+ * @throws JOSEError if the header is malformed, for which jose itself throws a TypeError
+ */
 function headerOf(jwt: string): JWSHeaderParameters {
   try {
     return decodeProtectedHeader(jwt);
@@ -247,6 +271,7 @@ function isCanonical(jwt: string): boolean {
   return parts.length === 3 && encoded.join('.') === jwt;
 }
 
+/** Explains to the client why its JWT has failed verification. */
 function problemOf(error: unknown): string {
   if (error instanceof errors.JWTExpired) return 'The token has expired.';
   if (error instanceof errors.JWTClaimValidationFailed)

@@ -1,4 +1,6 @@
 /**
+ * Decides where to look for blocked and exempt clients in a request.
+ *
  * Requests are only searched for what some blocked or exempt client is known by. A search costs
  * time and rejects ambiguous credentials, so it ends when the last such client leaves its list.
  */
@@ -38,6 +40,7 @@ export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
   };
 }
 
+/** Creates a reader for each kind of client that occurs among the listed clients. */
 function readersByKind(listed: readonly ListedClient[]): Map<string, ClientReader> {
   const readers = new Map<string, ClientReader>();
   for (const example of listed) {
@@ -66,7 +69,7 @@ function exemptionReader(kind: string, read: ClientReader): ClientReader {
 }
 
 /** The clients of one kind in one list. Expired clients stay until they are noticed. */
-interface Group {
+interface ClientsOfKind {
   readonly list: ListedClient['kind'];
   readonly clients: Set<string>;
 }
@@ -74,8 +77,8 @@ interface Group {
 /** Tracks the kinds of clients that records block or exempt. All configurations share it. */
 export class ListedKinds {
   readonly #records: Records;
-  /** By list and kind of client. */
-  readonly #groups = new Map<string, Group>();
+  /** The listed clients, by the name of their list and their kind, such as `block ip/24`. */
+  readonly #groups = new Map<string, ClientsOfKind>();
   #examples: readonly ListedClient[] = [];
   #hasNewKind = false;
 
@@ -104,8 +107,11 @@ export class ListedKinds {
 
   readonly #isValid = (id: RecordId): boolean => this.#records.read(id) !== undefined;
 
-  /** Also removes the expired clients before the result, so that each is examined only once. */
-  #firstValid({ list, clients }: Group): ListedClient | undefined {
+  /**
+   * Returns the first client whose record is still valid. Removes the expired clients before it, so
+   * that each expired client is examined only once.
+   */
+  #firstValid({ list, clients }: ClientsOfKind): ListedClient | undefined {
     for (const client of clients) {
       const listed = { kind: list, client };
       if (this.#isValid(listed)) return listed;
@@ -114,6 +120,7 @@ export class ListedKinds {
     return undefined;
   }
 
+  /** Adds or removes the client of a record that has changed. */
   #update(id: RecordId): void {
     if (id.kind !== 'block' && id.kind !== 'exemption') return;
 

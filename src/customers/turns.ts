@@ -1,3 +1,6 @@
+/** A fair queue, which keeps one client from delaying the expensive tasks of all others. */
+import assert from 'node:assert/strict';
+
 /**
  * Runs a limited number of tasks at once, and lets the clients that wait take turns (round robin).
  * A new client waits for one task of each other client, however many tasks they have queued.
@@ -16,16 +19,18 @@ export class Turns {
   }
 
   /**
-   * Runs the task in the client's turn. A client may only wait with as many tasks as there are free
-   * places, so that it never fills more than half of them.
+   * Runs the task in the client's turn. Returns `undefined` if the task is refused, because the
+   * client has no place left in the queue.
    *
-   * @returns undefined if the task is refused, because the client has no place left
+   * A client may only wait with as many tasks as there are free places, so that it never fills more
+   * than half of all places.
    */
   run<T>(client: string, task: () => Promise<T>): Promise<T> | undefined {
     if (this.#running < this.#maxRunning) return this.#start(task);
 
     const queue = this.#queues.get(client) ?? [];
-    if (queue.length >= this.#maxWaiting - this.#waiting) return undefined;
+    const freePlaces = this.#maxWaiting - this.#waiting;
+    if (queue.length >= freePlaces) return undefined;
 
     this.#queues.set(client, queue);
     this.#waiting++;
@@ -48,11 +53,12 @@ export class Turns {
 
     const [client, queue] = next;
     const start = queue.shift();
+    assert(start !== undefined, 'a client without waiting tasks has a turn');
     this.#waiting--;
 
     // Moves the client to the end of the round.
     this.#queues.delete(client);
     if (queue.length > 0) this.#queues.set(client, queue);
-    start?.();
+    start();
   }
 }

@@ -1,3 +1,4 @@
+/** Keeps the usage of customers in Redis, from which invoices are written. */
 import type { Timer } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
@@ -9,17 +10,20 @@ type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance
   readonly logger: Logger;
 };
 
+/** The units of some keys, as they are sent to Redis in one call. */
+type Batch = readonly (readonly [key: string, units: number])[];
+
 /** The usage of all keys of a limit in one period. Times are monotonic. */
-interface Total {
+interface PeriodUsage {
   /** Units that are not in a batch yet, by key ID. */
   readonly added: Map<string, number>;
   /**
-   * Is sent until Redis confirms it, even if it is empty: Redis ignores another one with the same
-   * number.
+   * The batch that is repeated until Redis confirms it. It must not change even if it is empty,
+   * because Redis ignores a second batch with the same number.
    */
-  batch?: readonly (readonly [key: string, units: number])[] | undefined;
-  /** Number of the batch. 0: first restore what Redis may have lost. */
-  number: number;
+  batch?: Batch | undefined;
+  /** The number of the next batch, or {@link RESTORING_BATCH}. */
+  batchNumber: number;
   restoredAt: number;
   /** What Redis has, or had before it lost data. */
   readonly copy: Map<string, number>;
@@ -29,16 +33,22 @@ interface Total {
 const SEND_MS = 1_000;
 const COPY_MS = 60_000;
 /** Keys per call, which blocks Redis for about a millisecond. */
-const PAGE = 200;
+const WRITE_PAGE = 200;
 const READ_PAGE = 1_000;
 /** Keys that are copied in one turn of the event loop. */
 const COPY_PAGE = 5_000;
 /** Entries with this prefix number the batches of a process, see `usage_add.lua`. */
-const PROCESS = 'process ';
+const PROCESS_PREFIX = 'process ';
 /** Maximum number of keys in memory for one period. Clients can invent more. */
 const MAX_KEYS = 200_000;
-/** Its keys are the names of all others. */
+/** The name of a special period whose keys are the names of all real periods. */
 const NAMES = 'names';
+/** The number of a batch that restores what Redis may have lost, as in `usage_add.lua`. */
+const RESTORING_BATCH = 0;
+/** Within this time after a loss of data, all processes restore what they know. */
+const RESTORE_MS = 2_500;
+/** A stopping process sends this many times, because a call may time out and none follows later. */
+const FINAL_ATTEMPTS = 3;
 
 /**
  * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches,
@@ -51,9 +61,9 @@ export class RedisUsage {
   readonly #options: Options;
   readonly #errors: ErrorLog;
   readonly #scripts = { add: loadScript('usage_add'), read: loadScript('usage_read') };
-  readonly #totals = new Map<string, Total>();
-  /** Within this time, all processes restore what they know. */
-  #restoreMs = 2_500;
+  readonly #periods = new Map<string, PeriodUsage>();
+  /** New units wait this long after a restore, except when the process stops. */
+  #restoreMs = RESTORE_MS;
   #timer: Timer | undefined;
   #sending: Promise<void> | undefined;
 
@@ -63,18 +73,22 @@ export class RedisUsage {
   }
 
   /**
+   * Adds units to the usage of a key. They are sent to Redis later.
+   *
    * @param name ends with the start and the end of the period in Unix seconds, such as
    *   `monthly:1794006000-1796598000`
    */
   add(name: string, key: string, units: number): void {
     this.#timer ??= this.#options.clock.every(SEND_MS, () => void this.#send());
-    const { added } = this.#totalOf(name);
-    set(added, key, (added.get(key) ?? 0) + units);
+    const { added } = this.#usageOf(name);
+    setIfRoom(added, key, (added.get(key) ?? 0) + units);
   }
 
   /**
-   * The units of the keys with the most units.
-   * @throws StoreError
+   * Reads the units of each key in a period. Of more than {@link MAX_KEYS} keys, it returns the
+   * keys with the most units.
+   *
+   * @throws StoreError if Redis is unavailable
    */
   async read(name: string): Promise<ReadonlyMap<string, number>> {
     const { runner, keys } = this.#options;
@@ -84,13 +98,14 @@ export class RedisUsage {
     for (let rank = 0; found.size + processes.size < count; rank += READ_PAGE) {
       const run = (): Promise<unknown> =>
         runner.run(this.#scripts.read, [keys.usage(name)], [rank, READ_PAGE]);
-      // One of many pages may take too long.
+      // Each page is tried twice, because one timeout among many pages is likely.
       const [all, page] = (await run().catch(run)) as [number, string[]];
       for (let i = 0; i < page.length; i += 2) {
         const key = String(page[i]);
-        if (key.startsWith(PROCESS)) processes.add(key);
+        if (key.startsWith(PROCESS_PREFIX)) processes.add(key);
         else found.set(key, Number(page[i + 1]));
       }
+
       count = Math.min(MAX_KEYS, all);
       // Keys that are used meanwhile may have moved to a page that was already read.
       if (rank + READ_PAGE >= all) rank = -READ_PAGE;
@@ -103,25 +118,31 @@ export class RedisUsage {
     this.#timer?.cancel();
     await this.#sending;
     this.#restoreMs = 0;
-    // A call may time out, and there is no later one.
-    for (const _ of [1, 2, 3]) await this.#send();
+    for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt++) await this.#send();
   }
 
-  #totalOf(name: string): Total {
-    let total = this.#totals.get(name);
-    if (total === undefined) {
-      total = { added: new Map(), number: 0, restoredAt: 0, copy: new Map(), copiedAt: -COPY_MS };
-      this.#totals.set(name, total);
+  #usageOf(name: string): PeriodUsage {
+    let usage = this.#periods.get(name);
+    if (usage === undefined) {
+      usage = {
+        added: new Map(),
+        batchNumber: RESTORING_BATCH,
+        restoredAt: 0,
+        copy: new Map(),
+        copiedAt: -COPY_MS,
+      };
+      this.#periods.set(name, usage);
       if (name !== NAMES) this.add(NAMES, name, 1);
     }
-    return total;
+    return usage;
   }
 
+  /** Sends the usage of all periods, unless that is in progress already. Never rejects. */
   #send(): Promise<void> {
     const send = async (): Promise<void> => {
-      for (const [name, total] of this.#totals) {
-        if (this.#isOld(name)) this.#totals.delete(name);
-        else await this.#sendTotal(name, total);
+      for (const [name, usage] of this.#periods) {
+        if (this.#isOld(name)) this.#periods.delete(name);
+        else await this.#sendUsage(name, usage);
       }
     };
     // After an error, the next call retries.
@@ -133,73 +154,89 @@ export class RedisUsage {
     return this.#sending;
   }
 
-  async #sendTotal(name: string, total: Total): Promise<void> {
-    const { added, copy } = total;
+  /** Restores, copies and adds the usage of one period, as far as each step is due. */
+  async #sendUsage(name: string, usage: PeriodUsage): Promise<void> {
+    const { added, copy } = usage;
     const now = this.#options.clock.monotonic();
-    if (total.number === 0) {
-      // Redis learns of this process with its first batch, even if that is empty.
-      if (copy.size === 0) await this.#run(name, total, []);
-      for (const page of pagesOf(copy, PAGE)) await this.#run(name, total, page);
-      total.number = 1;
-      total.restoredAt = now;
+
+    if (usage.batchNumber === RESTORING_BATCH) {
+      // Redis learns of this process with its first batch, even if that batch is empty.
+      if (copy.size === 0) await this.#run(name, usage, []);
+      for (const page of pagesOf(copy, WRITE_PAGE)) await this.#run(name, usage, page);
+      usage.batchNumber = RESTORING_BATCH + 1;
+      usage.restoredAt = now;
     }
-    if (now >= total.copiedAt + COPY_MS) {
-      await this.#updateCopy(name, total);
-      total.copiedAt = now;
+
+    if (now >= usage.copiedAt + COPY_MS) {
+      await this.#updateCopy(name, usage);
+      usage.copiedAt = now;
     }
-    // A batch without units shows whether Redis has lost data.
-    while (total.number > 0 && now >= total.restoredAt + this.#restoreMs) {
-      if (total.batch === undefined) {
-        total.batch = added.entries().take(PAGE).toArray();
-        for (const [key] of total.batch) added.delete(key);
+
+    if (now < usage.restoredAt + this.#restoreMs) return;
+
+    // Even a batch without units is sent, because its reply shows whether Redis has lost data.
+    do {
+      usage.batch ??= takeBatch(added);
+      const isAccepted = await this.#run(name, usage, usage.batch);
+      if (!isAccepted) {
+        usage.batchNumber = RESTORING_BATCH;
+        return;
       }
-      total.number = (await this.#run(name, total, total.batch)) ? total.number + 1 : 0;
-      if (total.number > 0) total.batch = undefined;
-      if (added.size === 0) return;
-    }
+      usage.batchNumber++;
+      usage.batch = undefined;
+    } while (added.size > 0);
   }
 
   /**
    * Copies the units of all processes, because others may end before Redis loses what they have
    * added.
    */
-  async #updateCopy(name: string, { copy }: Total): Promise<void> {
+  async #updateCopy(name: string, { copy }: PeriodUsage): Promise<void> {
     const stored = await this.read(name);
     for await (const page of pagesInTurns(this.#options.clock, stored, COPY_PAGE)) {
       for (const [key, units] of page) {
-        set(copy, key, Math.max(units, copy.get(key) ?? 0));
-        if (name === NAMES && !this.#isOld(key)) this.#totalOf(key);
+        setIfRoom(copy, key, Math.max(units, copy.get(key) ?? 0));
+        if (name === NAMES && !this.#isOld(key)) this.#usageOf(key);
       }
     }
   }
 
   /**
-   * @returns false if Redis has lost earlier batches.
-   * @throws StoreError
+   * Sends one batch, and copies the totals in the reply. Returns false if Redis has lost earlier
+   * batches.
+   *
+   * @throws StoreError if Redis is unavailable
    */
-  async #run(
-    name: string,
-    { number, copy }: Total,
-    entries: NonNullable<Total['batch']>,
-  ): Promise<boolean> {
+  async #run(name: string, { batchNumber, copy }: PeriodUsage, entries: Batch): Promise<boolean> {
     const { runner, keys, instance } = this.#options;
     const reply = await runner.run(
       this.#scripts.add,
       [keys.usage(name)],
-      [instance, number, ...entries.flat()],
+      [instance, batchNumber, ...entries.flat()],
     );
     if (!Array.isArray(reply)) return false;
-    for (const [i, [key]] of entries.entries()) set(copy, key, Number(reply[i]));
+
+    for (const [i, [key]] of entries.entries()) setIfRoom(copy, key, Number(reply[i]));
     return true;
   }
 
-  /** Whether the period after that of this total has ended, too. */
+  /** Whether the named period and the period after it have both ended. */
   #isOld(name: string): boolean {
     const [, start, end] = /(\d+)-(\d+)$/.exec(name) ?? [];
-    return this.#options.clock.now() / 1_000 > 2 * Number(end) - Number(start);
+    const lengthSeconds = Number(end) - Number(start);
+    const nowSeconds = this.#options.clock.now() / 1_000;
+    return nowSeconds > Number(end) + lengthSeconds;
   }
 }
 
-function set(map: Map<string, number>, key: string, units: number): void {
+/** Removes the keys for one call to Redis from the added units, and returns them. */
+function takeBatch(added: Map<string, number>): Batch {
+  const batch = added.entries().take(WRITE_PAGE).toArray();
+  for (const [key] of batch) added.delete(key);
+  return batch;
+}
+
+/** Sets the units of a key, unless the key is new and the map has {@link MAX_KEYS} keys. */
+function setIfRoom(map: Map<string, number>, key: string, units: number): void {
   if (map.size < MAX_KEYS || map.has(key)) map.set(key, units);
 }
