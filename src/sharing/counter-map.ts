@@ -1,3 +1,5 @@
+/** Keeps counters within a limited amount of memory, although clients choose their keys. */
+
 /** The metadata that a {@link CounterMap} needs of each entry. */
 export interface CounterEntry {
   /** Expiry time, Unix milliseconds. */
@@ -24,11 +26,11 @@ const HAND_STEPS = 64;
  * F. J. Corbató, A Paging Experiment with the Multics System, 1968). This approximates LRU, but
  * only sets a flag per use.
  */
-export class CounterMap<Entry extends CounterEntry> {
-  readonly #entries = new Map<string, Entry>();
-  readonly #cap: number;
-  readonly #onEvict: (entry: Entry) => void;
-  readonly #onGone: ((entry: Entry) => void) | undefined;
+export class CounterMap<Counter extends CounterEntry> {
+  readonly #entries = new Map<string, Counter>();
+  readonly #maxEntries: number;
+  readonly #onEvict: (entry: Counter) => void;
+  readonly #onGone: ((entry: Counter) => void) | undefined;
   readonly #memory: CounterMemory | undefined;
   #bytes = 0;
   /**
@@ -37,21 +39,21 @@ export class CounterMap<Entry extends CounterEntry> {
    * {@link dropExpired} must advance it regularly, because an idle iterator keeps old tables of the
    * Map in memory.
    */
-  #hand: MapIterator<[string, Entry]>;
+  #hand: MapIterator<[string, Counter]>;
 
   /**
-   * @param cap maximum number of entries; pinned ones may exceed it
+   * @param maxEntries maximum number of entries; pinned ones may exceed it
    * @param onEvict called for each evicted entry
    * @param onGone called for each removed entry, evicted or not
    * @param memory limit shared with other maps; without it, only the number of entries is limited
    */
   constructor(
-    cap: number,
-    onEvict: (entry: Entry) => void,
-    onGone?: (entry: Entry) => void,
+    maxEntries: number,
+    onEvict: (entry: Counter) => void,
+    onGone?: (entry: Counter) => void,
     memory?: CounterMemory | undefined,
   ) {
-    this.#cap = cap;
+    this.#maxEntries = maxEntries;
     this.#onEvict = onEvict;
     this.#onGone = onGone;
     this.#memory = memory;
@@ -68,15 +70,17 @@ export class CounterMap<Entry extends CounterEntry> {
     return this.#bytes;
   }
 
-  get(key: string): Entry | undefined {
+  /** Returns the entry of a key, and marks it as used, which delays its eviction. */
+  get(key: string): Counter | undefined {
     const entry = this.#entries.get(key);
     if (entry !== undefined) entry.used = true;
     return entry;
   }
 
   /** Adds an entry, whose key must not exist yet. */
-  add(key: string, entry: Entry): void {
-    if (this.#entries.size >= this.#cap) this.evictOne();
+  add(key: string, entry: Counter): void {
+    if (this.#entries.size >= this.#maxEntries) this.evictOne();
+
     const bytes = key.length + entry.bytes;
     this.#memory?.add(bytes);
     this.#bytes += bytes;
@@ -90,12 +94,14 @@ export class CounterMap<Entry extends CounterEntry> {
   resize(key: string, bytes: number): void {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;
+
     const more = bytes - entry.bytes;
     entry.bytes = bytes;
     this.#bytes += more;
     this.#memory?.grow(more);
   }
 
+  /** Removes the entry of a key. Returns whether it existed. */
   delete(key: string): boolean {
     const entry = this.#entries.get(key);
     if (entry === undefined) return false;
@@ -107,11 +113,13 @@ export class CounterMap<Entry extends CounterEntry> {
     return true;
   }
 
-  /** In no particular order. */
-  values(): IterableIterator<Entry> {
+  /** Returns all entries, in no particular order and without marking them as used. */
+  values(): IterableIterator<Counter> {
     return this.#entries.values();
   }
-  entries(): IterableIterator<[string, Entry]> {
+
+  /** Returns the same entries as {@link values}, with their keys. */
+  entries(): IterableIterator<[string, Counter]> {
     return this.#entries.entries();
   }
 
@@ -147,6 +155,7 @@ export class CounterMap<Entry extends CounterEntry> {
       }
       entry.used = false;
     }
+
     const entry = victim === undefined ? undefined : this.#entries.get(victim);
     if (victim === undefined || entry === undefined) return false;
     this.delete(victim);
@@ -176,13 +185,17 @@ export class CounterMemory {
     this.limit = limit;
   }
 
+  /** Registers a map, which from then on may have to evict entries. */
   join(map: Evicting): void {
     this.#maps.push(map);
   }
 
   /** Adds the size of a new counter. Evicts others first if necessary. */
   add(bytes: number): void {
-    while (this.#used + bytes > this.limit && this.#largest()?.evictOne() === true);
+    while (this.#used + bytes > this.limit) {
+      const hasEvicted = this.#largest()?.evictOne();
+      if (!hasEvicted) break;
+    }
     this.#used += bytes;
   }
 
@@ -199,13 +212,16 @@ export class CounterMemory {
     this.add(0);
   }
 
+  /** Subtracts the size of a counter that was removed. */
   remove(bytes: number): void {
     this.#used -= bytes;
   }
 
   #largest(): Evicting | undefined {
-    let largest = this.#maps[0];
-    for (const map of this.#maps) if (map.bytes > (largest?.bytes ?? 0)) largest = map;
+    let largest: Evicting | undefined;
+    for (const map of this.#maps) {
+      if (largest === undefined || map.bytes > largest.bytes) largest = map;
+    }
     return largest;
   }
 }

@@ -1,3 +1,4 @@
+/** The contract between the limiter and the strategies that keep and share its counters. */
 import type { Policy } from '../algorithms/algorithm.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 
@@ -32,11 +33,9 @@ export interface Check {
 export interface Decision {
   /** Whether this check is allowed, regardless of the others of its request. */
   readonly allowed: boolean;
-  /**
-   * Units that are left, without those of this check if it is allowed. Infinity: nothing was
-   * counted.
-   */
+  /** The units that are left after this check. It is Infinity if nothing was counted. */
   readonly remaining: number;
+  /** How long a denied client should wait. It is 0 if the check is allowed. */
   readonly retryAfterMs: number;
   readonly resetMs: number;
   /**
@@ -45,8 +44,8 @@ export interface Decision {
    */
   readonly at: number;
   /**
-   * `memory`: a known denial, without I/O. A failure policy: it has decided. undefined: the
-   * counter.
+   * What has decided, if the counter has not: `memory` for a denial that was known without I/O, or
+   * the failure policy of the check.
    */
   readonly by?: 'memory' | FailurePolicy | undefined;
   /** For an allowed `concurrency` check: name of its permit, unique over all instances. */
@@ -61,7 +60,8 @@ export interface Reservation {
    */
   readonly allowed: boolean;
   /**
-   * One decision for each check, in order. undefined: another check has denied the request first.
+   * One decision for each check, in order. A decision is undefined if another check has denied the
+   * request first.
    */
   readonly decisions: readonly (Decision | undefined)[];
   /** Why a failure policy has decided, for logs and traces. */
@@ -111,8 +111,8 @@ export interface Strategy {
    */
   settle(check: Check, decision: Decision, units: number): void;
   /**
-   * The denial that a check would get without I/O, if the strategy usually needs some; undefined:
-   * none is known.
+   * Returns the denial that a check would get without I/O, or `undefined` if no denial is known.
+   * Only strategies that usually need I/O have this method.
    */
   knownDenial?(check: Check): Decision | undefined;
   /** Reads a counter without charging it. Rejects with a StoreError if the store is unavailable. */

@@ -1,3 +1,4 @@
+/** The strategy `local`, which counts in the memory of one instance. */
 import type { Policy, WindowedState } from '../../algorithms/algorithm.ts';
 import { algorithmOf, policyOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
@@ -9,18 +10,19 @@ import type { SavedCounter } from '../leaders/types.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters } from '../strategy.ts';
 
+/** The dependencies and the memory bounds of a {@link LocalStrategy}. */
 export interface LocalStrategyOptions {
   readonly clock: Clock;
   /** Maximum number of counters. The key of an evicted counter gets a new quota. */
   readonly maxKeys: number;
-  /** The memory limit for counters; undefined: only their number is limited. */
+  /** The memory limit for counters. Without it, only their number is limited. */
   readonly memory?: CounterMemory | undefined;
   readonly telemetry: Telemetry;
 }
 
-interface Entry extends CounterEntry {
+interface LocalCounter extends CounterEntry {
   policy: Policy;
-  /** undefined for `concurrency`. */
+  /** The state of the algorithm. It is undefined for `concurrency`, and after a reset. */
   state: WindowedState | undefined;
   /** For `concurrency` only: the permits that are held. */
   readonly permits: Set<string> | undefined;
@@ -36,6 +38,8 @@ const PERMIT_RETRY_MS = 1_000;
 /** Heap size of a counter without its name, as measured. See docs/algorithms.md. */
 const COUNTER_BYTES = 250;
 const PERMITS_BYTES = 450;
+/** Names of permits are numbers in this base, which keeps them short. */
+const PERMIT_RADIX = 36;
 const SWEEP_MS = 250;
 /**
  * Entries per sweep. A sweep takes less than a millisecond, and a pass over a million entries takes
@@ -52,7 +56,7 @@ const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shuttin
 export class LocalStrategy implements Strategy {
   readonly sharing = 'local';
   readonly #clock: Clock;
-  readonly #counters: CounterMap<Entry>;
+  readonly #counters: CounterMap<LocalCounter>;
   #sweeper: Timer | undefined;
   #closed = false;
   /** Number of permits so far, from which their names are made. */
@@ -61,7 +65,12 @@ export class LocalStrategy implements Strategy {
   constructor(options: LocalStrategyOptions) {
     this.#clock = options.clock;
     const evicted = (): void => options.telemetry.evicted('local');
-    this.#counters = new CounterMap<Entry>(options.maxKeys, evicted, undefined, options.memory);
+    this.#counters = new CounterMap<LocalCounter>(
+      options.maxKeys,
+      evicted,
+      undefined,
+      options.memory,
+    );
   }
 
   /** Number of counters in memory. */
@@ -90,8 +99,9 @@ export class LocalStrategy implements Strategy {
   }
 
   /**
-   * Adds the counters of {@link read}.
-   * @throws RangeError if they are malformed
+   * Adds the counters that {@link read} has returned in an earlier process.
+   *
+   * @throws SluiceError SLUICE_DATA_INVALID if a counter is malformed
    */
   restore(counters: readonly SavedCounter[]): void {
     const at = this.#clock.now();
@@ -104,6 +114,7 @@ export class LocalStrategy implements Strategy {
       ) {
         throw new SluiceError('SLUICE_DATA_INVALID', 'a counter is malformed');
       }
+
       const next = algorithmOf(policy).stateOf(numbers as number[]);
       this.#charge({ counter, policy }, { at, next, permit: undefined });
     }
@@ -112,12 +123,15 @@ export class LocalStrategy implements Strategy {
   reserve(checks: readonly Check[]): Reservation {
     if (this.#closed) return decideWithoutCounters(checks, CLOSED);
     const now = this.#clock.now();
+
+    // Most requests have a single check, which needs no loops.
     const first = checks[0];
     if (first !== undefined && checks.length === 1) {
       const decision = this.#decide(first, now);
       if (decision.allowed) this.#charge(first, decision);
       return { allowed: decision.allowed || first.shadow, decisions: [decision] };
     }
+
     const decisions = checks.map((check) => this.#decide(check, now));
     const allowed = decisions.every(
       (decision, i) => decision.allowed || checks[i]?.shadow === true,
@@ -129,21 +143,24 @@ export class LocalStrategy implements Strategy {
     return { allowed, decisions };
   }
 
+  /** Decides on one check without charging it. */
   #decide(check: Check, now: number): LocalDecision {
     const { policy } = check;
     const entry = this.#counters.get(check.counter);
     if (policy.algorithm !== 'concurrency') {
       return algorithmOf(policy).decide(policy, entry?.state, check.cost, now);
     }
+
     const held = entry?.permits?.size ?? 0;
     const allowed = held < policy.limit;
+    if (allowed) this.#permits++;
     return {
       allowed,
       remaining: Math.max(0, policy.limit - held - (allowed ? 1 : 0)),
       retryAfterMs: allowed ? 0 : PERMIT_RETRY_MS,
       resetMs: policy.leaseMs,
       at: now,
-      permit: allowed ? (++this.#permits).toString(36) : undefined,
+      permit: allowed ? this.#permits.toString(PERMIT_RADIX) : undefined,
       next: undefined,
     };
   }
@@ -153,28 +170,13 @@ export class LocalStrategy implements Strategy {
     { counter, policy }: Pick<Check, 'counter' | 'policy'>,
     { at, next, permit }: Charge,
   ): void {
-    const entry = this.#counters.get(counter);
     if (permit !== undefined) {
-      if (entry?.permits === undefined) {
-        const permits = new Set([permit]);
-        const expiresAt = Number.POSITIVE_INFINITY;
-        this.#counters.add(counter, {
-          policy,
-          state: undefined,
-          permits,
-          since: at,
-          expiresAt,
-          used: false,
-          pinned: true,
-          bytes: PERMITS_BYTES,
-        });
-      } else {
-        entry.permits.add(permit);
-        entry.pinned = true;
-      }
+      this.#holdPermit(counter, policy, permit, at);
       return;
     }
     if (next === undefined || policy.algorithm === 'concurrency') return;
+
+    const entry = this.#counters.get(counter);
     const algorithm = algorithmOf(policy);
     const expiresAt = algorithm.expiresAt(policy, next);
     const bytes = COUNTER_BYTES + (algorithm.extraBytes?.(next) ?? 0);
@@ -191,28 +193,56 @@ export class LocalStrategy implements Strategy {
       });
       return;
     }
+
     entry.policy = policy;
     entry.state = next;
     entry.expiresAt = expiresAt;
     if (bytes > entry.bytes) this.#counters.resize(counter, bytes);
   }
 
+  /** Stores a permit. Its counter is pinned, so that it is not evicted while permits are held. */
+  #holdPermit(counter: string, policy: Policy, permit: string, at: number): void {
+    const entry = this.#counters.get(counter);
+    if (entry?.permits !== undefined) {
+      entry.permits.add(permit);
+      entry.pinned = true;
+      return;
+    }
+
+    this.#counters.add(counter, {
+      policy,
+      state: undefined,
+      permits: new Set([permit]),
+      since: at,
+      expiresAt: Number.POSITIVE_INFINITY,
+      used: false,
+      pinned: true,
+      bytes: PERMITS_BYTES,
+    });
+  }
+
+  /** Removes a permit. After the last permit, the next sweep may remove the counter. */
+  #releasePermit(entry: LocalCounter | undefined, permit: string): void {
+    if (entry?.permits === undefined) return;
+
+    const wasHeld = entry.permits.delete(permit);
+    if (wasHeld && entry.permits.size === 0) {
+      entry.pinned = false;
+      entry.expiresAt = this.#clock.now();
+    }
+  }
+
   settle(check: Check, { remaining, at, permit }: Decision, units: number): void {
     const { counter, policy, cost } = check;
     const entry = this.#counters.get(counter);
     if (permit !== undefined) {
-      if (entry?.permits?.delete(permit) !== true || entry.permits.size > 0) return;
-      // The sweep removes the entry unless the key is used again.
-      entry.pinned = false;
-      entry.expiresAt = this.#clock.now();
+      this.#releasePermit(entry, permit);
       return;
     }
-    if (
-      units === cost ||
-      remaining === Number.POSITIVE_INFINITY ||
-      policy.algorithm === 'concurrency'
-    )
-      return;
+
+    const wasCounted = remaining !== Number.POSITIVE_INFINITY;
+    if (units === cost || !wasCounted || policy.algorithm === 'concurrency') return;
+
     const algorithm = algorithmOf(policy);
     if (units > cost) {
       const { next } = algorithm.decide(policy, entry?.state, units - cost, this.#clock.now(), at);
@@ -232,6 +262,7 @@ export class LocalStrategy implements Strategy {
         resetMs: held > 0 ? policy.leaseMs : 0,
       };
     }
+
     const now = this.#clock.now();
     const state = entry !== undefined && entry.expiresAt > now ? entry.state : undefined;
     const { remaining, resetMs } = algorithmOf(policy).decide(policy, state, 0, now);

@@ -11,6 +11,7 @@ import { readTop, writeTop } from '../../telemetry/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
 import { addUpTops } from '../../telemetry/top-summary.ts';
 
+/** The dependencies of {@link PeerTopKeys}. */
 export interface PeerTopKeysOptions {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -19,7 +20,7 @@ export interface PeerTopKeysOptions {
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;
   /** Host name of this machine. */
   readonly host: string;
-  /** The busiest keys of a limit on this instance; undefined if the limit does not exist. */
+  /** Returns the busiest keys of a limit on this instance, if the limit exists here. */
   readonly own: (limit: string) => TopSummary | undefined;
 }
 
@@ -49,7 +50,10 @@ export class PeerTopKeys implements Receiver {
     options.channel.receive(this);
   }
 
-  /** Concurrent calls share one result. Never rejects. */
+  /**
+   * Asks all peers for the busiest keys of a limit. Concurrent calls share one result. Never
+   * rejects.
+   */
   collect(limit: string): Promise<FleetTop> {
     return this.#collections.get(limit, (name) => this.#startCollecting(name));
   }
@@ -60,6 +64,7 @@ export class PeerTopKeys implements Receiver {
     const found = new Map<string, SentTop>();
     const summary = own(limit);
     if (summary !== undefined) found.set(self.address, { host, ...summary });
+
     // Starts with alive peers, so that they do not wait for unresponsive ones.
     const candidates = [...peers].sort(
       (a, b) => Number(a.state !== 'alive') - Number(b.state !== 'alive'),
@@ -70,11 +75,15 @@ export class PeerTopKeys implements Receiver {
       const top = await this.#askPeer(address, request, () => isOpen);
       if (top !== undefined && isOpen) found.set(address, top);
     });
-    await withDeadline(clock, TIMEOUT_MS, Promise.all(requests), () => new Error('timeout')).catch(
-      () => {},
-    );
+    const timeout = (): Error => new Error('timeout');
+    try {
+      await withDeadline(clock, TIMEOUT_MS, Promise.all(requests), timeout);
+    } catch {
+      // Peers that have not responded in time are listed as missing.
+    }
     isOpen = false;
-    // Dead peers may still be running behind a network partition. Those that are gone have stopped.
+
+    // Dead peers may still be running behind a network partition. Gone peers have stopped.
     const missing = all.filter(({ address, state }) => state !== 'gone' && !found.has(address));
     return addUpTops(
       found,
@@ -83,8 +92,8 @@ export class PeerTopKeys implements Receiver {
   }
 
   /**
-   * Returns undefined if there is no valid response.
-   * @param isNeeded whether the result is still needed
+   * Asks one peer as soon as a request may start. Returns `undefined` if the peer gives no valid
+   * response, or if `isNeeded` returns false after the wait.
    */
   async #askPeer(
     address: string,
@@ -93,10 +102,11 @@ export class PeerTopKeys implements Receiver {
   ): Promise<SentTop | undefined> {
     if (this.#requestsInProgress < MAX_REQUESTS) this.#requestsInProgress += 1;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+
     try {
-      return isNeeded()
-        ? this.#read(await this.#options.channel.request(address, request))
-        : undefined;
+      if (!isNeeded()) return undefined;
+      const response = await this.#options.channel.request(address, request);
+      return this.#read(response);
     } catch (error) {
       this.#errors.reportIfBug('busiest keys', error);
       return undefined;

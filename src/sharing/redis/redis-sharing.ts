@@ -23,6 +23,7 @@ import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
 import { RedisTopKeys } from './redis-top-keys.ts';
 
+/** What {@link RedisSharing} needs from its instance. */
 export interface RedisSharingOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -34,7 +35,7 @@ export interface RedisSharingOptions {
   readonly liveInstances: () => number;
   readonly maxKeys: number;
   readonly memory: CounterMemory;
-  /** The busiest keys of a limit on this instance; undefined if the limit does not exist. */
+  /** Returns the busiest keys of a limit on this instance, if the limit exists here. */
   readonly top: (limit: string) => TopSummary | undefined;
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: ((config: RedisConfig) => Connection) | undefined;
@@ -67,11 +68,13 @@ export class RedisSharing {
       timeoutMs,
       checkResets: () => this.heartbeat.check(),
     });
+
     this.#connection = runner;
     this.runner = runner;
     this.keys = keys;
     this.strategy = strategy;
     this.access = { ...options, runner, strategy, timeoutMs };
+
     this.registry = new PeerRegistry(runner, keys);
     this.fleetTop = new RedisTopKeys({ clock, runner, keys, instance, host: hostname(), own: top });
     this.heartbeat = new Heartbeat({
@@ -117,6 +120,7 @@ export class RedisSharing {
 /** A connection that reconnects on its own. */
 export type Connection = ScriptRunner & { start(): Promise<void>; close(): void };
 
+/** Creates the connection to a cluster, to the primary of Sentinel, or to a single server. */
 function connect(
   config: RedisConfig,
   { clock, logger, instance }: RedisSharingOptions,
@@ -129,8 +133,11 @@ function connect(
     clock,
     logger,
   };
-  if (cluster !== undefined)
-    return new RedisClusterConnection({ ...common, nodes: cluster.map(({ address }) => address) });
+
+  if (cluster !== undefined) {
+    const nodes = cluster.map(({ address }) => address);
+    return new RedisClusterConnection({ ...common, nodes });
+  }
   if (url === undefined)
     return new RedisConnection({ ...common, address: { sentinel: config.sentinel } });
   return new RedisConnection({
@@ -152,9 +159,11 @@ export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promis
       requirePermissions(await runner.run(script, [key], []), keys),
     ),
   );
+
   for (const [i, node] of [...nodes.keys()].entries()) {
     const result = results[i];
     if (result?.status !== 'rejected' || !isAccessError(result.reason)) continue;
+
     const text = result.reason.message.replace(/^redis: /, '');
     throw accessError(nodes.size === 1 ? text : `${node}: ${text}`);
   }
@@ -174,6 +183,11 @@ function keyOnEachNode(runner: ScriptRunner, keys: RedisKeys): ReadonlyMap<strin
   return found.size > 0 ? found : new Map([['the cluster', keys.probe(0)]]);
 }
 
+/**
+ * Examines the reply of `permissions.lua`.
+ *
+ * @throws StoreError SLUICE_STORE_REFUSED with the permissions to grant, if any are missing
+ */
 function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
   const [commands, deniedForKey] = (Array.isArray(reply) ? reply : []) as unknown[];
   const denied = namesIn(commands);
@@ -183,6 +197,7 @@ function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
       `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/redis.md`,
     );
   }
+
   const withoutKeys = namesIn(deniedForKey);
   if (withoutKeys.length > 0) {
     const what = `missing permission for the keys of ${withoutKeys.join(', ')} (NOPERM)`;
@@ -190,6 +205,7 @@ function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
   }
 }
 
+/** Returns the distinct command names in a part of the reply, in lower case. */
 function namesIn(reply: unknown): readonly string[] {
   const names = Array.isArray(reply) ? reply.map((name) => String(name).toLowerCase()) : [];
   return [...new Set(names)];

@@ -100,7 +100,7 @@ describe('gossip', () => {
     await fleet.close();
   });
 
-  it('gives a new instance the counts of all others, although most of them only have totals', async () => {
+  it('gives a new instance the counts of all others, although most only have totals', async () => {
     const fleet = new Fleet(gossip);
     await fleet.start(64);
     const c = check(POLICY);
