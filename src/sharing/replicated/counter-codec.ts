@@ -1,3 +1,4 @@
+/** Encodes and decodes the messages with which replicas exchange their counts. */
 import { Reader, sizeOfNumber, Writer } from '../../cluster/wire/binary.ts';
 import { WireError } from '../../core/errors.ts';
 import type {

@@ -48,11 +48,13 @@ export interface Origin extends Peer {
   readonly ageMs: number;
 }
 
+/** The counts of one origin in one bucket. */
 export interface OriginCounts extends Counts {
   /** Index into {@link CounterMessage.origins}. */
   readonly origin: number;
 }
 
+/** One record of a message: a bucket, and the counts of some origins in it. */
 export interface BucketCounts extends BucketId {
   /** Number of levels on which instances add up counts by subtree, 0 to {@link MAX_LEVEL}. */
   readonly depth: number;

@@ -1,3 +1,4 @@
+/** Selects the counts of a replica that go into a message to a peer. */
 import type { Peer } from '../../cluster/cluster.ts';
 import type { BucketCounts, CounterMessage, Counts, OriginCounts } from './counter-message.ts';
 import { addTo, ReplicaPeer } from './peer-counts.ts';
@@ -21,17 +22,18 @@ export class Delta {
   readonly #replica: Replica;
   readonly #monotonic: number;
   readonly #to: ReplicaPeer;
-  /**
-   * Number of levels on which sender and receiver are in the same subtree, and the sender's subtree
-   * below them.
-   */
+  /** The number of levels on which the sender and the receiver are in the same subtree. */
   readonly #shared: number;
+  /** The sender's largest subtree that does not contain the receiver. */
   readonly #subtree: ReplicaPeer;
   readonly #origins: ReplicaPeer[] = [];
   readonly #indices = new Map<ReplicaPeer, number>();
   readonly #records: BucketCounts[] = [];
 
-  /** @param to any receiver, if the replica has no totals */
+  /**
+   * Starts an empty message for the peer `to`. If the replica has no totals, the message suits
+   * every peer, and `to` can be omitted.
+   */
   constructor(replica: Replica, now: number, monotonic: number, to: Peer = replica.self) {
     const { self, changes } = replica;
     this.#replica = replica;
@@ -59,6 +61,7 @@ export class Delta {
     const { peerCounts, ownChanged, ownEchoes } = bucket;
     bucket.depth = Math.max(bucket.depth, levels);
     const subtree = this.#shared < bucket.depth ? this.#subtree : undefined;
+
     const counts: OriginCounts[] = [];
     const total = { charged: 0, refunded: 0, requested: 0 };
     let hasTotal = false;
@@ -69,6 +72,7 @@ export class Delta {
         hasTotal ||= isRecent;
       } else if (isRecent && !peer.contains(this.#to)) counts.push(this.#countsOf(peer, of));
     };
+
     const isRelayed = since === Number.NEGATIVE_INFINITY || ownEchoes < maxEchoes;
     if (bucket.hasOwnCounts) add(self, bucket, ownChanged > since && isRelayed);
     if (peerCounts !== undefined) {
@@ -77,10 +81,12 @@ export class Delta {
         if (isRecent || subtree !== undefined) add(peer, peerCounts.at(at), isRecent);
       }
     }
+
     if (hasTotal && subtree !== undefined) counts.push(this.#countsOf(subtree, total));
     if (counts.length > 0) this.#add(bucket, counts);
   }
 
+  /** Returns the message with all counts that were added so far. */
   message(): CounterMessage {
     const origins = this.#origins.map(({ address, incarnation, lastSeen }) => {
       return { address, incarnation, ageMs: Math.max(0, this.#monotonic - lastSeen) };
@@ -100,6 +106,7 @@ export class Delta {
     return { origin: this.#originOf(peer), charged, refunded, requested };
   }
 
+  /** Returns the index of a peer among the message's origins, and adds the peer if it is new. */
   #originOf(peer: ReplicaPeer): number {
     const known = this.#indices.get(peer);
     if (known !== undefined) return known;

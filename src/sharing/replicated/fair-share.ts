@@ -1,3 +1,4 @@
+/** Divides the remaining units of a counter among instances, according to their demand. */
 import type { TokenBucketState } from '../../algorithms/token-bucket.ts';
 import { hash } from '../../core/hash.ts';
 

@@ -6,6 +6,7 @@ import type { ReplicatedOptions } from './replicated-strategy.ts';
 import { ReplicatedStrategy, SYNC_ALL, SYNC_OWN } from './replicated-strategy.ts';
 import { levelsFor, positionOf, sharedLevels } from './subtrees.ts';
 
+/** The options of a {@link GossipStrategy}. */
 export interface GossipOptions extends ReplicatedOptions {
   /** Number of peers to which each instance sends per interval, 1 or more. */
   readonly fanout: number;
@@ -15,6 +16,14 @@ export interface GossipOptions extends ReplicatedOptions {
 const EXTRA_ECHOES = 3;
 /** With more peer counts than this, periodic syncs cover only own counts, to limit their size. */
 const MAX_SYNCED_COUNTS = 20_000;
+/** A change is relayed for at most log₂ N + this many rounds. */
+const EXTRA_ROUNDS = 2;
+/** The fanout with which the propagation of changes was measured. */
+const MEASURED_FANOUT = 3;
+/** Peers are assumed to miss a change for this part of the time until half of them have it. */
+const UNSEEN_PART = 0.6;
+/** Peers are assumed to miss a change for at least this many intervals, as with `mesh`. */
+const MIN_UNSEEN_INTERVALS = 0.67;
 
 /**
  * Epidemic broadcast (A. Demers et al., Epidemic Algorithms for Replicated Database Maintenance,
@@ -42,7 +51,7 @@ export class GossipStrategy extends ReplicatedStrategy {
   /** All peers, those in the same subtree of level 1, and so on. */
   #areas: readonly RoundRobin<Member>[] = [];
   #nextArea = 0;
-  #rounds = 2;
+  #rounds = EXTRA_ROUNDS;
 
   constructor(options: GossipOptions) {
     super(options, true);
@@ -56,19 +65,24 @@ export class GossipStrategy extends ReplicatedStrategy {
     const since = changes.round - this.#rounds;
     const recent = changes.recent(this.#rounds);
     const peers = this.#selectPeers();
-    const isSame = levels === 0 && recent.every(({ depth }) => depth === 0);
-    for (const to of isSame ? [peers] : peers.map((peer) => [peer])) {
+
+    // Without totals of subtrees, all peers get the same message, which is built only once.
+    const hasNoTotals = levels === 0 && recent.every(({ depth }) => depth === 0);
+    const audiences = hasNoTotals ? [peers] : peers.map((peer) => [peer]);
+    for (const to of audiences) {
       const delta = new Delta(this.replica, now, monotonic, to[0]);
       for (const bucket of recent) delta.addAll(bucket, since);
       this.send(to, delta.message());
     }
   }
 
+  /** Selects up to `fanout` different peers, taking them from each area in turn. */
   #selectPeers(): Member[] {
     const selected = new Set<Member>();
     const count = Math.min(this.#fanout, this.#areas[0]?.size ?? 0);
     while (selected.size < count) {
-      const peer = this.#areas[this.#nextArea++ % this.#areas.length]?.next();
+      const peer = this.#areas[this.#nextArea % this.#areas.length]?.next();
+      this.#nextArea++;
       if (peer !== undefined) selected.add(peer);
     }
     return [...selected];
@@ -85,7 +99,8 @@ export class GossipStrategy extends ReplicatedStrategy {
     const { self } = this.replica;
     const instances = membership.peers.length + 1;
     const logN = Math.log(instances);
-    this.#rounds = Math.ceil(Math.log2(instances)) + 2;
+    this.#rounds = Math.ceil(Math.log2(instances)) + EXTRA_ROUNDS;
+
     const levels = levelsFor(instances);
     this.replica.levels = levels;
     this.#areas = Array.from({ length: levels + 1 }, (_, level) => {
@@ -96,13 +111,16 @@ export class GossipStrategy extends ReplicatedStrategy {
       return area;
     });
     this.replica.maxEchoes = Math.ceil(logN / 2) + EXTRA_ECHOES;
+
     // Number of rounds until half of the instances have a change, and until all have it. Measured
     // with a fanout of 3, and extrapolated to others.
     const untilHalfKnow = logN / Math.log(this.#fanout + 1) + levels;
-    const untilAllKnow = Math.ceil(untilHalfKnow + logN / Math.min(3, this.#fanout) + 1);
+    const untilAllKnow = Math.ceil(
+      untilHalfKnow + logN / Math.min(MEASURED_FANOUT, this.#fanout) + 1,
+    );
     this.decisions.propagation = {
       horizonMs: (untilAllKnow + 1) * intervalMs,
-      unseenMs: Math.max(0.67, 0.6 * untilHalfKnow) * intervalMs,
+      unseenMs: Math.max(MIN_UNSEEN_INTERVALS, UNSEEN_PART * untilHalfKnow) * intervalMs,
     };
   }
 }

@@ -1,3 +1,4 @@
+/** Stores the counts that a replica has received from its peers. */
 import type { Peer } from '../../cluster/cluster.ts';
 import type { Counts } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';
@@ -143,6 +144,7 @@ export class PeerCounts implements Counts {
   }
 }
 
+/** Adds the counts to `total`, which is changed in place. */
 export function addTo(total: { -readonly [name in keyof Counts]: number }, counts: Counts): void {
   total.charged += counts.charged;
   total.refunded += counts.refunded;

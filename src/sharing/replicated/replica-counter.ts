@@ -1,3 +1,4 @@
+/** One counter of a replica, with the counts of all instances in buckets of time. */
 import type { CounterEntry } from '../counter-map.ts';
 import type { BucketId, Counts } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';

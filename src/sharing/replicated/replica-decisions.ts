@@ -1,3 +1,4 @@
+/** Decides checks from the counts that a replica knows, without waiting for peers. */
 import type { WindowedPolicy } from '../../algorithms/algorithm.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token-bucket.ts';
@@ -10,6 +11,7 @@ import type { Replica } from './replica.ts';
 import type { ReplicaBucket, ReplicaCounter, Visibility } from './replica-counter.ts';
 import { visibleNet } from './replica-counter.ts';
 
+/** What {@link ReplicaDecisions} needs from its strategy. */
 export interface ReplicaDecisionsOptions {
   readonly clock: Pick<Clock, 'now'>;
   readonly replica: Replica;
@@ -20,6 +22,9 @@ export interface ReplicaDecisionsOptions {
   /** Used only if the share of an instance is a fraction of a unit. */
   readonly rank: () => Rank;
 }
+
+/** Keeps a product that should be whole, such as 0.29 × 100, from being rounded down by 1. */
+const ROUNDING_ERROR = 1e-9;
 
 /** Where to record a check. */
 interface Charge {
@@ -45,8 +50,7 @@ type Numbers = Pick<Decision, 'allowed' | 'remaining' | 'retryAfterMs' | 'resetM
  *
  * - `unseen`: units that this instance charged recently and that have not reached the peers
  * - `weight`: the part of the total demand that this instance has; 1 if no peer has demand, which
- *   results in the same
- *   decisions as `local`
+ *   results in the same decisions as `local`
  * - `shared`: remaining units + `unseen` + units that peers charged recently
  *
  * There are two exceptions. A check is also allowed if enough units remain even if peers have
@@ -69,8 +73,11 @@ export class ReplicaDecisions {
   }
 
   /**
+   * Decides the checks of one request, and charges them if all enforced checks are allowed.
+   *
    * @param visibleShare the part of the instances that is visible, in (0, 1]. Below 1, checks with
-   *   `onFailure: local` may use only this part of the limit, and the others use what is known.
+   *   `onFailure: local` may use only this part of the limit, and other checks use the known
+   *   counts.
    */
   reserve(checks: readonly Check[], visibleShare: number): Reservation {
     const now = this.#options.clock.now();
@@ -80,6 +87,7 @@ export class ReplicaDecisions {
       this.#record(outcome, first.cost, outcome.allowed, now);
       return { allowed: outcome.allowed || first.shadow, decisions: [outcome] };
     }
+
     const decisions = checks.map((check) => this.#decide(check, now, visibleShare));
     const allowed = decisions.every((outcome, i) => outcome.allowed || checks[i]?.shadow === true);
     for (const [i, { cost }] of checks.entries()) {
@@ -89,6 +97,7 @@ export class ReplicaDecisions {
     return { allowed, decisions };
   }
 
+  /** Corrects the charge of an allowed check from its cost to `units`. */
   settle(check: Check, { at }: Decision, units: number): void {
     const { policy, cost } = check;
     const now = this.#options.clock.now();
@@ -99,6 +108,7 @@ export class ReplicaDecisions {
     const counter = this.#replica.find(check.counter);
     // The charge was made before a reset or an eviction, so the counter does not contain it.
     if (counter === undefined || at < counter.since) return;
+
     const unused = cost - units;
     const refunded =
       policy.algorithm === 'token-bucket' ? refundLevel(policy, counter, unused, at) : unused;
@@ -117,9 +127,13 @@ export class ReplicaDecisions {
       now,
       this.propagation,
     );
-    const [before, current] = [Math.floor(at / counter.bucketMs), currentBucket(counter, now)];
+
+    // The units count in the bucket of the original charge, unless that bucket has expired.
+    const before = Math.floor(at / counter.bucketMs);
+    const current = currentBucket(counter, now);
     let index = before > current - counter.bucketCount ? before : current;
-    let [level, visibleLevel]: [TokenBucketState?, TokenBucketState?] = [];
+    let level: TokenBucketState | undefined;
+    let visibleLevel: TokenBucketState | undefined;
     if (policy.algorithm === 'token-bucket') {
       index = Math.floor(now / counter.bucketMs);
       fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
@@ -159,6 +173,7 @@ export class ReplicaDecisions {
       0,
       now,
     );
+
     const present = counter.buckets.some(
       ({ charged, peersNet, expiresAt }) => (charged > 0 || peersNet > 0) && expiresAt > now,
     );
@@ -174,6 +189,7 @@ export class ReplicaDecisions {
     return present;
   }
 
+  /** Decides one check by its algorithm and by the fair share, without charging it. */
   #decide(check: Check, now: number, visibleShare: number): Outcome {
     const { policy, cost, onFailure } = check;
     const share = onFailure === 'local' ? visibleShare : 1;
@@ -182,6 +198,7 @@ export class ReplicaDecisions {
     const fairShare = counter.fairShare ?? this.#fairShareOf(counter, now);
     const index = Math.floor(now / counter.bucketMs);
     const elapsedMs = counter.updateShare(fairShare, index, now, this.propagation);
+
     if (policy.algorithm !== 'token-bucket') {
       const current = currentBucket(counter, now);
       const known = decideWindow(policy, counter, current, cost, now);
@@ -196,12 +213,14 @@ export class ReplicaDecisions {
       );
       return this.#share(check, stricter(known, visible), counter, fairShare, current, now);
     }
+
     fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
     const known = tokenBucket.decide(policy, fairShare.level.state, cost, now);
     if (share >= 1) {
       fairShare.visibleLevel = undefined;
       return this.#share(check, known, counter, fairShare, index, now, known.next);
     }
+
     const part = scaled(policy, share);
     fairShare.visibleLevel = updateLevel(
       fairShare.visibleLevel ?? { ...fairShare.level },
@@ -270,6 +289,7 @@ export class ReplicaDecisions {
     return isSelected(name, now, horizonMs, own / cost, this.#options.rank()) ? cost : own;
   }
 
+  /** Records the demand of a check, and also its charge if `isCharged` is true. */
   #record(
     { counter, index, level, visibleLevel }: Charge,
     cost: number,
@@ -280,11 +300,13 @@ export class ReplicaDecisions {
     if (isCharged && counter.since === 0) counter.since = now;
     fairShare?.request(cost);
     this.#replica.charge(counter, index, cost, isCharged ? cost : 0, now);
+
     // Keeps the counter until its demand is outdated, so that instances share a new window from its
     // start. Keeps a token bucket until the largest possible debt is refilled.
     const from = level === undefined ? index * counter.bucketMs : now;
     const until = from + counter.bucketCount * counter.bucketMs + demandMemory(this.propagation);
     if (until > counter.expiresAt) counter.expiresAt = until;
+
     if (!isCharged || fairShare === undefined) return;
     fairShare.charge(cost);
     if (fairShare.level !== undefined && level !== undefined) fairShare.level.state = level;
@@ -304,10 +326,12 @@ export class ReplicaDecisions {
     return counter;
   }
 
+  /** Returns the fair share of a counter. A new share starts from the peers' recent demand. */
   #fairShareOf(counter: ReplicaCounter, now: number): FairShare {
     if (counter.fairShare !== undefined) return counter.fairShare;
     const { horizonMs } = this.propagation;
-    let [recent, recentMs] = [0, 0];
+    let recent = 0;
+    let recentMs = 0;
     if (now - counter.mergedAt <= demandMemory(this.propagation)) {
       // Reads several buckets, because the current one may have just begun.
       for (const { peersRequested, index } of counter.buckets) {
@@ -339,10 +363,11 @@ function demandMemory({ horizonMs }: Propagation): number {
  */
 function scaled<P extends WindowedPolicy>(policy: P, share: number): P {
   return algorithmOf(policy).scale(policy, (units) =>
-    Math.max(1, Math.floor(units * share + 1e-9)),
+    Math.max(1, Math.floor(units * share + ROUNDING_ERROR)),
   ) as P;
 }
 
+/** Combines two decisions on a check, so that the check must satisfy both limits. */
 function stricter(a: Numbers, b: Numbers): Numbers {
   return {
     allowed: a.allowed && b.allowed,
@@ -415,6 +440,7 @@ function decideWindow(
   };
 }
 
+/** Sums the units of the visible instances in the window that ends with bucket `index`. */
 function visibleUntil(
   { buckets, bucketCount }: ReplicaCounter,
   index: number,
@@ -452,11 +478,13 @@ function updateLevel(
   if (charged === 0) return level;
   const full = policy.burst * policy.windowMs;
   const { state } = level;
-  let [units, at] = [full, now];
+  let units = full;
+  let at = now;
   if (state !== undefined && state.at - now <= policy.windowMs) {
     at = Math.max(state.at, now);
     units = Math.min(full, state.level + (at - state.at) * policy.limit);
   }
+
   units = subtract(units, charged, policy);
   if (elapsedMs > LONG_MS)
     units = Math.max(units, levelFromBuckets(counter, policy, now)?.level ?? full);
@@ -484,6 +512,7 @@ function levelFromBuckets(
   return { level: subtract(refilled, current, policy), at: now };
 }
 
+/** Takes units from a level. The result lies between a full debt and a full bucket. */
 function subtract(level: number, units: number, { burst, windowMs }: TokenBucketPolicy): number {
   const full = burst * windowMs;
   return Math.max(-full, Math.min(full, level - units * windowMs));
@@ -505,6 +534,7 @@ function refundLevel(
     if (level?.state !== undefined)
       level.state = tokenBucket.refund(policy, level.state, cost, chargedAt);
   }
+
   const sinceMs = state.at - chargedAt;
   return sinceMs < 0
     ? 0

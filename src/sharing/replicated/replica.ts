@@ -1,3 +1,4 @@
+/** One instance's copy of the counters of all instances. */
 import type { Peer } from '../../cluster/cluster.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
@@ -7,6 +8,7 @@ import { PeerCounts, ReplicaPeers } from './peer-counts.ts';
 import type { ReplicaBucket } from './replica-counter.ts';
 import { counterBytes, NEVER, ReplicaCounter } from './replica-counter.ts';
 
+/** The identity, the memory bounds and the listeners of a {@link Replica}. */
 export interface ReplicaOptions {
   readonly self: Peer;
   /** Maximum number of counters. */

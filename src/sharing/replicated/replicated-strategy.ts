@@ -1,3 +1,4 @@
+/** What `mesh` and `gossip` have in common: decisions, failure policies and full syncs. */
 import type { Channel, Member, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -16,6 +17,7 @@ import type { Visibility } from './replica-counter.ts';
 import { ReplicaDecisions } from './replica-decisions.ts';
 import { positionOf } from './subtrees.ts';
 
+/** The dependencies and settings that `mesh` and `gossip` share. */
 export interface ReplicatedOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -52,6 +54,12 @@ const INITIAL_SYNCS = 3;
 const START_WAIT_MS = 1_000;
 /** Number of counters that are checked for expiry in each interval. */
 const SWEEP_STEPS = 2_000;
+/** A replica stores at most this many peer counts for each counter that it may have. */
+const PEER_COUNTS_PER_KEY = 16;
+/** The estimated heap size of the counts of one peer in one bucket. */
+const PEER_COUNT_BYTES = 100;
+/** Peer counts may use this part of the memory limit for counters, in addition to that limit. */
+const PEER_COUNTS_SHARE = 1 / 4;
 
 /**
  * The base class of the replicated strategies. Every instance decides from its own replica, and
@@ -68,20 +76,20 @@ export abstract class ReplicatedStrategy implements Strategy {
   #closed = false;
   #syncAt = 0;
   #peers: readonly Member[] = [];
-  /** Both are cached until the peers change. */
+  /** The visibility and the rank are cached until the peers change. */
   #visibility: (Visibility & { readonly peers: readonly Member[] }) | undefined;
   #rank: (Rank & { readonly peers: readonly Member[] }) | undefined;
 
   constructor(options: ReplicatedOptions, relays: boolean) {
     const { membership, telemetry, maxKeys, memory } = options;
+    const peerCountsBytes = (memory?.limit ?? Number.POSITIVE_INFINITY) * PEER_COUNTS_SHARE;
+
     this.options = options;
     this.replica = new Replica({
       self: membership.self,
       maxCounters: maxKeys,
       memory,
-      // At 100 bytes each, peer counts use at most an additional quarter of the memory for
-      // counters.
-      maxPeerCounts: Math.min(16 * maxKeys, (memory?.limit ?? Number.POSITIVE_INFINITY) / 400),
+      maxPeerCounts: Math.min(PEER_COUNTS_PER_KEY * maxKeys, peerCountsBytes / PEER_COUNT_BYTES),
       relays,
       onEvict: () => telemetry.evicted(this.sharing),
       onMerge: (ageMs) => telemetry.staleness(this.sharing, ageMs / 1_000),
@@ -116,9 +124,11 @@ export abstract class ReplicatedStrategy implements Strategy {
     this.listen();
     this.#peers = membership.peers;
     this.peersChanged();
+
     const syncs = Promise.allSettled(this.initialSyncs());
     await withDeadline(clock, START_WAIT_MS, syncs, () => new Error('timeout')).catch(() => {});
     if (this.#closed) return;
+
     // The delay is random, so that instances that start at the same time broadcast at different
     // times.
     this.#syncAt = clock.monotonic() + random.next() * SYNC_EVERY_MS;
@@ -187,10 +197,14 @@ export abstract class ReplicatedStrategy implements Strategy {
     return this.options.membership.visibleShare;
   }
 
+  /**
+   * Does the work of one interval: drops expired counters, broadcasts, and syncs if that is due.
+   */
   #tick(): void {
     const { peers } = this.options.membership;
     const { now, monotonic } = this.now();
     this.replica.dropExpired(now, SWEEP_STEPS);
+
     if (peers !== this.#peers) {
       const before = new Map(this.#peers.map((peer) => [peer.address, peer.incarnation]));
       const appeared = peers.filter((peer) => before.get(peer.address) !== peer.incarnation);
@@ -200,6 +214,7 @@ export abstract class ReplicatedStrategy implements Strategy {
     }
     this.broadcast();
     this.replica.changes.nextRound();
+
     if (monotonic < this.#syncAt) return;
     this.#syncAt = monotonic + SYNC_EVERY_MS;
     this.periodicSync();
@@ -282,7 +297,9 @@ export abstract class ReplicatedStrategy implements Strategy {
    */
   protected async fullSync(peer: Peer, scope: number): Promise<void> {
     const { channel, codec } = this.options;
-    let [sent, received] = [0, 0];
+    // The numbers of the next page to send and to receive.
+    let sent = 0;
+    let received = 0;
     for (let i = 0; i < MAX_PAGES && (sent !== END || received !== END) && !this.#closed; i++) {
       const page = sent === END ? LAST_PAGE : this.#page(peer, scope, sent);
       const request = frame([...uint32(received), scope], page.payload);
@@ -293,6 +310,7 @@ export abstract class ReplicatedStrategy implements Strategy {
     }
   }
 
+  /** Merges the page in a peer's request for a full sync, and returns the requested page. */
   #respond(from: Peer, request: Uint8Array): Uint8Array {
     const { number, payload } = unframe(request, REQUEST_HEAD);
     if (payload.length > 0) this.merge(this.options.codec.decode(payload));
@@ -300,12 +318,14 @@ export abstract class ReplicatedStrategy implements Strategy {
     return frame(uint32(page.next), page.payload);
   }
 
+  /** Encodes the page of a full sync that starts after the first `from` counters. */
   #page(to: Peer, scope: number, from: number): Page {
     const { now, monotonic } = this.now();
     const delta = new Delta(this.replica, now, monotonic, to);
     let number = 0;
     for (const counter of this.replica.counters()) {
-      if (number++ < from || counter.expiresAt <= now) continue;
+      number++;
+      if (number <= from || counter.expiresAt <= now) continue;
       for (const bucket of counter.buckets) {
         if (bucket.expiresAt <= now) continue;
         if (scope === SYNC_ALL) delta.addAll(bucket);
@@ -361,6 +381,7 @@ const MAX_PAGES = 2_000;
 const REQUEST_HEAD = 5;
 const RESPONSE_HEAD = 4;
 
+/** Returns the four bytes of a number, the highest first. */
 function uint32(number: number): readonly number[] {
   return [number >>> 24, (number >>> 16) & 255, (number >>> 8) & 255, number & 255];
 }
@@ -369,6 +390,11 @@ function frame(head: readonly number[], payload: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(head), payload]);
 }
 
+/**
+ * Splits a frame into its page number and the payload after its `head` bytes.
+ *
+ * @throws WireError if the frame is shorter than its head
+ */
 function unframe(
   bytes: Uint8Array,
   head: number,
