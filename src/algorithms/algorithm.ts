@@ -40,6 +40,7 @@ export interface Algorithm<P> {
   policyOf(args: LuaArguments): P | undefined;
 }
 
+/** A policy as the Lua scripts receive it. The meaning of `extra` depends on the algorithm. */
 export type LuaArguments = readonly [code: string, limit: number, periodMs: number, extra: number];
 
 /**
@@ -131,6 +132,7 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
   extraBytes?(state: State): number;
 }
 
+/** The length in milliseconds and the number of the buckets in which replicas count. */
 export interface ReplicaBuckets {
   readonly bucketMs: number;
   readonly bucketCount: number;
@@ -171,6 +173,7 @@ export interface LimitNumbers {
   readonly leaseMs: number;
 }
 
+/** The name of an algorithm in the configuration. */
 export type AlgorithmName = keyof typeof ALGORITHMS;
 
 type Registered = (typeof ALL_ALGORITHMS)[keyof typeof ALL_ALGORITHMS];

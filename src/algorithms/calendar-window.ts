@@ -2,6 +2,7 @@ import { calendarUnitOf, formatRate } from '../core/units.ts';
 import type { CounterAlgorithm } from './algorithm.ts';
 import { fixedWindow } from './fixed-window.ts';
 
+/** A limit for one period of the calendar, such as a month. */
 export interface CalendarWindowPolicy {
   readonly algorithm: 'calendar-window';
   /** Units per period. */
@@ -12,6 +13,7 @@ export interface CalendarWindowPolicy {
   readonly end: number;
 }
 
+/** What a key has used in one period of the calendar. */
 export interface CalendarWindowState {
   /** End of the period, Unix milliseconds. */
   readonly end: number;

@@ -1,6 +1,7 @@
 import { formatDuration } from '../core/units.ts';
 import type { Algorithm } from './algorithm.ts';
 
+/** A limit on the requests that a key may have in flight at the same time. */
 export interface ConcurrencyPolicy {
   readonly algorithm: 'concurrency';
   /** Maximum number of requests in flight. */

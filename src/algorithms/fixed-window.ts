@@ -1,6 +1,7 @@
 import { formatDuration, formatRate } from '../core/units.ts';
 import type { CounterAlgorithm, CounterDecision } from './algorithm.ts';
 
+/** A limit for each window of `windowMs` milliseconds, aligned to Unix time. */
 export interface FixedWindowPolicy {
   readonly algorithm: 'fixed-window';
   /** Units per window. */
@@ -8,6 +9,7 @@ export interface FixedWindowPolicy {
   readonly windowMs: number;
 }
 
+/** What a key has used in the window in which it was last charged. */
 export interface FixedWindowState {
   /** Number of the window since the Unix epoch: floor(time / window). */
   readonly index: number;

@@ -1,6 +1,7 @@
 import { formatDuration, formatRate } from '../core/units.ts';
 import type { CounterAlgorithm, CounterDecision } from './algorithm.ts';
 
+/** A limit for the last `windowMs` milliseconds, which are counted in buckets. */
 export interface SlidingWindowPolicy {
   readonly algorithm: 'sliding-window';
   /** Units per window. */
@@ -10,6 +11,7 @@ export interface SlidingWindowPolicy {
   readonly buckets: number;
 }
 
+/** What a key has used in each bucket of its window. */
 export interface SlidingWindowState {
   /** Number of the current bucket since the Unix epoch: floor(time / bucket length). */
   readonly index: number;

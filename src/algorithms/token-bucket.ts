@@ -1,6 +1,7 @@
 import { formatDuration, formatRate } from '../core/units.ts';
 import type { CounterAlgorithm, CounterDecision } from './algorithm.ts';
 
+/** The size of a token bucket, and the rate at which it is refilled. */
 export interface TokenBucketPolicy {
   readonly algorithm: 'token-bucket';
   /** Units refilled per window, evenly over it. */
@@ -10,6 +11,7 @@ export interface TokenBucketPolicy {
   readonly burst: number;
 }
 
+/** How full the bucket of a key was at one point in time. */
 export interface TokenBucketState {
   /**
    * Units × window in milliseconds, at most burst × window. In this scale, the refill per

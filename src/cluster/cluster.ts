@@ -58,6 +58,7 @@ export interface Receiver {
  */
 export type MemberState = 'alive' | 'suspect' | 'dead' | 'gone';
 
+/** A peer, with the state that this instance believes it to be in. */
 export interface Member extends Peer {
   readonly state: MemberState;
   /** Monotonic milliseconds. */

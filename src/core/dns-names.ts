@@ -3,6 +3,7 @@ import type { Clock, Timer } from './clock.ts';
 import type { Logger } from './logger.ts';
 import { OutageLog } from './logger.ts';
 
+/** Says which name {@link followName} looks up, and how often. */
 export interface DnsNameOptions {
   readonly name: string;
   /** What needs the addresses, for the log. */

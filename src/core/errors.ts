@@ -27,6 +27,7 @@ const ERROR_CATALOG = {
   SLUICE_WIRE_MALFORMED: { exit: 2, text: 'a message from a peer is malformed' },
 } as const;
 
+/** The stable code of an error that users can see, such as `SLUICE_LISTEN`. */
 export type ErrorCode = keyof typeof ERROR_CATALOG;
 
 /** An error that users can see. Its message is one line. */

@@ -9,6 +9,7 @@ import { isBug, reasonOf } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { ErrorLog } from './logger.ts';
 
+/** The settings and dependencies of {@link FileWatcher}. */
 export interface FileWatcherOptions {
   /** A file, or a folder whose files are watched. */
   readonly file: string;

@@ -1,6 +1,7 @@
 /** Keeps events that repeat, such as those that clients can cause, from flooding the log. */
 import type { Clock } from './clock.ts';
 
+/** The settings and dependencies of {@link LogThrottle}. */
 export interface LogThrottleOptions {
   /** The minimum time between two log lines about one subject. */
   readonly intervalMs: number;

@@ -16,6 +16,7 @@ export interface Logger {
 /** Discards all lines. */
 export const silentLogger: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
+/** The settings and dependencies of {@link OutageLog}. */
 export interface OutageLogOptions {
   readonly clock: Clock;
   readonly logger: Logger;

@@ -20,6 +20,10 @@ const MAX_LONG_LAG_MS = 300_000;
 /** Timeouts are in milliseconds. For `requestMs` and `idleMs`, 0 means no limit. */
 export type ReadingLimits = Readonly<ReturnType<typeof readingLimits>>;
 
+/**
+ * Derives the limits for reading requests from the settings of a listener. Times are in
+ * milliseconds, and sizes in bytes.
+ */
 export function readingLimits(options: ServerConfig) {
   const { headersTimeoutMs, requestTimeoutMs, keepAliveTimeoutMs, minBodyRate } = options;
   return {

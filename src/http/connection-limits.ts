@@ -3,6 +3,7 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { ConnectionCloseReason, Telemetry } from '../core/telemetry.ts';
 
+/** The settings and dependencies of {@link ConnectionLimits}. */
 export interface ConnectionLimitsOptions {
   /** For the log. */
   readonly listener: 'gateway' | 'admin';

@@ -34,6 +34,7 @@ export interface UpstreamRequest {
   readonly session: object | undefined;
 }
 
+/** How a request to an upstream has failed, which decides whether it may be sent again. */
 export type FailureKind =
   /** No connection was established: nothing was sent. */
   | 'connect'
@@ -135,6 +136,7 @@ export interface ServerAddress {
   readonly lookup: LookupFunction;
 }
 
+/** The settings of a client that sends requests to one server of an upstream. */
 export interface UpstreamClientOptions {
   /** `http://host:port` or `https://host:port`. */
   readonly origin: string;

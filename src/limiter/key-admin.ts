@@ -58,6 +58,7 @@ export class LimitKeys implements KeyAdmin {
   }
 }
 
+/** Returns the check that a request with this key and a cost of 1 makes for one rate. */
 export function checkOf(limit: Limit, rate: PlannedRate, key: string): Check {
   return {
     limit: limit.name,

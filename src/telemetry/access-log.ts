@@ -4,6 +4,7 @@ import { explainMissingKey } from '../core/missing-key.ts';
 import type { Random } from '../core/random.ts';
 import type { RequestEvent, UpstreamError } from '../core/telemetry.ts';
 
+/** The settings and dependencies of {@link createAccessLog}. */
 export interface AccessLogOptions {
   /**
    * `off`, or the fraction of allowed requests to log. Denied and failed requests are always

@@ -6,6 +6,7 @@ import type { Clock, Timer } from '../core/clock.ts';
 import { systemClock } from '../core/clock.ts';
 import { codeOf, reasonOf } from '../core/errors.ts';
 
+/** Says which lines {@link createLogger} writes, and where to. */
 export interface LoggerOptions {
   readonly level: 'debug' | 'info' | 'warn' | 'error' | 'silent';
   /** A file descriptor or a file's path. Default 1, standard output. */
@@ -13,6 +14,7 @@ export interface LoggerOptions {
   readonly clock?: Clock;
 }
 
+/** The loggers of the process, and control over the buffer that they share. */
 export interface LogSink {
   readonly logger: Logger;
   /** Writes a line of the access log, which ends with a newline, at any level but `silent`. */

@@ -23,6 +23,7 @@ export const LAG_SAMPLE_MS = 20;
 const LAG_SECONDS = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 5];
 const BATCH_CHECKS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
+/** All counters and histograms of a process, by the names that the code uses. */
 export type Families = ReturnType<typeof createFamilies>;
 
 /**

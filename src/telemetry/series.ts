@@ -79,6 +79,7 @@ abstract class SeriesFamily<Series extends Movable> {
 /** The label value of events whose own value is not in the configuration. */
 export const UNDECLARED = 'none';
 
+/** Returns an object that has the result of `create` under each of the names. */
 export function eachOf<K extends string, T>(
   names: readonly K[],
   create: (name: K) => T,
@@ -127,6 +128,7 @@ export function readFamily(type: 'counter' | 'gauge', { name, help, read }: Read
   };
 }
 
+/** One series of a counter: a number that only grows. */
 export class Counter implements Movable {
   readonly labels: readonly string[];
   value = 0;
@@ -151,6 +153,7 @@ export class Counter implements Movable {
   }
 }
 
+/** A counter metric, with one {@link Counter} for each combination of label values. */
 export class CounterFamily extends SeriesFamily<Counter> implements Family {
   readonly type = 'counter';
 
@@ -177,6 +180,7 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
   }
 }
 
+/** One series of a histogram: the number of observations in each bucket, and their sum. */
 export class Histogram implements Movable {
   readonly labels: readonly string[];
   readonly #bounds: readonly number[];
@@ -253,6 +257,7 @@ export class Histogram implements Movable {
   }
 }
 
+/** A copy of the buckets of a histogram, or of the sum of several histograms. */
 export interface HistogramTotals {
   /** Upper bounds of the buckets, ascending, without +Inf. */
   readonly bounds: readonly number[];
@@ -260,6 +265,7 @@ export interface HistogramTotals {
   readonly counts: readonly number[];
 }
 
+/** A histogram metric, with one {@link Histogram} for each combination of label values. */
 export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
   readonly type = 'histogram';
   readonly #bounds: readonly number[];

@@ -9,6 +9,7 @@ import { canonicalIp } from '../../core/ip-address.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Discovery } from './discovery.ts';
 
+/** The settings and dependencies of {@link DnsDiscovery}. */
 export interface DnsDiscoveryOptions {
   /** Resolves to the addresses of all instances. */
   readonly name: string;

@@ -5,6 +5,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Discovery } from './discovery.ts';
 import { parseHostList } from './host-list.ts';
 
+/** The settings and dependencies of {@link FileDiscovery}. */
 export interface FileDiscoveryOptions {
   readonly file: string;
   readonly clock: Clock;

@@ -10,6 +10,7 @@ export interface HostListError {
   readonly hint: string;
 }
 
+/** The valid addresses of a list of hosts, and its invalid lines. */
 export interface HostList {
   /** Each once, in the order of the lines. */
   readonly addresses: readonly string[];

@@ -19,6 +19,7 @@ export interface RegistryStore {
   leave(address: string): Promise<void>;
 }
 
+/** The instances that a store lists after a registration was created or renewed. */
 export interface Registrations {
   /** Including the caller, in no particular order. */
   readonly addresses: readonly string[];
@@ -26,6 +27,7 @@ export interface Registrations {
   readonly joined: boolean;
 }
 
+/** The settings and dependencies of {@link RegistryDiscovery}. */
 export interface RegistryDiscoveryOptions {
   /** `redis` or `etcd`. */
   readonly source: string;

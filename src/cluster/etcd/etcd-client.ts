@@ -28,6 +28,7 @@ export interface EtcdAccess {
     | undefined;
 }
 
+/** The settings and dependencies of {@link EtcdClient}. */
 export interface EtcdClientOptions {
   readonly access: EtcdAccess;
   readonly clock: Clock;

@@ -14,6 +14,7 @@ import {
 /** Maximum number of peers that {@link Dissemination.leave} notifies. They notify the others. */
 const MAX_NOTIFIED = 32;
 
+/** The settings and dependencies of {@link Dissemination}. */
 export interface DisseminationOptions {
   readonly self: Peer;
   readonly channel: Channel;

@@ -39,6 +39,7 @@ interface RelayedPing {
   readonly sequence: number;
 }
 
+/** The settings and dependencies of {@link FailureDetector}. */
 export interface FailureDetectorOptions {
   readonly list: MemberList;
   readonly suspicion: Suspicion;

@@ -41,6 +41,7 @@ interface Seed {
   isCounted: boolean;
 }
 
+/** The settings and dependencies of {@link Join}. */
 export interface JoinOptions {
   readonly self: Peer;
   readonly list: MemberList;

@@ -18,6 +18,7 @@ const REMEMBERED_GONE_MS = 600_000;
 const SWEEP = 4;
 const SWEEP_TICKS = 25;
 
+/** The settings and dependencies of {@link MemberList}. */
 export interface MemberListOptions {
   readonly clock: Clock;
   readonly random: Random;

@@ -19,6 +19,7 @@ const RECENT_MS = 1_000;
 /** Suspects considered in a tick for {@link Suspicion.nextToVerify}, those that expire first. */
 const MAX_LOOKS = 16;
 
+/** The settings and dependencies of {@link Suspicion}. */
 export interface SuspicionOptions {
   readonly list: MemberList;
   readonly clock: Clock;

@@ -8,6 +8,7 @@ import { Reader, Writer } from '../wire/binary.ts';
  * cluster, which is final.
  */
 export const UPDATE_STATES = ['alive', 'suspect', 'dead', 'gone', 'left'] as const;
+/** The state that a membership update reports about an instance. */
 export type UpdateState = (typeof UPDATE_STATES)[number];
 
 /** A membership update: the state of one incarnation of an instance, according to some member. */
@@ -68,6 +69,7 @@ export interface SyncRequest {
   readonly updates: readonly Update[];
 }
 
+/** The answer to a request for the identity of a peer or for its list of members. */
 export interface SyncResponse {
   /** The identity of the responder, which may differ from the requested address. */
   readonly self: Peer;

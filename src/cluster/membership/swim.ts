@@ -33,6 +33,7 @@ const SYNC_TICKS = 50;
  */
 const FEW = 8;
 
+/** The settings and dependencies of {@link Swim}. */
 export interface SwimOptions {
   /** This instance, by the address that peers send to. */
   readonly self: Peer;

@@ -13,6 +13,7 @@ const IDLE_MS = 120_000;
 /** Maximum size of the incomplete frames of all connections in bytes. */
 const MAX_HELD_BYTES = 64 * 1024 ** 2;
 
+/** The settings and dependencies of {@link AcceptedConnection}. */
 export interface AcceptedConnectionOptions {
   readonly clock: Clock;
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;

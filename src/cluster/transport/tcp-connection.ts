@@ -31,6 +31,7 @@ const MAX_BACKOFF_MS = 5_000;
 /** Errors of the system which mean that this process cannot open another socket. */
 const NO_SOCKET_CODES: ReadonlySet<string | undefined> = new Set(['EMFILE', 'ENFILE']);
 
+/** The settings and dependencies of {@link TcpConnection}. */
 export interface TcpConnectionOptions {
   readonly clock: Clock;
   readonly random: Random;

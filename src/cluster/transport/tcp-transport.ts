@@ -14,6 +14,7 @@ import { requestError, sendRequest, TcpConnection } from './tcp-connection.ts';
 import type { Transport, TransportHandler } from './transport.ts';
 import { MAX_REQUEST } from './transport.ts';
 
+/** The settings and dependencies that the transports over TCP and UDP have in common. */
 export interface TransportOptions {
   readonly listen: Address;
   readonly clock: Clock;

@@ -19,6 +19,7 @@ function needsAddress(subject: number, kind: Kind): boolean {
 const REUSE_MS = 1_000;
 const WARN_EVERY_MS = 60_000;
 
+/** The settings and dependencies of {@link Messenger}. */
 export interface MessengerOptions {
   readonly self: Peer;
   /** Shared by all instances of the deployment. */

@@ -28,14 +28,21 @@ export const LLM_REQUEST_PATHS = [
 
 /** In streams, the usage can be in an object that ends or begins the response. */
 const PARENTS = ['usage', 'response.usage', 'message.usage'];
-/**
- * The fields that {@link tokensOf} reads of a response: of OpenAI, its Responses API, Anthropic,
- * and both of OpenAI.
- */
+/** The fields of a response that {@link tokensOf} reads. */
 export const LLM_RESPONSE_PATHS = [
-  ...['prompt_tokens', 'completion_tokens', 'prompt_tokens_details.cached_tokens'],
-  ...['input_tokens', 'output_tokens', 'input_tokens_details.cached_tokens'],
-  ...['cache_read_input_tokens', 'cache_creation_input_tokens', 'total_tokens'],
+  // OpenAI's Chat Completions API
+  'prompt_tokens',
+  'completion_tokens',
+  'prompt_tokens_details.cached_tokens',
+  // OpenAI's Responses API
+  'input_tokens',
+  'output_tokens',
+  'input_tokens_details.cached_tokens',
+  // Anthropic
+  'cache_read_input_tokens',
+  'cache_creation_input_tokens',
+  // Both APIs of OpenAI
+  'total_tokens',
 ].flatMap((name) => PARENTS.map((parent) => `${parent}.${name}`));
 
 /**

@@ -13,6 +13,7 @@ import { listOf, PeerLink } from './peer-link.ts';
 import { PeerStore } from './peer-store.ts';
 import type { Candidates } from './types.ts';
 
+/** The settings and dependencies of {@link LeaderSharing}. */
 export interface LeaderSharingOptions {
   readonly sharing: 'leader' | 'random-leaders';
   readonly channel: Channel;

@@ -26,6 +26,7 @@ import { decide, higherOf, permitsIn, readCounter, saveCounter, unitsIn } from '
 import type { SavedCounter } from './types.ts';
 import { PARTITIONS } from './types.ts';
 
+/** The settings and dependencies of {@link Ledger}. */
 export interface LedgerOptions {
   readonly clock: Clock;
   readonly telemetry: Telemetry;

@@ -18,6 +18,7 @@ export type Answer<Reply = Json> =
   | { readonly result: 'moved'; readonly leader: string }
   | { readonly result: 'failed'; readonly reason: string };
 
+/** The settings and dependencies of {@link PeerCalls}. */
 export interface PeerCallsOptions {
   readonly membership: Membership;
   readonly link: PeerLink;

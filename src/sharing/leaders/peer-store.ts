@@ -29,6 +29,7 @@ import type { Answer, Call } from './peer-calls.ts';
 import { PeerCalls } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
 
+/** The settings and dependencies of {@link PeerStore}. */
 export interface PeerStoreOptions {
   readonly membership: Membership;
   readonly link: PeerLink;

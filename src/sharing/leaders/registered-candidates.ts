@@ -8,6 +8,7 @@ import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
 import type { Candidates } from './types.ts';
 
+/** The settings and dependencies of {@link RegisteredCandidates}. */
 export interface RegisteredCandidatesOptions {
   readonly store: RegistryStore;
   readonly membership: Membership;

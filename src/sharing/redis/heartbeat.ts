@@ -4,6 +4,7 @@ import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
 
+/** The settings and dependencies of {@link Heartbeat}. */
 export interface HeartbeatOptions {
   readonly clock: Clock;
   readonly runner: ScriptRunner;

@@ -11,6 +11,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { LuaScript } from './lua-script.ts';
 import { replyIn } from './redis-errors.ts';
 
+/** The settings and dependencies of a connection to Redis. */
 export interface ConnectionOptions {
   readonly access: RedisAccess;
   /** Timeout that callers apply to commands, in milliseconds. */

@@ -37,4 +37,5 @@ export function redisKeys(prefix: string) {
   };
 }
 
+/** The names that Sluice uses in Redis, as {@link redisKeys} builds them. */
 export type RedisKeys = Readonly<ReturnType<typeof redisKeys>>;

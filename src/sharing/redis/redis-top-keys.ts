@@ -7,6 +7,7 @@ import { addUpTops } from '../../telemetry/top-summary.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';
 
+/** The settings and dependencies of {@link RedisTopKeys}. */
 export interface RedisTopKeysOptions
   extends Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> {
   /** Host name of this machine. */

@@ -16,6 +16,7 @@ import { denialAfter, repeatDenial } from './denial.ts';
 import { Lease, leaseBucketOf } from './lease.ts';
 import type { SettleQueue } from './settle-queue.ts';
 
+/** The settings and dependencies of {@link Accounts}. */
 export interface AccountsOptions {
   readonly clock: Clock;
   readonly telemetry: Telemetry;

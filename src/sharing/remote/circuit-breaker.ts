@@ -4,6 +4,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 /** Requests pass while the circuit is `closed`. It is `half_open` while a probe is running. */
 export type CircuitState = 'closed' | 'open' | 'half_open';
 
+/** The settings and dependencies of a {@link CircuitBreaker}. */
 export interface CircuitOptions {
   readonly clock: Clock;
   /** Number of consecutive failures that open the circuit. */

@@ -59,6 +59,7 @@ export interface CounterStore {
   announceReset(counter: string): Promise<void>;
 }
 
+/** The section of the configuration that has the settings of a store. */
 export type StoreSection = 'redis' | 'peers';
 
 /** Names a counter, and says how it counts. A store keeps no configuration of its own. */

@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import type { Check, Decision } from '../strategy.ts';
 import type { SettleQueue } from './settle-queue.ts';
 
+/** The settings and dependencies of {@link Permits}. */
 export interface PermitsOptions {
   readonly clock: Clock;
   readonly queue: SettleQueue;

@@ -20,6 +20,7 @@ import { isTimeout, replyInTime } from './store-errors.ts';
 import type { RequestGroup } from './store-node.ts';
 import { StoreNode } from './store-node.ts';
 
+/** The settings and dependencies of {@link RemoteStrategy}. */
 export interface RemoteStrategyOptions extends TimedStore {
   readonly sharing: SharingName;
   readonly telemetry: Telemetry;

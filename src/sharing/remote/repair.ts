@@ -11,6 +11,7 @@ import { NO_RECOVERY } from './counter-store.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, MalformedReplyError, replyInTime, SlotMovingError } from './store-errors.ts';
 
+/** The settings and dependencies of {@link Repair}. */
 export interface RepairOptions extends TimedStore {
   readonly telemetry: Telemetry;
   readonly accounts: Accounts;

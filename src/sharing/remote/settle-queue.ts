@@ -4,6 +4,7 @@ import type { CounterWithPolicy, Settlement } from './counter-store.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, replyInTime, SlotMovingError } from './store-errors.ts';
 
+/** The settings and dependencies of {@link SettleQueue}. */
 export interface SettleQueueOptions extends TimedStore {
   /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;

@@ -25,6 +25,7 @@ export interface RequestGroup extends CheckGroup {
   readonly deadline: number | undefined;
 }
 
+/** The settings and dependencies of {@link StoreNode}. */
 export interface StoreNodeOptions extends TimedStore {
   readonly telemetry: Telemetry;
   readonly logger: Logger;

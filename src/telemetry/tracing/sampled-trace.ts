@@ -10,6 +10,7 @@ import type { Attributes, Span, SpanExporter } from './span-exporter.ts';
 import type { Ids, TraceContext } from './trace-context.ts';
 import { traceFields } from './trace-context.ts';
 
+/** The identity and start of a trace, and the exporter that receives its spans. */
 export interface SampledTraceOptions {
   readonly traceId: string;
   readonly caller: TraceContext | undefined;

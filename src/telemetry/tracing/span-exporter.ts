@@ -14,6 +14,7 @@ import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 
+/** What a {@link SpanExporter} needs from the process, and how it names the process in spans. */
 export interface SpanExporterDeps {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
@@ -41,6 +42,7 @@ export interface Span {
   readonly attributes: Attributes;
 }
 
+/** The attributes of a span, by their names in OpenTelemetry. */
 export type Attributes = Record<string, string | number | string[]>;
 
 const KINDS = {
