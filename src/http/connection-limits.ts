@@ -1,15 +1,16 @@
 /** Protects a listener from clients that open too many connections or hold too much memory. */
+import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { ConnectionCloseReason, Telemetry } from '../core/telemetry.ts';
 
 /** The settings and dependencies of {@link ConnectionLimits}. */
 export interface ConnectionLimitsOptions {
-  /** For the log. */
+  /** The name of the listener in the log. */
   readonly listener: 'gateway' | 'admin';
   readonly maxConnections: number;
   readonly maxConnectionsPerClient: number;
-  /** For the log: a hint for the operator when a client reaches its limit. */
+  /** The hint that is logged for the operator when a client reaches its limit. */
   readonly clientHint: string | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -17,7 +18,7 @@ export interface ConnectionLimitsOptions {
   readonly closed: (reason: ConnectionCloseReason) => void;
 }
 
-type Limit = 'client_limit' | 'total_limit';
+type ReachedLimit = 'client_limit' | 'total_limit';
 
 /** The minimum time between two warnings about the same limit. */
 const LOG_INTERVAL_MS = 10_000;
@@ -33,6 +34,7 @@ export class OpenConnection {
    * connection is closed.
    */
   isOverLimit = false;
+  /** The neighbors in the list of idle connections, which is ordered by the start of idleness. */
   previous: OpenConnection | undefined = undefined;
   next: OpenConnection | undefined = undefined;
   idle = false;
@@ -44,17 +46,17 @@ export class OpenConnection {
     this.close = close;
   }
 
-  /** A request has begun. */
+  /** Marks the connection as busy with a request, so that it is not closed to make room. */
   begin(): void {
-    if (this.idle) this.#limits.unlink(this);
+    if (this.idle) this.#limits.markBusy(this);
   }
 
-  /** The request is over. */
+  /** Marks the connection as idle, because its request is over. */
   end(): void {
-    if (!this.idle && this.open) this.#limits.append(this);
+    if (!this.idle && this.open) this.#limits.markIdle(this);
   }
 
-  /** The connection is closed. Idempotent. */
+  /** Stops counting the connection, because it is closed. Further calls do nothing. */
   remove(): void {
     this.#limits.remove(this);
   }
@@ -70,12 +72,12 @@ export class OpenConnection {
  */
 export class ConnectionLimits {
   readonly #options: ConnectionLimitsOptions;
-  readonly #clients = new Map<string, number>();
+  readonly #countByClient = new Map<string, number>();
   /** Ends of the list of idle connections. */
   #longestIdle: OpenConnection | undefined = undefined;
   #latestIdle: OpenConnection | undefined = undefined;
   #size = 0;
-  readonly #loggedAt: Record<Limit, number> = {
+  readonly #loggedAt: Record<ReachedLimit, number> = {
     client_limit: Number.NEGATIVE_INFINITY,
     total_limit: Number.NEGATIVE_INFINITY,
   };
@@ -92,18 +94,21 @@ export class ConnectionLimits {
   add(client: string | undefined, close: () => void): OpenConnection {
     const { maxConnections, maxConnectionsPerClient } = this.#options;
     const connection = new OpenConnection(this, client, close);
-    const own = client === undefined ? 0 : (this.#clients.get(client) ?? 0);
-    if (own >= maxConnectionsPerClient)
+    const clientCount = client === undefined ? 0 : (this.#countByClient.get(client) ?? 0);
+    if (clientCount >= maxConnectionsPerClient)
       connection.isOverLimit = !this.#makeRoom('client_limit', client);
     else if (this.#size >= maxConnections)
       connection.isOverLimit = !this.#makeRoom('total_limit', undefined);
+
     this.#size++;
-    if (client !== undefined) this.#clients.set(client, (this.#clients.get(client) ?? 0) + 1);
-    this.append(connection);
+    if (client !== undefined)
+      this.#countByClient.set(client, (this.#countByClient.get(client) ?? 0) + 1);
+    this.markIdle(connection);
     return connection;
   }
 
-  append(connection: OpenConnection): void {
+  /** Appends a busy or new connection to the list of idle connections. */
+  markIdle(connection: OpenConnection): void {
     connection.idle = true;
     connection.previous = this.#latestIdle;
     if (this.#latestIdle === undefined) this.#longestIdle = connection;
@@ -111,7 +116,8 @@ export class ConnectionLimits {
     this.#latestIdle = connection;
   }
 
-  unlink(connection: OpenConnection): void {
+  /** Takes an idle connection out of the list of idle connections. */
+  markBusy(connection: OpenConnection): void {
     const { previous, next } = connection;
     if (previous === undefined) this.#longestIdle = next;
     else previous.next = next;
@@ -122,39 +128,44 @@ export class ConnectionLimits {
     connection.idle = false;
   }
 
+  /** Stops counting a connection. Further calls do nothing. */
   remove(connection: OpenConnection): void {
     if (!connection.open) return;
     connection.open = false;
-    if (connection.idle) this.unlink(connection);
+    if (connection.idle) this.markBusy(connection);
     this.#size--;
     const { client } = connection;
     if (client === undefined) return;
-    const left = (this.#clients.get(client) ?? 1) - 1;
-    if (left === 0) this.#clients.delete(client);
-    else this.#clients.set(client, left);
+
+    const count = this.#countByClient.get(client);
+    assert(count !== undefined, 'an open connection is counted for its client');
+    if (count === 1) this.#countByClient.delete(client);
+    else this.#countByClient.set(client, count - 1);
   }
 
   /**
-   * Closes the longest-idle connection, of `client` if given.
-   * @returns whether there was one
+   * Closes the connection that has been idle the longest, among the connections of `client` if a
+   * client is given. Returns false if no such connection is idle.
    */
-  #makeRoom(limit: Limit, client: string | undefined): boolean {
+  #makeRoom(limit: ReachedLimit, client: string | undefined): boolean {
     let connection = this.#longestIdle;
     while (connection !== undefined && client !== undefined && connection.client !== client)
       connection = connection.next;
     this.#log(limit, client, connection !== undefined);
     if (connection === undefined) return false;
+
     connection.remove();
     connection.close();
     this.#options.closed(limit);
     return true;
   }
 
-  #log(limit: Limit, client: string | undefined, hasRoom: boolean): void {
+  #log(limit: ReachedLimit, client: string | undefined, hasRoom: boolean): void {
     const { clock, logger, listener, maxConnections, maxConnectionsPerClient } = this.#options;
     const now = clock.monotonic();
     if (now - this.#loggedAt[limit] < LOG_INTERVAL_MS) return;
     this.#loggedAt[limit] = now;
+
     const max = limit === 'client_limit' ? maxConnectionsPerClient : maxConnections;
     const hint = limit === 'client_limit' ? this.#options.clientHint : undefined;
     const who = limit === 'client_limit' ? 'a client has' : 'clients have';
@@ -179,10 +190,10 @@ interface Connection {
 /** Heap bytes of an idle connection. */
 const CONNECTION_BYTES = 6_000;
 /**
- * Part of the limit. After receiving that much, connections are checked; if they exceed the limit,
- * that much is freed.
+ * Connections are checked whenever this fraction of the limit has been received. If they exceed the
+ * limit, memory is freed until this fraction of the limit is available again.
  */
-const STEP = 1 / 8;
+const CHECK_FRACTION = 1 / 8;
 
 /**
  * Limits the total memory of all client connections. Over the limit, it closes connections of the
@@ -192,47 +203,50 @@ const STEP = 1 / 8;
  * eighth of the limit has been received since the last check.
  */
 export class ConnectionMemory {
-  readonly #limit: number;
+  readonly #maxBytes: number;
   readonly #connections: Iterable<Connection>;
   readonly #telemetry: Telemetry;
-  #unchecked = 0;
+  #uncheckedBytes = 0;
 
-  constructor(limit: number, connections: Iterable<Connection>, telemetry: Telemetry) {
-    this.#limit = limit;
+  constructor(maxBytes: number, connections: Iterable<Connection>, telemetry: Telemetry) {
+    this.#maxBytes = maxBytes;
     this.#connections = connections;
     this.#telemetry = telemetry;
   }
 
   /** Accounts for received bytes that may be buffered now. */
   added(bytes: number): void {
-    this.#unchecked += bytes;
-    if (this.#unchecked > this.#limit * STEP) this.check();
+    this.#uncheckedBytes += bytes;
+    if (this.#uncheckedBytes > this.#maxBytes * CHECK_FRACTION) this.check();
   }
 
+  /** Sums up the memory of all connections, and evicts connections if it exceeds the limit. */
   check(): void {
-    this.#unchecked = 0;
+    this.#uncheckedBytes = 0;
     let total = 0;
     for (const connection of this.#connections) total += CONNECTION_BYTES + connection.buffered;
-    if (total > this.#limit) this.#free(total - this.#limit * (1 - STEP));
+    if (total > this.#maxBytes) this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION));
   }
 
+  /** Evicts connections, first the largest of the client that holds the most memory. */
   #free(bytes: number): void {
-    const all: { connection: Connection; bytes: number }[] = [];
-    const clients = new Map<string, number>();
+    const usages: { connection: Connection; bytes: number; client: { bytes: number } }[] = [];
+    const clients = new Map<string, { bytes: number }>();
     for (const connection of this.#connections) {
       const held = CONNECTION_BYTES + connection.buffered;
-      all.push({ connection, bytes: held });
-      clients.set(connection.peer, (clients.get(connection.peer) ?? 0) + held);
+      const client = clients.get(connection.peer) ?? { bytes: 0 };
+      client.bytes += held;
+      clients.set(connection.peer, client);
+      usages.push({ connection, bytes: held, client });
     }
-    const ofClient = (each: { connection: Connection }): number =>
-      clients.get(each.connection.peer) ?? 0;
-    all.sort((a, b) => ofClient(b) - ofClient(a) || b.bytes - a.bytes);
+    usages.sort((a, b) => b.client.bytes - a.client.bytes || b.bytes - a.bytes);
+
     let left = bytes;
-    for (const each of all) {
+    for (const usage of usages) {
       if (left <= 0) return;
       this.#telemetry.connectionClosed('memory');
-      each.connection.evict(left);
-      left -= each.bytes;
+      usage.connection.evict(left);
+      left -= usage.bytes;
     }
   }
 }

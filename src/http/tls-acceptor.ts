@@ -16,8 +16,8 @@ import { HTTP_ERRORS } from './http-errors.ts';
 import { HeldBytes } from './http2/held-bytes.ts';
 
 /**
- * All suites of TLS 1.3, and those of TLS 1.2 that have forward secrecy and are allowed in HTTP/2
- * (RFC 9113, 9.2.2).
+ * All cipher suites of TLS 1.3, and the suites of TLS 1.2 that have forward secrecy and are allowed
+ * in HTTP/2 (RFC 9113, 9.2.2).
  */
 const CIPHERS = [
   'TLS_AES_128_GCM_SHA256',
@@ -30,16 +30,18 @@ const CIPHERS = [
   'ECDHE-ECDSA-CHACHA20-POLY1305',
   'ECDHE-RSA-CHACHA20-POLY1305',
 ].join(':');
+/** OpenSSL accepts at most this many bytes as the context of a session ID. */
+const SESSION_CONTEXT_LENGTH = 32;
 
 /**
  * Accepts TLS connections with the certificates of one configuration. A changed configuration gets
- * a new acceptor, so that open connections keep theirs.
+ * a new acceptor, so that open connections keep their certificates.
  */
 export class TlsAcceptor {
   readonly #server: Server;
   /**
-   * By the addresses of their connections, because `Server` does not tell which one a `TLSSocket`
-   * belongs to.
+   * The pending handshakes by the addresses of their connections, because `Server` does not tell
+   * which connection a `TLSSocket` belongs to.
    */
   readonly #handshakes = new Map<string, TlsHandshake>();
 
@@ -59,6 +61,7 @@ export class TlsAcceptor {
       ticketKeys,
       ...(tls.certificates.length > 1 && { SNICallback: chooseContext(tls) }),
     });
+
     const requiresCertificate = clientCa !== undefined && clientAuth === 'required';
     server.on('secureConnection', (socket) =>
       this.#handshakes.get(addressesOf(socket))?.succeeded(socket, requiresCertificate),
@@ -91,7 +94,7 @@ export class TlsAcceptor {
   }
 }
 
-/** Unique among open connections. */
+/** Returns a text that identifies a connection among all open connections. */
 function addressesOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
@@ -105,7 +108,7 @@ function contextOptions({ cert, key }: Certificate, clientCa: string | undefined
     ca: clientCa,
     // Sessions end when the authorities change, because a resumed one would skip the check of its
     // certificate.
-    sessionIdContext: hash('sha256', clientCa ?? '').slice(0, 32),
+    sessionIdContext: hash('sha256', clientCa ?? '').slice(0, SESSION_CONTEXT_LENGTH),
     ciphers: CIPHERS,
     // Clients know best which cipher is fast on their hardware.
     honorCipherOrder: false,
@@ -116,6 +119,7 @@ function contextOptions({ cert, key }: Certificate, clientCa: string | undefined
   } as const;
 }
 
+/** Returns the certificate of the client, if it has sent a certificate that is trusted. */
 function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
   const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
   if (certificate === undefined) return undefined;
@@ -138,6 +142,7 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
   for (const certificate of certificates) {
     for (const host of certificate.hosts) if (!byHost.has(host)) byHost.set(host, certificate);
   }
+
   const contexts = new Map<Certificate, SecureContext>();
   return (
     servername: string,
@@ -150,6 +155,7 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
       choose(null);
       return;
     }
+
     let context = contexts.get(certificate);
     if (context === undefined) {
       context = createSecureContext(contextOptions(certificate, clientCa));
@@ -160,10 +166,10 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
 }
 
 /**
- * The first bytes are an HTTP/1.x request, or anything else that is not TLS, such as a PROXY
- * header.
+ * OpenSSL reports these errors if the first bytes are not TLS, but for example an HTTP/1.x request
+ * or a PROXY header.
  */
-const WITHOUT_TLS: ReadonlySet<string | undefined> = new Set([
+const NOT_TLS_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
   'ERR_SSL_HTTP_REQUEST',
   'ERR_SSL_WRONG_VERSION_NUMBER',
 ]);
@@ -178,7 +184,7 @@ class TlsHandshake implements ConnectionProtocol {
   readonly #timer: ArrivalTimer;
   readonly closed: () => void;
 
-  /** @param ended the handshake has ended, or the connection is closed */
+  /** @param ended called when the handshake has ended, or the connection is closed */
   constructor(
     client: ClientConnection,
     owner: ConnectionOwner,
@@ -192,25 +198,29 @@ class TlsHandshake implements ConnectionProtocol {
     this.closed = ended;
   }
 
+  /** Continues the encrypted connection with the version of HTTP that the client has chosen. */
   succeeded(socket: TLSSocket, requiresCertificate: boolean): void {
     const client = this.#client;
     this.closed();
     socket.allowHalfOpen = true;
     joinRecords(socket, this.#owner.clock);
     client.encrypt(socket);
+
     client.certificate = certificateOf(socket);
     if (requiresCertificate && client.certificate === undefined)
       client.refusal = HTTP_ERRORS.clientCertificate;
+
     if (socket.alpnProtocol === 'h2') this.#owner.startHttp2(client, undefined);
     else this.#startHttp1(client);
   }
 
-  /** Node.js closes the connection afterwards. */
+  /** Reports a failed handshake. Node.js closes the connection afterwards. */
   failed(error: Error & { readonly code?: string }): void {
     this.closed();
     // Health checks of load balancers and port scanners disconnect without a handshake.
     if (error.code === 'ECONNRESET') return;
-    if (WITHOUT_TLS.has(error.code)) this.#client.reject(HTTP_ERRORS.plainHttp, this.#owner);
+    if (NOT_TLS_ERROR_CODES.has(error.code))
+      this.#client.reject(HTTP_ERRORS.plainHttp, this.#owner);
     else this.#owner.telemetry.connectionClosed('tls');
   }
 
@@ -244,21 +254,23 @@ const RECORDS_PER_TURN = 64;
 function joinRecords(socket: TLSSocket, clock: Clock): void {
   const push = socket.push.bind(socket);
   const held = new HeldBytes();
-  let count = 0;
+  let recordsInTurn = 0;
+
   const release = (): void => {
     for (let chunk = held.shift(); chunk !== undefined; chunk = held.shift())
       if (!socket.destroyed) push(chunk);
   };
   const turnEnded = (): void => {
-    count = 0;
+    recordsInTurn = 0;
     release();
   };
+
   socket.push = (chunk: Buffer | null): boolean => {
-    count++;
-    if (count === 1) clock.endOfTurn(turnEnded);
+    recordsInTurn++;
+    if (recordsInTurn === 1) clock.endOfTurn(turnEnded);
     else if (chunk !== null && chunk.length < SMALL_RECORD_BYTES) {
       held.push(chunk);
-      return count < RECORDS_PER_TURN;
+      return recordsInTurn < RECORDS_PER_TURN;
     }
     release();
     return push(chunk);

@@ -2,21 +2,25 @@
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { quickConfig } from '../config/quick-config.ts';
+import type { Clock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { loadWarmUpCalls, warmUpConfig } from '../envoy/warm-up-calls.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
 
-/** With a single gateway, V8 would compile code for this one only, and again for the next. */
+/**
+ * With a single gateway, V8 would specialize code for it, and compile again for the real gateway.
+ */
 const GATEWAYS = 4;
+/** The time for which requests are sent before they are counted. */
 const ROUND_MS = 225;
 /** V8 compiles code after a number of calls, so a busy machine needs more than one round. */
 const MIN_REQUESTS_PER_GATEWAY = 250;
 /** Limits the delay of the start to about nine seconds. */
 const MAX_ROUNDS_PER_GATEWAY = 10;
 const CONNECTIONS = 16;
-/** `exclusive`: other workers do not accept connections to it. */
+/** The listeners are `exclusive`, so that other workers do not accept their connections. */
 const LOOPBACK = { host: '127.0.0.1', port: 0, exclusive: true };
 const REQUEST =
   'GET /warm-up?a=b HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: sluice\r\n\r\n';
@@ -30,10 +34,12 @@ const RESPONSE = 'HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length:
  */
 export async function warmUp(options: DataPlaneOptions): Promise<void> {
   if (process.env['SLUICE_WARM_UP'] === 'off') return;
+
   const { clock, logs, config } = options;
   const logger = logs.logger.child({}, { level: 'silent' });
   const upstream = createServer((socket) => void respond(socket, () => RESPONSE));
   let requests = 0;
+
   try {
     await new Promise<void>((resolve, reject) =>
       upstream.once('error', reject).listen(LOOPBACK, resolve),
@@ -41,35 +47,21 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
     const origin = `http://127.0.0.1:${(upstream.address() as AddressInfo).port}`;
     const quick = quickConfig({ upstream: origin, limit: '1000000/1s', env: {} });
     if ('errors' in quick) throw new Error(quick.errors.join());
+
+    const proxyConfig = { ...quick.config, listen: LOOPBACK, log: config.log };
     for (let i = 0; i < GATEWAYS; i++) {
-      // Envoy waits only 20 ms, so one gateway gets its calls even if there are routes.
+      // Envoy waits only 20 ms, so one gateway gets Envoy's calls even if there are routes.
       const service = i === 0 || config.routes.length === 0 ? config.rateLimitService : undefined;
-      const callOf = service && (await loadWarmUpCalls());
-      const ofProxy = { ...quick.config, listen: LOOPBACK, log: config.log };
+      const requestOf = service ? await loadWarmUpCalls() : () => REQUEST;
       const dataPlane = await DataPlane.create({
         ...options,
-        config: service ? warmUpConfig(ofProxy, service) : ofProxy,
+        config: service ? warmUpConfig(proxyConfig, service) : proxyConfig,
         logs: { ...logs, logger, writeAccess: () => {} },
         supervisorStrategies: undefined,
       });
       const { port } = await dataPlane.listen();
-      const enoughRequests = requests + MIN_REQUESTS_PER_GATEWAY;
-      const clients = Array.from({ length: CONNECTIONS }, () => {
-        let calls = 0;
-        const next = (): string => {
-          requests++;
-          return callOf === undefined ? REQUEST : callOf(calls++);
-        };
-        const client = respond(connect(port, LOOPBACK.host), next);
-        client.write(next(), 'latin1');
-        return client;
-      });
 
-      for (let round = 0; round < MAX_ROUNDS_PER_GATEWAY && requests < enoughRequests; round++) {
-        await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
-      }
-
-      for (const client of clients) client.destroy();
+      requests += await sendRequests(port, requestOf, clock);
       await dataPlane.drain();
       await dataPlane.close();
     }
@@ -79,6 +71,40 @@ export async function warmUp(options: DataPlaneOptions): Promise<void> {
     logs.logger.debug({ reason: reasonOf(error) }, 'warm-up failed');
   }
   upstream.close();
+}
+
+/**
+ * Keeps the gateway at `port` busy for one round, or for more rounds if too few requests were sent.
+ * Resolves with the number of requests.
+ *
+ * @param requestOf returns the text of a request, given its index on the connection
+ */
+async function sendRequests(
+  port: number,
+  requestOf: (index: number) => string,
+  clock: Clock,
+): Promise<number> {
+  let requests = 0;
+  const clients = Array.from({ length: CONNECTIONS }, () => {
+    let sentOnConnection = 0;
+    const nextRequest = (): string => {
+      const request = requestOf(sentOnConnection);
+      sentOnConnection++;
+      requests++;
+      return request;
+    };
+    const client = respond(connect(port, LOOPBACK.host), nextRequest);
+    client.write(nextRequest(), 'latin1');
+    return client;
+  });
+
+  for (let round = 0; round < MAX_ROUNDS_PER_GATEWAY; round++) {
+    if (requests >= MIN_REQUESTS_PER_GATEWAY) break;
+    await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+  }
+
+  for (const client of clients) client.destroy();
+  return requests;
 }
 
 /** Writes the next text whenever data arrives. */

@@ -9,7 +9,7 @@ import { codeOf, reasonOf } from '../core/errors.ts';
 /** Says which lines {@link createLogger} writes, and where to. */
 export interface LoggerOptions {
   readonly level: 'debug' | 'info' | 'warn' | 'error' | 'silent';
-  /** A file descriptor or a file's path. Default 1, standard output. */
+  /** A file descriptor or the path of a file. The default is standard output. */
   readonly destination?: number | string;
   readonly clock?: Clock;
 }
@@ -23,29 +23,39 @@ export interface LogSink {
   flush(): void;
   /** Flushes, and drops all further lines. */
   close(): void;
-  /** Number of lines lost: the reader was too slow or has left, or the disk was full. */
+  /** Returns the number of lines that were lost to a slow or absent reader, or a full disk. */
   dropped(): number;
 }
+
+const STANDARD_OUTPUT = 1;
 
 /**
  * Fields that are redacted at the top of a line and one level below, in case they are logged by
  * mistake.
  */
-const SECRETS = ['authorization', 'cookie', 'password', 'secret', 'token', 'headers', 'key'];
+const SECRET_FIELDS = ['authorization', 'cookie', 'password', 'secret', 'token', 'headers', 'key'];
 
 /**
  * Creates the loggers of the process, which write lines of JSON. The buffer is also written when
  * the process exits.
+ *
+ * @throws if the destination is a file that cannot be opened
  */
 export function createLogger(options: LoggerOptions): LogSink {
-  const writer = new LogWriter(options.destination ?? 1, options.clock ?? systemClock);
+  const writer = new LogWriter(
+    options.destination ?? STANDARD_OUTPUT,
+    options.clock ?? systemClock,
+  );
   const logger = pino(
     {
       base: null,
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label: string) => ({ level: label }) },
       level: options.level,
-      redact: { paths: [...SECRETS, ...SECRETS.map((name) => `*.${name}`)], censor: '[redacted]' },
+      redact: {
+        paths: [...SECRET_FIELDS, ...SECRET_FIELDS.map((name) => `*.${name}`)],
+        censor: '[redacted]',
+      },
       serializers: { err: describeError, error: describeError },
     },
     writer,
@@ -59,7 +69,7 @@ export function createLogger(options: LoggerOptions): LogSink {
   };
 }
 
-/** Name, code and a one-line reason, without stack and without passwords in URLs. */
+/** Returns the name, code and reason of an error, without its stack and passwords in URLs. */
 function describeError(error: unknown): object {
   const reason = reasonOf(error).replace(/\/\/[^/@\s]*@/g, '//[redacted]@');
   if (!(error instanceof Error)) return { reason };
@@ -71,14 +81,14 @@ function describeError(error: unknown): object {
  * and Linux never mixes writes of up to 4,096 bytes to a pipe, and of up to 32 KiB to a socket or
  * file.
  */
-const PIPE_BATCH = 4_000;
-const BATCH = 32_000;
+const PIPE_BATCH_CHARACTERS = 4_000;
+const BATCH_CHARACTERS = 32_000;
 /** Maximum time that a line stays in the buffer. */
-const FLUSH_MS = 250;
+const FLUSH_INTERVAL_MS = 250;
 /** Lines that do not fit into the buffer are dropped. */
-const MAX_CHARACTERS = 16 * 1024 * 1024;
+const MAX_BUFFERED_CHARACTERS = 16 * 1024 * 1024;
 /** How long a synchronous flush waits for a slow reader. */
-const TIMEOUT_MS = 1_000;
+const FLUSH_TIMEOUT_MS = 1_000;
 const RETRY_MS = 10;
 
 /**
@@ -87,7 +97,7 @@ const RETRY_MS = 10;
  *
  * Pino's own writer (sonic-boom 4) retries its last flush forever if the disk is full or the reader
  * of a pipe has left, so that `sluice | head` would not end. A line of the access log costs the
- * event loop 2.2 µs here, and 4.3 µs there.
+ * event loop 2.2 µs with this class, and 4.3 µs with sonic-boom.
  */
 class LogWriter {
   readonly #clock: Clock;
@@ -95,12 +105,12 @@ class LogWriter {
   readonly #ownsFd: boolean;
   readonly #isPipe: boolean;
   readonly #timer: Timer;
-  /** Waiting for their write. The last one still takes lines. */
+  /** The batches that wait to be written. The last batch still takes lines. */
   readonly #batches: string[] = [];
   #characters = 0;
   /** The monotonic time at which the current write started, if a write is in progress. */
   #writingSince: number | undefined;
-  #ended = false;
+  #isEnded = false;
   #dropped = 0;
 
   /**
@@ -113,7 +123,7 @@ class LogWriter {
     if (typeof destination === 'string') this.#fd = openSync(destination, 'a');
     else this.#fd = this.#isPipe ? reopenNonBlocking(destination) : destination;
     this.#ownsFd = this.#fd !== destination;
-    this.#timer = clock.every(FLUSH_MS, () => this.#start());
+    this.#timer = clock.every(FLUSH_INTERVAL_MS, () => this.#startWriting());
     process.on('exit', this.flush);
   }
 
@@ -121,61 +131,73 @@ class LogWriter {
     return this.#dropped;
   }
 
-  /** @param line with its newline */
+  /** Adds a line, which must end with a newline. Drops the line if the buffer is full. */
   write(line: string): void {
-    if (this.#ended || this.#characters + line.length > MAX_CHARACTERS) {
+    if (this.#isEnded || this.#characters + line.length > MAX_BUFFERED_CHARACTERS) {
       this.#dropped++;
       return;
     }
+
     this.#characters += line.length;
     const last = this.#batches.at(-1);
-    if (last === undefined || last.length + line.length > (this.#isPipe ? PIPE_BATCH : BATCH)) {
-      this.#batches.push(line);
-      if (last !== undefined) this.#start();
-    } else this.#batches[this.#batches.length - 1] = last + line;
+    const maxBatch = this.#isPipe ? PIPE_BATCH_CHARACTERS : BATCH_CHARACTERS;
+    if (last !== undefined && last.length + line.length <= maxBatch) {
+      this.#batches[this.#batches.length - 1] = last + line;
+      return;
+    }
+
+    this.#batches.push(line);
+    // The previous batch is full.
+    if (last !== undefined) this.#startWriting();
   }
 
+  /** Writes all batches synchronously. Gives up if the reader takes longer than a second. */
   readonly flush = (): void => {
     const now = this.#clock.monotonic();
-    if (this.#writingSince !== undefined && now - this.#writingSince > TIMEOUT_MS) return;
-    let bytes = this.#take();
+    if (this.#writingSince !== undefined && now - this.#writingSince > FLUSH_TIMEOUT_MS) return;
+
+    let bytes = this.#takeBatch();
     while (bytes.length > 0) {
       try {
         bytes = bytes.subarray(writeSync(this.#fd, bytes));
-        if (bytes.length === 0) bytes = this.#take();
+        if (bytes.length === 0) bytes = this.#takeBatch();
       } catch (error) {
-        if (!isBusy(error) || this.#clock.monotonic() - now > TIMEOUT_MS) {
-          this.#lost(error, bytes.toString() + this.#batches.splice(0).join(''));
+        if (!isBusy(error) || this.#clock.monotonic() - now > FLUSH_TIMEOUT_MS) {
+          this.#countLostLines(error, bytes.toString() + this.#batches.splice(0).join(''));
           this.#characters = 0;
           return;
         }
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
+        blockThread(RETRY_MS);
       }
     }
   };
 
   close(): void {
     this.flush();
-    this.#ended = true;
+    this.#isEnded = true;
     this.#timer.cancel();
     process.off('exit', this.flush);
     if (this.#ownsFd && this.#writingSince === undefined) closeSync(this.#fd);
   }
 
-  #start(): void {
-    if (this.#writingSince !== undefined || this.#ended) return;
-    const bytes = this.#take();
+  /** Starts to write the oldest batch, unless a write is in progress. */
+  #startWriting(): void {
+    if (this.#writingSince !== undefined || this.#isEnded) return;
+    const bytes = this.#takeBatch();
     if (bytes.length === 0) return;
-    const written =
-      this.#isPipe && this.#ownsFd && this.#batches.length < 2 ? this.#writeAtOnce(bytes) : 0;
+
+    const isNonBlockingPipe = this.#isPipe && this.#ownsFd;
+    const hasBacklog = this.#batches.length > 1;
+    const written = isNonBlockingPipe && !hasBacklog ? this.#writeAtOnce(bytes) : 0;
     if (written === bytes.length) return;
+
     this.#writingSince = this.#clock.monotonic();
-    this.#write(bytes.subarray(written));
+    this.#writeInBackground(bytes.subarray(written));
   }
 
   /**
-   * A pipe takes a batch in less time than a thread needs to start.
-   * @returns the number of bytes written
+   * Writes synchronously, because a pipe takes a batch in less time than a thread needs to start.
+   * Returns the number of bytes written, which is 0 after any error.
    */
   #writeAtOnce(bytes: Buffer): number {
     try {
@@ -185,32 +207,40 @@ class LogWriter {
     }
   }
 
-  /** The next batch; empty if there is none. */
-  #take(): Buffer {
+  /** Removes and returns the oldest batch. The result is empty if no batch waits. */
+  #takeBatch(): Buffer {
     const text = this.#batches.shift() ?? '';
     this.#characters -= text.length;
     return Buffer.from(text);
   }
 
-  #write(bytes: Buffer): void {
+  #writeInBackground(bytes: Buffer): void {
     write(this.#fd, bytes, (error, written) => {
-      if (error !== null && isBusy(error)) this.#clock.after(RETRY_MS, () => this.#write(bytes));
-      else if (error === null && written < bytes.length) this.#write(bytes.subarray(written));
+      if (error !== null && isBusy(error))
+        this.#clock.after(RETRY_MS, () => this.#writeInBackground(bytes));
+      else if (error === null && written < bytes.length)
+        this.#writeInBackground(bytes.subarray(written));
       else {
         this.#writingSince = undefined;
-        if (error !== null) this.#lost(error, bytes.toString());
-        else if (this.#batches.length > 1) this.#start();
+        if (error !== null) this.#countLostLines(error, bytes.toString());
+        else if (this.#batches.length > 1) this.#startWriting();
       }
     });
   }
 
-  #lost(error: unknown, text: string): void {
+  #countLostLines(error: unknown, text: string): void {
     this.#dropped += text.split('\n').length - 1;
     // The reader has left, so no line can be written again. A full disk, in contrast, may have
     // space later.
     const code = codeOf(error);
-    if (code === 'EPIPE' || code === 'EBADF' || code === 'ECONNRESET') this.#ended = true;
+    if (code === 'EPIPE' || code === 'EBADF' || code === 'ECONNRESET') this.#isEnded = true;
   }
+}
+
+/** Sleeps without returning to the event loop, which no longer runs when the process exits. */
+function blockThread(ms: number): void {
+  const neverNotified = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  Atomics.wait(neverNotified, 0, 0, ms);
 }
 
 function isPipe(fd: number): boolean {

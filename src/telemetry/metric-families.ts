@@ -2,23 +2,24 @@
 import { CounterFamily, HistogramFamily } from './series.ts';
 
 /**
- * From a denial in memory to a slow response. Each route and upstream has these buckets, so there
- * are few.
+ * These buckets range from a denial in memory to a slow response. They are few, because each route
+ * and each upstream has all of them.
  */
 const EXCHANGE_SECONDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
-/** From a decision in memory (a few µs) to a store that times out. */
+/** These buckets range from a decision in memory (a few µs) to a store that times out. */
 const DECISION_SECONDS = [
   0.000001, 0.000002, 0.000005, 0.00001, 0.00002, 0.00003, 0.00005, 0.0001, 0.0002, 0.0005, 0.001,
   0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
-const USED_PARTS = [0.25, 0.5, 0.75, 0.9, 0.95, 1];
-/** From a round trip within a machine to a store that times out. */
+/** The buckets for the part of its limit that a key has used. */
+const USED_RATIOS = [0.25, 0.5, 0.75, 0.9, 0.95, 1];
+/** These buckets range from a round trip within a machine to a store that times out. */
 export const ROUNDTRIP_SECONDS = [
   0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
-/** From a message within a rack to a network partition of a minute. */
+/** These buckets range from a message within a rack to a network partition of a minute. */
 const STALENESS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1, 2.5, 5, 10, 30, 60];
-/** 50 samples per second cost less than a thousandth of a core. */
+/** The interval at which the event loop is sampled. It costs less than a thousandth of a core. */
 export const LAG_SAMPLE_MS = 20;
 const LAG_SECONDS = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 5];
 const BATCH_CHECKS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
@@ -42,7 +43,7 @@ export function createFamilies() {
       ['route', 'code'],
       EXCHANGE_SECONDS,
     ),
-    /** For the dashboard. Not exposed, because the other metrics show more. */
+    /** Only the dashboard reads this family. It is not scraped, because other metrics show more. */
     results: new CounterFamily('', '', ['result']),
     connectionsClosed: new CounterFamily(
       'sluice_connections_closed_total',
@@ -81,7 +82,7 @@ export function createFamilies() {
       'Part of the limit that the key had used at each decision, the request included; ' +
         'above 1: denied.',
       ['limit'],
-      USED_PARTS,
+      USED_RATIOS,
     ),
     cachedDenials: new CounterFamily(
       'sluice_cached_denials_total',

@@ -74,6 +74,7 @@ export class ProcessMetrics {
   }
 }
 
+/** Creates a registry with the default metrics of the library, except the omitted metrics. */
 function createRegistry(): Registry {
   const registry = new Registry();
   const earlierCpuUsage = process.cpuUsage();

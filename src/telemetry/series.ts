@@ -6,6 +6,9 @@
 
 import assert from 'node:assert/strict';
 
+/** Joins label values to the ID of a series. */
+const LABEL_SEPARATOR = '\u0000';
+
 /** The changes of one series: its label values, and the numbers to add. */
 export type SeriesChange = readonly [labels: readonly string[], numbers: readonly number[]];
 
@@ -36,7 +39,7 @@ abstract class SeriesFamily<Series extends Movable> {
 
   /** Returns the series with these label values, which a first call creates at zero. */
   series(...values: readonly string[]): Series {
-    const id = values.join('\u0000');
+    const id = values.join(LABEL_SEPARATOR);
     let series = this.#series.get(id);
     if (series === undefined) {
       assert.equal(values.length, this.labelNames.length, 'each label needs one value');
@@ -46,9 +49,14 @@ abstract class SeriesFamily<Series extends Movable> {
     return series;
   }
 
-  /** The series with these label values if it exists, otherwise that of {@link UNDECLARED}. */
+  /**
+   * Returns the series with these label values if it exists, and otherwise the series whose label
+   * values are all {@link UNDECLARED}.
+   */
   existing(...values: readonly string[]): Series {
-    return this.#series.get(values.join('\u0000')) ?? this.series(...values.map(() => UNDECLARED));
+    return (
+      this.#series.get(values.join(LABEL_SEPARATOR)) ?? this.series(...values.map(() => UNDECLARED))
+    );
   }
 
   protected all(): Iterable<Series> {
@@ -138,6 +146,7 @@ export class Counter implements Movable {
     this.labels = labels;
   }
 
+  /** Increases the counter. */
   add(count: number): void {
     this.value += count;
   }
@@ -167,7 +176,7 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
     }
   }
 
-  /** Sums by the values of one label. */
+  /** Returns the sum of the counters for each value of one label. */
   sumBy(label: string): Map<string, number> {
     const sums = new Map<string, number>();
     const index = this.labelNames.indexOf(label);
@@ -184,7 +193,7 @@ export class CounterFamily extends SeriesFamily<Counter> implements Family {
 export class Histogram implements Movable {
   readonly labels: readonly string[];
   readonly #bounds: readonly number[];
-  /** Observations per bucket, not cumulative; the last bucket is +Inf. */
+  /** The observations in each bucket, not cumulative. The last bucket is +Inf. */
   readonly #counts: number[];
   #sum = 0;
   /** Counts and sum at the last call of {@link takeChange}. */
@@ -216,6 +225,7 @@ export class Histogram implements Movable {
     this.#isChanged = true;
   }
 
+  /** Returns a copy of the buckets, which later observations do not change. */
   totals(): HistogramTotals {
     return { bounds: this.#bounds, counts: [...this.#counts] };
   }
@@ -261,7 +271,7 @@ export class Histogram implements Movable {
 export interface HistogramTotals {
   /** Upper bounds of the buckets, ascending, without +Inf. */
   readonly bounds: readonly number[];
-  /** Observations in each bucket, not cumulative. One more than bounds: the last bucket is +Inf. */
+  /** The observations in each bucket, not cumulative. The last bucket, +Inf, has no bound. */
   readonly counts: readonly number[];
 }
 

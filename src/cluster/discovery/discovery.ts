@@ -1,6 +1,8 @@
+/** The contract of all sources from which an instance learns the addresses of its peers. */
+
 /** Finds the addresses of peers. {@link Swim} joins them and detects which are alive. */
 export interface Discovery {
-  /** `hosts`, `file`, `dns`, `redis` or `etcd`. */
+  /** The name of the source: `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly source: string;
   /**
    * Calls `found` with all addresses (`host:port`, with or without this instance), at once and

@@ -11,13 +11,13 @@ import type { Discovery } from './discovery.ts';
 
 /** The settings and dependencies of {@link DnsDiscovery}. */
 export interface DnsDiscoveryOptions {
-  /** Resolves to the addresses of all instances. */
+  /** The DNS name that resolves to the addresses of all instances. */
   readonly name: string;
   /** The port on which all instances listen. */
   readonly port: number;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Between two lookups, milliseconds. Default 5,000. */
+  /** The milliseconds from one lookup to the next, 5,000 by default. */
   readonly intervalMs?: number;
 }
 
@@ -32,8 +32,8 @@ const START_WAIT_MS = 2_000;
 export class DnsDiscovery implements Discovery {
   readonly source = 'dns';
   readonly #options: DnsDiscoveryOptions;
-  #name: ReturnType<typeof followName> | undefined;
-  #known = '';
+  #lookups: ReturnType<typeof followName> | undefined;
+  #lastReported = '';
 
   constructor(options: DnsDiscoveryOptions) {
     this.#options = options;
@@ -42,17 +42,18 @@ export class DnsDiscovery implements Discovery {
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     const { name, clock } = this.#options;
     const lookUp = () => lookup(name, { all: true });
-    this.#name = followName({ ...this.#options, user: 'peers' }, lookUp, (records) =>
+    this.#lookups = followName({ ...this.#options, user: 'peers' }, lookUp, (records) =>
       this.#update(records, found),
     );
+
     // If the name server is slow, the instance starts without peers and adds them later.
-    await withDeadline(clock, START_WAIT_MS, this.#name.first, () => new Error('late')).catch(
+    await withDeadline(clock, START_WAIT_MS, this.#lookups.first, () => new Error('late')).catch(
       () => {},
     );
   }
 
   async stop(): Promise<void> {
-    this.#name?.stop();
+    this.#lookups?.stop();
   }
 
   #update(records: readonly LookupAddress[], found: (addresses: readonly string[]) => void): void {
@@ -62,8 +63,9 @@ export class DnsDiscovery implements Discovery {
       .filter((host) => host !== undefined);
     // Sorted, because name servers change the order.
     const addresses = [...new Set(hosts.map((host) => formatAddress({ host, port })))].sort();
-    if (addresses.length === 0 || addresses.join() === this.#known) return;
-    this.#known = addresses.join();
+
+    if (addresses.length === 0 || addresses.join() === this.#lastReported) return;
+    this.#lastReported = addresses.join();
     found(addresses);
   }
 }

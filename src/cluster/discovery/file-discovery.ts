@@ -14,7 +14,7 @@ export interface FileDiscoveryOptions {
   readonly pollMs?: number;
 }
 
-/** Maximum number of errors that are logged for one file. The others are counted. */
+/** The most invalid lines of one file that are logged. Further invalid lines are only counted. */
 const MAX_ERRORS = 10;
 
 /**
@@ -26,7 +26,7 @@ export class FileDiscovery implements Discovery {
   readonly source = 'file';
   readonly #options: FileDiscoveryOptions;
   #watcher: FileWatcher | undefined;
-  #known: string | undefined;
+  #lastReported: string | undefined;
 
   constructor(options: FileDiscoveryOptions) {
     this.#options = options;
@@ -58,10 +58,11 @@ export class FileDiscovery implements Discovery {
     }
     const more = errors.length - MAX_ERRORS;
     if (more > 0) logger.warn({}, `${file}: ${more} more invalid lines`);
+
     const sorted = [...addresses].sort().join();
-    if (sorted === this.#known) return;
+    if (sorted === this.#lastReported) return;
     logger.info({ file, hosts: addresses.length }, 'peers: discovery file loaded');
-    this.#known = sorted;
+    this.#lastReported = sorted;
     found(addresses);
   }
 }

@@ -4,7 +4,7 @@ import { canonicalIp } from '../../core/ip-address.ts';
 
 /** An invalid line. */
 export interface HostListError {
-  /** From 1. */
+  /** The number of the line, starting at 1. */
   readonly line: number;
   readonly message: string;
   readonly hint: string;
@@ -12,7 +12,7 @@ export interface HostListError {
 
 /** The valid addresses of a list of hosts, and its invalid lines. */
 export interface HostList {
-  /** Each once, in the order of the lines. */
+  /** The addresses in the order of the lines, without duplicates. */
   readonly addresses: readonly string[];
   readonly errors: readonly HostListError[];
 }
@@ -20,6 +20,7 @@ export interface HostList {
 const MAX_HOSTS = 16_384;
 /** A host name has at most 253 characters. */
 const MAX_CHARACTERS = 300;
+const BYTE_ORDER_MARK = /^\uFEFF/;
 const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8::1]:7946';
 
 /**
@@ -29,24 +30,23 @@ const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8
 export function parseHostList(text: string): HostList {
   const addresses = new Set<string>();
   const errors: HostListError[] = [];
-  for (const [i, line] of text
-    .replace(/^\uFEFF/, '')
-    .split(/\r\n|\r|\n/)
-    .entries()) {
-    const entry = line.replace(/#.*$/, '').trim();
-    if (entry === '') continue;
+  const lines = text.replace(BYTE_ORDER_MARK, '').split(/\r\n|\r|\n/);
+  for (const [i, line] of lines.entries()) {
+    const hostPort = line.replace(/#.*$/, '').trim();
+    if (hostPort === '') continue;
     if (addresses.size >= MAX_HOSTS) {
       const hint = 'this line and all following lines are ignored';
       errors.push({ line: i + 1, message: `more than ${MAX_HOSTS} hosts`, hint });
       break;
     }
-    const reading = readAddress(entry.slice(0, MAX_CHARACTERS));
+
+    const reading = readAddress(hostPort.slice(0, MAX_CHARACTERS));
     if ('value' in reading && reading.value.port > 0) {
       const { host, port } = reading.value;
       addresses.add(formatAddress({ host: canonicalIp(host) ?? host.toLowerCase(), port }));
     } else {
       const message = 'error' in reading ? reading.error.message : 'port 0 is not a valid port';
-      // Without control characters for the terminal.
+      // Control characters are replaced, because the message may be shown in a terminal.
       errors.push({ line: i + 1, message: message.replaceAll(/[^\x20-\x7e]/g, '?'), hint: HINT });
     }
   }

@@ -15,13 +15,17 @@ export interface RegistryStore {
    * @throws StoreError
    */
   beat(address: string, leaseMs: number): Promise<Registrations>;
-  /** @throws StoreError */
+  /**
+   * Removes the registration of `address`.
+   *
+   * @throws StoreError if the store fails or cannot be reached
+   */
   leave(address: string): Promise<void>;
 }
 
 /** The instances that a store lists after a registration was created or renewed. */
 export interface Registrations {
-  /** Including the caller, in no particular order. */
+  /** All registered addresses, including the caller's, in no particular order. */
   readonly addresses: readonly string[];
   /** The caller was not registered before. */
   readonly joined: boolean;
@@ -29,7 +33,7 @@ export interface Registrations {
 
 /** The settings and dependencies of {@link RegistryDiscovery}. */
 export interface RegistryDiscoveryOptions {
-  /** `redis` or `etcd`. */
+  /** The name of the store: `redis` or `etcd`. */
   readonly source: string;
   readonly store: RegistryStore;
   /** This instance's `host:port`. */
@@ -55,6 +59,7 @@ export class RegistryDiscovery implements Discovery {
   readonly #log: OutageLog;
   #found: (addresses: readonly string[]) => void = () => {};
   #known: readonly string[] | undefined;
+  /** Until this monotonic time, no address is removed, because peers may still register again. */
   #keepAllUntil = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #beating: Promise<void> | undefined;
@@ -112,6 +117,7 @@ export class RegistryDiscovery implements Discovery {
     const now = this.#options.clock.monotonic();
     const before = this.#known ?? [];
     if (joined && this.#known !== undefined) this.#keepAllUntil = now + LEASE_MS;
+
     const all = now < this.#keepAllUntil ? [...addresses, ...before] : addresses;
     const known = [...new Set(all)].sort();
     if (this.#known !== undefined && known.join() === before.join()) return;
@@ -124,7 +130,7 @@ function timeout(): Error {
   return new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
 }
 
-/** Instances as keys `<prefix>/hosts/<address>` in etcd, each under its own lease. */
+/** Registers instances in etcd as keys `<prefix>/hosts/<address>`, each under its own lease. */
 export class EtcdRegistryStore implements RegistryStore {
   readonly #client: EtcdClient;
   readonly #prefix: string;
@@ -140,6 +146,7 @@ export class EtcdRegistryStore implements RegistryStore {
     const key = this.#prefix + address;
     if (this.#lease === undefined || !(await client.keepAlive(this.#lease)))
       this.#lease = await client.grant(leaseMs);
+
     let leases = await client.read(this.#prefix);
     // The registration is missing, or belongs to the lease of an earlier process, which will
     // expire.

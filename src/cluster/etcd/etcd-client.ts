@@ -2,6 +2,7 @@
  * A small client of etcd, in which instances register for discovery. It uses the JSON API over
  * `node:http`, because gRPC would add 37 packages for a few calls.
  */
+import assert from 'node:assert/strict';
 import type { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
@@ -33,8 +34,8 @@ export interface EtcdClientOptions {
   readonly access: EtcdAccess;
   readonly clock: Clock;
   /**
-   * Timeout of each request, milliseconds. By default, two endpoints may hang before a lease of 5 s
-   * expires.
+   * The timeout of each request in milliseconds. The default lets two endpoints hang before a lease
+   * of 5 s expires.
    */
   readonly timeoutMs?: number;
 }
@@ -60,12 +61,14 @@ interface Session {
  * Timeout of a password check, milliseconds. etcd needs some 60 ms of CPU for each, so a short
  * timeout would keep a busy etcd busy with repeated checks.
  */
-const PASSWORD_MS = 3_000;
+const PASSWORD_TIMEOUT_MS = 3_000;
+const DEFAULT_TIMEOUT_MS = 750;
+const MS_PER_SECOND = 1_000;
 
 /**
  * The calls that Sluice needs, through etcd's JSON API. Each may be executed twice without harm.
  * Therefore, a call whose connection or token has become invalid is sent again, to the next
- * endpoint. After a timeout, the next call uses it.
+ * endpoint. After a timeout, the next call uses the next endpoint.
  *
  * All methods throw StoreError: SLUICE_STORE_TIMEOUT, _CONNECTION or _REPLY, with a message that
  * begins with `etcd: `.
@@ -75,23 +78,25 @@ export class EtcdClient {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   #session: Session | undefined;
-  #sessions = 0;
-  /** Valid for all endpoints. */
-  #token: Promise<string | undefined> | undefined;
+  #sessionCount = 0;
+  /** The result of the password check. The token is valid for all endpoints. */
+  #authToken: Promise<string | undefined> | undefined;
 
-  constructor({ access, clock, timeoutMs = 750 }: EtcdClientOptions) {
+  constructor({ access, clock, timeoutMs = DEFAULT_TIMEOUT_MS }: EtcdClientOptions) {
     this.#access = access;
     this.#clock = clock;
     this.#timeoutMs = timeoutMs;
   }
 
   /**
-   * All keys that begin with `prefix`, as a majority of etcd's members has them now, each with the
-   * id of its lease.
+   * Returns all keys that begin with `prefix`, each with the ID of its lease. The result is what a
+   * majority of etcd's members has now.
    */
   async read(prefix: string): Promise<ReadonlyMap<string, string | undefined>> {
+    // The range ends before the first key that is greater than all keys with the prefix.
     const end = Buffer.from(prefix);
     end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1);
+
     const { kvs = [] } = await this.#call('kv/range', {
       key: base64(prefix),
       range_end: end.toString('base64'),
@@ -109,7 +114,7 @@ export class EtcdClient {
    * requested.
    */
   async grant(ttlMs: number): Promise<string> {
-    const { ID = '' } = await this.#call('lease/grant', { TTL: Math.ceil(ttlMs / 1_000) });
+    const { ID = '' } = await this.#call('lease/grant', { TTL: Math.ceil(ttlMs / MS_PER_SECOND) });
     return ID;
   }
 
@@ -124,11 +129,13 @@ export class EtcdClient {
     await this.#call('lease/revoke', { ID: lease });
   }
 
+  /** Closes the connections. A later call connects again, to the next endpoint. */
   close(): void {
     this.#session?.agent.destroy();
     this.#session = undefined;
   }
 
+  /** Calls a method of etcd. After errors of the connection, it tries each endpoint in turn. */
   async #call(method: string, body: object): Promise<Reply> {
     for (let attempts = 1; ; attempts++) {
       const session = this.#connect();
@@ -139,7 +146,7 @@ export class EtcdClient {
           error instanceof StoreError ? error : failure('SLUICE_STORE_CONNECTION', reasonOf(error));
         if (reason.code !== 'SLUICE_STORE_REPLY' && session === this.#session) this.close();
         // etcd 3.5 closes the connection if the token is invalid (etcd#20332).
-        if (reason.code === 'SLUICE_STORE_CONNECTION') this.#token = undefined;
+        if (reason.code === 'SLUICE_STORE_CONNECTION') this.#authToken = undefined;
         if (reason.code !== 'SLUICE_STORE_CONNECTION' || attempts > this.#access.endpoints.length)
           throw reason;
       }
@@ -149,7 +156,10 @@ export class EtcdClient {
   #connect(): Session {
     if (this.#session === undefined) {
       const { endpoints, tls } = this.#access;
-      const endpoint = endpoints[this.#sessions++ % endpoints.length] ?? '';
+      const endpoint = endpoints[this.#sessionCount % endpoints.length];
+      assert(endpoint !== undefined, 'etcd has at least one endpoint');
+      this.#sessionCount++;
+
       const isTls = endpoint.startsWith('https:');
       const agent = isTls
         ? new TlsAgent({ ...tls, keepAlive: true })
@@ -162,22 +172,23 @@ export class EtcdClient {
   #authenticate(session: Session): Promise<string | undefined> {
     const { username: name, password } = this.#access;
     if (name === undefined) return Promise.resolve(undefined);
-    this.#token ??= this.#send(
+
+    this.#authToken ??= this.#send(
       session,
       'auth/authenticate',
       { name, password },
       undefined,
-      PASSWORD_MS,
+      PASSWORD_TIMEOUT_MS,
     ).then(
       ({ token }) => token,
       (error: unknown) => {
         // Users may be configured here before authentication is enabled in etcd.
         if (/authentication is not enabled/.test(reasonOf(error))) return undefined;
-        this.#token = undefined;
+        this.#authToken = undefined;
         throw error;
       },
     );
-    return this.#token;
+    return this.#authToken;
   }
 
   #send(
@@ -193,7 +204,7 @@ export class EtcdClient {
         `${endpoint}/v3/${method}`,
         { method: 'POST', agent, headers },
         (response) => {
-          text(response).then(replyIn).then(resolve, reject);
+          text(response).then(parseReply).then(resolve, reject);
         },
       );
       const timer = this.#clock.after(ms, () => {
@@ -248,36 +259,40 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
   ],
 ];
 
-/** The call needs a new token. */
+/** Matches the errors after which a call needs a new authentication token. */
 const TOKEN_INVALID = /invalid auth token|user name is empty|auth store is old/;
 
 function failure(code: ErrorCode, reason: string): StoreError {
-  return new StoreError(
-    code,
-    `etcd: ${MEANINGS.find(([pattern]) => pattern.test(reason))?.[1] ?? reason}`,
-  );
+  const meaning = MEANINGS.find(([pattern]) => pattern.test(reason))?.[1];
+  return new StoreError(code, `etcd: ${meaning ?? reason}`);
 }
 
-/** gRPC's status UNAVAILABLE: the member is stopping, or has lost the others. */
+/** gRPC's status UNAVAILABLE means that a member is stopping, or has lost the other members. */
 const UNAVAILABLE = 14;
 
-/** @throws StoreError if the response is an error, or not from etcd */
-function replyIn(body: string): Reply {
+/**
+ * Parses the body of a response from etcd.
+ *
+ * @throws StoreError if the response is an error, or not from etcd
+ */
+function parseReply(body: string): Reply {
   let json: Partial<Record<'header' | 'result' | 'error' | 'message' | 'code', unknown>>;
   try {
     json = Object(JSON.parse(body));
   } catch {
     json = { message: MEANINGS.some(([pattern]) => pattern.test(body)) ? body : undefined };
   }
+
   // Replies of streams are wrapped.
   const reply = Object(json.result ?? json);
   if ('header' in reply) return reply;
+
   const {
     message = 'not an etcd server: check etcd.endpoints',
     code,
     grpc_code = code,
   } = { ...json, ...Object(json.error) };
   const reason = String(message).replace(/^etcdserver: /, '');
-  const isLost = grpc_code === UNAVAILABLE || TOKEN_INVALID.test(reason);
-  throw failure(isLost ? 'SLUICE_STORE_CONNECTION' : 'SLUICE_STORE_REPLY', reason);
+  const isWorthRetrying = grpc_code === UNAVAILABLE || TOKEN_INVALID.test(reason);
+  throw failure(isWorthRetrying ? 'SLUICE_STORE_CONNECTION' : 'SLUICE_STORE_REPLY', reason);
 }

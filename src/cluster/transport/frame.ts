@@ -43,13 +43,13 @@ export class FrameReader {
   readonly #limitOf: (type: number) => number | undefined;
   readonly #onFrame: (type: number, bytes: Buffer) => boolean;
   /** Bytes of the preface that have arrived. */
-  #preface: number;
+  #prefaceBytes: number;
   /** The parts of the incomplete frame, including its head. */
   #parts: Buffer[] = [];
   /** Bytes of the incomplete frame. */
   held = 0;
   /** Bytes that are needed to continue: a head, or a whole frame. */
-  #needed = FRAME_HEAD;
+  #neededBytes = FRAME_HEAD;
 
   /**
    * @param limitOf returns the maximum bytes of a frame, or `undefined` if its type is not allowed
@@ -61,44 +61,44 @@ export class FrameReader {
     limitOf: (type: number) => number | undefined,
     onFrame: (type: number, bytes: Buffer) => boolean,
   ) {
-    this.#preface = startsWithPreface ? 0 : PREFACE.length;
+    this.#prefaceBytes = startsWithPreface ? 0 : PREFACE.length;
     this.#limitOf = limitOf;
     this.#onFrame = onFrame;
   }
 
   /** Whether the rest of a frame or of the preface is still to come. */
   get isInsideFrame(): boolean {
-    return this.held > 0 || this.#preface < PREFACE.length;
+    return this.held > 0 || this.#prefaceBytes < PREFACE.length;
   }
 
   /** Reads the next bytes. Returns an error if they are invalid; nothing may be pushed then. */
   push(chunk: Buffer): PeerRejection | undefined {
     let start = 0;
-    for (; this.#preface < PREFACE.length && start < chunk.length; start++) {
-      if (chunk[start] !== PREFACE[this.#preface]) return 'malformed';
-      this.#preface++;
+    for (; this.#prefaceBytes < PREFACE.length && start < chunk.length; start++) {
+      if (chunk[start] !== PREFACE[this.#prefaceBytes]) return 'malformed';
+      this.#prefaceBytes++;
     }
 
     let rest = chunk.subarray(start);
     if (this.held > 0) {
       this.#parts.push(rest);
-      if (this.held + rest.length < this.#needed) {
+      if (this.held + rest.length < this.#neededBytes) {
         this.held += rest.length;
         return undefined;
       }
       rest = Buffer.concat(this.#parts);
     }
 
-    this.#needed = FRAME_HEAD;
-    while (rest.length >= this.#needed) {
+    this.#neededBytes = FRAME_HEAD;
+    while (rest.length >= this.#neededBytes) {
       const size = this.#sizeOf(rest);
       if (typeof size === 'string') return size;
-      this.#needed = size;
+      this.#neededBytes = size;
       if (rest.length < size) break;
 
       const isReading = this.#onFrame(rest.readUInt8(0), rest.subarray(FRAME_HEAD, size));
       rest = isReading ? rest.subarray(size) : NOTHING;
-      this.#needed = FRAME_HEAD;
+      this.#neededBytes = FRAME_HEAD;
     }
 
     // An empty part would keep the whole chunk in memory.

@@ -29,14 +29,16 @@ export async function addressToBind(listen: Address): Promise<string> {
 
 const REFRESH_MS = 30_000;
 const RETRY_MS = 1_000;
-const MAX_ENTRIES = 16_384;
+const MAX_PEERS = 16_384;
+/** The most callbacks that wait for the lookup of one name. Further callbacks are dropped. */
 const MAX_WAITING = 16;
 
-interface Entry {
+/** The address of a peer, with the IP address to which its host was last resolved. */
+interface ResolvedPeer {
   readonly host: string;
   readonly port: number;
   ip: string | undefined;
-  /** When to look it up again, monotonic milliseconds. */
+  /** The time of the next lookup, in monotonic milliseconds. */
   dueAt: number;
   isPending: boolean;
   waiting: ((ip: string, port: number) => void)[];
@@ -49,9 +51,9 @@ interface Entry {
 export class AddressResolver {
   readonly #clock: Clock;
   readonly #family: 4 | 6;
-  readonly #entries = new Map<string, Entry>();
+  readonly #peers = new Map<string, ResolvedPeer>();
 
-  /** @param family of the socket; one of family 6 reaches IPv4 addresses by mapping */
+  /** @param family the IP version of the socket. An IPv6 socket reaches mapped IPv4 addresses */
   constructor(clock: Clock, family: 4 | 6) {
     this.#clock = clock;
     this.#family = family;
@@ -62,42 +64,45 @@ export class AddressResolver {
    * lookup fails, `then` is not called.
    */
   find(to: string, then: (ip: string, port: number) => void): void {
-    const entry = this.#entries.get(to) ?? this.#add(to);
-    if (entry === undefined) return;
-    if (entry.ip !== undefined) then(entry.ip, entry.port);
-    if (this.#clock.monotonic() >= entry.dueAt && !entry.isPending) this.#lookUp(entry);
-    if (entry.ip === undefined && entry.isPending && entry.waiting.length < MAX_WAITING)
-      entry.waiting.push(then);
+    const peer = this.#peers.get(to) ?? this.#add(to);
+    if (peer === undefined) return;
+    if (peer.ip !== undefined) then(peer.ip, peer.port);
+    if (this.#clock.monotonic() >= peer.dueAt && !peer.isPending) this.#lookUp(peer);
+    if (peer.ip === undefined && peer.isPending && peer.waiting.length < MAX_WAITING)
+      peer.waiting.push(then);
   }
 
-  #add(to: string): Entry | undefined {
+  #add(to: string): ResolvedPeer | undefined {
     const address = parseHostPort(to);
     if (address === undefined) return undefined;
-    const [oldest] = this.#entries.keys();
-    if (oldest !== undefined && this.#entries.size >= MAX_ENTRIES) this.#entries.delete(oldest);
+
+    const [oldest] = this.#peers.keys();
+    if (oldest !== undefined && this.#peers.size >= MAX_PEERS) this.#peers.delete(oldest);
+
     const family = isIP(address.host);
+    const isName = family === 0;
     const mapped = family === 4 ? `::ffff:${address.host}` : undefined;
-    const entry: Entry = {
+    const peer: ResolvedPeer = {
       ...address,
       ip: family === this.#family ? address.host : mapped,
-      dueAt: family === 0 ? 0 : Number.POSITIVE_INFINITY,
+      dueAt: isName ? 0 : Number.POSITIVE_INFINITY,
       isPending: false,
       waiting: [],
     };
-    this.#entries.set(to, entry);
-    return entry;
+    this.#peers.set(to, peer);
+    return peer;
   }
 
-  #lookUp(entry: Entry): void {
-    entry.isPending = true;
+  #lookUp(peer: ResolvedPeer): void {
+    peer.isPending = true;
     const hints = this.#family === 6 ? V4MAPPED : 0;
-    lookup(entry.host, { family: this.#family, hints }, (error, ip) => {
-      entry.isPending = false;
-      entry.dueAt = this.#clock.monotonic() + (error === null ? REFRESH_MS : RETRY_MS);
-      const waiting = entry.waiting.splice(0);
+    lookup(peer.host, { family: this.#family, hints }, (error, ip) => {
+      peer.isPending = false;
+      peer.dueAt = this.#clock.monotonic() + (error === null ? REFRESH_MS : RETRY_MS);
+      const waiting = peer.waiting.splice(0);
       if (error !== null) return;
-      entry.ip = ip;
-      for (const then of waiting) then(ip, entry.port);
+      peer.ip = ip;
+      for (const then of waiting) then(ip, peer.port);
     });
   }
 }

@@ -6,10 +6,12 @@ import { ACK, FrameReader, frame, HELLO, MAX_HELLO, MESSAGE, REQUEST, RESPONSE }
 import type { TransportHandler } from './transport.ts';
 import { MAX_REQUEST } from './transport.ts';
 
-/** Timeouts until the greeting, for one frame, and without any frame. */
-const HELLO_MS = 2_000;
-const FRAME_MS = 10_000;
-const IDLE_MS = 120_000;
+/** The time that a peer has to send its greeting. */
+const HELLO_TIMEOUT_MS = 2_000;
+/** The time that a peer has to complete a frame, or to read a response. */
+const FRAME_TIMEOUT_MS = 10_000;
+/** A connection without any data is closed after this time. */
+const IDLE_TIMEOUT_MS = 120_000;
 /** Maximum size of the incomplete frames of all connections in bytes. */
 const MAX_HELD_BYTES = 64 * 1024 ** 2;
 
@@ -22,7 +24,7 @@ export interface AcceptedConnectionOptions {
   /** Bytes of incomplete frames, shared by all connections. */
   readonly budget: { held: number };
   handler(): TransportHandler | undefined;
-  /** The connection is from this peer. */
+  /** Called with the address of the peer when its greeting was accepted. */
   onAdmitted(peer: string): void;
   onClosed(): void;
 }
@@ -43,7 +45,7 @@ export class AcceptedConnection {
   constructor(socket: Socket, options: AcceptedConnectionOptions) {
     this.#socket = socket;
     this.#options = options;
-    this.#timeoutAt = options.clock.monotonic() + HELLO_MS;
+    this.#timeoutAt = options.clock.monotonic() + HELLO_TIMEOUT_MS;
     this.#reader = new FrameReader(
       true,
       (type) => this.#limitOf(type),
@@ -55,6 +57,7 @@ export class AcceptedConnection {
     socket.on('close', () => this.close());
   }
 
+  /** Closes the connection and returns its bytes to the budget. Further calls do nothing. */
   close(): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
@@ -69,8 +72,11 @@ export class AcceptedConnection {
       this.#isAckPending = false;
       this.#socket.write(frame(ACK, new Uint8Array()));
     }
+
     const frameTimeoutAt =
-      this.#frameSince === undefined ? Number.POSITIVE_INFINITY : this.#frameSince + FRAME_MS;
+      this.#frameSince === undefined
+        ? Number.POSITIVE_INFINITY
+        : this.#frameSince + FRAME_TIMEOUT_MS;
     if (now < this.#timeoutAt && now < frameTimeoutAt) return;
     if (this.#state === 'unknown') this.#reject('unauthenticated');
     else if (this.#frameSince !== undefined) this.#reject('malformed');
@@ -86,20 +92,22 @@ export class AcceptedConnection {
   #read(chunk: Buffer): void {
     if (this.#state === 'responded' || this.#state === 'closed') return;
     const { budget, clock } = this.#options;
-    const before = this.#reader.held;
+    const heldBefore = this.#reader.held;
     const rejection = this.#reader.push(chunk);
     if (this.#isClosed()) return;
-    budget.held += this.#reader.held - before;
+
+    budget.held += this.#reader.held - heldBefore;
     const reason = rejection ?? (budget.held > MAX_HELD_BYTES ? 'overloaded' : undefined);
     if (reason !== undefined) this.#reject(reason);
     if (this.#state !== 'peer') return;
+
     const now = clock.monotonic();
-    this.#timeoutAt = now + IDLE_MS;
+    this.#timeoutAt = now + IDLE_TIMEOUT_MS;
     if (!this.#reader.isInsideFrame) this.#frameSince = undefined;
-    else if (this.#frameSince === undefined || before === 0) this.#frameSince = now;
+    else if (this.#frameSince === undefined || heldBefore === 0) this.#frameSince = now;
   }
 
-  /** Returns whether to read on. */
+  /** Handles a complete frame. Returns whether further frames should be read. */
   #receive(type: number, bytes: Buffer): boolean {
     const handler = this.#options.handler();
     // Every frame has a timeout of its own.
@@ -110,6 +118,7 @@ export class AcceptedConnection {
       this.close();
       return false;
     }
+
     if (peer !== undefined) {
       this.#state = 'peer';
       this.#options.onAdmitted(peer);
@@ -119,6 +128,7 @@ export class AcceptedConnection {
       this.#respond(handler.request(bytes));
       return false;
     }
+
     this.#isAckPending = true;
     handler.message(bytes);
     return !this.#isClosed();
@@ -130,7 +140,7 @@ export class AcceptedConnection {
       return;
     }
     this.#state = 'responded';
-    this.#timeoutAt = this.#options.clock.monotonic() + FRAME_MS;
+    this.#timeoutAt = this.#options.clock.monotonic() + FRAME_TIMEOUT_MS;
     this.#socket.end(frame(RESPONSE, response));
   }
 

@@ -9,23 +9,23 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { ACK, FRAME_HEAD, FrameReader, MESSAGE, putFrame, RESPONSE } from './frame.ts';
 import { MAX_REQUEST } from './transport.ts';
 
-const QUEUE_BYTES = 512 * 1024;
+const MAX_QUEUE_BYTES = 512 * 1024;
 /**
- * Older messages are dropped: newer ones contain the same counts, and peers reject messages older
- * than 10 s.
+ * Older messages are dropped, because newer messages contain their counts too, and peers reject
+ * messages older than 10 s.
  */
-const QUEUE_MS = 5_000;
-const CONNECT_MS = 2_000;
-/** TCP repeats a lost packet only after a second. */
+const MAX_QUEUE_AGE_MS = 5_000;
+const CONNECT_TIMEOUT_MS = 2_000;
+/** An attempt to connect may be restarted after this time. TCP would retry only after a second. */
 const LATE_MS = 500;
 /**
  * Peers acknowledge every second. If the acknowledgment is missing, reconnect: that detects a
  * broken connection sooner than TCP.
  */
-const ACK_MS = 4_000;
-const IDLE_MS = 60_000;
+const ACK_TIMEOUT_MS = 4_000;
+const IDLE_TIMEOUT_MS = 60_000;
 /** Timeout of requests, including the time to connect. */
-const REQUEST_MS = 3_000;
+const REQUEST_TIMEOUT_MS = 3_000;
 const FIRST_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 5_000;
 /** Errors of the system which mean that this process cannot open another socket. */
@@ -40,7 +40,9 @@ export interface TcpConnectionOptions {
   greeting(): Buffer;
 }
 
-/** `blocked`: backpressure. `waiting`: for the next attempt to connect. */
+/**
+ * A connection is `blocked` during backpressure, and `waiting` until its next attempt to connect.
+ */
 type State = 'idle' | 'connecting' | 'open' | 'blocked' | 'waiting' | 'closed';
 
 interface QueuedMessage {
@@ -59,8 +61,8 @@ export class TcpConnection {
   #socket: Socket | undefined;
   #state: State = 'idle';
   /** When the state was entered, monotonic milliseconds. */
-  #since = 0;
-  #retry: Timer | undefined;
+  #stateSince = 0;
+  #retryTimer: Timer | undefined;
   #backoffMs = FIRST_BACKOFF_MS;
   #queue: QueuedMessage[] = [];
   #queuedBytes = 0;
@@ -75,21 +77,14 @@ export class TcpConnection {
     this.#usedAt = options.clock.monotonic();
   }
 
+  /** Queues a message, and connects if necessary. The bytes must not be changed afterwards. */
   send(bytes: Uint8Array): void {
     if (this.#state === 'closed') return;
     this.#usedAt = this.#options.clock.monotonic();
     this.#queue.push({ bytes, at: this.#usedAt });
     this.#queuedBytes += FRAME_HEAD + bytes.length;
-    let dropped = 0;
-    for (
-      let excess = this.#queuedBytes - QUEUE_BYTES;
-      excess > 0 && dropped < this.#queue.length - 1;
-      dropped++
-    ) {
-      excess -= FRAME_HEAD + (this.#queue[dropped]?.bytes.length ?? 0);
-      this.#options.telemetry.peerMessageRejected('overloaded');
-    }
-    this.#drop(dropped);
+    this.#dropExcess();
+
     if (this.#state === 'open') this.#scheduleFlush();
     else if (this.#state === 'idle') this.#connect();
   }
@@ -99,35 +94,40 @@ export class TcpConnection {
    * used for a minute.
    */
   tick(now: number): boolean {
-    if (this.#state === 'connecting' && now - this.#since >= CONNECT_MS) this.#failed();
-    if (this.#unacknowledgedSince !== undefined && now - this.#unacknowledgedSince >= ACK_MS)
+    if (this.#state === 'connecting' && now - this.#stateSince >= CONNECT_TIMEOUT_MS)
       this.#failed();
-    return now - this.#usedAt < IDLE_MS;
+    if (
+      this.#unacknowledgedSince !== undefined &&
+      now - this.#unacknowledgedSince >= ACK_TIMEOUT_MS
+    )
+      this.#failed();
+    return now - this.#usedAt < IDLE_TIMEOUT_MS;
   }
 
   /**
-   * The peer can be reached again, as it has connected to this instance. Does not wait for the next
-   * attempt.
+   * Reconnects without waiting for the backoff. Called when the peer has connected to this
+   * instance, which shows that it can be reached again.
    */
   retry(): void {
     this.#backoffMs = FIRST_BACKOFF_MS;
     const isLate =
-      this.#state === 'connecting' && this.#options.clock.monotonic() - this.#since >= LATE_MS;
+      this.#state === 'connecting' && this.#options.clock.monotonic() - this.#stateSince >= LATE_MS;
     if (this.#state !== 'waiting' && !isLate) return;
-    this.#retry?.cancel();
+    this.#retryTimer?.cancel();
     this.#reconnect();
   }
 
+  /** Closes the connection for good, and drops the queued messages. */
   close(): void {
     this.#enter('closed');
-    this.#retry?.cancel();
+    this.#retryTimer?.cancel();
     this.#socket?.destroy();
     this.#queue = [];
   }
 
   #enter(state: State): void {
     this.#state = state;
-    this.#since = this.#options.clock.monotonic();
+    this.#stateSince = this.#options.clock.monotonic();
   }
 
   #connect(): void {
@@ -146,6 +146,7 @@ export class TcpConnection {
         return true;
       },
     );
+
     const isCurrent = (): boolean => this.#socket === socket;
     socket.on('connect', () => {
       if (!isCurrent()) return;
@@ -181,6 +182,7 @@ export class TcpConnection {
     const now = this.#options.clock.monotonic();
     this.#dropOld(now);
     if (this.#queue.length === 0 || this.#socket === undefined) return;
+
     const out = Buffer.allocUnsafe(this.#queuedBytes);
     let at = 0;
     for (const { bytes } of this.#queue) at = putFrame(out, at, MESSAGE, bytes);
@@ -190,8 +192,22 @@ export class TcpConnection {
     if (!this.#socket.write(out)) this.#enter('blocked');
   }
 
+  /** Drops the oldest messages while the queue is too large, but never the newest message. */
+  #dropExcess(): void {
+    let excessBytes = this.#queuedBytes - MAX_QUEUE_BYTES;
+    let count = 0;
+    for (const { bytes } of this.#queue) {
+      const isNewest = count === this.#queue.length - 1;
+      if (excessBytes <= 0 || isNewest) break;
+      excessBytes -= FRAME_HEAD + bytes.length;
+      count++;
+      this.#options.telemetry.peerMessageRejected('overloaded');
+    }
+    this.#drop(count);
+  }
+
   #dropOld(now: number): void {
-    const kept = this.#queue.findIndex(({ at }) => now - at < QUEUE_MS);
+    const kept = this.#queue.findIndex(({ at }) => now - at < MAX_QUEUE_AGE_MS);
     this.#drop(kept < 0 ? this.#queue.length : kept);
   }
 
@@ -210,8 +226,10 @@ export class TcpConnection {
     socket?.destroy();
     this.#unacknowledgedSince = undefined;
     this.#enter('waiting');
-    // Random, so that peers do not reconnect at the same time.
-    this.#retry = clock.after(this.#backoffMs * (0.5 + random.next() / 2), () => this.#reconnect());
+
+    // A random delay from half to all of the backoff keeps peers from reconnecting together.
+    const delayMs = (this.#backoffMs * (1 + random.next())) / 2;
+    this.#retryTimer = clock.after(delayMs, () => this.#reconnect());
     this.#backoffMs = Math.min(MAX_BACKOFF_MS, this.#backoffMs * 2);
   }
 
@@ -244,8 +262,8 @@ function socketError(to: string, error: Error): PeerError {
 export function sendRequest(to: string, address: Address, parts: readonly Buffer[], clock: Clock) {
   const { promise: response, resolve, reject } = Promise.withResolvers<Uint8Array>();
   const socket = connect({ ...address, noDelay: true });
-  const late = clock.after(REQUEST_MS, () =>
-    socket.destroy(new Error(`no response in ${REQUEST_MS} ms`)),
+  const late = clock.after(REQUEST_TIMEOUT_MS, () =>
+    socket.destroy(new Error(`no response in ${REQUEST_TIMEOUT_MS} ms`)),
   );
   const reader = new FrameReader(
     false,
@@ -268,6 +286,7 @@ export function sendRequest(to: string, address: Address, parts: readonly Buffer
       requestError(to, 'the connection was closed (do both instances have the same peers.secret?)'),
     );
   });
+
   socket.cork();
   for (const part of parts) socket.write(part);
   socket.uncork();

@@ -86,6 +86,7 @@ export class TcpTransport implements Transport {
       telemetry.peerMessageRejected('overloaded');
       return undefined;
     }
+
     const greeting = (): Buffer => Buffer.concat([PREFACE, this.#endpoint.hello()]);
     const connection = new TcpConnection(address, { clock, random, telemetry, greeting });
     this.#connections.set(to, connection);
@@ -106,8 +107,11 @@ const ENDPOINT_TICK_MS = 1_000;
 /**
  * Maximum number of accepted connections without a greeting. Peers send it in their first packet.
  */
-const MAX_UNKNOWN = 128;
-const MAX_REQUESTS = 256;
+const MAX_AWAITING_GREETING = 128;
+const MAX_PENDING_REQUESTS = 256;
+const DEFAULT_MAX_ACCEPTED = 4_096;
+/** The number of connections that the kernel keeps until this process accepts them. */
+const LISTEN_BACKLOG = 1_024;
 
 /**
  * The part that both transports have in common: accepts connections, and sends and receives
@@ -123,7 +127,7 @@ export class TcpEndpoint {
   #timer: Timer | undefined;
   readonly #budget = { held: 0 };
   readonly #accepted = new Set<AcceptedConnection>();
-  readonly #unknown = new Set<AcceptedConnection>();
+  readonly #awaitingGreeting = new Set<AcceptedConnection>();
   /** The connections of pending requests. */
   readonly #requests = new Set<Socket>();
 
@@ -141,24 +145,30 @@ export class TcpEndpoint {
     this.#onConnected = onConnected;
   }
 
+  /** The receiver of messages and requests, once {@link receive} was called. */
   get handler(): TransportHandler | undefined {
     return this.#handler;
   }
+
   receive(handler: TransportHandler): void {
     this.#handler = handler;
   }
 
-  /** @throws SluiceError SLUICE_LISTEN */
+  /**
+   * Starts to accept connections, and resolves with the port.
+   *
+   * @throws SluiceError SLUICE_LISTEN if the address cannot be bound
+   */
   listen(host: string, port: number): Promise<number> {
     const { listen, maxConnections, telemetry, clock } = this.#options;
     return new Promise((resolve, reject) => {
       const server = createServer({ noDelay: true, keepAlive: true }, (socket) =>
         this.#accept(socket),
       );
-      server.maxConnections = maxConnections ?? 4_096;
+      server.maxConnections = maxConnections ?? DEFAULT_MAX_ACCEPTED;
       server.on('drop', () => telemetry.peerMessageRejected('overloaded'));
       server.on('error', (error) => reject(cannotListen(listen, error, 'peers.listen')));
-      server.listen({ host, port, backlog: 1_024 }, () => {
+      server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
         this.#server = server;
         this.#timer = clock.every(ENDPOINT_TICK_MS, () => {
           const now = clock.monotonic();
@@ -169,13 +179,20 @@ export class TcpEndpoint {
     });
   }
 
+  /**
+   * Sends a request over a connection of its own, and resolves with the response.
+   *
+   * @throws PeerError if the peer does not respond
+   * @throws UnsentRequestError if this instance cannot send another request now
+   */
   async request(to: string, bytes: Uint8Array): Promise<Uint8Array> {
     const address = parseHostPort(to);
     if (address === undefined) throw requestError(to, 'the address is not host:port');
     if (this.#server === undefined) throw requestError(to, 'this instance has stopped');
-    if (this.#requests.size >= MAX_REQUESTS) {
+    if (this.#requests.size >= MAX_PENDING_REQUESTS) {
       throw new UnsentRequestError(to, 'too many requests are pending');
     }
+
     const parts = [PREFACE, this.hello(), frame(REQUEST, bytes)];
     const { socket, response } = sendRequest(to, address, parts, this.#options.clock);
     this.#requests.add(socket);
@@ -183,7 +200,7 @@ export class TcpEndpoint {
     return response;
   }
 
-  /** The frame that follows the preface. */
+  /** Returns the frame with a new greeting, which follows the preface. */
   hello(): Buffer {
     return frame(HELLO, this.#handler?.hello() ?? new Uint8Array());
   }
@@ -202,11 +219,12 @@ export class TcpEndpoint {
 
   #accept(socket: Socket): void {
     const { clock, telemetry } = this.#options;
-    const [oldest] = this.#unknown;
-    if (oldest !== undefined && this.#unknown.size >= MAX_UNKNOWN) {
+    const [oldest] = this.#awaitingGreeting;
+    if (oldest !== undefined && this.#awaitingGreeting.size >= MAX_AWAITING_GREETING) {
       telemetry.peerMessageRejected('overloaded');
       oldest.close();
     }
+
     const connection = new AcceptedConnection(socket, {
       clock,
       telemetry,
@@ -214,15 +232,15 @@ export class TcpEndpoint {
       budget: this.#budget,
       handler: () => this.#handler,
       onAdmitted: (peer) => {
-        this.#unknown.delete(connection);
+        this.#awaitingGreeting.delete(connection);
         this.#onConnected(peer);
       },
       onClosed: () => {
-        this.#unknown.delete(connection);
+        this.#awaitingGreeting.delete(connection);
         this.#accepted.delete(connection);
       },
     });
     this.#accepted.add(connection);
-    this.#unknown.add(connection);
+    this.#awaitingGreeting.add(connection);
   }
 }

@@ -1,3 +1,5 @@
+/** The contract between the network and the code that talks to peers. */
+
 /** Maximum size of a request or response in bytes. */
 export const MAX_REQUEST = 4 * 1024 ** 2;
 
@@ -12,7 +14,7 @@ export interface Transport {
   readonly maxRequest: number;
   /** Bytes on the network in addition to those of a message, and of a request or response. */
   readonly framing: { readonly message: number; readonly request: number };
-  /** Must be called once. Connections are refused before. */
+  /** Sets the handler. It must be called once, and connections are refused until then. */
   receive(handler: TransportHandler): void;
   /**
    * Listens. Resolves with the port, which the system chooses if 0 was configured.
@@ -38,7 +40,7 @@ export interface Transport {
   stop(): Promise<void>;
 }
 
-/** Must not throw. */
+/** Receives what a {@link Transport} reads from the network. Its methods must not throw. */
 export interface TransportHandler {
   /** The greeting that opens a connection: at most 512 bytes, different each time. */
   hello(): Uint8Array;

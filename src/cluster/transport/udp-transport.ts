@@ -17,6 +17,7 @@ const MAX_PACKET = 1_400;
 /** Maximum number of bytes waiting for space in the socket buffer of the kernel. */
 const MAX_UNSENT_BYTES = 1024 ** 2;
 const RECEIVE_BUFFER = 4 * 1024 ** 2;
+/** How often the system may choose a port, until the port is free for both TCP and UDP. */
 const PORT_TRIES = 20;
 
 /** Sends messages as UDP datagrams, and requests over TCP on the same port number. */

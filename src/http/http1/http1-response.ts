@@ -35,19 +35,22 @@ export class Http1Response implements ClientResponse {
   readonly #socket: Socket;
   readonly #request: ClientRequest;
   readonly #context: ResponseContext;
-  readonly #ended: (response: Http1Response) => void;
+  readonly #onEnded: (response: Http1Response) => void;
   /** Whether another request may follow on the connection. Final once the header is written. */
   shouldKeepAlive: boolean;
   awaitsContinue: boolean;
   started = false;
   ended = false;
-  /** A header that is held back, together with the start of the body. */
+  /** The header while it is held back, so that it can be sent with the start of the body. */
   #head: ResponseHead | undefined = undefined;
-  #first: Buffer | undefined = undefined;
-  #more: Buffer[] | undefined = undefined;
+  /** The first chunk that is held back. Most bodies have no other chunk, and need no array. */
+  #firstChunk: Buffer | undefined = undefined;
+  /** All chunks that are held back, including the first, if there are several. */
+  #allChunks: Buffer[] | undefined = undefined;
   #isChunked = false;
   /** The body ends when the connection is closed. */
   #isCloseDelimited = false;
+  /** Whether the socket has kept a chunk without a copy since the last {@link takesBuffer}. */
   #takesBuffer = false;
   #bufferBytes = 0;
 
@@ -65,7 +68,7 @@ export class Http1Response implements ClientResponse {
     this.#socket = socket;
     this.#request = request;
     this.#context = context;
-    this.#ended = ended;
+    this.#onEnded = ended;
     this.shouldKeepAlive = shouldKeepAlive;
     this.awaitsContinue = request.version === '1.1' && request.head.expect !== undefined;
   }
@@ -84,9 +87,11 @@ export class Http1Response implements ClientResponse {
 
   send(status: number, fields: readonly string[], body: string): void {
     const { complete, framing, head, version, received } = this.#request;
-    const drains =
-      complete || (framing === 'length' && (head.contentLength ?? 0) - received <= DRAIN_BYTES);
-    if (!drains || (version === '1.0' && status === NO_CONTENT)) this.shouldKeepAlive = false;
+    const unreadBytes = (head.contentLength ?? 0) - received;
+    const canDiscardRest = complete || (framing === 'length' && unreadBytes <= DRAIN_BYTES);
+    if (!canDiscardRest || (version === '1.0' && status === NO_CONTENT))
+      this.shouldKeepAlive = false;
+
     const text = startText(status, fields) + this.#endText(false);
     this.#finish(this.#hasNoBody(status) ? text : text + body);
   }
@@ -100,9 +105,9 @@ export class Http1Response implements ClientResponse {
     if (chunk.length === 0) return true;
 
     if (this.#head === undefined) return this.#write('', chunk);
-    if (this.#first === undefined) this.#first = chunk;
-    else if (this.#more === undefined) this.#more = [this.#first, chunk];
-    else this.#more.push(chunk);
+    if (this.#firstChunk === undefined) this.#firstChunk = chunk;
+    else if (this.#allChunks === undefined) this.#allChunks = [this.#firstChunk, chunk];
+    else this.#allChunks.push(chunk);
     return true;
   }
 
@@ -114,6 +119,7 @@ export class Http1Response implements ClientResponse {
       head.status === NO_CONTENT ? undefined : head.contentLength,
       true,
     );
+
     const body = this.#takeBody();
     if (body !== undefined && !this.#hasNoBody(head.status)) return this.#write(text, body);
     this.#socket.write(text, 'latin1');
@@ -149,8 +155,8 @@ export class Http1Response implements ClientResponse {
 
   discard(): void {
     this.#head = undefined;
-    this.#first = undefined;
-    this.#more = undefined;
+    this.#firstChunk = undefined;
+    this.#allChunks = undefined;
   }
 
   destroy(): void {
@@ -197,14 +203,15 @@ export class Http1Response implements ClientResponse {
   }
 
   #takeBody(): Buffer | undefined {
-    const body = this.#more === undefined ? this.#first : Buffer.concat(this.#more);
-    this.#first = undefined;
-    this.#more = undefined;
+    const body = this.#allChunks === undefined ? this.#firstChunk : Buffer.concat(this.#allChunks);
+    this.#firstChunk = undefined;
+    this.#allChunks = undefined;
     return body;
   }
 
   /**
-   * The header with its framing.
+   * Returns the text of the header, and chooses how the body is framed.
+   *
    * @param length the value of Content-Length. Without it, the field is omitted
    */
   #headText(head: ResponseHead, length: number | undefined, mayChunk: boolean): string {
@@ -218,12 +225,13 @@ export class Http1Response implements ClientResponse {
       if (this.#isChunked && head.trailer !== undefined) text += `Trailer: ${head.trailer}\r\n`;
       if (this.#isChunked) text += 'Transfer-Encoding: chunked\r\n';
     }
+
     if (!complete || this.#isCloseDelimited || (version === '1.0' && length === undefined))
       this.shouldKeepAlive = false;
     return text + this.#endText(head.hasDate);
   }
 
-  /** The end of a header: date, connection, and the empty line. */
+  /** Returns the end of a header: the date, the fields about the connection, and the empty line. */
   #endText(hasDate: boolean): string {
     this.started = true;
     // After a final response instead of 100 Continue, the client may or may not send the body, so
@@ -233,7 +241,10 @@ export class Http1Response implements ClientResponse {
     return hasDate ? end : `Date: ${this.#context.httpDate()}\r\n${end}`;
   }
 
-  /** Writes `head` and a part of the body, the latter without copying it if possible. */
+  /**
+   * Writes `head` and a chunk of the body, without copying the chunk if possible. Returns false if
+   * the caller should wait until the socket has drained.
+   */
   #write(head: string, chunk: Buffer): boolean {
     const socket = this.#socket;
     const isQueued = socket.writableLength > 0;
@@ -241,27 +252,30 @@ export class Http1Response implements ClientResponse {
     const isEncrypted = !isQueued && 'encrypted' in socket;
     // Copy a chunk that is queued behind other data. Otherwise a slow client would occupy many read
     // buffers.
-    const copies = isQueued || (!isEncrypted && chunk.buffer === SHARED_READ_BUFFER.buffer);
-    const bytes = copies ? Buffer.from(chunk) : chunk;
+    const mustCopy = isQueued || (!isEncrypted && chunk.buffer === SHARED_READ_BUFFER.buffer);
+    const bytes = mustCopy ? Buffer.from(chunk) : chunk;
+
     const before = this.#isChunked ? `${head}${chunk.length.toString(16)}\r\n` : head;
-    let taken: boolean;
-    if (before === '') taken = socket.write(bytes);
+    let hasRoom: boolean;
+    if (before === '') hasRoom = socket.write(bytes);
     else {
       socket.cork();
       socket.write(before, 'latin1');
-      taken = socket.write(bytes);
+      hasRoom = socket.write(bytes);
       if (this.#isChunked) socket.write(CRLF, 'latin1');
       socket.uncork();
     }
+
     // Node.js also returns false for a large chunk that was flushed immediately.
     if (socket.writableLength === 0) return true;
-    const takesBuffer = !copies && !isEncrypted;
+
+    const takesBuffer = !mustCopy && !isEncrypted;
     if (takesBuffer) {
       this.#takesBuffer = true;
       this.#bufferBytes = chunk.buffer.byteLength;
     }
     this.#context.memory.added(takesBuffer ? this.#bufferBytes : chunk.length);
-    return taken;
+    return hasRoom;
   }
 
   #finish(text: string): void {
@@ -270,13 +284,14 @@ export class Http1Response implements ClientResponse {
       this.#socket.write(text, 'latin1');
     }
     this.ended = true;
-    this.#ended(this);
+    this.#onEnded(this);
   }
 }
 
 /**
- * Status line and fields.
- * @param fields flat
+ * Returns the status line and the header fields as text.
+ *
+ * @param fields alternating names and values
  */
 function startText(status: number, fields: readonly string[]): string {
   let text = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'unknown'}\r\n`;

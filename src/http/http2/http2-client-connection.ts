@@ -24,20 +24,21 @@ const MAX_HEADER_BYTES = 65_536;
  * client.
  */
 const SMALL_BYTES = 1_024;
+/** The time that a closing connection has to send its last frames. */
 const LINGER_MS = 1_000;
 const SILENT_MS = 10_000;
-/**
- * Most time that a server has to end its stream after a response that is complete for the client.
- */
+/** The time that a server has to end its stream after a response is complete for the client. */
 const LATE_END_MS = 300_000;
 /**
- * Servers close connections with many resets, and thereby abort the requests of others: Node.js and
- * nghttp2 after 1,000.
+ * A connection is replaced after this many aborted requests. Servers close connections with many
+ * resets (Node.js and nghttp2 after 1,000), which would abort the requests of other clients.
  */
 const MAX_ABORTED = 100;
 /** The last stream number of a connection. */
-const LAST_STREAM = 2 ** 31 - 1;
+const LAST_STREAM_ID = 2 ** 31 - 1;
 
+/** The first bytes of a response from a server that only speaks HTTP/1.x. */
+const HTTP1_PREFIX = 'HTTP/';
 const NO_HTTP2: SocketError = { cause: 'the server does not support HTTP/2', code: 'no_http2' };
 
 /** The pool that a connection belongs to. */
@@ -68,11 +69,11 @@ export class Http2ClientConnection implements SessionOwner {
   #error: SocketError | undefined = undefined;
   /** A request has ended, so the server may have closed the connection as idle since. */
   hasServed = false;
-  /** For the pool: calls it when the connection should be replaced. */
+  /** The timer with which the pool replaces the connection when it has become too old. */
   age: Timer | undefined = undefined;
   #isRemoved = false;
-  /** Number of requests. */
-  #aborted = 0;
+  /** The number of requests that were aborted on this connection. */
+  #abortedCount = 0;
   /**
    * When the first request since the server's last data was sent, in monotonic milliseconds. It is
    * not set if no request was sent since then.
@@ -84,6 +85,7 @@ export class Http2ClientConnection implements SessionOwner {
     this.#onEstablished = onEstablished;
     this.#connectTimeoutMs = origin.timeoutMs;
     this.#scheme = origin.isSecure ? 'https' : 'http';
+
     const established = (): void => this.#established();
     this.#socket = openSocket(
       origin,
@@ -109,6 +111,7 @@ export class Http2ClientConnection implements SessionOwner {
     return this.#requests.size;
   }
 
+  /** Whether the connection carries as many requests as the server allows at a time. */
   get isFull(): boolean {
     return this.#requests.size >= (this.#session?.maxStreams ?? MAX_STREAMS);
   }
@@ -146,7 +149,7 @@ export class Http2ClientConnection implements SessionOwner {
     if (this.#requests.size === 0) this.#end();
   }
 
-  /** For requests. */
+  /** Removes a request that has ended, and tells the pool that there is room for another. */
   ended(request: Http2ClientRequest): void {
     if (!this.#requests.delete(request)) return;
     if (this.#unansweredSince === undefined) this.hasServed = true;
@@ -156,24 +159,28 @@ export class Http2ClientConnection implements SessionOwner {
   }
 
   /**
-   * For requests: one was aborted. If the server has sent nothing for `connectTimeout`, it may have
-   * lost the connection, for example in a power failure. Further requests then use another one,
-   * also if it does not read them or has received many resets.
+   * Removes a request that was aborted. Further requests use another connection if the server does
+   * not read, has received many resets, or has sent nothing for `connectTimeout`. A silent server
+   * may have lost the connection, for example in a power failure.
    */
   aborted(request: Http2ClientRequest): void {
     const since = this.#unansweredSince;
     const isLost = since !== undefined && this.clock.monotonic() - since >= this.#connectTimeoutMs;
-    if (isLost || ++this.#aborted >= MAX_ABORTED || this.#socket.writableLength > MAX_UNREAD)
-      this.#remove();
+    const isUnread = this.#socket.writableLength > MAX_UNREAD;
+    this.#abortedCount++;
+    if (isLost || isUnread || this.#abortedCount >= MAX_ABORTED) this.#remove();
+
     this.ended(request);
   }
 
-  /** For requests: `paused` has to be called after this read. */
+  /** Arranges that `readEnded` of the request is called at the end of the current read. */
   flowing(request: Http2ClientRequest): void {
     this.#flowing.push(request);
   }
 
-  /** Reads a response header. Most are the same as the one before. */
+  /**
+   * Parses a response header. The result is reused, because most headers equal the previous one.
+   */
   readHeader(fields: readonly HeaderField[]): ResponseFields | undefined {
     if (fields !== this.#lastFields) {
       this.#lastFields = fields;
@@ -187,7 +194,7 @@ export class Http2ClientConnection implements SessionOwner {
     this.#end();
   }
 
-  /** GOAWAY: the server has not processed and will not process later streams. */
+  /** Handles GOAWAY: the server has not processed streams after `lastStream`, and never will. */
   peerEnded(lastStream: number): void {
     this.#remove();
     for (const request of this.#requests) request.rejectedAfter(lastStream);
@@ -201,6 +208,7 @@ export class Http2ClientConnection implements SessionOwner {
       this.#socket.destroy();
       return;
     }
+
     const session = new Http2Session(this.#socket, this, 'client');
     this.#session = session;
     for (const request of this.#requests) request.start(session, this.#scheme);
@@ -214,7 +222,7 @@ export class Http2ClientConnection implements SessionOwner {
 
   #received(chunk: Buffer): void {
     this.#unansweredSince = undefined;
-    if (!this.hasServed && chunk.toString('latin1', 0, 5) === 'HTTP/') {
+    if (!this.hasServed && chunk.toString('latin1', 0, HTTP1_PREFIX.length) === HTTP1_PREFIX) {
       this.#error = NO_HTTP2;
       this.#socket.destroy();
       return;
@@ -226,7 +234,7 @@ export class Http2ClientConnection implements SessionOwner {
     const flowing = this.#flowing;
     if (flowing.length === 0) return;
     this.#flowing = [];
-    for (const request of flowing) request.paused();
+    for (const request of flowing) request.readEnded();
   }
 
   /** Closes the connection, also if the server does not read the last frames. */
@@ -261,16 +269,18 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   /** The final response header was received. */
   #hasHead = false;
   /** The bytes of the response body that are still to come, if its length is known. */
-  #left: number | undefined = undefined;
+  #remainingBytes: number | undefined = undefined;
   #isPaused = false;
   #isFlowing = false;
-  /** Parts of the body in this read. */
-  #parts = 0;
-  /** Received while paused, or small. */
+  /** The number of parts of the body that have arrived in the current read. */
+  #partsInRead = 0;
+  /** The parts of the body that arrived during a pause, or that are small and wait to be joined. */
   readonly #held = new HeldBytes();
-  /** The server has ended its stream. */
+  /** The trailers, which are set once the server has ended its stream. */
   #trailers: readonly string[] | undefined = undefined;
-  /** The response is complete for the client, but the server has not ended its stream. */
+  /**
+   * This timer runs while the response is complete for the client, but its stream is still open.
+   */
   lateEnd: Timer | undefined = undefined;
 
   constructor(connection: Http2ClientConnection, call: PooledCall) {
@@ -279,12 +289,13 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     this.#isReused = connection.hasServed;
   }
 
+  /** Opens a stream and sends the header, and also the body unless it is streamed. */
   start(session: Http2Session, scheme: string): void {
     const { request, handler } = this.call;
     const { body, streaming } = request;
     const stream = session.open(this);
     this.#stream = stream;
-    if (stream.id === LAST_STREAM) this.#connection.close();
+    if (stream.id === LAST_STREAM_ID) this.#connection.close();
     stream.header(
       requestBlock(session, request, scheme),
       !streaming && (body === undefined || body.length === 0),
@@ -316,7 +327,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
-    this.paused();
+    this.readEnded();
   }
 
   abandon(): void {
@@ -324,15 +335,17 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     this.#connection.aborted(this);
   }
 
-  /** Everything of this read was delivered. */
-  paused(): void {
-    this.#deliver();
+  /** Delivers what was held back during a read, and ends the response if it is complete. */
+  readEnded(): void {
+    this.#deliverHeld();
     this.#isFlowing = false;
-    this.#parts = 0;
+    this.#partsInRead = 0;
     if (this.call.over) return;
+
     const { handler, request } = this.call;
     // HTTP/1.1 clients send their next request after the last byte.
-    const isComplete = this.#left === 0 && this.#held.size === 0 && this.#stream?.isEnded === true;
+    const isComplete =
+      this.#remainingBytes === 0 && this.#held.size === 0 && this.#stream?.isEnded === true;
     if (!isComplete || request.awaitsTrailers) handler.onPause();
     else {
       // A reset would cancel what the server still does for the request.
@@ -341,12 +354,13 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     }
   }
 
-  /** The server has processed no streams after `lastStream`. */
+  /** Fails the request if its stream comes after the last stream that the server processes. */
   rejectedAfter(lastStream: number): void {
     if (this.#stream === undefined || this.#stream.id > lastStream)
       this.fail('rejected', 'the server is shutting down', '');
   }
 
+  /** Fails the request because its connection has closed. `cause` and `code` may be empty. */
   connectionLost(cause: string, code: string): void {
     const more = cause === '' ? '' : `: ${cause}`;
     const when = this.#hasHead ? 'before the end of the response' : 'before the response';
@@ -354,6 +368,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     this.fail(kind, `connection closed ${when}${more}`, code || 'closed');
   }
 
+  /** Removes the request from its connection, and reports the failure to the caller. */
   fail(kind: Parameters<PooledCall['fail']>[0], cause: string, code: string): void {
     this.#connection.ended(this);
     this.call.fail(kind, this.#isReused && !this.#hasHead, cause, code);
@@ -370,42 +385,45 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
       if (!call.over) call.handler.onInformation(head.status, head.fields);
       return false;
     }
+
     this.#hasHead = true;
     const hasNoBody = isBodiless(head.status, call.request.method);
-    this.#left = hasNoBody ? 0 : head.contentLength;
-    if (isLast && this.#left !== undefined && this.#left > 0)
+    this.#remainingBytes = hasNoBody ? 0 : head.contentLength;
+    if (isLast && this.#remainingBytes !== undefined && this.#remainingBytes > 0)
       this.#malformed('a body that is shorter than Content-Length');
     else if (!call.over) {
-      this.#flow();
+      this.#markFlowing();
       call.handler.onHead(head.status, head.fields);
     }
     return true;
   }
 
   data(chunk: Buffer): void {
-    if (this.#left !== undefined) {
-      this.#left -= chunk.length;
-      if (this.#left < 0) {
+    if (this.#remainingBytes !== undefined) {
+      this.#remainingBytes -= chunk.length;
+      if (this.#remainingBytes < 0) {
         this.#malformed('a body that is longer than Content-Length');
         return;
       }
     }
-    const isJoined = this.#parts++ > 0 && chunk.length < SMALL_BYTES;
+
+    const isJoined = this.#partsInRead > 0 && chunk.length < SMALL_BYTES;
+    this.#partsInRead++;
     if (this.#isPaused || this.#held.size > 0 || isJoined) this.#held.push(chunk);
-    else this.#pass(chunk);
+    else this.#passToHandler(chunk);
   }
 
   ended(fields: readonly HeaderField[]): void {
     const trailers = readTrailers(fields);
     if (!this.#hasHead || trailers === undefined) this.#malformed('malformed trailers');
-    else if (this.#left !== undefined && this.#left > 0)
+    else if (this.#remainingBytes !== undefined && this.#remainingBytes > 0)
       this.#malformed('a body that is shorter than Content-Length');
     else {
       this.#trailers = trailers;
       if (this.#stream?.isEnded === true) this.#connection.ended(this);
       // The rest of the request body is not needed any more.
       else this.abandon();
-      this.#deliver();
+      this.#deliverHeld();
     }
   }
 
@@ -421,24 +439,24 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     if (!this.call.over) this.call.handler.onDrain();
   }
 
-  #flow(): void {
+  #markFlowing(): void {
     if (this.#isFlowing) return;
     this.#isFlowing = true;
     this.#connection.flowing(this);
   }
 
-  #pass(chunk: Buffer): void {
+  #passToHandler(chunk: Buffer): void {
     if (this.call.over) return;
-    this.#flow();
+    this.#markFlowing();
     this.call.handler.onData(chunk);
     this.#stream?.consumed(chunk.length);
   }
 
-  #deliver(): void {
+  #deliverHeld(): void {
     while (!this.#isPaused) {
       const chunk = this.#held.shift();
       if (chunk === undefined) break;
-      this.#pass(chunk);
+      this.#passToHandler(chunk);
     }
     if (this.#trailers !== undefined && this.#held.size === 0) this.#finish(this.#trailers);
   }
@@ -455,6 +473,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   }
 }
 
+/** Encodes the header of a request with HPACK (RFC 7541). */
 function requestBlock({ encoder }: Http2Session, request: UpstreamRequest, scheme: string): string {
   const { method, target, host, fields, length } = request;
   let block = encoder.start() + encoder.field(':method', method) + encoder.field(':scheme', scheme);

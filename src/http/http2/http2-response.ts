@@ -11,9 +11,11 @@ import { isBodiless, NO_CONTENT } from '../statuses.ts';
 import { ERROR } from './frames.ts';
 import type { Http2Stream } from './http2-stream.ts';
 
+const CONTINUE = 100;
+
 /**
- * A response on a stream. What belongs together leaves in one write, as everything that is sent in
- * one turn of the event loop.
+ * A response on a stream of HTTP/2. The header and the body leave in one write if they are sent in
+ * the same turn of the event loop.
  */
 export class Http2Response implements ClientResponse {
   readonly #stream: Http2Stream;
@@ -21,12 +23,12 @@ export class Http2Response implements ClientResponse {
   readonly #context: ResponseContext;
   awaitsContinue: boolean;
   started = false;
-  /** Held back, with the body that arrived so far. */
+  /** The header while it is held back, together with the chunks of the body that have arrived. */
   #head: ResponseHead | undefined = undefined;
-  #held: Buffer[] = [];
+  #heldChunks: Buffer[] = [];
   #takesBuffer = false;
-  #drained: (() => void) | undefined = undefined;
-  #flushed: (() => void) | undefined = undefined;
+  #onDrained: (() => void) | undefined = undefined;
+  #onFlushed: (() => void) | undefined = undefined;
 
   constructor(stream: Http2Stream, request: ClientRequest, context: ResponseContext) {
     this.#stream = stream;
@@ -54,11 +56,12 @@ export class Http2Response implements ClientResponse {
     trailers: readonly string[] = [],
   ): void {
     if (this.#stream.isClosed) return;
+
     const isLast = body === '' || this.#hasNoBody(status);
-    this.#stream.header(this.#header(status, fields, false), isLast);
+    this.#stream.header(this.#encodeFinalHeader(status, fields, false), isLast);
     if (!isLast) this.#stream.write(Buffer.from(body, 'latin1'), trailers.length === 0);
     if (!isLast && trailers.length > 0) this.#stream.end(trailers);
-    this.#ended();
+    this.#ignoreRestOfRequest();
   }
 
   begin(head: ResponseHead): void {
@@ -67,7 +70,7 @@ export class Http2Response implements ClientResponse {
 
   data(chunk: Buffer): boolean {
     if (this.#head !== undefined) {
-      this.#held.push(chunk);
+      this.#heldChunks.push(chunk);
       return true;
     }
     if (this.#stream.write(chunk, false)) this.#takesBuffer = true;
@@ -89,17 +92,18 @@ export class Http2Response implements ClientResponse {
     const head = this.#head;
     const body = head === undefined ? [] : this.#takeBody(head);
     if (head !== undefined) this.#writeHead(head, body.length === 0 && trailers.length === 0);
+
     for (const [i, chunk] of body.entries()) {
-      if (this.#stream.write(chunk, trailers.length === 0 && i === body.length - 1))
-        this.#takesBuffer = true;
+      const isLast = trailers.length === 0 && i === body.length - 1;
+      if (this.#stream.write(chunk, isLast)) this.#takesBuffer = true;
     }
     this.#stream.end(trailers);
-    this.#ended();
+    this.#ignoreRestOfRequest();
   }
 
   discard(): void {
     this.#head = undefined;
-    this.#held = [];
+    this.#heldChunks = [];
   }
 
   destroy(): void {
@@ -114,35 +118,37 @@ export class Http2Response implements ClientResponse {
 
   writeContinue(): void {
     this.awaitsContinue = false;
-    this.writeInformation(100, []);
+    this.writeInformation(CONTINUE, []);
   }
 
   writeInformation(status: number, fields: readonly string[]): void {
-    if (!this.#stream.isClosed) this.#stream.header(this.#block(status, fields), false);
+    if (!this.#stream.isClosed) this.#stream.header(this.#encodeFields(status, fields), false);
   }
 
   drained(callback: () => void): void {
-    this.#drained = callback;
+    this.#onDrained = callback;
     this.#stream.session.wait(this.#stream);
   }
 
   flushed(callback: () => void): void {
-    this.#flushed = callback;
+    this.#onFlushed = callback;
   }
 
-  /** For the stream: everything was sent that had to wait. */
+  /** The stream calls this method when it has sent all data that had to wait. */
   streamDrained(): void {
-    const drained = this.#drained;
-    this.#drained = undefined;
+    const drained = this.#onDrained;
+    this.#onDrained = undefined;
     drained?.();
+
     if (!this.#stream.isEnded) return;
-    this.#ended();
-    const flushed = this.#flushed;
-    this.#flushed = undefined;
+    this.#ignoreRestOfRequest();
+    const flushed = this.#onFlushed;
+    this.#onFlushed = undefined;
     flushed?.();
   }
 
-  #ended(): void {
+  /** Stops reading a request body that is still arriving after the end of the response. */
+  #ignoreRestOfRequest(): void {
     if (this.#stream.isEnded && !this.#stream.isRemoteEnded) this.#stream.ignoreRest();
   }
 
@@ -151,15 +157,15 @@ export class Http2Response implements ClientResponse {
   }
 
   #takeBody(head: ResponseHead): Buffer[] {
-    const held = this.#held;
-    this.#held = [];
+    const held = this.#heldChunks;
+    this.#heldChunks = [];
     return this.#hasNoBody(head.status) ? [] : held;
   }
 
   #writeHead(head: ResponseHead, isLast: boolean): void {
     this.#head = undefined;
     const { status, contentLength, trailer } = head;
-    let block = this.#header(status, head.fields, head.hasDate);
+    let block = this.#encodeFinalHeader(status, head.fields, head.hasDate);
     const { encoder } = this.#stream.session;
     if (contentLength !== undefined && status !== NO_CONTENT)
       block += encoder.field('content-length', String(contentLength));
@@ -167,15 +173,16 @@ export class Http2Response implements ClientResponse {
     this.#stream.header(block, isLast);
   }
 
-  #header(status: number, fields: readonly string[], hasDate: boolean): string {
+  /** Encodes the header of the final response with a date, and marks the response as started. */
+  #encodeFinalHeader(status: number, fields: readonly string[], hasDate: boolean): string {
     this.started = true;
-    const block = this.#block(status, fields);
+    const block = this.#encodeFields(status, fields);
     return hasDate
       ? block
       : block + this.#stream.session.encoder.field('date', this.#context.httpDate());
   }
 
-  #block(status: number, fields: readonly string[]): string {
+  #encodeFields(status: number, fields: readonly string[]): string {
     const { encoder } = this.#stream.session;
     let block = encoder.start() + encoder.status(status);
     for (let i = 0; i < fields.length; i += 2)

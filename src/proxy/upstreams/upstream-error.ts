@@ -8,21 +8,20 @@ const MAX_CAUSE_LENGTH = 300;
  * Hints by error code of Node.js, OpenSSL or Sluice. `*` is replaced by the name of the upstream.
  */
 const HINTS: Readonly<Record<string, string>> = {
-  ...forAll('start the server, or correct upstreams.*.servers', 'ECONNREFUSED', 'ENOENT'),
-  ...forAll('allow the user of this process to write to the socket', 'EACCES'),
-  ...forAll('correct the host name in upstreams.*.servers', 'ENOTFOUND'),
-  ...forAll('the name server does not respond: check DNS', 'EAI_AGAIN'),
-  ...forAll(
+  ...hintFor('start the server, or correct upstreams.*.servers', 'ECONNREFUSED', 'ENOENT'),
+  ...hintFor('allow the user of this process to write to the socket', 'EACCES'),
+  ...hintFor('correct the host name in upstreams.*.servers', 'ENOTFOUND'),
+  ...hintFor('the name server does not respond: check DNS', 'EAI_AGAIN'),
+  ...hintFor(
     'check the address in upstreams.*.servers, and firewalls',
     'connect_timeout',
     'ETIMEDOUT',
     'EHOSTUNREACH',
     'ENETUNREACH',
   ),
-  ...forAll('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE'),
-  ...forAll(
+  ...hintFor('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE'),
+  ...hintFor(
     'set upstreams.*.tls.ca to a PEM file with the CA certificate of the server',
-
     'DEPTH_ZERO_SELF_SIGNED_CERT',
     'SELF_SIGNED_CERT_IN_CHAIN',
     'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
@@ -30,13 +29,13 @@ const HINTS: Readonly<Record<string, string>> = {
     'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
     'CERT_SIGNATURE_FAILURE',
   ),
-  ...forAll(
+  ...hintFor(
     'set upstreams.*.tls.servername to a name in the certificate',
     'ERR_TLS_CERT_ALTNAME_INVALID',
   ),
-  ...forAll('renew the certificate of the server', 'CERT_HAS_EXPIRED'),
-  ...forAll('check the clocks of both machines', 'CERT_NOT_YET_VALID'),
-  ...forAll(
+  ...hintFor('renew the certificate of the server', 'CERT_HAS_EXPIRED'),
+  ...hintFor('check the clocks of both machines', 'CERT_NOT_YET_VALID'),
+  ...hintFor(
     'set upstreams.*.tls.cert and upstreams.*.tls.key to a client certificate ' +
       'that the server accepts',
     'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED',
@@ -46,41 +45,41 @@ const HINTS: Readonly<Record<string, string>> = {
     'ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE',
     'ERR_SSL_TLSV1_ALERT_UNKNOWN_CA',
   ),
-  ...forAll(
+  ...hintFor(
     'the server does not use TLS: write http:// in upstreams.*.servers',
     'ERR_SSL_WRONG_VERSION_NUMBER',
     'ERR_SSL_PACKET_LENGTH_TOO_LONG',
   ),
-  ...forAll(
+  ...hintFor(
     'see the log of the server; if it uses TLS, write https:// in upstreams.*.servers',
     'closed',
   ),
-  ...forAll(
+  ...hintFor(
     'upstreams.*.servers must name an HTTP/1.1 server; for TLS, write https://; ' +
       'for gRPC, set upstreams.*.http2: true',
     'protocol',
   ),
-  ...forAll(
+  ...hintFor(
     'the server accepts only some hosts: set upstreams.*.preserveHost: false ' +
       'to send its own instead of the client’s',
     'preserve_host',
   ),
-  ...forAll(
+  ...hintFor(
     'correct this field in the application; a response header may have 64 KiB',
     'response_header',
   ),
-  ...forAll('remove upstreams.*.http2, or enable HTTP/2 in the server', 'no_http2'),
-  ...forAll('raise upstreams.*.maxConnections if the server can handle more', 'overloaded'),
-  ...forAll(
+  ...hintFor('remove upstreams.*.http2, or enable HTTP/2 in the server', 'no_http2'),
+  ...hintFor('raise upstreams.*.maxConnections if the server can handle more', 'overloaded'),
+  ...hintFor(
     'if the client is a proxy, add it to trustedProxies; ' +
       'otherwise see upstreams.*.maxConnectionsPerClient',
     'client_limit',
   ),
-  ...forAll('see the log of the server: it may hang', 'unread'),
-  ...forAll('raise upstreams.*.timeout if responses may take longer', 'response_timeout'),
-  ...forAll('see the log of the server, or correct upstreams.*.healthCheck.path', 'check_status'),
-  ...forAll('raise upstreams.*.healthCheck.timeout if checks may take longer', 'check_timeout'),
-  ...forAll('raise upstreams.*.bodyTimeout if longer pauses are normal', 'body_timeout'),
+  ...hintFor('see the log of the server: it may hang', 'unread'),
+  ...hintFor('raise upstreams.*.timeout if responses may take longer', 'response_timeout'),
+  ...hintFor('see the log of the server, or correct upstreams.*.healthCheck.path', 'check_status'),
+  ...hintFor('raise upstreams.*.healthCheck.timeout if checks may take longer', 'check_timeout'),
+  ...hintFor('raise upstreams.*.bodyTimeout if longer pauses are normal', 'body_timeout'),
 };
 
 /**
@@ -92,10 +91,12 @@ export function upstreamError(
   cause: string,
   code: string,
 ): UpstreamError {
-  const short = cause.length > MAX_CAUSE_LENGTH ? `${cause.slice(0, MAX_CAUSE_LENGTH)}…` : cause;
-  return { server, cause: short, hint: HINTS[code]?.replaceAll('*', () => upstream) };
+  const shortCause =
+    cause.length > MAX_CAUSE_LENGTH ? `${cause.slice(0, MAX_CAUSE_LENGTH)}…` : cause;
+  return { server, cause: shortCause, hint: HINTS[code]?.replaceAll('*', () => upstream) };
 }
 
-function forAll(hint: string, ...codes: readonly string[]): Record<string, string> {
+/** Returns the entries of {@link HINTS} that give one hint for each of the error codes. */
+function hintFor(hint: string, ...codes: readonly string[]): Record<string, string> {
   return Object.fromEntries(codes.map((code) => [code, hint]));
 }

@@ -1,6 +1,6 @@
 /** What the parts of `leaders/` share: partitions, candidates, and the contents of messages. */
 
-/** Number of partitions, the same on all instances. */
+/** The number of partitions into which keys are divided. All instances must agree on it. */
 export const PARTITIONS = 64;
 
 /** The body of a message. Messages use lists instead of objects. */
@@ -20,8 +20,9 @@ export type SavedCounter = readonly [
 ];
 
 /**
- * Which instances may lead. For `random-leaders`: this one once a peer has connected to it or none
- * is known, and all peers that have announced themselves. For `leader`: those registered in etcd.
+ * Says which instances may lead. With `random-leaders`, these are all peers that have announced
+ * themselves, and this instance once a peer has connected to it or if it knows no peer. With
+ * `leader`, these are the instances that are registered in etcd.
  */
 export interface Candidates {
   /**
@@ -29,7 +30,7 @@ export interface Candidates {
    * replaced when something changes.
    */
   readonly addresses: readonly string[];
-  /** Whether this instance may decide now. For `leader`: its registration in etcd is valid. */
+  /** Whether this instance may decide now. With `leader`, it needs a valid registration in etcd. */
   readonly mayHold: boolean;
   /**
    * Whether a partition without a leader may only be claimed after all candidates have answered.

@@ -14,19 +14,22 @@ import { traceFields } from './trace-context.ts';
 export interface SampledTraceOptions {
   readonly traceId: string;
   readonly caller: TraceContext | undefined;
-  /** Start of the request on the monotonic clock. */
+  /** The start of the request, in monotonic milliseconds. */
   readonly at: number;
   /**
-   * Unix time at which the monotonic clock was 0. The same for all spans of a trace, so that they
-   * stay in order.
+   * The Unix time in milliseconds at which the monotonic clock was 0. All spans of a trace share
+   * this value, so that they stay in order.
    */
   readonly epoch: number;
   readonly ids: Ids;
   readonly spans: SpanExporter;
 }
 
-/** Further attempts have no span, which bounds the spans of a request. */
+/** Attempts beyond this number have no span, which bounds the spans of a request. */
 const MAX_ATTEMPTS = 32;
+/** The lowest status codes of the classes 4xx and 5xx. */
+const FIRST_CLIENT_ERROR = 400;
+const FIRST_SERVER_ERROR = 500;
 
 /**
  * Records one request, and creates its spans when it has ended. Attributes follow OpenTelemetry's
@@ -45,7 +48,7 @@ export class SampledTrace implements RequestTrace {
   #decision: { readonly at: number; readonly outcome: RequestEvent['outcome'] } | undefined =
     undefined;
   readonly #attempts: Attempt[] = [];
-  #current: Attempt | undefined = undefined;
+  #currentAttempt: Attempt | undefined = undefined;
 
   constructor(options: SampledTraceOptions) {
     this.traceId = options.traceId;
@@ -76,14 +79,14 @@ export class SampledTrace implements RequestTrace {
     this.attemptEnded(at, 0, undefined);
     const attempt: Attempt = { spanId, origin, from: at, to: at, status: 0, error: undefined };
     if (this.#attempts.length < MAX_ATTEMPTS) this.#attempts.push(attempt);
-    this.#current = attempt;
+    this.#currentAttempt = attempt;
     return traceFields(this.traceId, spanId, true, this.#options.caller?.state);
   }
 
   attemptEnded(at: number, status: number, error: string | undefined): void {
-    const attempt = this.#current;
+    const attempt = this.#currentAttempt;
     if (attempt === undefined) return;
-    this.#current = undefined;
+    this.#currentAttempt = undefined;
     attempt.to = at;
     attempt.status = status;
     attempt.error = error;
@@ -92,26 +95,29 @@ export class SampledTrace implements RequestTrace {
   finished(event: RequestEvent, request: TracedRequest, at: number): void {
     this.attemptEnded(at, event.status, event.error);
     const { caller, at: from } = this.#options;
-    this.#add(this.#spanId, caller?.spanId, from, at, {
+    this.#addSpan(this.#spanId, caller?.spanId, from, at, {
       kind: 'server',
       name: serverSpanName(event, request),
-      failed: event.status >= 500 || (event.error !== undefined && event.status < 400),
+      failed: hasServerFailed(event),
       attributes: serverAttributes(event, request),
     });
-    this.#addDecision(from);
+
+    this.#addDecisionSpans(from);
     for (const [i, attempt] of this.#attempts.entries()) {
-      this.#add(attempt.spanId, this.#spanId, attempt.from, attempt.to, {
+      this.#addSpan(attempt.spanId, this.#spanId, attempt.from, attempt.to, {
         kind: 'client',
         name: methodName(event.method),
-        failed: attempt.error !== undefined || attempt.status >= 400,
+        failed: attempt.error !== undefined || attempt.status >= FIRST_CLIENT_ERROR,
         attributes: attemptAttributes(attempt, event, i),
       });
     }
   }
 
-  #addDecision(from: number): void {
+  /** Exports the span of the decision, and a child span for each round trip to a store or peer. */
+  #addDecisionSpans(from: number): void {
     const decision = this.#decision;
     if (decision === undefined) return;
+
     const attributes: Attributes = { 'sluice.result': decision.outcome };
     if (this.#limits.length > 0) {
       attributes['sluice.limits'] = this.#limits;
@@ -119,17 +125,19 @@ export class SampledTrace implements RequestTrace {
       attributes['sluice.results'] = this.#decisions;
     }
     if (this.#fallbacks.length > 0) attributes['sluice.fallbacks'] = this.#fallbacks;
+
     const { ids } = this.#options;
     const spanId = ids.span();
     const name = 'sluice.decide';
-    this.#add(spanId, this.#spanId, from, decision.at, {
+    this.#addSpan(spanId, this.#spanId, from, decision.at, {
       kind: 'internal',
       name,
       failed: false,
       attributes,
     });
+
     for (const { sharing, from: sentAt, to, error } of this.#roundTrips) {
-      this.#add(ids.span(), spanId, sentAt, to, {
+      this.#addSpan(ids.span(), spanId, sentAt, to, {
         kind: 'client',
         name: `sluice.ask ${sharing}`,
         failed: error !== undefined,
@@ -142,8 +150,8 @@ export class SampledTrace implements RequestTrace {
     }
   }
 
-  /** @param from monotonic milliseconds, like `to` */
-  #add(
+  /** Exports a span of this trace. `from` and `to` are monotonic milliseconds. */
+  #addSpan(
     spanId: string,
     parentId: string | undefined,
     from: number,
@@ -182,13 +190,16 @@ export interface Attempt {
   error: string | undefined;
 }
 
-/** The method and the path pattern of the route, because the number of span names must be small. */
+/**
+ * Returns the method and the path pattern of the route. The path itself is not used, because the
+ * number of span names must be small.
+ */
 export function serverSpanName({ method }: RequestEvent, { route }: TracedRequest): string {
   const pattern = route?.match.path;
   return pattern === undefined ? methodName(method) : `${methodName(method)} ${pattern}`;
 }
 
-/** Any other method is `_OTHER`, and `HTTP` in span names. */
+/** The known methods. Any other method is `_OTHER` in attributes, and `HTTP` in span names. */
 const METHODS = new Set([
   'CONNECT',
   'DELETE',
@@ -207,29 +218,35 @@ function methodName(method: string): string {
 }
 
 /** Values that clients choose are cut after this many characters. */
-const MAX_PATH = 256;
-const MAX_HOST = 253;
-const MAX_METHOD = 32;
+const MAX_PATH_LENGTH = 256;
+const MAX_HOST_LENGTH = 253;
+const MAX_METHOD_LENGTH = 32;
 
 /** Returns the attributes of the span that covers the whole request. */
 export function serverAttributes(event: RequestEvent, request: TracedRequest): Attributes {
   const attributes: Attributes = {
     'url.scheme': request.scheme,
-    'url.path': truncate(event.path, MAX_PATH),
+    'url.path': truncate(event.path, MAX_PATH_LENGTH),
     'network.protocol.version': request.httpVersion,
     'http.response.status_code': event.status,
     'sluice.outcome': event.outcome,
   };
   addMethod(attributes, event.method);
   addServer(attributes, request.authority);
+
   const pattern = request.route?.match.path;
   if (pattern !== undefined) attributes['http.route'] = pattern;
   if (event.route !== '') attributes['sluice.route'] = event.route;
   if (event.upstream !== undefined) attributes['sluice.upstream'] = event.upstream;
   if (event.error !== undefined) attributes['sluice.error'] = event.error;
-  if (event.status >= 500) attributes['error.type'] = event.error ?? String(event.status);
-  else if (event.error !== undefined && event.status < 400) attributes['error.type'] = event.error;
+  if (hasServerFailed(event)) attributes['error.type'] = event.error ?? String(event.status);
   return attributes;
+}
+
+/** Whether the span of the whole request has failed. A 4xx status is the fault of the client. */
+function hasServerFailed({ status, error }: RequestEvent): boolean {
+  if (status >= FIRST_SERVER_ERROR) return true;
+  return error !== undefined && status < FIRST_CLIENT_ERROR;
 }
 
 /** Returns the attributes of the span of an attempt. The first attempt has the index 0. */
@@ -238,13 +255,14 @@ export function attemptAttributes(
   event: RequestEvent,
   index: number,
 ): Attributes {
-  const path = event.path === '*' ? '' : truncate(event.path, MAX_PATH);
+  const path = event.path === '*' ? '' : truncate(event.path, MAX_PATH_LENGTH);
   const attributes: Attributes = { 'url.full': attempt.origin + path };
   addMethod(attributes, event.method);
   addServer(attributes, attempt.origin.replace(/^(?:unix:|https?:\/\/)/, ''));
+
   if (attempt.status > 0) attributes['http.response.status_code'] = attempt.status;
   if (attempt.error !== undefined) attributes['error.type'] = attempt.error;
-  else if (attempt.status >= 400) attributes['error.type'] = String(attempt.status);
+  else if (attempt.status >= FIRST_CLIENT_ERROR) attributes['error.type'] = String(attempt.status);
   if (index > 0) attributes['http.request.resend_count'] = index;
   if (event.upstream !== undefined) attributes['sluice.upstream'] = event.upstream;
   return attributes;
@@ -254,17 +272,18 @@ function addMethod(attributes: Attributes, method: string): void {
   const isKnown = METHODS.has(method);
   attributes['http.request.method'] = isKnown ? method : '_OTHER';
   if (!isKnown && method !== '')
-    attributes['http.request.method_original'] = truncate(method, MAX_METHOD);
+    attributes['http.request.method_original'] = truncate(method, MAX_METHOD_LENGTH);
 }
 
-/** @param authority host and optional port */
+/** Adds the address and port of the server, from a host with an optional port. */
 function addServer(attributes: Attributes, authority: string): void {
   if (authority === '') return;
   const colon = authority.lastIndexOf(':');
   const port = colon === -1 || authority.endsWith(']') ? '' : authority.slice(colon + 1);
   const host = port === '' ? authority : authority.slice(0, colon);
+
   // Brackets belong to the URL, not to the IPv6 address.
-  attributes['server.address'] = truncate(host.replace(/^\[|\]$/g, ''), MAX_HOST);
+  attributes['server.address'] = truncate(host.replace(/^\[|\]$/g, ''), MAX_HOST_LENGTH);
   if (/^\d{1,5}$/.test(port)) attributes['server.port'] = Number(port);
 }
 

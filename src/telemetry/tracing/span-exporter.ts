@@ -31,7 +31,7 @@ export interface Span {
   readonly parentId: string | undefined;
   /** The parent belongs to another process. */
   readonly remoteParent: boolean;
-  /** `tracestate` */
+  /** The value of the header field `tracestate`. */
   readonly state: string | undefined;
   readonly kind: 'server' | 'client' | 'internal';
   readonly name: string;
@@ -50,14 +50,19 @@ const KINDS = {
   client: SpanKind.CLIENT,
   internal: SpanKind.INTERNAL,
 } as const;
-/** `ExportResultCode.SUCCESS` */
+/** The value of `ExportResultCode.SUCCESS` in OpenTelemetry's libraries. */
 const SUCCESS = 0;
 /** Encoding a batch blocks the event loop for about a millisecond. */
-const BATCH = 128;
+const SPANS_PER_BATCH = 128;
 /** Maximum time before an incomplete batch is sent. */
 const MAX_DELAY_MS = 1_000;
-/** The maximum number of batches that are sent at shutdown. Before, one is sent at a time. */
+/** The most batches that are sent at once at shutdown. Until then, batches are sent one by one. */
 const MAX_EXPORTS = 64;
+
+const MS_PER_SECOND = 1_000;
+const NANOSECONDS_PER_MS = 1e6;
+/** Rounding must not turn the fraction of a second into a whole second. */
+const MAX_NANOSECONDS = 999_999_999;
 
 /**
  * Exports spans in batches by OTLP over HTTP. A slow or failing collector does not affect requests:
@@ -71,7 +76,7 @@ export class SpanExporter {
   readonly #exporter: OTLPTraceExporter;
   readonly #processor: BatchSpanProcessor;
   /** Spans that were neither accepted nor rejected yet. */
-  #held = 0;
+  #pendingSpans = 0;
 
   constructor(
     { endpoint, headers, timeoutMs, serviceName, maxSpans }: TracingConfig,
@@ -103,21 +108,22 @@ export class SpanExporter {
         shutdown: () => this.#exporter.shutdown(),
       },
       maxQueueSize: maxSpans,
-      maxExportBatchSize: Math.min(BATCH, maxSpans),
+      maxExportBatchSize: Math.min(SPANS_PER_BATCH, maxSpans),
       scheduledDelayMillis: MAX_DELAY_MS,
       // The exporter gives up earlier.
       exportTimeoutMillis: 2 * timeoutMs,
     });
   }
 
+  /** Queues a span for export, or counts it as dropped if the queue is full. */
   add(span: Span): void {
-    if (this.#held >= this.#maxSpans) {
+    if (this.#pendingSpans >= this.#maxSpans) {
       this.#deps.telemetry.traceSpans('dropped', 1);
       return;
     }
-    this.#held++;
+    this.#pendingSpans++;
     this.#processor.onEnd(
-      otelSpan(span, this.#resource, { name: 'sluice', version: this.#deps.version }),
+      toLibrarySpan(span, this.#resource, { name: 'sluice', version: this.#deps.version }),
     );
   }
 
@@ -126,24 +132,27 @@ export class SpanExporter {
     const { clock, logger } = this.#deps;
     const late = (): Error => new Error('the collector is too slow');
     await withDeadline(clock, withinMs, this.#processor.shutdown(), late).catch(() =>
-      logger.warn({ spans: this.#held }, 'tracing: collector too slow, the last spans are lost'),
+      logger.warn(
+        { spans: this.#pendingSpans },
+        'tracing: collector too slow, the last spans are lost',
+      ),
     );
   }
 
   #export(spans: ReadableSpan[], done: Parameters<OTLPTraceExporter['export']>[1]): void {
     this.#exporter.export(spans, (result) => {
       const isExported = result.code === SUCCESS;
-      this.#held -= spans.length;
+      this.#pendingSpans -= spans.length;
       this.#deps.telemetry.traceSpans(isExported ? 'exported' : 'failed', spans.length);
       if (isExported) this.#log.works();
-      else this.#log.failed(reasonOf(describe(result.error)));
+      else this.#log.failed(reasonOf(explainExportError(result.error)));
       // After each failure that it knows of, the processor would send more batches at a time.
       done({ code: SUCCESS });
     });
   }
 }
 
-function otelSpan(
+function toLibrarySpan(
   span: Span,
   resource: Resource,
   scope: ReadableSpan['instrumentationScope'],
@@ -156,11 +165,11 @@ function otelSpan(
     traceFlags: TraceFlags.SAMPLED,
     ...(traceState === undefined ? {} : { traceState }),
   });
-  const own = context(span.spanId);
+  const ownContext = context(span.spanId);
   return {
     name: span.name,
     kind: KINDS[span.kind],
-    spanContext: () => own,
+    spanContext: () => ownContext,
     ...(parentId === undefined
       ? {}
       : { parentSpanContext: { ...context(parentId), isRemote: span.remoteParent } }),
@@ -180,14 +189,15 @@ function otelSpan(
   };
 }
 
-/** Seconds and nanoseconds. */
+/** Converts milliseconds to OpenTelemetry's pair of seconds and nanoseconds. */
 function hrTime(ms: number): HrTime {
-  const seconds = Math.floor(ms / 1_000);
-  return [seconds, Math.min(999_999_999, Math.round((ms - seconds * 1_000) * 1e6))];
+  const seconds = Math.floor(ms / MS_PER_SECOND);
+  const nanoseconds = Math.round((ms - seconds * MS_PER_SECOND) * NANOSECONDS_PER_MS);
+  return [seconds, Math.min(MAX_NANOSECONDS, nanoseconds)];
 }
 
 /** The library reports status codes in `code`, and no error if its retries were used up. */
-function describe(error: Error | undefined): Error {
+function explainExportError(error: Error | undefined): Error {
   if (error === undefined) return new Error('not accepted');
   const code: unknown = 'code' in error ? error.code : undefined;
   return typeof code === 'number' ? new Error(`HTTP ${code} ${error.message}`.trim()) : error;

@@ -7,7 +7,7 @@ export interface TraceContext {
   readonly traceId: string;
   readonly spanId: string;
   readonly sampled: boolean;
-  /** `tracestate`: data of tracing systems, passed on unchanged. */
+  /** The value of `tracestate`, which has data of tracing systems and is passed on unchanged. */
   readonly state: string | undefined;
 }
 
@@ -18,11 +18,11 @@ const TRACE_ID_DIGITS = 32;
 const SPAN_ID_DIGITS = 16;
 const NO_TRACE = '0'.repeat(TRACE_ID_DIGITS);
 const NO_SPAN = '0'.repeat(SPAN_ID_DIGITS);
-const SAMPLED = 1;
+const SAMPLED_FLAG = 1;
 
 const MAX_STATE_MEMBERS = 32;
 /** The standard asks for at least 512 characters. */
-const MAX_STATE = 4_096;
+const MAX_STATE_LENGTH = 4_096;
 const STATE_KEY = /[a-z0-9][a-z0-9_\-*/@]{0,255}/;
 /** A value is printable, has neither comma nor equals sign, and does not end in a space. */
 const STATE_VALUE = /[\x20-\x2b\x2d-\x3c\x3e-\x7e]{0,255}[\x21-\x2b\x2d-\x3c\x3e-\x7e]/;
@@ -66,7 +66,7 @@ function parseContext(parent: string, state: string | undefined): TraceContext |
   if (version === '00' && laterFields !== undefined) return undefined;
   if (traceId === NO_TRACE || spanId === NO_SPAN) return undefined;
 
-  const sampled = (Number.parseInt(flags, 16) & SAMPLED) === SAMPLED;
+  const sampled = (Number.parseInt(flags, 16) & SAMPLED_FLAG) === SAMPLED_FLAG;
   return { traceId, spanId, sampled, state: state === undefined ? undefined : validState(state) };
 }
 
@@ -83,9 +83,12 @@ export function traceFields(
     : ['traceparent', parent, 'tracestate', state];
 }
 
-/** Returns undefined if any part of the list is invalid. The trace continues without it. */
+/**
+ * Returns the list in `tracestate` without spaces and empty members, or `undefined` if any part is
+ * invalid. The trace then continues without the list.
+ */
 function validState(state: string): string | undefined {
-  if (state.length > MAX_STATE) return undefined;
+  if (state.length > MAX_STATE_LENGTH) return undefined;
   const members = state
     .split(',')
     .map((member) => member.replace(/^[ \t]+|[ \t]+$/g, ''))
@@ -101,7 +104,7 @@ const BLOCK_BYTES = 1_024;
 export class Ids {
   readonly #random: Random;
   #digits = '';
-  #at = 0;
+  #usedDigits = 0;
 
   constructor(random: Random) {
     this.#random = random;
@@ -118,11 +121,11 @@ export class Ids {
   }
 
   #take(count: number): string {
-    if (this.#at + count > this.#digits.length) {
+    if (this.#usedDigits + count > this.#digits.length) {
       this.#digits = this.#random.hex(BLOCK_BYTES);
-      this.#at = 0;
+      this.#usedDigits = 0;
     }
-    this.#at += count;
-    return this.#digits.slice(this.#at - count, this.#at);
+    this.#usedDigits += count;
+    return this.#digits.slice(this.#usedDigits - count, this.#usedDigits);
   }
 }
