@@ -1,4 +1,5 @@
 /** Warns operators when the clocks of instances differ. */
+import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 
@@ -25,7 +26,7 @@ interface Measurement {
 export class PeerClocks {
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #measurements = new Map<string, Measurement>();
+  readonly #measurements = new BoundedCache<string, Measurement>(MAX_PEERS);
   #warnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, logger: Logger) {
@@ -41,12 +42,11 @@ export class PeerClocks {
     return this.#measurements.get(address)?.difference;
   }
 
-  /** @param sentAt by the clock of the peer */
+  /** Measures a message. `sentAt` is in milliseconds since the epoch, by the clock of the peer. */
   received(address: string, sentAt: number): void {
     const now = this.#clock.monotonic();
     let measurement = this.#measurements.get(address);
     if (measurement === undefined) {
-      if (this.#measurements.size >= MAX_PEERS) this.#measurements.clear();
       measurement = {
         startedAt: now,
         messages: 0,
@@ -55,13 +55,18 @@ export class PeerClocks {
       };
       this.#measurements.set(address, measurement);
     }
+
     if (measurement.messages === 0) measurement.startedAt = now;
     measurement.highest = Math.max(measurement.highest, sentAt - this.#clock.now());
     measurement.messages += 1;
     if (measurement.messages < MEASURED_MESSAGES || now - measurement.startedAt < MEASURE_MS)
       return;
+
     const difference = measurement.highest;
-    Object.assign(measurement, { messages: 0, highest: Number.NEGATIVE_INFINITY, difference });
+    measurement.difference = difference;
+    measurement.messages = 0;
+    measurement.highest = Number.NEGATIVE_INFINITY;
+
     if (Math.abs(difference) <= MAX_DIFFERENCE_MS || now - this.#warnedAt < WARN_EVERY_MS) return;
     this.#warnedAt = now;
     const text =

@@ -1,3 +1,5 @@
+import { BoundedCache } from '../../core/bounded-cache.ts';
+
 /** How many keys are remembered, and how many responses of each. */
 const MAX_KEYS = 2_000;
 const RECENT = 100;
@@ -18,7 +20,7 @@ export class Estimates {
   readonly #share: number;
   readonly #all: Recent;
   readonly #unitsPerByte: number;
-  readonly #keys = new Map<string, Recent>();
+  readonly #keys = new BoundedCache<string, Recent>(MAX_KEYS);
   /** By key. */
   readonly #held = new Map<string, number>();
 
@@ -52,7 +54,6 @@ export class Estimates {
    * @param streamedBytes is the size of the response, or `undefined` if it was not streamed
    */
   learn(key: string, units: number, streamedBytes: number | undefined): void {
-    if (this.#keys.size >= MAX_KEYS && !this.#keys.has(key)) this.#keys.clear();
     const recent = this.#keys.get(key) ?? {
       ...this.#all,
       units: [this.#expect(this.#all, 0)],
