@@ -64,7 +64,7 @@ export interface CallerNeeds {
 export interface CallersDeps {
   readonly records: Records;
   readonly listedKinds: ListedKinds;
-  /** undefined: the configuration has no `jwt`. */
+  /** Reads JWTs. It is absent if the configuration has no `jwt`. */
   readonly tokens?: Pick<Tokens, 'read'> | undefined;
 }
 

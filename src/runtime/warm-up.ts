@@ -3,6 +3,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { quickConfig } from '../config/quick-config.ts';
 import type { Clock } from '../core/clock.ts';
+import { sleep } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { loadWarmUpCalls, warmUpConfig } from '../envoy/warm-up-calls.ts';
@@ -100,7 +101,7 @@ async function sendRequests(
 
   for (let round = 0; round < MAX_ROUNDS_PER_GATEWAY; round++) {
     if (requests >= MIN_REQUESTS_PER_GATEWAY) break;
-    await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+    await sleep(clock, ROUND_MS);
   }
 
   for (const client of clients) client.destroy();
