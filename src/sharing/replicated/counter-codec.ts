@@ -204,10 +204,12 @@ class CounterEncoder {
 
   /** The index of an origin in this payload. Adds it if necessary. */
   #originIndex(index: number): number {
-    const known = this.#places[index] ?? 0;
-    if (known > 0) return known - 1;
+    const known = this.#places[index];
     const origin = this.#message.origins[index];
-    if (origin === undefined) throw new RangeError(`there is no origin ${index}`);
+    if (known === undefined || origin === undefined)
+      throw new RangeError(`there is no origin ${index}`);
+    if (known > 0) return known - 1;
+
     const before = this.#message.origins[this.#named.at(-1) ?? -1]?.address ?? '';
     const number = this.#named.push(index) - 1;
     this.#places[index] = number + 1;
@@ -232,8 +234,7 @@ class CounterEncoder {
 
   /** Removes all origins except the first `kept`. */
   #keepOrigins(kept: number): void {
-    for (let i = kept; i < this.#named.length; i++) this.#places[this.#named[i] ?? 0] = 0;
-    this.#named.length = kept;
+    for (const index of this.#named.splice(kept)) this.#places[index] = 0;
   }
 
   #fits(): boolean {

@@ -1,4 +1,5 @@
 /** Stores the counts that a replica has received from its peers. */
+import assert from 'node:assert/strict';
 import type { Peer } from '../../cluster/cluster.ts';
 import type { Counts } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';
@@ -8,6 +9,7 @@ import { isSubtree, positionOf, sharedLevels } from './subtrees.ts';
 const SEARCHED = 12;
 /** Values per peer: charged, refunded, requested, round. */
 const STRIDE = 4;
+const CHARGED = 0;
 const REFUNDED = 1;
 const REQUESTED = 2;
 const ROUND = 3;
@@ -61,11 +63,11 @@ export class PeerCounts implements Counts {
   merge(at: number, { charged, refunded, requested }: Counts): boolean {
     const values = this.#values;
     const i = at * STRIDE;
-    const newlyCharged = charged - (values[i] ?? 0);
-    const newlyRefunded = refunded - (values[i + REFUNDED] ?? 0);
-    const newlyRequested = requested - (values[i + REQUESTED] ?? 0);
+    const newlyCharged = charged - this.chargedAt(at);
+    const newlyRefunded = refunded - this.refundedAt(at);
+    const newlyRequested = requested - this.requestedAt(at);
     if (newlyCharged > 0) {
-      values[i] = charged;
+      values[i + CHARGED] = charged;
       this.charged += newlyCharged;
     }
     if (newlyRefunded > 0) {
@@ -101,20 +103,20 @@ export class PeerCounts implements Counts {
   }
 
   chargedAt(at: number): number {
-    return this.#values[at * STRIDE] ?? 0;
+    return this.#valueAt(at, CHARGED);
   }
 
   refundedAt(at: number): number {
-    return this.#values[at * STRIDE + REFUNDED] ?? 0;
+    return this.#valueAt(at, REFUNDED);
   }
 
   requestedAt(at: number): number {
-    return this.#values[at * STRIDE + REQUESTED] ?? 0;
+    return this.#valueAt(at, REQUESTED);
   }
 
   /** The round of the peer's last change, if the strategy relays counts. */
   roundAt(at: number): number {
-    return this.#values[at * STRIDE + ROUND] ?? 0;
+    return this.#valueAt(at, ROUND);
   }
 
   setRound(at: number, round: number): void {
@@ -141,6 +143,13 @@ export class PeerCounts implements Counts {
       return;
     const round = this.roundAt(at) + ECHO;
     this.setRound(at, (round - Math.floor(round)) / ECHO >= maxEchoes ? settled : round);
+  }
+
+  /** Reads one value of the peer at position `at`, which must be a position in {@link peers}. */
+  #valueAt(at: number, offset: number): number {
+    const value = this.#values[at * STRIDE + offset];
+    assert(value !== undefined, 'the bucket has no peer at this position');
+    return value;
   }
 }
 

@@ -247,11 +247,14 @@ export interface Visibility {
 /** Units of a bucket that this instance and visible peers have charged. O(peers). */
 export function visibleNet(bucket: ReplicaBucket, visibility: Visibility): number {
   const { peerCounts } = bucket;
+  const ownNet = bucket.charged - bucket.refunded;
+  if (peerCounts === undefined) return Math.max(0, ownNet);
+
   let peersNet = 0;
-  for (const [at, { address, level }] of peerCounts?.peers.entries() ?? []) {
+  for (const [at, { address, level }] of peerCounts.peers.entries()) {
     // The total of a subtree also contains instances that are not visible.
     if (level <= MAX_LEVEL || visibility.addresses.has(address))
-      peersNet += (peerCounts?.chargedAt(at) ?? 0) - (peerCounts?.refundedAt(at) ?? 0);
+      peersNet += peerCounts.chargedAt(at) - peerCounts.refundedAt(at);
   }
-  return Math.max(0, bucket.charged - bucket.refunded + peersNet);
+  return Math.max(0, ownNet + peersNet);
 }

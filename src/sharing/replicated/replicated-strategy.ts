@@ -1,4 +1,5 @@
 /** What `mesh` and `gossip` have in common: decisions, failure policies and full syncs. */
+import assert from 'node:assert/strict';
 import type { Channel, Member, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -313,8 +314,11 @@ export abstract class ReplicatedStrategy implements Strategy {
   /** Merges the page in a peer's request for a full sync, and returns the requested page. */
   #respond(from: Peer, request: Uint8Array): Uint8Array {
     const { number, payload } = unframe(request, REQUEST_HEAD);
+    const scope = request[RESPONSE_HEAD];
+    assert(scope !== undefined, 'unframe rejects a request without a scope');
+
     if (payload.length > 0) this.merge(this.options.codec.decode(payload));
-    const page = number === END ? LAST_PAGE : this.#page(from, request[RESPONSE_HEAD] ?? 0, number);
+    const page = number === END ? LAST_PAGE : this.#page(from, scope, number);
     return frame(uint32(page.next), page.payload);
   }
 
