@@ -26,7 +26,10 @@ export function asIs(body: unknown): string {
   return String(body);
 }
 
-/** For routes without authentication. */
+/**
+ * Tells the OpenAPI document that a route needs no token. It grants no access: the guard reads
+ * `config.access` of the route.
+ */
 export const PUBLIC = { security: [] };
 
 /** For routes that the dashboard uses: browsers send the token by basic authentication. */

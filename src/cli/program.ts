@@ -1,3 +1,4 @@
+/** What all commands share: parsing arguments, printing, and turning errors into exit codes. */
 import { Command, CommanderError } from 'commander';
 import { describeCrash, EXIT_CODE_OF_BUG, isBug, reasonOf, SluiceError } from '../core/errors.ts';
 import { didYouMean } from '../core/suggest.ts';
@@ -30,7 +31,7 @@ function formatError(text: string, name: string): string {
  */
 export async function runProgram(program: Command, exit: (code: number) => never): Promise<void> {
   // A closed pipe or a full disk must not stop an instance. Commands whose purpose is their output
-  // use print.
+  // call `print`, which reports write errors.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
   const crash = (error: unknown): never => {

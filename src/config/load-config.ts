@@ -24,7 +24,7 @@ import { yamlSource } from './yaml-source.ts';
 
 /**
  * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set
- * if it could be read despite the errors.
+ * if it could be read despite the errors, so that commands still find a running instance.
  */
 export type LoadResult =
   | { readonly config: Config; readonly warnings: readonly ConfigError[] }
@@ -65,8 +65,9 @@ type FileLoadResult = LoadResult & { readonly text: string | undefined };
  * Synchronous.
  */
 export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}): FileLoadResult {
+  // Line 0 and column 0 mean that the error has no position.
   const failAt = (line: number, error: ErrorDescription): FileLoadResult => ({
-    errors: [{ file, line, column: Math.min(1, line), path: '', hint: undefined, ...error }],
+    errors: [{ file, line, column: line === 0 ? 0 : 1, path: '', hint: undefined, ...error }],
     text: undefined,
   });
   let bytes: Buffer;
@@ -146,7 +147,8 @@ export function validateConfig(
 function loadSource(source: SettingsSource, findings: Findings, options: LoadOptions): LoadResult {
   const { fileName, errors, warnings } = findings;
 
-  // A syntax error is reported alone, because it can make everything else look wrong.
+  // A syntax error is reported alone, because it can make everything else look wrong. The
+  // settings are still read for `adminListen`, but their errors go to a list that is discarded.
   const valueErrors = errors.empty ? errors : new ConfigErrorList(fileName);
   const flagsByPath = flagNamesByPath(options);
   const ignoredPaths = [...flagsByPath.keys()];
@@ -157,12 +159,12 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
 
   // The flags apply before the checks, so that `--admin` cannot open a listener without a token.
   const admin = { ...value.admin, listen: options.admin ?? value.admin.listen };
-  const file = { ...value, listen: options.listen ?? value.listen, admin };
+  const settings = { ...value, listen: options.listen ?? value.listen, admin };
   // The checks need a position for each value. `locate` replaces it with the name of the flag.
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const pem = new PemFiles(dirname(fileName));
-  const subject = { file, places, errors, warnings, pem };
+  const subject = { file: settings, places, errors, warnings, pem };
   checkSemantics(subject);
   const extensionData = loadExtensions(options.extensions ?? [], subject);
 
@@ -171,7 +173,9 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
     return flag === undefined ? error : { ...error, file: flag, line: 0, column: 0 };
   };
   if (!errors.empty) return { errors: errors.sorted().map(locate), adminListen: admin.listen };
-  return { config: buildConfig(file, pem, extensionData), warnings: warnings.sorted().map(locate) };
+
+  const config = buildConfig(settings, pem, extensionData);
+  return { config, warnings: warnings.sorted().map(locate) };
 }
 
 /** Returns the names of the given flags, by the path of the setting that each replaces. */

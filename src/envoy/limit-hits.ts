@@ -1,4 +1,4 @@
-/** Finds the series in which the units of a limit are counted. */
+/** Finds the metric series that count the units of a limit of Envoy's rate limit service. */
 import { CUT_MARK } from '../core/long-text.ts';
 import type { Counter, CounterFamily } from '../telemetry/series.ts';
 import { eachOf, UNDECLARED } from '../telemetry/series.ts';
@@ -20,7 +20,10 @@ export type LimitHits = Readonly<Record<HitKind, Counter>>;
 /** Where a limit is defined. The keys of a limit in a request are in no configuration. */
 export type LimitSource = 'config' | 'request';
 
-/** Paths are split at dots. Like the reference, Sluice first replaces those of IPv4 addresses. */
+/**
+ * Matches IPv4 addresses, `:` and `|`. As in envoyproxy/ratelimit, their punctuation becomes `_`,
+ * so that an address stays in one label when the path is split at its dots.
+ */
 const REPLACED_PARTS = /(?<!\d)\d+(?:\.\d+){3}|[:|]/g;
 
 /**

@@ -35,32 +35,42 @@ export function accessRules(
  * Checks who sends a request. Returns the name of its token, a problem, or undefined if the
  * listener is open.
  *
- * @param given the token that the request has sent
- * @param how tells the sender of a wrong token where it belongs, such as `X-Sluice-Token: TOKEN`
+ * @param host the Host header, which is only checked if the listener is open
+ * @param sentToken the token that the request has sent
+ * @param headerExample shows in the hint how to send a token, such as `X-Sluice-Token: TOKEN`
  */
 export function checkAccess(
   { tokens, isOpen }: AccessRules,
   host: string | undefined,
-  given: unknown,
-  how: string,
+  sentToken: unknown,
+  headerExample: string,
 ): string | Problem | undefined {
   if (isOpen) return checkHost(host);
 
-  const sent = sha256(typeof given === 'string' ? given : '');
+  const sentDigest = sha256(typeof sentToken === 'string' ? sentToken : '');
   for (const [name, digest] of tokens) {
-    if (timingSafeEqual(digest, sent)) return name;
+    if (timingSafeEqual(digest, sentDigest)) return name;
   }
-  return { status: 401, detail: 'the token is missing or wrong', hint: `send it as ${how}` };
+  return {
+    status: 401,
+    detail: 'the token is missing or wrong',
+    hint: `send it as ${headerExample}`,
+  };
 }
 
 function sha256(text: string): Buffer {
   return createHash('sha256').update(text).digest();
 }
 
-/** Browsers always send Host, so a page cannot avoid this check by DNS rebinding. */
-function checkHost(field = ''): Problem | undefined {
-  if (field === 'localhost') return undefined;
-  const host = field.replace(/:\d*$/, '').toLowerCase();
+/**
+ * Rejects host names other than localhost. A web page could point its own name at loopback (DNS
+ * rebinding), and so reach an open listener. Browsers always send Host, so a missing Host passes.
+ */
+function checkHost(hostHeader = ''): Problem | undefined {
+  // This shortcut only saves the parsing below.
+  if (hostHeader === 'localhost') return undefined;
+
+  const host = hostHeader.replace(/:\d*$/, '').toLowerCase();
   const address = host.replace(/^\[(.*)\]$/, '$1');
   if (host === '' || host === 'localhost' || host.endsWith('.localhost') || isIP(address) !== 0)
     return undefined;

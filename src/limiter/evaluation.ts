@@ -1,4 +1,7 @@
-/** The second phase of a decision asks the counters. It knows nothing about HTTP. */
+/**
+ * The second phase of a decision: checks the {@link Demands} of the first phase against the
+ * counters. It knows nothing about HTTP.
+ */
 import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { ErrorLog } from '../core/logger.ts';
@@ -170,7 +173,7 @@ export class Evaluation {
 
     const resume = (reservation: Reservation): this | Promise<this> => {
       try {
-        const code = codeOf(reservation.failure);
+        const code = failureCodeOf(reservation.failure);
         this.#trace?.roundTrip(strategy.sharing, sentAt, clock.monotonic(), code);
         this.#record(strategy, rates, sentAt, reservation);
         return this.#askRemainingStrategies();
@@ -222,7 +225,7 @@ export class Evaluation {
     sentAt: number,
     { allowed, decisions, failure }: Reservation,
   ): void {
-    let isCached = false;
+    let hasCachedDenial = false;
     for (let i = 0; i < rates.length; i++) {
       const rate = rates[i];
       const decision = decisions[i];
@@ -230,11 +233,13 @@ export class Evaluation {
 
       rate.decision = decision;
       rate.isCharged = allowed && decision.allowed;
-      if (decision.by === 'memory') isCached = true;
+      if (decision.by === 'memory') hasCachedDenial = true;
     }
 
     const { clock, telemetry, errors } = this.#context;
-    if (!isCached) telemetry.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
+    if (!hasCachedDenial) {
+      telemetry.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
+    }
     if (failure !== undefined) errors.report(strategy.sharing, failure);
     if (!allowed) this.#hasDenial = true;
     this.#refundShadowDenials();
@@ -250,7 +255,7 @@ export class Evaluation {
 
   /** Derives the verdict and its numbers from the decisions on all rates. */
   #conclude(): void {
-    const { failed, shadowRefusals } = this.demands;
+    const { failed: failedLimits, shadowRefusals } = this.demands;
     if (this.#hasDenial) {
       this.verdict = 'denied';
       this.refund();
@@ -264,7 +269,7 @@ export class Evaluation {
     }
 
     // A denial is certain, so it outweighs a limit that could not decide.
-    if (failed.length > 0 && !this.#hasDenial) this.#fail(failed);
+    if (failedLimits.length > 0 && !this.#hasDenial) this.#fail(failedLimits);
     for (const applied of this.limits) {
       if (!applied.demand.limit.shadow) this.#addNumbers(applied);
     }
@@ -301,6 +306,7 @@ export class Evaluation {
   /** Ends an allowed request: counts its usage and releases its permits. Call it only once. */
   settle(): void {
     for (const applied of this.limits) {
+      // A meter counts the usage itself, when it knows the final cost.
       if (applied.demand.billedBy !== 'meter') this.countUsage(applied);
     }
 
@@ -354,7 +360,7 @@ export function evaluate(
   return new Evaluation(demands, context, trace).run();
 }
 
-function codeOf(failure: unknown): string | undefined {
+function failureCodeOf(failure: unknown): string | undefined {
   if (failure === undefined) return undefined;
   return failure instanceof SluiceError ? failure.code : 'internal';
 }

@@ -12,7 +12,8 @@ const DIGITS = /^\d{1,16}$/;
 
 /**
  * Returns the units that the request determines, or `undefined` if the request states a cost that
- * is not a whole number from 1 to {@link MAX_COST}.
+ * is not a whole number from 1 to {@link MAX_COST}. Without a Content-Length, `bytes` is only the
+ * part of the body that has arrived so far.
  *
  * @throws AmbiguousField if the header or field with the cost is repeated
  */
@@ -21,7 +22,7 @@ export function readCost(cost: Amount, request: LimitedRequest): number | undefi
   if (cost === 'bytes') return request.bodyBytes ?? 0;
   if ('body' in cost) return parseCost(request.body?.field(cost.body));
 
-  // Clients must not choose their price.
+  // The header counts only from a trusted proxy, because a client could state any price in it.
   return request.isPeerTrusted ? parseCost(request.header(cost.header)) : DEFAULT_COST;
 }
 

@@ -48,18 +48,18 @@ export function parseLogTime(text: string): LogTime | undefined {
 export function logTimeOf(value: number): LogTime | undefined {
   if (!Number.isFinite(value) || value <= 0) return undefined;
   let ms = value * 1_000;
-  for (let size = SECONDS_BELOW; value >= size; size *= 1_000) ms /= 1_000;
+  for (let threshold = SECONDS_BELOW; value >= threshold; threshold *= 1_000) ms /= 1_000;
   return { ms, wholeSecond: value < SECONDS_BELOW && Number.isInteger(value) };
 }
 
 function parseCommonLogTime(text: string): LogTime | undefined {
   const match = COMMON_LOG_TIME.exec(text);
   if (match === null) return undefined;
-  const [, day, name = '', year, hour, minute, second, fraction, sign, zoneHours, zoneMinutes] =
-    match;
-  const month = MONTHS.indexOf(name);
+  const [, day, monthName = '', year, hour, minute, second, fraction, ...zone] = match;
+  const month = MONTHS.indexOf(monthName);
   if (month === -1) return undefined;
-  const local = Date.UTC(
+
+  const wallClockMs = Date.UTC(
     Number(year),
     month,
     Number(day),
@@ -67,8 +67,10 @@ function parseCommonLogTime(text: string): LogTime | undefined {
     Number(minute),
     Number(second),
   );
-  const zone = (Number(zoneHours) * 60 + Number(zoneMinutes)) * 60_000 * (sign === '-' ? -1 : 1);
-  const ms = local - zone + (fraction === undefined ? 0 : Number(fraction) * 1_000);
+  const [sign, zoneHours, zoneMinutes] = zone;
+  const offsetMinutes = (Number(zoneHours) * 60 + Number(zoneMinutes)) * (sign === '-' ? -1 : 1);
+  const fractionMs = fraction === undefined ? 0 : Number(fraction) * 1_000;
+  const ms = wallClockMs - offsetMinutes * 60_000 + fractionMs;
   return Number.isFinite(ms) ? { ms, wholeSecond: fraction === undefined } : undefined;
 }
 

@@ -15,7 +15,7 @@ export const MAX_ENCODED_BYTES = 6 * MAX_TEXT;
 /** The levels of a name such as `a[b][c]` that are compared. No limit reads a deeper field. */
 const MAX_NAME_DEPTH = 32;
 
-/** What a form has under one name. */
+/** What a form has under one name. Each occurrence has one value, so the two counts are equal. */
 type FormField = Pick<JsonField, 'names' | 'values' | 'value'>;
 
 /** Collects the fields of a form that limits read, under every name that servers accept. */
@@ -45,11 +45,12 @@ export class FormFields {
    */
   add(name: string, decode: () => string | undefined): void {
     const [whole, ...parents] = readingsOf(name);
-    for (const parent of parents) this.#found(parent, () => undefined);
-    this.#found(whole, decode);
+    // `user[name]=ada` makes `user` an object, which occurs in the form but has no usable value.
+    for (const parent of parents) this.#countOccurrence(parent, () => undefined);
+    this.#countOccurrence(whole, decode);
   }
 
-  #found(name: string, decode: () => string | undefined): void {
+  #countOccurrence(name: string, decode: () => string | undefined): void {
     const field = this.#fields.get(name);
     if (field === undefined) return;
     field.names++;
@@ -78,7 +79,11 @@ export function readingsOf(name: string): readonly [whole: string, ...parents: s
 
 /**
  * Matches the beginning of a body that is not a form. Some applications parse JSON or XML whatever
- * Content-Type says, also after a comment, after a byte order mark, or in UTF-16.
+ * Content-Type says, also after a comment, after a byte order mark, or in UTF-16. The alternatives:
+ *
+ * 1. The first visible character starts JSON, XML or a comment, or is not UTF-8 (U+FFFD).
+ * 2. The first or second character is a zero byte, as in UTF-16.
+ * 3. The first character after white space is a control character.
  */
 const OTHER_FORMAT = /^\s*["'{[</#\ufffd]|^.?\0|^\s*[^\s -\uffff]/s;
 const SEPARATOR = /[&;]/;

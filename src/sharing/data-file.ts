@@ -62,7 +62,9 @@ export class DataFile<Item> {
   readonly #path: string;
   readonly #log: OutageLog;
   #timer: Timer | undefined;
-  #saving: Promise<void> | undefined;
+  /** The latest periodic save, which may still be in progress. */
+  #latestSave: Promise<void> | undefined;
+  /** Nothing is saved while `loading`, because a save would drop the items not yet loaded. */
   #state: 'loading' | 'saving' | 'closed' = 'loading';
   #savedDigest: number | undefined;
 
@@ -99,7 +101,7 @@ export class DataFile<Item> {
     this.#state = 'closed';
     this.#timer?.cancel();
 
-    await this.#saving;
+    await this.#latestSave;
     if (wasLoaded) await this.#save();
   }
 
@@ -150,7 +152,7 @@ export class DataFile<Item> {
     const { clock } = this.#location;
     this.#timer = clock.after(delayMs, () => {
       const startedAt = clock.monotonic();
-      this.#saving = this.#save().then(() => {
+      this.#latestSave = this.#save().then(() => {
         const pauseMs = PAUSE_FACTOR * (clock.monotonic() - startedAt);
         if (this.#state === 'saving') this.#saveAfter(Math.max(SAVE_EVERY_MS, pauseMs));
       });
@@ -180,6 +182,8 @@ export class DataFile<Item> {
     const isLasting = (item: Item): boolean => this.#content.isLasting?.(item) ?? true;
 
     await writeLine([this.#format, this.#location.clock.now()]);
+
+    // Pages are filtered when they are full, so that each step examines a bounded number of items.
     let page: Item[] = [];
     for (const item of this.#content.read()) {
       page.push(item);
