@@ -6,7 +6,7 @@ import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
 import { clientId, clientReader, parseClient } from './client-id.ts';
-import type { Token, Tokens } from './jwt-verifier.ts';
+import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
 import type { Customer } from './records/record.ts';
@@ -65,7 +65,7 @@ export interface CallersDeps {
   readonly records: Records;
   readonly listedKinds: ListedKinds;
   /** Reads JWTs. It is absent if the configuration has no `jwt`. */
-  readonly tokens?: Pick<Tokens, 'read'> | undefined;
+  readonly tokens?: Pick<JwtVerifier, 'read'> | undefined;
 }
 
 /** Identifies the senders of requests. */
@@ -158,7 +158,7 @@ export class Callers {
   }
 
   /** @throws AmbiguousField */
-  #readToken(request: LimitedRequest, needs: CallerNeeds): Token | Promise<Token> {
+  #readToken(request: LimitedRequest, needs: CallerNeeds): JwtResult | Promise<JwtResult> {
     const { tokens } = this.#deps;
     if (this.#dependsOnAuthorization(needs)) {
       checkCredential('authorization', request.header('authorization'));
@@ -175,7 +175,7 @@ export class Callers {
     return enforcesCustomer && this.#hasCustomersInAuthorization;
   }
 
-  #identify(request: LimitedRequest, token: Token, needs: CallerNeeds): Caller {
+  #identify(request: LimitedRequest, token: JwtResult, needs: CallerNeeds): Caller {
     const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
     const isUnverified = token === 'unavailable';
     const hasRecords = this.#deps.records.size > 0;
@@ -192,7 +192,7 @@ export class Callers {
   }
 
   /** Refuses a JWT that is not known to be valid, if an enforced limit or a block depends on it. */
-  #refusalOf(token: Token, needs: CallerNeeds): CallerRefusal | undefined {
+  #refusalOf(token: JwtResult, needs: CallerNeeds): CallerRefusal | undefined {
     if (token === 'busy') {
       return this.#dependsOnAuthorization(needs) ? { kind: 'too-many-tokens' } : undefined;
     }

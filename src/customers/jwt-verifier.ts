@@ -14,7 +14,7 @@ import { countedAddress } from '../request/counted-address.ts';
 import { Turns } from './turns.ts';
 
 /** What the Authorization header proves. */
-export type Token =
+export type JwtResult =
   /** The claims that are strings, numbers or booleans, as text. */
   | { readonly claims: ReadonlyMap<string, string> }
   /** The JWT is invalid. `problem` is a sentence for the client. */
@@ -70,7 +70,7 @@ interface VerifiedJwt {
  * Verifies JWTs with the public keys of their issuer. If its server fails, the last keys stay
  * valid. Otherwise, an outage of the issuer would be an outage of every API behind Sluice.
  */
-export class Tokens {
+export class JwtVerifier {
   readonly #clock: Clock;
   readonly #keys: RemoteJWKSet;
   readonly #required: JWTVerifyOptions;
@@ -135,7 +135,7 @@ export class Tokens {
    *
    * Client addresses take turns for signature checks, so a flood only delays its sender.
    */
-  read(authorization: string | undefined, clientIp: string): Token | Promise<Token> {
+  read(authorization: string | undefined, clientIp: string): JwtResult | Promise<JwtResult> {
     const jwt = authorization === undefined ? undefined : this.#jwtIn(authorization);
     if (jwt === undefined) return 'absent';
     if (!this.#keys.fresh) return 'unavailable';
@@ -170,7 +170,7 @@ export class Tokens {
   }
 
   /** Verifies a JWT that is not remembered, in the turn of the client. */
-  async #verify(jwt: string, id: string, client: string): Promise<Token> {
+  async #verify(jwt: string, id: string, client: string): Promise<JwtResult> {
     try {
       // The key comes first, because a download must not occupy a turn.
       const key = await this.#keyOf(jwt);
@@ -235,7 +235,7 @@ export class Tokens {
   }
 
   /** Checks the signature and the claims, and remembers a valid token. Rejects an invalid one. */
-  async #check(jwt: string, id: string, key: CryptoKey): Promise<Token> {
+  async #check(jwt: string, id: string, key: CryptoKey): Promise<JwtResult> {
     const now = this.#clock.now();
     const options = { ...this.#required, currentDate: new Date(now) };
     const { payload } = await jwtVerify(jwt, key, options);

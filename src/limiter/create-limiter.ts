@@ -11,7 +11,7 @@ import { SHARING_NAMES } from '../core/sharings.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
 import { Callers } from '../customers/callers.ts';
-import type { Tokens } from '../customers/jwt-verifier.ts';
+import type { JwtVerifier } from '../customers/jwt-verifier.ts';
 import { ListedKinds } from '../customers/list-readers.ts';
 import { createRecordStore } from '../customers/records/create-record-store.ts';
 import type { RecordVersion } from '../customers/records/record-format.ts';
@@ -58,7 +58,7 @@ export class InstanceLimiter {
   /** Counts units for invoices, if the configuration has Redis. */
   readonly usage: RedisUsage | undefined;
   /** Verifies JWTs, if the configuration has `jwt`. */
-  readonly tokens: Tokens | undefined;
+  readonly tokens: JwtVerifier | undefined;
   readonly #recordsFile: DataFile<RecordVersion> | undefined;
   readonly #listedKinds: ListedKinds;
   readonly #limiter: Limiter;
@@ -106,7 +106,7 @@ export class InstanceLimiter {
     const { redis } = this.sharing;
     const { jwt } = modules;
     this.usage = redis && new RedisUsage({ ...options, runner: redis.runner, keys: redis.keys });
-    this.tokens = jwt && new jwt.Tokens(jwt.config, clock, logger);
+    this.tokens = jwt && new jwt.JwtVerifier(jwt.config, clock, logger);
 
     this.#limiter = createLimiter({
       ...options,

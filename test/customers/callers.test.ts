@@ -6,7 +6,7 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller } from '../../src/customers/callers.ts';
 import { Callers } from '../../src/customers/callers.ts';
 import { parseClient } from '../../src/customers/client-id.ts';
-import type { Token } from '../../src/customers/jwt-verifier.ts';
+import type { JwtResult } from '../../src/customers/jwt-verifier.ts';
 import { ListedKinds } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { responseToCaller } from '../../src/limiter/response.ts';
@@ -36,7 +36,7 @@ interface Setup {
   readonly block?: readonly string[];
   readonly exempt?: readonly string[];
   readonly customers?: readonly KeySource[];
-  readonly tokens?: Readonly<Record<string, Token | Promise<Token>>>;
+  readonly tokens?: Readonly<Record<string, JwtResult | Promise<JwtResult>>>;
 }
 
 /** Callers of one configuration. */

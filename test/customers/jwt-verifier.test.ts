@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import { decodeJwt, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from 'jose';
 import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import type { Token } from '../../src/customers/jwt-verifier.ts';
-import { Tokens } from '../../src/customers/jwt-verifier.ts';
+import type { JwtResult } from '../../src/customers/jwt-verifier.ts';
+import { JwtVerifier } from '../../src/customers/jwt-verifier.ts';
 import { eventually } from '../support/eventually.ts';
 import { startIssuer } from '../support/issuer.ts';
 
@@ -21,10 +21,11 @@ async function start(t: TestContext, works = true) {
   issuer.works = works;
   const logged: string[] = [];
   const log = (_fields: object, message: string): void => void logged.push(message);
-  const tokens = new Tokens(issuer.jwt, clock, { ...silentLogger, warn: log, error: log });
+  const tokens = new JwtVerifier(issuer.jwt, clock, { ...silentLogger, warn: log, error: log });
   t.after(() => tokens.close());
   await tokens.start();
-  const read = async (jwt: string): Promise<Token> => await tokens.read(`Bearer ${jwt}`, CLIENT);
+  const read = async (jwt: string): Promise<JwtResult> =>
+    await tokens.read(`Bearer ${jwt}`, CLIENT);
   const isValid = async (jwt: string): Promise<boolean> => 'claims' in Object(await read(jwt));
   return { clock, issuer, tokens, read, isValid, logged };
 }
@@ -221,7 +222,7 @@ test('a new token does not wait for the forged tokens of another IPv6 block', as
   const { issuer, tokens } = await start(t);
   const forged = `Bearer ${await issuer.sign({}, other)}`;
   const valid = `Bearer ${await issuer.sign()}`;
-  const finished: Token[] = [];
+  const finished: JwtResult[] = [];
   const read = async (value: string, ip: string) => finished.push(await tokens.read(value, ip));
 
   const flood = Array.from({ length: 600 }, (_, i) => read(forged, `2001:db8::${i + 1}`));

@@ -8,7 +8,7 @@ import type { Subject } from '../../config/subject.ts';
 import { reporter } from '../../config/subject.ts';
 import { isBug, reasonOf } from '../../core/errors.ts';
 import type { DomainConfig } from './limit-tree.ts';
-import { readDomains } from './rate-limit-domains.ts';
+import { readDomainFiles } from './rate-limit-domains.ts';
 
 /** The setting that names the folder with the limits. */
 const FOLDER_SETTING = 'rateLimitService/config';
@@ -37,7 +37,7 @@ function loadDomains(subject: Subject): readonly DomainConfig[] | undefined {
 
   try {
     const folder = subject.pem.watchFolder(settings.config);
-    const domains = readDomains(folder, settings.mergeDomains);
+    const domains = readDomainFiles(folder, settings.mergeDomains);
     if (domains.length === 0) warnAboutEmptyFolder(folder, subject);
     return domains;
   } catch (error) {

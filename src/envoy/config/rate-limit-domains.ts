@@ -40,7 +40,7 @@ const MAX_DEPTH = 100;
  * @param merge whether several files may have the same domain
  * @throws SluiceError with one line, which names the file
  */
-export function readDomains(directory: string, merge: boolean): readonly DomainConfig[] {
+export function readDomainFiles(directory: string, merge: boolean): readonly DomainConfig[] {
   const domains: DomainConfig[] = [];
   const tree = new LimitTree([], merge);
   let name = directory;

@@ -18,9 +18,9 @@ import type { DiscoveryResponse } from '../protocol/generated/xds_pb.ts';
 import { PREFIX_BYTES } from '../protocol/grpc-service.ts';
 import type { DomainConfig } from './limit-tree.ts';
 import {
+  decodeDomains,
   MalformedMessageError,
   readDiscoveryResponse,
-  readDomains,
   writeDiscoveryRequest,
 } from './xds-messages.ts';
 
@@ -117,7 +117,7 @@ class Subscription {
   /** Returns why the limits were rejected, or no errors if they apply now. */
   async #applyResponse(response: DiscoveryResponse): Promise<readonly string[]> {
     try {
-      const { errors = [] } = await this.#apply(readDomains(response));
+      const { errors = [] } = await this.#apply(decodeDomains(response));
       return errors;
     } catch (error) {
       if (!(error instanceof MalformedMessageError)) throw error;

@@ -48,7 +48,7 @@ export function writeDiscoveryRequest(request: DiscoveryRequest): Uint8Array {
 }
 
 /**
- * Reads a response, except for the content of its resources. `readDomains` reads them separately,
+ * Reads a response, except for the content of its resources. `decodeDomains` reads them separately,
  * so that the client has the nonce with which to reject a malformed resource.
  *
  * @throws MalformedMessageError
@@ -66,7 +66,7 @@ export function readDiscoveryResponse(message: Uint8Array): DiscoveryResponse {
  *
  * @throws MalformedMessageError
  */
-export function readDomains({ resources }: DiscoveryResponse): DomainConfig[] {
+export function decodeDomains({ resources }: DiscoveryResponse): DomainConfig[] {
   return resources.flatMap(({ value }, index) => {
     return value.length > 0 ? readDomain(value, index) : [];
   });

@@ -1,4 +1,4 @@
-interface Entry {
+interface ScheduledCall {
   readonly at: number;
   readonly order: number;
   readonly fn: () => void;
@@ -13,7 +13,7 @@ export class Agenda {
   /** Set when a promise has been settled. Its callbacks then run before the next function. */
   settling = false;
   #order = 0;
-  readonly #heap: Entry[] = [];
+  readonly #heap: ScheduledCall[] = [];
 
   at(at: number, fn: () => void): void {
     const entry = { at: Math.max(at, this.now), order: this.#order++, fn };
@@ -63,7 +63,7 @@ export class Agenda {
   }
 }
 
-function isLater(a: Entry | undefined, b: Entry | undefined): boolean {
+function isLater(a: ScheduledCall | undefined, b: ScheduledCall | undefined): boolean {
   if (a === undefined || b === undefined) return false;
   return a.at > b.at || (a.at === b.at && a.order > b.order);
 }

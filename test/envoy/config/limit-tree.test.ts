@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
 import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
-import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
+import { readDomainFiles } from '../../../src/envoy/config/rate-limit-domains.ts';
 
 type MatchedLimit = NonNullable<ReturnType<LimitTree['find']>>;
 
 function parse(...files: readonly string[]): readonly DomainConfig[] {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-tree-'));
   for (const [i, text] of files.entries()) writeFileSync(join(folder, `${i}.yaml`), text);
-  const domains = readDomains(folder, true);
+  const domains = readDomainFiles(folder, true);
   rmSync(folder, { recursive: true });
   return domains;
 }

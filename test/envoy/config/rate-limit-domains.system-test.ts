@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
-import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
+import { readDomainFiles } from '../../../src/envoy/config/rate-limit-domains.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';
 import { startRateLimitService } from '../../support/rate-limit-service.ts';
@@ -121,7 +121,7 @@ descriptors:
     writeFileSync(join(folder, 'a.yaml'), text);
     let actual: readonly string[] | string;
     try {
-      actual = new LimitTree(readDomains(folder, false), false).text.split('\n').sort();
+      actual = new LimitTree(readDomainFiles(folder, false), false).text.split('\n').sort();
     } catch (error) {
       actual = String(error);
     }

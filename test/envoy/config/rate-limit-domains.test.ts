@@ -8,7 +8,7 @@ import { loadConfig } from '../../../src/config/load-config.ts';
 import { DOMAINS_EXTENSION } from '../../../src/envoy/config/domains-extension.ts';
 import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
 import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
-import { readDomains } from '../../../src/envoy/config/rate-limit-domains.ts';
+import { readDomainFiles } from '../../../src/envoy/config/rate-limit-domains.ts';
 
 function read(
   t: TestContext,
@@ -21,7 +21,7 @@ function read(
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), text);
   }
-  return readDomains(folder, merge);
+  return readDomainFiles(folder, merge);
 }
 
 /** One descriptor with these keys. */
@@ -99,7 +99,7 @@ descriptors:
   });
 
   test('has an example', () => {
-    assert.equal(readDomains('config/examples/envoy', false)[0]?.descriptors.length, 3);
+    assert.equal(readDomainFiles('config/examples/envoy', false)[0]?.descriptors.length, 3);
   });
 
   test('has values as they are written', (t) => {
@@ -145,12 +145,15 @@ ${descriptors.join('\n')}
     writeFileSync(join(folder, '..version/shop.yaml'), 'domain: shop');
     symlinkSync('..version', join(folder, '..data'));
     symlinkSync('..data/shop.yaml', join(folder, 'shop.yaml'));
-    assert.deepEqual(readDomains(folder, false), [{ domain: 'shop', descriptors: [] }]);
+    assert.deepEqual(readDomainFiles(folder, false), [{ domain: 'shop', descriptors: [] }]);
   });
 
   test('may have no files, but must exist', (t) => {
     assert.deepEqual(read(t, {}), []);
-    assert.throws(() => readDomains('/nonexistent', false), /^SluiceError: \/nonexistent: ENOENT/);
+    assert.throws(
+      () => readDomainFiles('/nonexistent', false),
+      /^SluiceError: \/nonexistent: ENOENT/,
+    );
   });
 
   test('has several files of one domain only if they are merged', (t) => {
