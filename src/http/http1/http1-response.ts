@@ -114,11 +114,7 @@ export class Http1Response implements ClientResponse {
   flush(): boolean {
     const head = this.#head;
     if (head === undefined) return true;
-    const text = this.#headText(
-      head,
-      head.status === NO_CONTENT ? undefined : head.contentLength,
-      true,
-    );
+    const text = this.#headText(head, declaredLength(head), true);
 
     const body = this.#takeBody();
     if (body !== undefined && !this.#hasNoBody(head.status)) return this.#write(text, body);
@@ -128,28 +124,7 @@ export class Http1Response implements ClientResponse {
 
   end(trailers: readonly string[]): void {
     const head = this.#head;
-    let text = '';
-    if (head !== undefined) {
-      const body = this.#takeBody();
-      const hasNoBody = this.#hasNoBody(head.status);
-      const declared = head.status === NO_CONTENT ? undefined : head.contentLength;
-      // Only chunks can carry trailers.
-      const isChunked =
-        trailers.length > 0 && declared === undefined && this.#request.version !== '1.0';
-      text = this.#headText(
-        head,
-        hasNoBody || isChunked ? declared : (body?.length ?? 0),
-        isChunked,
-      );
-      if (body !== undefined && !hasNoBody) {
-        if (body.length > STRING_BODY_BYTES) {
-          this.#write(text, body);
-          text = '';
-        } else if (this.#isChunked)
-          text += `${body.length.toString(16)}\r\n${body.toString('latin1')}\r\n`;
-        else text += body.toString('latin1');
-      }
-    }
+    const text = head === undefined ? '' : this.#releaseWholeResponse(head, trailers.length > 0);
     this.#finish(this.#isChunked ? text + lastChunkText(trailers) : text);
   }
 
@@ -196,6 +171,32 @@ export class Http1Response implements ClientResponse {
     this.#socket.write('', (error) => {
       if (error === undefined || error === null) callback();
     });
+  }
+
+  /**
+   * Releases the header and the complete body, which were both held back, and returns the text that
+   * remains to be written. A large body is written here with its header, and the text is empty.
+   */
+  #releaseWholeResponse(head: ResponseHead, hasTrailers: boolean): string {
+    const body = this.#takeBody();
+    const hasNoBody = this.#hasNoBody(head.status);
+    const declared = declaredLength(head);
+
+    // Only chunks can carry trailers.
+    const needsChunks = hasTrailers && declared === undefined && this.#request.version !== '1.0';
+    const bodyBytes = body === undefined ? 0 : body.length;
+    const contentLength = hasNoBody || needsChunks ? declared : bodyBytes;
+    const headText = this.#headText(head, contentLength, needsChunks);
+    if (body === undefined || hasNoBody) return headText;
+
+    if (bodyBytes > STRING_BODY_BYTES) {
+      this.#write(headText, body);
+      return '';
+    }
+
+    const bodyText = body.toString('latin1');
+    if (this.#isChunked) return `${headText}${bodyBytes.toString(16)}\r\n${bodyText}\r\n`;
+    return headText + bodyText;
   }
 
   #hasNoBody(status: number): boolean {
@@ -286,6 +287,11 @@ export class Http1Response implements ClientResponse {
     this.ended = true;
     this.#onEnded(this);
   }
+}
+
+/** Returns the Content-Length of a header. A 204 must not have one (RFC 9110, section 8.6). */
+function declaredLength(head: ResponseHead): number | undefined {
+  return head.status === NO_CONTENT ? undefined : head.contentLength;
 }
 
 /**
