@@ -31,15 +31,21 @@ class LimitCheck {
   }
 
   run(): void {
-    this.#checkKey();
-    this.#checkSettings();
     const { rates, burst, overrides, plans, response } = this.#limit;
+
+    this.#checkKey();
+    this.#checkLease();
+    this.#checkSettingsOfOtherAlgorithms();
+    if (this.#takes('rate')) this.#checkRateSettings();
+    else this.#checkConcurrencySettings();
     this.#checkCalendar();
     if (this.#takes('rate') && rates !== undefined) this.#checkNumbers('', rates, burst);
+
     for (const [name, plan] of plans) this.#checkOverride(plan, `plans/${name}`);
     for (const [i, override] of overrides.entries()) {
       this.#checkOverride(override, `overrides/${i}`);
     }
+
     checkOverrideKeys(this.#limit, this.#path, this.#subject);
     if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
   }
@@ -56,7 +62,7 @@ class LimitCheck {
     return setting === '' ? this.#path : `${this.#path}/${setting}`;
   }
 
-  #written(setting: string): boolean {
+  #isWritten(setting: string): boolean {
     return this.#subject.places.written(this.#pathOf(setting));
   }
 
@@ -64,23 +70,22 @@ class LimitCheck {
     const { key, whenMissing } = this.#limit;
     const seen = new Set<string>();
     for (const [i, part] of key.entries()) {
-      const at = this.#written(`key/${i}`) ? `key/${i}` : 'key';
-      if (key.length > 1 && part.length === 1 && part[0]?.kind === 'global') {
-        const hint = 'remove global, or the other parts';
-        this.#report(
-          at,
-          'global-joined',
-          'global has no effect in combination with other parts',
-          hint,
-        );
+      const at = this.#isWritten(`key/${i}`) ? `key/${i}` : 'key';
+      const isGlobal = part.length === 1 && part[0]?.kind === 'global';
+      if (isGlobal && key.length > 1) {
+        const message = 'global has no effect in combination with other parts';
+        this.#report(at, 'global-joined', message, 'remove global, or the other parts');
       }
+
       this.#checkAlternatives(part, at);
+
       const spelling = formatPart(part);
       if (seen.has(spelling)) {
         this.#report(at, 'duplicate-part', `${spelling} is already in the key`, 'remove it');
       }
       seen.add(spelling);
     }
+
     if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
       const hint =
         'only headers, cookies, query parameters, ' +
@@ -106,32 +111,38 @@ class LimitCheck {
     }
   }
 
-  /** Finds settings of other algorithms, and missing settings of this one. */
-  #checkSettings(): void {
-    const { algorithm, rates, max, burst } = this.#limit;
-    this.#checkLease();
+  #checkSettingsOfOtherAlgorithms(): void {
+    const { algorithm } = this.#limit;
     for (const other of ALGORITHM_NAMES) {
       if (other === algorithm) continue;
       for (const key of ALGORITHMS[other].settings) {
-        if (!this.#written(key)) continue;
+        if (!this.#isWritten(key)) continue;
         const hint = `${key} belongs to ${other}; remove it, or write algorithm: ${other}`;
         this.#report(key, 'other-algorithm', `${key} is not supported by ${algorithm}`, hint);
       }
     }
-    if (this.#takes('rate')) {
-      // With max, the algorithm was probably meant to be concurrency, which is already reported.
-      if (rates === undefined && max === undefined) {
-        this.#report(
-          '',
-          'missing-rate',
-          `a ${algorithm} limit requires a rate`,
-          'for example rate: 100/1m',
-        );
-      }
-      if (this.#takes('burst') && burst !== undefined && (rates?.length ?? 0) > 1) {
-        this.#burstWithRates('burst');
-      }
-    } else if (rates !== undefined) {
+  }
+
+  /** Checks that a limit that counts over time has a rate, and a burst only with a single rate. */
+  #checkRateSettings(): void {
+    const { algorithm, rates, max, burst } = this.#limit;
+
+    // With max, the algorithm was probably meant to be concurrency, which is already reported.
+    if (rates === undefined && max === undefined) {
+      const message = `a ${algorithm} limit requires a rate`;
+      this.#report('', 'missing-rate', message, 'for example rate: 100/1m');
+    }
+
+    const hasSeveralRates = rates !== undefined && rates.length > 1;
+    if (this.#takes('burst') && burst !== undefined && hasSeveralRates) {
+      this.#reportBurstWithRates('burst');
+    }
+  }
+
+  /** Checks that a concurrency limit has `max` instead of a rate. */
+  #checkConcurrencySettings(): void {
+    const { algorithm, rates, max } = this.#limit;
+    if (rates !== undefined) {
       const hint = 'concurrency counts requests in progress: set max, or use another algorithm';
       this.#report('rate', 'other-algorithm', `rate is not supported by ${algorithm}`, hint);
     } else if (max === undefined) {
@@ -139,32 +150,34 @@ class LimitCheck {
     }
   }
 
-  /** Checks the rates that follow the calendar, and whether the limit supports them. */
+  /** Reports the first problem with the rates that follow the calendar. */
   #checkCalendar(): void {
     const { algorithm, calendar, plans, overrides } = this.#limit;
-    const all = [this.#limit, ...plans.values(), ...overrides].flatMap(
-      (numbers) => numbers.rates ?? [],
-    );
-    const wrong = calendar && all.find((rate) => withCalendar(rate) === undefined);
-    const sharing = sharingOf(this.#limit, this.#subject.file);
+    const blocks = [this.#limit, ...plans.values(), ...overrides];
+    const rates = blocks.flatMap((block) => block.rates ?? []);
     const report = (message: string, hint: string): void =>
       this.#report(calendar ? 'calendar' : 'rate', 'bad-calendar', message, hint);
-    if (wrong !== undefined) {
-      report(
-        `${formatRate(wrong)} does not fit the calendar`,
-        'use 1d, 1w or 1mo, or a window below one day',
-      );
-    } else if (all.every((rate) => datedRate(rate, this.#limit).calendar === undefined)) {
-      if (calendar) {
-        report('calendar has no effect', 'it applies to rates per 1d, 1w or 1mo; remove it');
-      }
-    } else if (algorithm === 'token-bucket') {
+
+    const unfitRate = calendar && rates.find((rate) => withCalendar(rate) === undefined);
+    if (unfitRate !== undefined) {
+      const message = `${formatRate(unfitRate)} does not fit the calendar`;
+      report(message, 'use 1d, 1w or 1mo, or a window below one day');
+      return;
+    }
+
+    const usesCalendar = rates.some((rate) => datedRate(rate, this.#limit).calendar !== undefined);
+    if (!usesCalendar) {
+      const hint = 'it applies to rates per 1d, 1w or 1mo; remove it';
+      if (calendar) report('calendar has no effect', hint);
+      return;
+    }
+
+    const sharing = sharingOf(this.#limit, this.#subject.file);
+    if (algorithm === 'token-bucket') {
       report('token-bucket does not support the calendar', 'use algorithm: fixed-window');
     } else if (isReplicated(sharing)) {
-      report(
-        `sharing: ${sharing} does not support the calendar`,
-        'use sharing: redis or random-leaders',
-      );
+      const message = `sharing: ${sharing} does not support the calendar`;
+      report(message, 'use sharing: redis or random-leaders');
     }
   }
 
@@ -174,30 +187,23 @@ class LimitCheck {
     return key === 'rate' ? hasCounter(algorithm) : ALGORITHMS[algorithm].settings.includes(key);
   }
 
+  /** Checks that `lease: auto` has an algorithm that supports it, and remote calls to save. */
   #checkLease(): void {
     const { algorithm, lease } = this.#limit;
     if (lease === 'none') return;
     const leasable = ALGORITHM_NAMES.filter((name) => 'bucketMs' in ALGORITHMS[name]);
     if (!leasable.includes(algorithm)) {
       const hint = `lease: auto belongs to ${leasable.join(' and ')}; remove it`;
-      this.#report(
-        'lease',
-        'other-algorithm',
-        `lease: auto is not supported by ${algorithm}`,
-        hint,
-      );
+      const message = `lease: auto is not supported by ${algorithm}`;
+      this.#report('lease', 'other-algorithm', message, hint);
     } else if (!SHARINGS[sharingOf(this.#limit, this.#subject.file)].isRemote) {
       const hint = 'remove it, or share the limit through Redis or leaders';
-      this.#report(
-        'lease',
-        'idle-lease',
-        'lease: auto has no effect: all decisions on this limit are made in memory',
-        hint,
-      );
+      const message = 'lease: auto has no effect: all decisions on this limit are made in memory';
+      this.#report('lease', 'idle-lease', message, hint);
     }
   }
 
-  #burstWithRates(setting: string): void {
+  #reportBurstWithRates(setting: string): void {
     const hint = 'with several rates, the count of each rate is its burst';
     this.#report(setting, 'burst-with-rates', 'burst cannot be combined with several rates', hint);
   }
@@ -209,9 +215,11 @@ class LimitCheck {
    */
   #checkNumbers(override: string, rates: readonly Rate[], burst: number | undefined): void {
     const prefix = override === '' ? '' : `${override}/`;
-    const at = (i: number): string =>
-      [`${prefix}rate/${i}`, `${prefix}rate`, `${prefix}burst`].find((key) => this.#written(key)) ??
-      override;
+    // An error about a rate points to the most specific setting that the user has written.
+    const at = (i: number): string => {
+      const settings = [`${prefix}rate/${i}`, `${prefix}rate`, `${prefix}burst`];
+      return settings.find((setting) => this.#isWritten(setting)) ?? override;
+    };
 
     const policies = this.#policiesOf(rates, burst);
     let isBelowCost = false;
@@ -248,7 +256,7 @@ class LimitCheck {
     if (this.#isBelowCost) return true;
     this.#isBelowCost = override === '';
 
-    const ownSetting = this.#written('cost') ? 'cost' : 'burst';
+    const ownSetting = this.#isWritten('cost') ? 'cost' : 'burst';
     const exceeded = capacity === policy.limit ? rateOf(policy) : `a burst of ${capacity}`;
     const message = `every request would be denied: its cost exceeds ${exceeded}`;
     const hint = `the cost is ${cost}; lower it, or raise the limit`;
@@ -264,15 +272,11 @@ class LimitCheck {
     for (const [i, policy] of policies.entries()) {
       const rate = rateOf(policy);
       if (policies.slice(0, i).some((other) => other.windowMs === policy.windowMs)) {
-        const hint = 'keep the lower one';
-        this.#report(
-          at(i),
-          'same-window',
-          `there is already a rate with the window of ${rate}`,
-          hint,
-        );
+        const message = `there is already a rate with the window of ${rate}`;
+        this.#report(at(i), 'same-window', message, 'keep the lower one');
         continue;
       }
+
       const strict = policies.find(
         (other) =>
           other.windowMs !== policy.windowMs && algorithmOf(policy).isRedundant(policy, other),
@@ -327,7 +331,7 @@ class LimitCheck {
 
     const rates = override.rates ?? this.#limit.rates ?? [];
     if (hasBurst && rates.length > 1) {
-      this.#burstWithRates(`${at}/burst`);
+      this.#reportBurstWithRates(`${at}/burst`);
     } else if (this.#takes('rate')) {
       this.#checkNumbers(at, rates, override.burst ?? this.#limit.burst);
     }
