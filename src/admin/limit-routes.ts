@@ -15,6 +15,9 @@ import { orUnavailable } from './problems.ts';
 import type { LimitSummary } from './schemas.ts';
 import { LimitName, LimitSummarySchema, Mode, OnFailure, PAGE, Sharing } from './schemas.ts';
 
+/** An error response repeats at most this many characters of an unknown name. */
+const MAX_QUOTED_NAME_LENGTH = 100;
+
 /** Adds `GET /v1/limits`. */
 export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
@@ -37,15 +40,13 @@ export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
-/** The error response for an unknown limit. */
+/** Returns the 404 for an unknown limit, with a similar name as its hint if there is one. */
 export function unknownLimit(name: string, deps: AdminDeps): Problem {
-  const suggestion = suggest(
-    name,
-    deps.limits().map((limit) => limit.name),
-  );
+  const names = deps.limits().map((limit) => limit.name);
+  const suggestion = suggest(name, names);
   return {
     status: 404,
-    detail: `unknown limit ${JSON.stringify(name.slice(0, 100))}`,
+    detail: `unknown limit ${JSON.stringify(name.slice(0, MAX_QUOTED_NAME_LENGTH))}`,
     hint: suggestion === undefined ? 'GET /v1/limits lists them' : `did you mean ${suggestion}?`,
   };
 }
@@ -218,9 +219,12 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
           hint: 'for example http://api.example.com/v1/orders',
         });
       }
+
       const headers: Record<string, string> = {};
-      for (const [name, value] of Object.entries(body.headers ?? {}))
+      for (const [name, value] of Object.entries(body.headers ?? {})) {
         headers[name.toLowerCase()] = value;
+      }
+
       try {
         return await deps.explain({
           method: (body.method ?? 'GET').toUpperCase(),
@@ -238,11 +242,14 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
-/** The response of `GET /v1/limits` for a configuration. */
+/** Returns what `GET /v1/limits` lists: each limit, with the names of the routes that use it. */
 export function summarizeLimits(config: Config): LimitSummary[] {
-  const routes = new Map<string, string[]>(Array.from(config.limits.keys(), (name) => [name, []]));
-  for (const route of config.routes)
+  const routes = new Map<string, string[]>();
+  for (const name of config.limits.keys()) routes.set(name, []);
+  for (const route of config.routes) {
     for (const limit of route.limits) routes.get(limit.name)?.push(route.name);
+  }
+
   return [...config.limits.values()].map((limit) => ({
     name: limit.name,
     key: limit.key.map(formatPart),

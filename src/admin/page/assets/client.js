@@ -18,6 +18,10 @@ const client = /** @type {HTMLInputElement} */ (byId('c-client'));
 const address = /** @type {HTMLInputElement} */ (byId('x-address'));
 
 const HOUR_MS = 3_600_000;
+/** Matches the sources of a key by which a client can be blocked or exempted. */
+const SOURCE_OF_CLIENT = /^(ip|header|cookie|query|jwt|certificate)\b/;
+/** Matches the source `ip`, and the usual places of an API key. */
+const IP_OR_CREDENTIAL = /^ip$|:(authorization|x-api-key|api_key|access_token)$/;
 
 /** The path in the admin API of the key that is shown. */
 let path = '';
@@ -118,18 +122,22 @@ async function attempt(action) {
 }
 
 /**
- * The client that a key stands for; undefined if it is unknown.
+ * Returns the client that a key stands for, as the lists of blocked and exempt clients name it.
+ * Returns undefined if the key does not identify a client for certain.
  * @param {Limit} limit
  * @param {string} key
  */
 function clientOf({ key: parts }, key) {
-  const [first = '', ...others] = parts.length === 1 ? (parts[0] ?? '').split('|') : [];
+  const [part] = parts;
+  if (!part || parts.length > 1) return undefined;
+
+  const [first = '', ...alternatives] = part.split('|');
   const isHash = key.startsWith('sha256=');
-  if (first !== '' && !isHash && key.includes('=')) return key;
+  const namesItsSource = !isHash && key.includes('=');
+  if (namesItsSource) return key;
+
   // The hash could be that of another alternative, unless it is the same credential.
-  const isUnclear =
-    isHash &&
-    others.some((other) => !/^ip$|:(authorization|x-api-key|api_key|access_token)$/.test(other));
-  if (isUnclear || !/^(ip|header|cookie|query|jwt|certificate)\b/.test(first)) return undefined;
+  if (isHash && !alternatives.every((source) => IP_OR_CREDENTIAL.test(source))) return undefined;
+  if (!SOURCE_OF_CLIENT.test(first)) return undefined;
   return first === 'ip' ? key : `${first}=${key}`;
 }

@@ -124,16 +124,12 @@ function shown({ method, host, path, clientIp, route, upstream, response, limits
     ...(upstream === undefined ? [] : [fact('Upstream', upstream)]),
     ...(response === undefined ? [] : [fact('Response', response)]),
   );
-  if (limits.length === 0)
+  if (limits.length === 0) {
     return [facts, el('p', {}, route === undefined ? '' : 'This route has no limits.')];
-  return [
-    facts,
-    el(
-      'ol',
-      { class: 'applied' },
-      ...limits.map((limit, i) => el('li', {}, ...limitDetails(limit, counters[i] ?? []))),
-    ),
-  ];
+  }
+
+  const items = limits.map((limit, i) => el('li', {}, ...limitDetails(limit, counters[i] ?? [])));
+  return [facts, el('ol', { class: 'applied' }, ...items)];
 }
 
 /**
@@ -150,39 +146,45 @@ function fact(name, text) {
  */
 function limitDetails(limit, counters) {
   const title = el('h3', {}, limit.limit);
-  if (!limit.applies)
-    return [
-      title,
-      el('p', { class: 'quiet' }, `does not apply: ${limit.reason ?? 'unknown reason'}`),
-    ];
-  const words = [
-    ...(limit.cost === 1 ? [] : [`cost: ${limit.cost}`]),
-    ...(limit.override === undefined ? [] : [`override: ${limit.override}`]),
-    ...(limit.mode === 'shadow' ? ['shadow mode'] : []),
-    `sharing: ${limit.sharing}`,
-    `onFailure: ${limit.onFailure}`,
-  ];
-  const rules =
-    counters.length === 0
-      ? limit.policies.map((policy) => el('li', {}, policy))
-      : counters.map(counterItem);
-  return [
-    title,
-    el('p', {}, 'Key ', el('code', {}, limit.key ?? ''), ` · ${words.join(' · ')}`),
-    rules.length === 0
-      ? el('p', {}, 'Unlimited for this key.')
-      : el('ul', { class: 'counters' }, ...rules),
-    ...(limit.counters.length === 0
-      ? []
-      : [
-          el(
-            'p',
-            { class: 'quiet' },
-            'Counters: ',
-            ...limit.counters.flatMap((name, i) => [i === 0 ? '' : ', ', el('code', {}, name)]),
-          ),
-        ]),
-  ];
+  if (!limit.applies) {
+    const reason = limit.reason ?? 'unknown reason';
+    return [title, el('p', { class: 'quiet' }, `does not apply: ${reason}`)];
+  }
+
+  const details = [title, keyLine(limit), quotaList(limit, counters)];
+  if (limit.counters.length > 0) details.push(counterNamesLine(limit.counters));
+  return details;
+}
+
+/**
+ * Shows the key, and the settings that apply to it.
+ * @param {ExplainedLimit} limit
+ */
+function keyLine({ key = '', cost, override, mode, sharing, onFailure }) {
+  const settings = [];
+  if (cost !== 1) settings.push(`cost: ${cost}`);
+  if (override !== undefined) settings.push(`override: ${override}`);
+  if (mode === 'shadow') settings.push('shadow mode');
+  settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
+
+  return el('p', {}, 'Key ', el('code', {}, key), ` · ${settings.join(' · ')}`);
+}
+
+/**
+ * Lists the remaining quota of each policy, or only the policies if the counters are unknown.
+ * @param {ExplainedLimit} limit
+ * @param {readonly Counter[]} counters
+ */
+function quotaList({ policies }, counters) {
+  if (counters.length > 0) return el('ul', { class: 'counters' }, ...counters.map(counterItem));
+  if (policies.length === 0) return el('p', {}, 'Unlimited for this key.');
+  return el('ul', { class: 'counters' }, ...policies.map((policy) => el('li', {}, policy)));
+}
+
+/** @param {readonly string[]} names the names of the counters in the store */
+function counterNamesLine(names) {
+  const separated = names.flatMap((name, i) => [i === 0 ? '' : ', ', el('code', {}, name)]);
+  return el('p', { class: 'quiet' }, 'Counters: ', ...separated);
 }
 
 /** @param {Counter} counter */

@@ -53,7 +53,7 @@ export function secondsText(seconds) {
 
 /**
  * @param {number} ms
- * @returns {string} the two largest units: 12 s, 4 min, 3 h 12 min, 5 d 2 h
+ * @returns {string} rounded down, with two units from one hour on: 12 s, 4 min, 3 h 12 min, 5 d 2 h
  */
 export function span(ms) {
   const total = Math.max(0, Math.floor(ms / 1000));

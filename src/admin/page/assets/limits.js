@@ -142,19 +142,17 @@ function isInUnits({ top }) {
 function busiest(limit) {
   const { requested = [], used = [], denied = [] } = limit.top ?? {};
   const busy = used.length > 0 ? used : requested;
-  const known = new Set(busy.map(({ key }) => key));
-  const times = new Map(denied.map(({ key, count: n }) => [key, n]));
-  const most = Math.max(1, ...busy.map(({ count: n }) => n), ...denied.map(({ count: n }) => n));
-  return [
-    ...busy.map(({ count: checked, ...key }) => ({
-      ...key,
-      limit,
-      checked,
-      denied: times.get(key.key) ?? 0,
-      most,
-    })),
-    ...denied
-      .filter(({ key }) => !known.has(key))
-      .map(({ count: n, ...key }) => ({ ...key, limit, checked: undefined, denied: n, most })),
-  ].slice(0, ROWS);
+  const busyKeys = new Set(busy.map(({ key }) => key));
+  const onlyDenied = denied.filter(({ key }) => !busyKeys.has(key));
+  const denialsByKey = new Map(denied.map((row) => [row.key, row.count]));
+  // The highest count gets a bar of the full width.
+  const most = Math.max(1, ...[...busy, ...denied].map((row) => row.count));
+
+  const busyRows = busy.map(({ count: checked, ...names }) => {
+    return { ...names, limit, checked, denied: denialsByKey.get(names.key) ?? 0, most };
+  });
+  const deniedRows = onlyDenied.map(({ count: denials, ...names }) => {
+    return { ...names, limit, checked: undefined, denied: denials, most };
+  });
+  return [...busyRows, ...deniedRows].slice(0, ROWS);
 }

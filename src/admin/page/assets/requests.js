@@ -156,7 +156,7 @@ function factsOf({ latency }, isInFleet) {
 }
 
 /**
- * The next number whose half is as round as itself: 1, 2, 3, 4, 5, 6, 8, 10, 20, …
+ * Rounds the top of the chart up to one of 1, 2, 3, 4, 5, 6, 8, 10, 20, …
  * @param {number} value
  */
 function niceAbove(value) {

@@ -4,13 +4,15 @@ import { causeOf, listed, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
- * @typedef {{ readonly level: 'good' | 'warn' | 'bad', readonly title: string, readonly more:
- *   readonly (string | undefined)[] }} Problem the parts of `more` are lines
+ * @typedef {object} Problem
+ * @property {'good' | 'warn' | 'bad'} level
+ * @property {string} title
+ * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
  */
 
 const MAX_SHOWN = 3;
 const SIGNS = { good: '✓', warn: '!', bad: '✕' };
-/** An upstream that fails more requests than this is a problem. */
+/** An upstream that fails at least this share of its requests is a problem. */
 const MAX_FAILED = 0.05;
 /** How long an error is the likely cause of failed requests. */
 const RECENT_MS = 60_000;
@@ -39,31 +41,32 @@ export class Status {
   #announced;
 
   /**
-   * @param {Snapshot | undefined} snapshot the last one
-   * @param {boolean} isLost it is old
+   * Shows the worst problems first, and names the parts that have none.
+   * @param {Snapshot | undefined} snapshot the last one that was received, if any
+   * @param {boolean} isLost whether the latest request for a snapshot failed
    */
   show(snapshot, isLost) {
     const parts = snapshot === undefined ? [] : partsOf(snapshot);
+    // In alphabetical order, 'bad' comes before 'warn'.
     const problems = parts
       .flatMap((part) => part.problems)
       .toSorted((a, b) => a.level.localeCompare(b.level));
     if (isLost) problems.unshift(lost(snapshot));
-    const works = parts.flatMap(({ name, problems: { length } }) =>
-      length === 0 && name ? [name] : [],
-    );
-    const healthy = works.length === 0 ? '' : `Healthy: ${works.join(', ')}`;
-    const rest =
-      problems.length > MAX_SHOWN
-        ? `And ${plural(problems.length - MAX_SHOWN, 'more problem')}. `
-        : '';
-    this.#rows.show(
-      problems.length > 0
-        ? problems.slice(0, MAX_SHOWN)
-        : [{ level: 'good', title: 'No problems', more: [healthy] }],
-    );
-    setText(this.#healthy, problems.length === 0 ? '' : rest + healthy);
-    document.title =
-      problems.length === 0 ? 'Sluice' : `${SIGNS[problems[0]?.level ?? 'bad']} Sluice`;
+
+    const healthy = healthyText(parts);
+    const [worst] = problems;
+    if (worst === undefined) {
+      this.#rows.show([{ level: 'good', title: 'No problems', more: [healthy] }]);
+      setText(this.#healthy, '');
+      document.title = 'Sluice';
+    } else {
+      const leftOut = problems.length - MAX_SHOWN;
+      const rest = leftOut > 0 ? `And ${plural(leftOut, 'more problem')}. ` : '';
+      this.#rows.show(problems.slice(0, MAX_SHOWN));
+      setText(this.#healthy, rest + healthy);
+      document.title = `${SIGNS[worst.level]} Sluice`;
+    }
+
     this.#announce(problems);
   }
 
@@ -105,58 +108,90 @@ function lost(snapshot) {
   return bad('This instance is unreachable', time && `Everything below is its state of ${time}`);
 }
 
-/** @typedef {{ readonly name: string | undefined, readonly problems: readonly Problem[] }} Part */
+/**
+ * @typedef {object} Part something that this instance depends on
+ * @property {string} [name] its name in the list of healthy parts; without a name it is not listed
+ * @property {readonly Problem[]} problems
+ */
 
 /**
- * What this instance depends on.
+ * Returns the parts that this instance depends on, each with its problems.
  * @param {Snapshot} snapshot
  * @returns {readonly Part[]}
  */
-function partsOf({
-  ready,
-  reasons,
-  untrustedProxies,
-  upstreams,
-  upstreamsLeftOut,
-  at,
-  store,
-  limits,
-  peers,
-  peersLeftOut,
-  reload,
-}) {
-  const known = peers.peers.filter(({ state }) => state !== 'gone').length + peersLeftOut + 1;
-  const instances = store?.circuit === 'closed' ? Math.max(known, store.instances) : known;
-  const isInvalid = reload?.result === 'failure';
+function partsOf(snapshot) {
   return [
-    {
-      name: undefined,
-      problems: ready
-        ? untrustedProxies.map(proxyProblem)
-        : [bad('This instance is not ready', reasons.join('; '))],
-    },
-    {
-      name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
-      problems: upstreams.flatMap((each) => upstreamProblems(each, at)),
-    },
-    { name: store && 'Redis', problems: store ? storeProblems(store, limits) : [] },
-    {
-      name: instances > 1 ? `${instances} instances` : undefined,
-      problems: peerProblems(peers, known),
-    },
-    {
-      name: undefined,
-      problems: isInvalid
-        ? [
-            bad(
-              'The new configuration is invalid',
-              reload.errors[0],
-              'The previous one stays active',
-            ),
-          ]
-        : [],
-    },
+    readinessPart(snapshot),
+    upstreamsPart(snapshot),
+    redisPart(snapshot),
+    instancesPart(snapshot),
+    configurationPart(snapshot),
   ];
+}
+
+/**
+ * Warns about untrusted proxies only while the instance is ready.
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function readinessPart({ ready, reasons, untrustedProxies }) {
+  if (!ready) return { problems: [bad('This instance is not ready', reasons.join('; '))] };
+  return { problems: untrustedProxies.map(proxyProblem) };
+}
+
+/**
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function upstreamsPart({ upstreams, upstreamsLeftOut, at }) {
+  return {
+    name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
+    problems: upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
+  };
+}
+
+/**
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function redisPart({ store, limits }) {
+  if (!store) return { problems: [] };
+  return { name: 'Redis', problems: storeProblems(store, limits) };
+}
+
+/**
+ * Counts this instance and its peers, or the instances that share Redis if there are more of them.
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function instancesPart({ peers, peersLeftOut, store }) {
+  const otherMembers = peers.peers.filter(({ state }) => state !== 'gone').length + peersLeftOut;
+  const members = otherMembers + 1;
+  const problems = peerProblems(peers, members);
+
+  const instances = store?.circuit === 'closed' ? Math.max(members, store.instances) : members;
+  return instances > 1 ? { name: `${instances} instances`, problems } : { problems };
+}
+
+/**
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function configurationPart({ reload }) {
+  if (reload?.result !== 'failure') return { problems: [] };
+
+  const title = 'The new configuration is invalid';
+  return { problems: [bad(title, reload.errors[0], 'The previous one stays active')] };
+}
+
+/**
+ * Lists the named parts without problems. The text is empty if there are none.
+ * @param {readonly Part[]} parts
+ */
+function healthyText(parts) {
+  const healthy = parts.filter(({ name, problems }) => name !== undefined && problems.length === 0);
+  if (healthy.length === 0) return '';
+  return `Healthy: ${healthy.map(({ name }) => name).join(', ')}`;
 }
 
 /** @param {string} address */
@@ -173,24 +208,36 @@ function proxyProblem(address) {
  * @returns {Problem[]}
  */
 function upstreamProblems({ name, servers, failedShare = 0, routes }, at) {
-  const failing = servers.filter(({ state }) => state !== 'healthy');
-  const errors = servers.flatMap(({ state, lastError }) =>
-    lastError && (state !== 'healthy' || Date.parse(at) - Date.parse(lastError.at) < RECENT_MS)
-      ? [lastError]
-      : [],
-  );
-  const [error] = errors.toSorted((a, b) => b.at.localeCompare(a.at));
-  const cause = error ? causeOf(error) : 'It responds with errors (5xx): see its log';
+  const cause = likelyCause(servers, at);
   const affected = `Affected routes: ${listed(routes)}`;
-  if (failedShare >= MAX_FAILED)
-    return [
-      bad(`${name} fails ${Math.round(failedShare * 100)}% of its requests`, affected, cause),
-    ];
+  if (failedShare >= MAX_FAILED) {
+    const title = `${name} fails ${Math.round(failedShare * 100)}% of its requests`;
+    return [bad(title, affected, cause)];
+  }
+
+  const failing = servers.filter(({ state }) => state !== 'healthy');
   if (failing.length === 0) return [];
   if (failing.length === servers.length) return [bad(`${name} is failing`, affected, cause)];
   return [warn(`${failing.length} of ${servers.length} servers of ${name} are failing`, cause)];
 }
 
+/**
+ * Describes the newest error of the servers. The error of a healthy server counts only if recent.
+ * @param {Snapshot['upstreams'][number]['servers']} servers
+ * @param {string} at the time of the snapshot
+ */
+function likelyCause(servers, at) {
+  const errors = servers.flatMap(({ state, lastError }) => {
+    if (!lastError) return [];
+    const isRecent = Date.parse(at) - Date.parse(lastError.at) < RECENT_MS;
+    return state !== 'healthy' || isRecent ? [lastError] : [];
+  });
+
+  const [newest] = errors.toSorted((a, b) => b.at.localeCompare(a.at));
+  return newest ? causeOf(newest) : 'It responds with errors (5xx): see its log';
+}
+
+/** What each value of `onFailure` means for clients while Redis is unreachable. */
 const WITHOUT_REDIS = {
   local: 'each instance counts alone',
   allow: 'not enforced',
@@ -203,30 +250,21 @@ const WITHOUT_REDIS = {
  * @returns {Problem[]}
  */
 function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
-  if (circuit === 'closed')
-    return errorsPerSecond === 0
-      ? []
-      : [
-          warn(
-            'Calls to Redis failed in the last minute',
-            'Their requests were decided without it',
-          ),
-        ];
+  if (circuit === 'closed') {
+    if (errorsPerSecond === 0) return [];
+    const title = 'Calls to Redis failed in the last minute';
+    return [warn(title, 'Their requests were decided without it')];
+  }
+
   const effects = Object.entries(WITHOUT_REDIS).map(([onFailure, effect]) => {
     const affected = limits.filter(
       (limit) => limit.sharing === 'redis' && limit.onFailure === onFailure,
     );
-    return affected.length === 0
-      ? undefined
-      : `${listed(affected.map(({ name }) => name))}: ${effect}`;
+    if (affected.length === 0) return undefined;
+    return `${listed(affected.map(({ name }) => name))}: ${effect}`;
   });
-  return [
-    bad(
-      'Redis is unreachable',
-      ...effects,
-      instances > 1 ? `Last known: ${instances} instances` : undefined,
-    ),
-  ];
+  const lastKnown = instances > 1 ? `Last known: ${instances} instances` : undefined;
+  return [bad('Redis is unreachable', ...effects, lastKnown)];
 }
 
 /**
@@ -237,9 +275,9 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
 function peerProblems({ peers, visibleShare }, all) {
   const dead = peers.filter(({ state }) => state === 'dead').length;
   const suspect = peers.filter(({ state }) => state === 'suspect').length;
-  if (dead || visibleShare < 1)
-    return [
-      bad(`${dead} of ${all} instances are unreachable`, 'Limits apply onFailure to their share'),
-    ];
-  return suspect ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
+  if (dead > 0 || visibleShare < 1) {
+    const title = `${dead} of ${all} instances are unreachable`;
+    return [bad(title, 'Limits apply onFailure to their share')];
+  }
+  return suspect > 0 ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
 }
