@@ -9,7 +9,7 @@ import { count, span } from './format.js';
  * @property {boolean} applies
  * @property {string} [reason]
  * @property {string} [key]
- * @property {number} cost
+ * @property {number} [cost] It is missing if the cost depends on the response.
  * @property {string} [override]
  * @property {readonly string[]} policies
  * @property {string} sharing
@@ -162,7 +162,7 @@ function limitDetails(limit, counters) {
  */
 function keyLine({ key = '', cost, override, mode, sharing, onFailure }) {
   const settings = [];
-  if (cost !== 1) settings.push(`cost: ${cost}`);
+  if (cost !== 1) settings.push(`cost: ${cost ?? 'depends on the response'}`);
   if (override !== undefined) settings.push(`override: ${override}`);
   if (mode === 'shadow') settings.push('shadow mode');
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
