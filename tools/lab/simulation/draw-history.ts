@@ -18,7 +18,7 @@ export interface DrawOptions {
 }
 
 /** The ways to draw from the random numbers of one seed. */
-interface Dice {
+export interface Dice {
   readonly random: Random;
   /** Draws an integer from `min` to `max`, both included. */
   readonly between: (min: number, max: number) => number;
@@ -166,7 +166,8 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   return { seed, instances, nodes: 0, delays, peers: { settings: {}, loss: 0 }, limits, events };
 }
 
-function diceOf(seed: number): Dice {
+/** Returns dice whose throws follow from the seed. */
+export function diceOf(seed: number): Dice {
   const random = seededRandom(seed);
   return {
     random,

@@ -14,6 +14,10 @@ export interface History {
   /** The number of Redis nodes, which is 0 if the instances do not use Redis. */
   readonly nodes: number;
   readonly delays: Delays;
+  /** The Unix time at which the history begins. Default: that of `VirtualClock`. */
+  readonly epoch?: number;
+  /** When the period of a quota ends. Only the check reads it. */
+  readonly periodEndsAt?: number;
   /** Needed if a limit uses a replicated strategy. */
   readonly peers?: {
     /** As in the configuration file. */

@@ -2,19 +2,29 @@
  * `npm run -s simulate`: plays random histories with the shipped limiter, and reports violated
  * guarantees.
  */
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { systemClock } from '../../../src/core/clock.ts';
-import { checkHistory } from './check-history.ts';
 import type { DrawOptions } from './draw-history.ts';
-import { drawHistory } from './draw-history.ts';
 import type { History } from './history.ts';
 import { playHistory } from './play-history.ts';
+import type { Scenario, SeedsReport } from './scenarios.ts';
+import { SCENARIOS } from './scenarios.ts';
 import { shrinkHistory } from './shrink-history.ts';
 
 interface Options extends DrawOptions {
   readonly seed: number;
   readonly count: number;
+  readonly scenario?: string;
   readonly shrink?: true;
+  readonly bail?: true;
+  readonly json?: true;
+}
+
+/** A history that violates guarantees. */
+interface Finding {
+  readonly scenario: Scenario;
+  readonly history: History;
+  readonly violations: readonly string[];
 }
 
 const unhandled = new Set<string>();
@@ -24,8 +34,15 @@ const options = new Command('simulate')
   .description(
     'Plays random histories with the shipped limiter and Lua scripts, and checks the guarantees.',
   )
-  .option('--seed <number>', 'seed of the first history', Number, 1)
-  .option('--count <number>', 'number of histories', Number, 100)
+  .option('--seed <number>', 'the first seed', Number, 1)
+  .option('--count <number>', 'number of seeds, each with a history of each scenario', Number, 100)
+  .addOption(
+    new Option('--scenario <name>', 'only this scenario').choices(
+      SCENARIOS.map(({ name }) => name),
+    ),
+  )
+  .option('--bail', 'stop at the first seed with a violation')
+  .option('--json', 'print only the seeds with violations, as JSON')
   .option(
     '--shrink',
     'print the shortest history of the seed that fails in the same way, with its trace',
@@ -41,41 +58,66 @@ const options = new Command('simulate')
 process.exitCode = (await (options.shrink ? shrink(options) : simulate(options))) ? 0 : 1;
 
 async function violationsOf(
+  { check }: Scenario,
   history: History,
   trace?: (line: string) => void,
 ): Promise<readonly string[]> {
   unhandled.clear();
-  const violations = checkHistory(history, await playHistory(history, trace));
+  const violations = check(history, await playHistory(history, trace));
   // Rejections without a handler are reported at the end of the turn.
   await new Promise<void>((resolve) => systemClock.endOfTurn(resolve));
   return [...violations, ...unhandled];
 }
 
+/** Plays the histories of a seed until one of them violates a guarantee. */
+async function findingOf(seed: number, options: Options): Promise<Finding | undefined> {
+  for (const scenario of SCENARIOS) {
+    if (options.scenario !== undefined && options.scenario !== scenario.name) continue;
+    const history = scenario.draw(seed, options);
+    if (history === undefined) continue;
+
+    const violations = await violationsOf(scenario, history);
+    if (violations.length > 0) return { scenario, history, violations };
+  }
+  return undefined;
+}
+
 /** Prints the first violation of each kind. */
-async function simulate({ seed, count, ...draw }: Options): Promise<boolean> {
+async function simulate(options: Options): Promise<boolean> {
+  const { seed, count, bail, json } = options;
   const kinds = new Set<string>();
-  let failed = 0;
-  for (let i = seed; i < seed + count; i++) {
-    const violations = await violationsOf(drawHistory(i, draw));
-    if (violations.length > 0) failed += 1;
-    for (const text of violations) {
-      if (!kinds.has(kindOf(text))) process.stdout.write(`seed ${i}: ${text}\n`);
+  const failed: number[] = [];
+  let played = 0;
+  while (played < count && !(bail && failed.length > 0)) {
+    const current = seed + played;
+    const finding = await findingOf(current, options);
+    played += 1;
+    if (finding === undefined) continue;
+
+    failed.push(current);
+    for (const text of finding.violations) {
+      if (!json && !kinds.has(kindOf(text))) process.stdout.write(`seed ${current}: ${text}\n`);
       kinds.add(kindOf(text));
     }
   }
-  process.stdout.write(`${count} histories from seed ${seed} on, ${failed} with violations\n`);
-  return failed === 0;
+
+  const report: SeedsReport = { played, failed };
+  const summary = `${played} seeds from ${seed} on, ${failed.length} with violations`;
+  process.stdout.write(`${json ? JSON.stringify(report) : summary}\n`);
+  return failed.length === 0;
 }
 
-async function shrink({ seed, ...draw }: Options): Promise<boolean> {
-  const history = drawHistory(seed, draw);
-  const [first] = await violationsOf(history);
-  if (first === undefined) return simulate({ ...draw, seed, count: 1 });
+async function shrink(options: Options): Promise<boolean> {
+  const finding = await findingOf(options.seed, options);
+  const first = finding?.violations[0];
+  if (finding === undefined || first === undefined) return simulate({ ...options, count: 1 });
+
+  const { scenario, history } = finding;
   const fails = async (shorter: History): Promise<boolean> =>
-    (await violationsOf(shorter)).some((text) => kindOf(text) === kindOf(first));
+    (await violationsOf(scenario, shorter)).some((text) => kindOf(text) === kindOf(first));
   const shortest = await shrinkHistory(history, fails);
   const lines: string[] = [];
-  const violations = await violationsOf(shortest, (line) => lines.push(line));
+  const violations = await violationsOf(scenario, shortest, (line) => lines.push(line));
   const { events, ...rest } = shortest;
   process.stdout.write(
     `${JSON.stringify(rest)}\n${events.map((event) => `${JSON.stringify(event)}\n`).join('')}\n`,

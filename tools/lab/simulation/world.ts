@@ -24,13 +24,15 @@ export interface WorldOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly delays: Delays;
+  /** The Unix time, in milliseconds, at which the world begins. */
+  readonly epoch?: number;
   /** Receives what happens, for the trace of a history. */
   readonly trace?: ((line: string) => void) | undefined;
 }
 
 /** Virtual time, the network, and the nodes of Redis. All that happens follows from the options. */
 export class World {
-  readonly clock = new VirtualClock();
+  readonly clock: VirtualClock;
   readonly nodes: readonly RedisNode[];
   /** Bugs that were noticed: logged errors, failed scripts and similar. */
   readonly problems = new Set<string>();
@@ -41,6 +43,7 @@ export class World {
   readonly #random: Random;
 
   constructor(options: WorldOptions) {
+    this.clock = new VirtualClock(options.epoch);
     this.seed = options.seed;
     this.#options = options;
     this.#random = seededRandom(options.seed);

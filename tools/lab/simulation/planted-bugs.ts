@@ -1,0 +1,140 @@
+/**
+ * Bugs that the simulator must notice. `npm run simulate:bugs` plants them in a copy of the product,
+ * one at a time. If you change the original text of a bug, update its entry.
+ */
+
+/** A mistake in the product, as the replacement of a text that occurs once in its file. */
+export interface PlantedBug {
+  /** Selects the bug on the command line. */
+  readonly name: string;
+  /** What users would suffer. */
+  readonly effect: string;
+  /** The path from the root of the repository. */
+  readonly file: string;
+  readonly original: string;
+  readonly replacement: string;
+}
+
+/** All planted bugs. The simulator notices each of them within 200 seeds. */
+export const PLANTED_BUGS: readonly PlantedBug[] = [
+  {
+    name: 'whole-limit',
+    effect: 'each instance allows the whole limit in an outage',
+    file: 'src/sharing/remote/accounts.ts',
+    original: 'Math.min(this.#instanceCount(), algorithmOf(policy).capacity(policy))',
+    replacement: '1',
+  },
+  {
+    name: 'fresh-share',
+    effect: 'an outage gives a new share to a client that has used its quota',
+    file: 'src/sharing/remote/accounts.ts',
+    original: '{ instances, state, sent: state',
+    replacement: '{ instances, state: undefined, sent: undefined',
+  },
+  {
+    name: 'outage-not-charged',
+    effect: 'the units that were allowed in an outage never reach Redis',
+    file: 'src/sharing/remote/accounts.ts',
+    original: 'Math.round(units / fallback.instances)',
+    replacement: '0',
+  },
+  {
+    name: 'outage-charged-by-all',
+    effect: 'the units of an outage are charged once for each instance',
+    file: 'src/sharing/remote/accounts.ts',
+    original: 'Math.round(units / fallback.instances)',
+    replacement: 'Math.round(units)',
+  },
+  {
+    name: 'no-restore',
+    effect: 'counters that Redis has lost are not restored',
+    file: 'lua/restore.lua',
+    original: 'algorithm.restore(i, policy, known_state)',
+    replacement: '',
+  },
+  {
+    name: 'reset-not-heard',
+    effect: 'instances keep what they know about a counter that was reset',
+    file: 'src/sharing/redis/redis-sharing.ts',
+    original: 'strategy.forget(counters)',
+    replacement: 'void counters',
+  },
+  {
+    name: 'double-refund',
+    effect: 'unused units are refunded twice',
+    file: 'lua/settle.lua',
+    original: 'algorithm.refund(i, policy, cost, charged_at)',
+    replacement: 'algorithm.refund(i, policy, 2 * cost, charged_at)',
+  },
+  {
+    name: 'no-refund',
+    effect: 'unused units stay charged',
+    file: 'lua/settle.lua',
+    original: 'algorithm.refund(i, policy, cost, charged_at)',
+    replacement: 'true',
+  },
+  {
+    name: 'no-additional-charge',
+    effect: 'units above the estimate of a request are free',
+    file: 'lua/settle.lua',
+    original: 'algorithm.refund(i, policy, -cost, charged_at)',
+    replacement: 'true',
+  },
+  {
+    name: 'endless-denial',
+    effect: 'a denial is repeated from memory after its retry time',
+    file: 'src/sharing/remote/denial.ts',
+    original: 'Math.min(retryAfterMs, holdMs)',
+    replacement: 'retryAfterMs + holdMs',
+  },
+  {
+    name: 'one-permit-more',
+    effect: 'a concurrency limit allows one request too many',
+    file: 'lua/include/concurrency.lua',
+    original: 'if held + cost <= limit then',
+    replacement: 'if held <= limit then',
+  },
+  {
+    name: 'permit-not-released',
+    effect: 'the permit of a request is held until its lease ends',
+    file: 'lua/include/concurrency.lua',
+    original: "redis.call('ZREM', key, permit) == 1",
+    replacement: 'true',
+  },
+  {
+    name: 'window-expires-early',
+    effect: 'the counter of a fixed window expires within a minute',
+    file: 'lua/include/fixed_window.lua',
+    original: 'return (index + 1) * policy.window - now',
+    replacement: 'return math.min(60000, (index + 1) * policy.window - now)',
+  },
+  {
+    name: 'month-never-ends',
+    effect: 'a monthly quota is not renewed when the month ends',
+    file: 'lua/include/calendar_window.lua',
+    original: 'if not has_ended and not is_from_wrong_clock then',
+    replacement: 'if not is_from_wrong_clock then',
+  },
+  {
+    name: 'month-expires-early',
+    effect: 'the counter of a monthly quota expires within a minute',
+    file: 'lua/include/calendar_window.lua',
+    original: 'return ends_at + GRACE_MS - now',
+    replacement: 'return GRACE_MS',
+  },
+];
+
+/**
+ * Returns the text of the bug's file with the bug in it.
+ *
+ * @throws Error unless the original text occurs exactly once.
+ */
+export function plant({ name, file, original, replacement }: PlantedBug, text: string): string {
+  const parts = text.split(original);
+  if (parts.length === 2) return parts.join(replacement);
+
+  throw new Error(
+    `${file} contains "${original}" ${parts.length - 1} times instead of once: ` +
+      `update the bug ${name} in tools/lab/simulation/planted-bugs.ts`,
+  );
+}

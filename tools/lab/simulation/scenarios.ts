@@ -1,0 +1,31 @@
+/** The kinds of histories that each seed stands for, with their checks. */
+import { checkHistory } from './check-history.ts';
+import { checkQuota } from './check-quota.ts';
+import type { DrawOptions } from './draw-history.ts';
+import { drawHistory } from './draw-history.ts';
+import { drawQuota } from './draw-quota.ts';
+import type { History } from './history.ts';
+import type { PlayedHistory } from './play-history.ts';
+
+/** A way to draw histories, and to judge them. */
+export interface Scenario {
+  readonly name: string;
+  /** Returns undefined if the options rule out all histories of this scenario. */
+  readonly draw: (seed: number, options: DrawOptions) => History | undefined;
+  /** Returns the violated guarantees, one sentence for each. */
+  readonly check: (history: History, played: PlayedHistory) => readonly string[];
+}
+
+/** The output of `simulate --json`. */
+export interface SeedsReport {
+  /** The number of seeds that were played. */
+  readonly played: number;
+  /** The seeds with a violation. */
+  readonly failed: readonly number[];
+}
+
+/** The scenarios in the order in which a seed plays them. */
+export const SCENARIOS: readonly Scenario[] = [
+  { name: 'quotas', draw: drawQuota, check: checkQuota },
+  { name: 'rates', draw: drawHistory, check: checkHistory },
+];
