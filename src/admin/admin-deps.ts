@@ -28,6 +28,10 @@ export interface AdminDeps {
   readonly keys: KeyAdmin;
   /** What operators change at run time. */
   readonly records: Records;
+  /** Saves the records, if they need a file to survive a restart. Resolves with why that failed. */
+  saveRecords(): Promise<string | undefined>;
+  /** Returns the files in the `data` directory whose latest save has failed. */
+  unsavedFiles(): readonly { readonly file: string; readonly reason: string }[];
   /** Returns the ID of the record that overrides a key, or undefined if the limit is unknown. */
   recordId(limit: string, key: string): OverrideId | undefined;
   /** The active configuration. */

@@ -2,7 +2,7 @@
  * Routes for what operators change at run time: customers, overrides, and blocked and exempt
  * clients.
  */
-import type { TObject } from 'typebox';
+import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
 import { pagesInTurns } from '../core/pages.ts';
 import { clientId } from '../customers/client-id.ts';
@@ -39,6 +39,13 @@ const Override = Type.Object(
   { rate: Rate, burst: Count, max: Count, unlimited: Flag, deny: Flag, expires },
   closed,
 );
+
+/** What the response to a change has in addition to its result. */
+const Outcome = Type.Object({
+  warning: Type.Optional(
+    Type.String({ description: 'Why the change, which applies, will not survive a restart.' }),
+  ),
+});
 
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
@@ -108,18 +115,24 @@ function addResource(app: AdminApp, deps: AdminDeps, { url, name, body, idOf }: 
     throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
   };
 
+  const Changed = Type.Object({ ...body.properties, ...Outcome.properties }, closed);
+
   app.get(url, routeOptions(`get ${name}`, body, {}), ({ params }) =>
     existing(idOf(params as Params)),
   );
-  app.put(url, routeOptions(`set ${name}`, body, { body }), async ({ params, body: value, by }) => {
-    await write(deps, by, [{ ...idOf(params as Params, value), value }]);
-    return value;
-  });
-  app.delete(url, routeOptions(`delete ${name}`, body, {}), async ({ params, by }) => {
+  app.put(
+    url,
+    routeOptions(`set ${name}`, Changed, { body }),
+    async ({ params, body: value, by }) => {
+      const outcome = await write(deps, by, [{ ...idOf(params as Params, value), value }]);
+      return { ...value, ...outcome };
+    },
+  );
+  app.delete(url, routeOptions(`delete ${name}`, Changed, {}), async ({ params, by }) => {
     const id = idOf(params as Params);
     const value = existing(id);
-    await write(deps, by, [{ ...id, value: null }]);
-    return value;
+    const outcome = await write(deps, by, [{ ...id, value: null }]);
+    return { ...value, ...outcome };
   });
 }
 
@@ -152,7 +165,7 @@ function addList(app: AdminApp, deps: AdminDeps, { kind, path, body }: ClientLis
 /** Adds the import of many customers. All of them are checked before the first is stored. */
 function addImport(app: AdminApp, deps: AdminDeps): void {
   const customers = Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE });
-  const Imported = Type.Object({ imported: Type.Integer() });
+  const Imported = Type.Object({ imported: Type.Integer(), ...Outcome.properties });
   const options = routeOptions('import customers', Imported, {
     body: Type.Object({ customers }, closed),
   });
@@ -165,8 +178,8 @@ function addImport(app: AdminApp, deps: AdminDeps): void {
         changes.push({ ...idOfClient('customer', client, value, deps), value });
       }
     }
-    await write(deps, by, changes);
-    return { imported: changes.length };
+    const outcome = await write(deps, by, changes);
+    return { imported: changes.length, ...outcome };
   });
 }
 
@@ -194,18 +207,24 @@ function routeOptions<T extends object>(summary: string, result: TObject, input:
 }
 
 /**
- * Stores the changes, and logs each with the name of the token `by` which it was made.
+ * Stores the changes, and logs each with the name of the token `by` which it was made. A failed
+ * save is only a warning, because the changes apply nevertheless.
  * @throws ProblemError 503 if the store is unreachable
  */
 async function write(
-  { records, logger, clock }: AdminDeps,
+  { records, saveRecords, logger, clock }: AdminDeps,
   by: string | undefined,
   changes: readonly RecordChange[],
-): Promise<void> {
+): Promise<Static<typeof Outcome>> {
   await orUnavailable(records.put(changes));
   for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
     for (const change of page) {
       logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
     }
   }
+
+  const failure = await saveRecords();
+  if (failure === undefined) return {};
+  const effect = 'the change applies, but will not survive a restart unless a later save succeeds';
+  return { warning: `${effect}: ${failure}` };
 }

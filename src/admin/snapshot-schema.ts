@@ -66,6 +66,9 @@ export const Snapshot = Type.Object(
     untrustedProxies: Type.Array(Type.String(), {
       description: 'Addresses that send requests of many clients and are not in trustedProxies.',
     }),
+    unsavedFiles: Type.Array(Type.Object({ file: Type.String(), reason: Type.String() }), {
+      description: 'Files in the data directory whose latest save has failed.',
+    }),
     requests: Type.Object({ latency: Type.Optional(Quantiles) }),
     history: Type.Object(
       {

@@ -49,6 +49,7 @@ export function snapshot(
     ready,
     reasons: lines(reasons),
     untrustedProxies: [...deps.untrustedProxies()],
+    unsavedFiles: [...deps.unsavedFiles()],
     requests: definedFields({ latency: rates.requestSeconds }),
     history: { stepSeconds: STEP_SECONDS, ...history.requests },
     decisions: decisionsOf(deps, rates),

@@ -10,6 +10,8 @@ import { usageError } from './program.ts';
 const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 9090 };
 /** Less than container runtimes wait for a health check. */
 const TIMEOUT_MS = 3_000;
+/** An instance responds to a change when it is saved, or after 8 s. */
+const CHANGE_TIMEOUT_MS = 10_000;
 const MAX_BODY_CHARACTERS = 1024 * 1024;
 const MAX_DETAIL_CHARACTERS = 300;
 
@@ -59,7 +61,7 @@ interface Change {
 
 /**
  * Sends a request on a connection of its own. Rejects with an Error of one line if there is no
- * response within 3 s.
+ * response within 3 s, or 10 s for a change.
  */
 export async function getAdmin(
   url: string,
@@ -76,8 +78,9 @@ export async function getAdmin(
     readBody(response).then((body) => resolve({ status: response.statusCode ?? 0, body }), reject);
   });
   sent.on('error', reject);
-  const late = systemClock.after(TIMEOUT_MS, () =>
-    sent.destroy(new Error(`no response within ${TIMEOUT_MS} ms`)),
+  const timeoutMs = method === undefined ? TIMEOUT_MS : CHANGE_TIMEOUT_MS;
+  const late = systemClock.after(timeoutMs, () =>
+    sent.destroy(new Error(`no response within ${timeoutMs} ms`)),
   );
   sent.on('close', () => late.cancel());
   sent.end(body && JSON.stringify(body));

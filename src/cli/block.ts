@@ -28,10 +28,11 @@ export async function blockCommand(
   const expires = flags.for === undefined ? undefined : expiryAfter(flags.for);
   const body = method === 'PUT' ? { reason: flags.reason, expires } : undefined;
 
+  let response: unknown;
   try {
     // The ID contains no credential.
     const path = `/v1/blocked/${encodeURIComponent(client.value)}`;
-    await callAdmin(adminUrl(parseAdminFlag(flags.admin)), path, { method, body });
+    response = await callAdmin(adminUrl(parseAdminFlag(flags.admin)), path, { method, body });
   } catch (error) {
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
     return 1;
@@ -40,7 +41,14 @@ export async function blockCommand(
   const state = method === 'PUT' ? 'blocked' : 'unblocked';
   const until = expires === undefined ? '' : ` until ${expires}`;
   await print(`${client.value} is ${state}${until}\n`);
+  warnIfUnsaved(response);
   return 0;
+}
+
+/** Prints the warning with which an instance says that a change will not survive a restart. */
+function warnIfUnsaved(response: unknown): void {
+  if (typeof response !== 'object' || response === null || !('warning' in response)) return;
+  process.stderr.write(`sluice: warning: ${String(response.warning)}\n`);
 }
 
 /** Returns the time at which a block of this duration ends, in ISO 8601. */

@@ -59,6 +59,7 @@ export class InstanceLimiter {
   readonly usage: RedisUsage | undefined;
   /** Verifies JWTs, if the configuration has `jwt`. */
   readonly tokens: JwtVerifier | undefined;
+  readonly #dataDirectory: string | undefined;
   readonly #recordsFile: DataFile<RecordVersion> | undefined;
   readonly #listedKinds: ListedKinds;
   readonly #limiter: Limiter;
@@ -83,6 +84,7 @@ export class InstanceLimiter {
     // The supervisor saves the counters of its workers, and sends them the records.
     const isWorker = supervisorStrategies !== undefined;
     const directory = isWorker ? undefined : config.data;
+    this.#dataDirectory = directory;
 
     const sharingOptions: InstanceSharingOptions = {
       ...options,
@@ -99,8 +101,15 @@ export class InstanceLimiter {
     this.records = new Records(clock, store);
     this.#listedKinds = new ListedKinds(this.records);
     if (directory !== undefined) {
-      const name = `records-${config.listen.port}`;
-      this.#recordsFile = recordsFile(store.replica, { directory, name, clock, logger });
+      this.#recordsFile = recordsFile(store.replica, {
+        directory,
+        name: `records-${config.listen.port}`,
+        // With Redis, the file is only a copy.
+        isRequired: config.redis === undefined,
+        clock,
+        logger,
+        status: this.sharing.dataStatus,
+      });
     }
 
     const { redis } = this.sharing;
@@ -142,13 +151,27 @@ export class InstanceLimiter {
    *
    * @param needsRecords whether to wait for the records, and to keep them up to date
    * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands
-   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance
+   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance;
+   *   SLUICE_DATA_UNREADABLE if a file with data that Redis does not hold cannot be read
    */
   async start(needsRecords = true): Promise<void> {
     await this.tokens?.start();
     await this.#recordsFile?.start();
     await this.sharing.start(sharingsOf(this.#config));
     if (needsRecords) await this.records.start(this.#logger);
+
+    if (this.#dataDirectory !== undefined) {
+      await this.sharing.dataStatus.warnOfUnusedFiles(this.#dataDirectory, this.#logger);
+    }
+  }
+
+  /**
+   * Saves the records now, if the `data` directory is where they survive a restart. Resolves with
+   * the reason if that fails.
+   */
+  async saveRecords(): Promise<string | undefined> {
+    if (this.sharing.redis !== undefined) return undefined;
+    return this.#recordsFile?.save();
   }
 
   /** Sends and saves what is left, and closes all connections. */

@@ -144,6 +144,8 @@ export class App {
           reset: (limit, key) => limiter.limits.keys.reset(limit, key),
         },
         records: limiter.records,
+        saveRecords: () => limiter.saveRecords(),
+        unsavedFiles: () => limiter.sharing.dataStatus.unsavedFiles,
         recordId: (limit, key) => limiter.limits.recordId(limit, key),
         config: () => this.#dataPlane.config,
         readiness: () => this.#readiness(),

@@ -129,6 +129,7 @@ export class DataPlane {
       liveInstances: () => limiter.sharing.liveInstances,
       countersHeld: () => limiter.sharing.size,
       peers: () => limiter.sharing.peers?.states(),
+      failedSaves: () => limiter.sharing.dataStatus.failedSaves,
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,
       upstreams: () => gateway.upstreams(),

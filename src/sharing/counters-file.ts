@@ -1,19 +1,80 @@
 /** Saves the counters of a sharing strategy in the `data` directory. */
-import type { DataFileContent, DataFileLocation } from './data-file.ts';
+import type { Config, LimitConfig } from '../config/config.ts';
+import type { SharingName } from '../core/types.ts';
+import type { DataFileOptions } from './data-file.ts';
 import { DataFile } from './data-file.ts';
+import type { DataFileContent } from './data-format.ts';
 import type { SavedCounter } from './leaders/types.ts';
+
+/** Whose counters a file has, and where it is. */
+export interface CountersFileOptions extends Omit<DataFileOptions, 'name' | 'isRequired'> {
+  readonly sharing: SharingName;
+  /** The port that distinguishes the files of instances on one machine. */
+  readonly port: number;
+  /** All limits at the start of the instance, by name. */
+  readonly limits: Config['limits'];
+}
 
 /** Counters with windows up to this length would expire before an instance has restarted. */
 const MIN_WINDOW_MS = 10_000;
 /** The code of the algorithm `concurrency`, whose permits end with the process. */
 const CONCURRENCY_CODE = 'c';
 
-/** Creates a file that saves the counters of `read`, and passes them to `restore` at its start. */
+/**
+ * Creates a file that saves the counters of `read`, and passes them to `restore` at its start. The
+ * instance only requires the file if one of its limits keeps lasting counters there.
+ */
 export function countersFile(
-  location: DataFileLocation,
+  options: CountersFileOptions,
   { read, restore }: Pick<DataFileContent<SavedCounter>, 'read' | 'restore'>,
 ): DataFile<SavedCounter> {
-  return new DataFile(location, { name: 'counters', isWellFormed, isLasting, read, restore });
+  const { sharing, port, limits } = options;
+  const isRequired = [...limits.values()].some(
+    (limit) => limit.sharing === sharing && hasLastingWindow(limit),
+  );
+  const warnOfMovedLimits = movedLimitsWarner(options);
+
+  return new DataFile(
+    { ...options, name: `${sharing}-${port}`, isRequired },
+    {
+      name: 'counters',
+      isWellFormed,
+      isLasting,
+      read,
+      restore(counters, savedAt) {
+        warnOfMovedLimits(counters);
+        return restore(counters, savedAt);
+      },
+    },
+  );
+}
+
+function hasLastingWindow(limit: LimitConfig): boolean {
+  const variants = [limit, ...limit.plans.values(), ...limit.overrides];
+  return variants.some(({ rates }) => rates?.some(({ windowMs }) => windowMs > MIN_WINDOW_MS));
+}
+
+/**
+ * Returns a function that warns once for each limit that has saved counters, but now has another
+ * sharing strategy. Adding `peers` or `redis` changes the default strategy.
+ */
+function movedLimitsWarner({ sharing, limits, logger }: CountersFileOptions) {
+  const moved = new Map([...limits].filter(([, limit]) => limit.sharing !== sharing));
+
+  return (counters: readonly SavedCounter[]): void => {
+    for (const [counter] of counters) {
+      // The name of a counter begins with the name of its limit.
+      const limit = moved.get(counter.slice(0, counter.indexOf(':')));
+      if (limit === undefined) continue;
+
+      moved.delete(limit.name);
+      const hint = `to keep the saved counters, set sharing: ${sharing} for this limit`;
+      logger.warn(
+        { limit: limit.name, savedWith: sharing, sharing: limit.sharing, hint },
+        'data: the saved counters of a limit are not used, because its sharing has changed',
+      );
+    }
+  };
 }
 
 /** Checks only the shape of a counter. Its sharing strategy checks the values. */

@@ -1,34 +1,25 @@
 /** A file in the `data` directory, in which counters or records survive a restart. */
-import { constants, mkdir, open, rename, rm } from 'node:fs/promises';
+import { mkdir, open, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, Timer } from '../core/clock.ts';
-import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
+import { withDeadline } from '../core/clock.ts';
+import { codeOf, isBug, reasonOf, SluiceError, WireError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog, OutageLog } from '../core/logger.ts';
+import type { DataFileContent } from './data-format.ts';
+import { loadItems, writeItems } from './data-format.ts';
+import type { DataStatus } from './data-status.ts';
 
 /** Where a file is, and where it reports problems. */
-export interface DataFileLocation {
+export interface DataFileOptions {
   readonly directory: string;
   /** The name of the file. It differs between strategies, and between instances on a machine. */
   readonly name: string;
+  /** Whether the instance must not start if the file exists and cannot be read. */
+  readonly isRequired: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
-}
-
-/** What a file contains: a list of items that can be written as JSON. */
-export interface DataFileContent<Item> {
-  /** What the items are called in the header of the file and in the log, such as `counters`. */
-  readonly name: string;
-  /** Returns whether JSON from the file has the shape of an item. */
-  isWellFormed(json: unknown): json is Item;
-  /** Returns all current items. */
-  read(): Iterable<Item>;
-  /** Returns whether an item is worth saving. Without this method, all items are saved. */
-  isLasting?(item: Item): boolean;
-  /** Receives a page of loaded items, and the time of their save in Unix milliseconds. */
-  restore(items: readonly Item[], savedAt: number): Promise<void>;
-  /** Returns a number that changes with the items. Without this method, they are always saved. */
-  digest?(): number;
+  readonly status: DataStatus;
 }
 
 const SAVE_EVERY_MS = 5_000;
@@ -37,44 +28,40 @@ const SAVE_EVERY_MS = 5_000;
  * for its steps.
  */
 const PAUSE_FACTOR = 20;
-/** Requests are served between two lines. */
-const ITEMS_PER_LINE = 1_000;
 /** An instance starts after this time, even if it has not yet loaded everything. */
 const LOAD_WAIT_MS = 10_000;
-const LAST_LINE = 'end';
-/**
- * Other users may be able to write to the directory. With these flags, a link there is not
- * followed, and a pipe does not block.
- */
-const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-/** Only the owner may read the file, because names of counters contain addresses of clients. */
-const OWNER_ONLY = 0o600;
+/** The maximum wait for a requested save. The dashboard and commands wait 10 s for a response. */
+const SAVE_WAIT_MS = 8_000;
+const UNREADABLE_HINT =
+  'let this user read the file, run the version that wrote it, ' +
+  'or move it away to start without its content';
 
 /**
- * Saves its content every 5 seconds, by replacing the file as a whole. Each line is JSON. The first
- * line has the format and the time of the save, the following lines have pages of items, and the
- * last line marks the end.
+ * Saves its content every 5 seconds and on request, by replacing the file as a whole. It never
+ * replaces a file that it has not read to the end: a damaged file gets another name first, and an
+ * unreadable file is left alone until the next start.
  */
 export class DataFile<Item> {
-  readonly #location: DataFileLocation;
+  readonly #options: DataFileOptions;
   readonly #content: DataFileContent<Item>;
-  readonly #format: string;
   readonly #path: string;
   readonly #log: OutageLog;
   #timer: Timer | undefined;
-  /** The latest periodic save, which may still be in progress. */
-  #latestSave: Promise<void> | undefined;
-  /** Nothing is saved while `loading`, because a save would drop the items not yet loaded. */
-  #state: 'loading' | 'saving' | 'closed' = 'loading';
+  /** The latest save, which may be waiting or in progress. It resolves like {@link save}. */
+  #latestSave: Promise<string | undefined> = Promise.resolve(undefined);
+  /** Whether the latest save has yet to begin, so that it includes a change that is made now. */
+  #isSaveWaiting = false;
+  /** Why the file must not be replaced. It is undefined once all of its items are safe. */
+  #protection: string | undefined = 'the file is still being loaded';
+  #isClosed = false;
   #savedDigest: number | undefined;
 
-  constructor(location: DataFileLocation, content: DataFileContent<Item>) {
-    this.#location = location;
+  constructor(options: DataFileOptions, content: DataFileContent<Item>) {
+    this.#options = options;
     this.#content = content;
-    this.#path = join(location.directory, location.name);
-    this.#format = `sluice ${content.name} 1`;
+    this.#path = join(options.directory, options.name);
     this.#log = new OutageLog({
-      ...location,
+      ...options,
       fields: { file: this.#path },
       failing: `data: ${content.name} cannot be saved`,
       working: `data: ${content.name} are saved again`,
@@ -82,119 +69,159 @@ export class DataFile<Item> {
   }
 
   /**
-   * Restores the saved items, and then starts to save. Resolves after 10 seconds at the latest.
-   * Errors only cause a warning.
+   * Restores the saved items, and then starts to save. Resolves after 10 seconds at the latest. An
+   * error after that time is only reported.
+   *
+   * @throws SluiceError SLUICE_DATA_UNREADABLE if a required file is unreadable or newer
    */
   async start(): Promise<void> {
-    const loaded = this.#load()
-      .catch((error: unknown) => this.#warnOfFailedLoad(error))
-      .then(() => this.#startSaving());
-    const waited = new Promise<void>((resolve) => {
-      this.#location.clock.after(LOAD_WAIT_MS, resolve);
+    const { clock, status, isRequired } = this.#options;
+    status.used(this.#path);
+
+    const loaded = this.#load().finally(() => this.#saveAfter(SAVE_EVERY_MS));
+    const waited = new Promise<undefined>((resolve) => {
+      clock.after(LOAD_WAIT_MS, () => resolve(undefined));
     });
-    await Promise.race([loaded, waited]);
+    const failure = await Promise.race([loaded, waited]);
+    if (failure === undefined || !isRequired) return;
+
+    await this.close();
+    const message = `data: cannot read ${this.#path}: ${failure} (${UNREADABLE_HINT})`;
+    throw new SluiceError('SLUICE_DATA_UNREADABLE', message);
+  }
+
+  /**
+   * Saves all changes that were made before the call. Resolves with undefined when they are on the
+   * disk, and otherwise with the reason why they are not, after 8 seconds at the latest.
+   */
+  save(): Promise<string | undefined> {
+    const late = (): Error => new Error(`the save has not ended within ${SAVE_WAIT_MS} ms`);
+    return withDeadline(this.#options.clock, SAVE_WAIT_MS, this.#queueSave(), late).catch(reasonOf);
   }
 
   /** Saves a last time, unless the file still has items that were not loaded. */
   async close(): Promise<void> {
-    const wasLoaded = this.#state === 'saving';
-    this.#state = 'closed';
+    this.#isClosed = true;
     this.#timer?.cancel();
-
-    await this.#latestSave;
-    if (wasLoaded) await this.#save();
+    if (this.#protection === undefined) await this.#queueSave();
   }
 
-  /** @throws SluiceError SLUICE_DATA_INVALID, or an error of the file system */
-  async #load(): Promise<void> {
-    await using file = await open(this.#path, READ_FLAGS);
-    const stats = await file.stat();
-    if (!stats.isFile()) throw damaged('not a regular file');
-
-    let savedAt: number | undefined;
-    let json: unknown;
-    for await (const line of file.readLines()) {
-      json = parseLine(line);
-      if (savedAt === undefined) savedAt = this.#readHeader(json);
-      else if (Array.isArray(json)) await this.#restorePage(json, savedAt);
+  /** Resolves with the reason if the file is unreadable. A missing or damaged file is not. */
+  async #load(): Promise<string | undefined> {
+    try {
+      await loadItems(this.#path, this.#content);
+    } catch (error) {
+      if (isDamage(error)) {
+        await this.#setAside(reasonOf(error));
+        return undefined;
+      }
+      if (!isMissing(error)) {
+        this.#leaveAlone(error);
+        return reasonOf(error);
+      }
     }
-    if (json !== LAST_LINE) throw damaged('the end is missing');
+    this.#protection = undefined;
+    return undefined;
   }
 
-  /** Returns the time of the save, in Unix milliseconds. */
-  #readHeader(json: unknown): number {
-    const [format, savedAt]: readonly unknown[] = Array.isArray(json) ? json : [];
-    if (format !== this.#format || typeof savedAt !== 'number') throw damaged('unknown format');
-    return savedAt;
+  /** Keeps a damaged file under another name. If that fails, the file is left alone. */
+  async #setAside(reason: string): Promise<void> {
+    const { clock, logger } = this.#options;
+    const message = `data: some ${this.#content.name} cannot be loaded`;
+    const keptAs = `${this.#path}.damaged-${clock.now()}`;
+    try {
+      await rename(this.#path, keptAs);
+    } catch (error) {
+      logger.warn({ file: this.#path, reason }, message);
+      this.#leaveAlone(error);
+      return;
+    }
+    logger.warn({ file: this.#path, reason, keptAs }, message);
+    this.#protection = undefined;
+
+    // Without a new file, a crash would lose the items before the damage, too.
+    if (!this.#isClosed) await this.#queueSave();
   }
 
-  #restorePage(page: readonly unknown[], savedAt: number): Promise<void> {
-    if (!page.every(this.#content.isWellFormed)) throw damaged('an entry is malformed');
-    return this.#content.restore(page, savedAt);
-  }
-
-  #warnOfFailedLoad(error: unknown): void {
-    if (codeOf(error) === 'ENOENT') return;
-
-    const { clock, logger } = this.#location;
+  #leaveAlone(error: unknown): void {
+    const { clock, logger, status } = this.#options;
     new ErrorLog(clock, logger).reportIfBug('data file', error);
-    const reason = codeOf(error) === 'ELOOP' ? 'symbolic links are not followed' : reasonOf(error);
-    logger.warn({ file: this.#path, reason }, `data: some ${this.#content.name} cannot be loaded`);
-  }
 
-  #startSaving(): void {
-    if (this.#state !== 'loading') return;
-    this.#state = 'saving';
-    this.#saveAfter(SAVE_EVERY_MS);
+    const reason = reasonOf(error);
+    this.#protection = `the file could not be read at the start, and is left alone: ${reason}`;
+    status.failed(this.#path, this.#protection);
+    logger.warn(
+      { file: this.#path, reason, hint: isBug(error) ? undefined : UNREADABLE_HINT },
+      `data: ${this.#content.name} cannot be loaded, and the file is left alone`,
+    );
   }
 
   #saveAfter(delayMs: number): void {
-    const { clock } = this.#location;
+    if (this.#isClosed) return;
+
+    const { clock } = this.#options;
     this.#timer = clock.after(delayMs, () => {
       const startedAt = clock.monotonic();
-      this.#latestSave = this.#save().then(() => {
+      void this.#queueSave().then(() => {
         const pauseMs = PAUSE_FACTOR * (clock.monotonic() - startedAt);
-        if (this.#state === 'saving') this.#saveAfter(Math.max(SAVE_EVERY_MS, pauseMs));
+        this.#saveAfter(Math.max(SAVE_EVERY_MS, pauseMs));
       });
     });
   }
 
-  async #save(): Promise<void> {
+  /** Saves after the save in progress. All callers who wait for that moment share one save. */
+  #queueSave(): Promise<string | undefined> {
+    if (this.#isSaveWaiting) return this.#latestSave;
+
+    this.#isSaveWaiting = true;
+    this.#latestSave = this.#latestSave.then(() => {
+      this.#isSaveWaiting = false;
+      return this.#saveIfChanged();
+    });
+    return this.#latestSave;
+  }
+
+  /** Resolves with the reason if the file is not up to date afterwards. */
+  async #saveIfChanged(): Promise<string | undefined> {
+    const { status } = this.#options;
+    if (this.#protection !== undefined) {
+      status.failed(this.#path, this.#protection);
+      return this.#protection;
+    }
+
     const digest = this.#content.digest?.();
-    if (digest !== undefined && digest === this.#savedDigest) return;
+    if (digest !== undefined && digest === this.#savedDigest) return undefined;
 
     try {
-      await createDirectory(this.#location.directory);
-      await this.#write(`${this.#path}.new`);
-      await rename(`${this.#path}.new`, this.#path);
-      this.#savedDigest = digest;
-      this.#log.works();
+      this.#savedDigest = undefined;
+      await this.#replaceFile();
     } catch (error) {
       this.#log.failed(error);
+      status.failed(this.#path, reasonOf(error));
+      return reasonOf(error);
     }
+    this.#savedDigest = digest;
+    this.#log.works();
+    status.saved(this.#path);
+    return undefined;
   }
 
-  async #write(path: string): Promise<void> {
-    // The file is always new, because what a crash or another user has left there may be a link.
-    await rm(path, { force: true });
-    await using file = await open(path, 'wx', OWNER_ONLY);
-    const writeLine = (json: unknown) => file.appendFile(`${JSON.stringify(json)}\n`);
-    const isLasting = (item: Item): boolean => this.#content.isLasting?.(item) ?? true;
-
-    await writeLine([this.#format, this.#location.clock.now()]);
-
-    // Pages are filtered when they are full, so that each step examines a bounded number of items.
-    let page: Item[] = [];
-    for (const item of this.#content.read()) {
-      page.push(item);
-      if (page.length < ITEMS_PER_LINE) continue;
-      await writeLine(page.filter(isLasting));
-      page = [];
-    }
-    await writeLine(page.filter(isLasting));
-    await writeLine(LAST_LINE);
-    await file.sync();
+  async #replaceFile(): Promise<void> {
+    const { directory, clock } = this.#options;
+    await createDirectory(directory);
+    await writeItems(`${this.#path}.new`, this.#content, clock.now());
+    await rename(`${this.#path}.new`, this.#path);
+    await flushDirectory(directory);
   }
+}
+
+/** Leaders check saved counters like the counters of a peer, and so throw a WireError. */
+function isDamage(error: unknown): boolean {
+  return codeOf(error) === 'SLUICE_DATA_INVALID' || error instanceof WireError;
+}
+
+function isMissing(error: unknown): boolean {
+  return codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR';
 }
 
 /**
@@ -209,14 +236,15 @@ async function createDirectory(directory: string): Promise<void> {
   }
 }
 
-function damaged(reason: string): SluiceError {
-  return new SluiceError('SLUICE_DATA_INVALID', reason);
-}
+/** The errors of systems that cannot flush a directory, such as Windows and some network disks. */
+const CANNOT_FLUSH: readonly unknown[] = ['EINVAL', 'ENOTSUP', 'EPERM', 'EACCES', 'EISDIR'];
 
-function parseLine(line: string): unknown {
+/** Makes a rename survive a power failure. */
+async function flushDirectory(directory: string): Promise<void> {
   try {
-    return JSON.parse(line);
-  } catch {
-    throw damaged('a line is not valid JSON');
+    await using handle = await open(directory);
+    await handle.sync();
+  } catch (error) {
+    if (!CANNOT_FLUSH.includes(codeOf(error))) throw error;
   }
 }

@@ -1,10 +1,12 @@
 /** The contract between an instance and the sharing strategies that it creates, starts and ends. */
+import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import type { LeaderSharingName } from '../core/types.ts';
 import type { CounterMemory } from './counter-map.ts';
+import type { DataStatus } from './data-status.ts';
 import type { PeerSharing } from './peers/peer-sharing.ts';
 import type { RedisSharing } from './redis/redis-sharing.ts';
 import type { Strategy } from './strategy.ts';
@@ -21,6 +23,10 @@ export interface StrategyDeps {
   readonly memory: CounterMemory;
   /** The directory in which counters are saved, if the configuration has `data`. */
   readonly dataDirectory: string | undefined;
+  /** Where the files in that directory report their state. */
+  readonly dataStatus: DataStatus;
+  /** All limits at the start of the instance, by name. */
+  readonly limits: Config['limits'];
   /** The port of the gateway, which distinguishes the files of instances on one machine. */
   readonly port: number;
   /** The connection to Redis. It exists for every strategy that needs `redis`. */

@@ -6,6 +6,7 @@ import { SHARINGS, usesPeers } from '../core/sharings.ts';
 import type { SharingName } from '../core/types.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
+import { DataStatus } from './data-status.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
 import type { PeerSharing, PeersReport } from './peers/peer-sharing.ts';
 import type { RedisSharing, RedisSharingOptions } from './redis/redis-sharing.ts';
@@ -64,6 +65,8 @@ export class InstanceSharing {
   readonly strategies: ReadonlyMap<SharingName, Strategy>;
   readonly redis: RedisSharing | undefined;
   readonly peers: PeerSharing | undefined;
+  /** The state of the files in the `data` directory. */
+  readonly dataStatus = new DataStatus();
   readonly #hosted: ReadonlyMap<SharingName, HostedStrategy>;
   /** The strategies that need no peers, in the order of their start. */
   readonly #withoutPeers: readonly HostedStrategy[];
@@ -99,8 +102,16 @@ export class InstanceSharing {
       });
     }
 
-    const { port } = config.listen;
-    const deps = { ...options, maxKeys, memory, port, redis: this.redis, peers: this.peers };
+    const deps = {
+      ...options,
+      maxKeys,
+      memory,
+      port: config.listen.port,
+      limits: config.limits,
+      dataStatus: this.dataStatus,
+      redis: this.redis,
+      peers: this.peers,
+    };
     const created = Array.from(modules.strategies, ([name, create]) => ({
       name,
       hosted: create(deps),
@@ -155,7 +166,8 @@ export class InstanceSharing {
    *
    * @param used the strategies of all limits
    * @throws StoreError SLUICE_STORE_REFUSED if Redis does not permit the required commands
-   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance
+   * @throws SluiceError SLUICE_LISTEN if peers cannot connect to this instance;
+   *   SLUICE_DATA_UNREADABLE if saved counters cannot be read
    */
   async start(used: readonly SharingName[]): Promise<void> {
     for (const hosted of this.#withoutPeers) await hosted.start();
@@ -165,11 +177,11 @@ export class InstanceSharing {
     await this.peers.join();
     try {
       await this.peers.checkAddress();
+      await this.use(used);
     } catch (error) {
       await this.#leavePeers();
       throw error;
     }
-    await this.use(used);
   }
 
   /** Starts the used strategies with peers, unless they run. Resolves when they have synced. */

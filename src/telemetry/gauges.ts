@@ -13,6 +13,8 @@ export interface Readings {
   liveInstances?(): number;
   /** Counters in the memory of this process. */
   countersHeld?(): number;
+  /** Saves of files in the `data` directory that have failed. */
+  failedSaves?(): number;
   /** Log lines lost because their reader was too slow. */
   logLinesDropped?(): number;
   /** Addresses that may be load balancers missing in `trustedProxies`. */

@@ -106,12 +106,18 @@ export class Metrics implements Telemetry {
       help: 'Total number of log lines dropped because the reader of the log was too slow.',
       read: () => state.logLinesDroppedByExited + (state.logLinesDropped?.() ?? 0),
     });
+    const failedSaves = readFamily('counter', {
+      name: 'sluice_data_save_failures_total',
+      help: 'Total number of times that a file in the data directory could not be saved.',
+      read: () => state.failedSaves?.() ?? 0,
+    });
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
       ...Object.values(exposed),
       ...Object.values(serviceFamilies),
       logLinesDropped,
+      failedSaves,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
 

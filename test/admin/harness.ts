@@ -128,6 +128,8 @@ export async function startAdmin({
     fleetTop: undefined,
     usage: undefined,
     untrustedProxies: () => [],
+    saveRecords: async () => undefined,
+    unsavedFiles: () => [],
     lastReload: () => undefined,
     store: () => undefined,
     reload: async () => ({ result: 'unchanged' }),

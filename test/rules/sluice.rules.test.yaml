@@ -118,6 +118,21 @@ tests:
               summary: a evicts counters before they expire
               description: The memory for counters is full. Clients whose counters are evicted get a new quota.
 
+  - name: one instance cannot save its data, and another has failed once
+    interval: 1m
+    input_series:
+      - { series: 'sluice_data_save_failures_total{job="sluice",instance="a"}', values: '0+12x15 180x15' }
+      - { series: 'sluice_data_save_failures_total{job="sluice",instance="b"}', values: '0x3 1x26' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: SluiceDataNotSaved
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, instance: a }
+            exp_annotations:
+              summary: a cannot save its data
+              description: Customers, blocks and counts that are not in Redis will not survive a restart. The log and the dashboard show the cause.
+      - { eval_time: 25m, alertname: SluiceDataNotSaved, exp_alerts: [] }
+
   - name: all instances of a release have stopped
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import {
   linkSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -18,6 +19,8 @@ import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { countersFile } from '../../src/sharing/counters-file.ts';
+import { DataFile } from '../../src/sharing/data-file.ts';
+import { DataStatus } from '../../src/sharing/data-status.ts';
 import type { SavedCounter } from '../../src/sharing/leaders/types.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
@@ -27,6 +30,18 @@ function folder(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
   t.after(() => rmSync(directory, { recursive: true }));
   return directory;
+}
+
+function optionsOf(directory: string) {
+  return {
+    directory,
+    sharing: 'local' as const,
+    port: 8080,
+    limits: new Map(),
+    clock: systemClock,
+    logger: silentLogger,
+    status: new DataStatus(),
+  };
 }
 
 /** An instance with a file in this directory. Returns its warnings, too. */
@@ -40,7 +55,7 @@ async function start(directory: string) {
   });
   const logger = { ...silentLogger, warn: log, error: log };
   const file = countersFile(
-    { directory, name: 'local-8080', clock: systemClock, logger },
+    { ...optionsOf(directory), logger },
     { read: () => strategy.read(), restore: async (counters) => strategy.restore(counters) },
   );
   await file.start();
@@ -102,6 +117,10 @@ test('a damaged file causes a warning, and the counters before the damage are us
     assert.equal(strategy.size, restored);
     assert.deepEqual(warnings, ['data: some counters cannot be loaded']);
     await file.close();
+
+    const [kept = ''] = readdirSync(directory).filter((name) => name.includes('.damaged-'));
+    assert.equal(readFileSync(join(directory, kept), 'utf8'), damaged);
+    rmSync(join(directory, kept));
   }
 });
 
@@ -114,7 +133,10 @@ test('a bug while a file is loaded is logged as one', async (t) => {
 
   const { file, warnings } = await start(directory);
   await file.close();
-  assert.deepEqual(warnings, ['unexpected error', 'data: some counters cannot be loaded']);
+  assert.deepEqual(warnings, [
+    'unexpected error',
+    'data: counters cannot be loaded, and the file is left alone',
+  ]);
 });
 
 test('a damaged file does not stay open', {
@@ -123,8 +145,8 @@ test('a damaged file does not stay open', {
   const directory = folder(t);
   const path = join(directory, 'local-8080');
   writeFileSync(path, 'damaged\n'.repeat(100_000));
-  const { file } = await start(directory);
   const { ino } = statSync(path);
+  const { file } = await start(directory);
   const open = readdirSync('/proc/self/fd').map(
     (fd) => statSync(`/proc/self/fd/${fd}`, { throwIfNoEntry: false })?.ino,
   );
@@ -137,10 +159,7 @@ test('a directory that cannot be written causes one warning, and no other effect
   writeFileSync(path, '');
   const { file, warnings } = await start(path);
   await file.close();
-  assert.deepEqual(warnings, [
-    'data: some counters cannot be loaded',
-    'data: counters cannot be saved',
-  ]);
+  assert.deepEqual(warnings, ['data: counters cannot be saved']);
 });
 
 test('a directory that the system does not create causes a warning', async () => {
@@ -158,10 +177,10 @@ test('a file whose counters are still loading is not replaced', async (t) => {
   const before = readFileSync(path, 'utf8');
   const read = (): SavedCounter[] => [];
   const { promise: restoring, resolve } = Promise.withResolvers<void>();
-  const file = countersFile(
-    { directory, name: 'local-8080', clock: systemClock, logger: silentLogger },
-    { read, restore: () => new Promise(() => resolve()) },
-  );
+  const file = countersFile(optionsOf(directory), {
+    read,
+    restore: () => new Promise(() => resolve()),
+  });
   void file.start();
   await restoring;
   await file.close();
@@ -199,4 +218,74 @@ test('a link in place of the file is not loaded, but the directory may be a link
   const linked = await start(join(directory, 'linked'));
   assert.deepEqual([await remainingOf(linked, used), linked.warnings], [9, []]);
   await Promise.all([planted.file.close(), linked.file.close()]);
+});
+
+/** A file whose items are the numbers in an array. */
+function numbersFile(directory: string, numbers: number[], isRequired = true) {
+  const options = { ...optionsOf(directory), name: 'numbers', isRequired };
+  let saves = 0;
+  const file = new DataFile<number>(options, {
+    name: 'numbers',
+    isWellFormed: (json) => typeof json === 'number',
+    read() {
+      saves++;
+      return [...numbers];
+    },
+    restore: async (items) => void numbers.push(...items),
+  });
+  return { file, status: options.status, saves: () => saves };
+}
+
+test('a newer file is never replaced, and ends the start if it is required', async (t) => {
+  const directory = folder(t);
+  const path = join(directory, 'numbers');
+  const newer = '["sluice numbers 2"]\nanything';
+  writeFileSync(path, newer);
+
+  const required = numbersFile(directory, [1]);
+  await assert.rejects(required.file.start(), {
+    code: 'SLUICE_DATA_UNREADABLE',
+    message: /numbers: a newer version of Sluice has written it/,
+  });
+  await required.file.close();
+
+  const { file, status } = numbersFile(directory, [1], false);
+  await file.start();
+  assert.equal(status.unsavedFiles.length, 1);
+  assert.match(String(await file.save()), /left alone/);
+  await file.close();
+  assert.deepEqual([readdirSync(directory), readFileSync(path, 'utf8')], [['numbers'], newer]);
+});
+
+test('changes during a save are in the next save, which their callers share', async (t) => {
+  const directory = folder(t);
+  const numbers: number[] = [];
+  const { file, saves } = numbersFile(directory, numbers);
+  await file.start();
+
+  const results = [file.save()];
+  await new Promise(setImmediate);
+  for (const number of [1, 2, 3]) {
+    numbers.push(number);
+    results.push(file.save());
+  }
+  assert.deepEqual(new Set(await Promise.all(results)), new Set([undefined]));
+  assert.match(readFileSync(join(directory, 'numbers'), 'utf8'), /^\[1,2,3\]$/m);
+  assert.equal(saves(), 2);
+  await file.close();
+});
+
+test('a failed save is reported until a save succeeds', async (t) => {
+  const directory = folder(t);
+  const { file, status } = numbersFile(directory, [1]);
+  await file.start();
+
+  mkdirSync(join(directory, 'numbers.new'));
+  assert.match(String(await file.save()), /directory/);
+  assert.deepEqual([status.failedSaves, status.unsavedFiles.length], [1, 1]);
+
+  rmSync(join(directory, 'numbers.new'), { recursive: true });
+  assert.equal(await file.save(), undefined);
+  assert.deepEqual([status.failedSaves, status.unsavedFiles.length], [1, 0]);
+  await file.close();
 });

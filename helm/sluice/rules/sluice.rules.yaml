@@ -119,6 +119,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} evicts counters before they expire'
           description: The memory for counters is full. Clients whose counters are evicted get a new quota.
+      - alert: SluiceDataNotSaved
+        expr: sum by (job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
+        # Longer than the range, so that a single failure does not alert.
+        for: 6m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot save its data'
+          description: Customers, blocks and counts that are not in Redis will not survive a restart. The log and the dashboard show the cause.
 
   - name: sluice.gateway
     rules:

@@ -6,13 +6,13 @@ import { LocalStrategy } from './local-strategy.ts';
 
 /** Creates the strategy `local`. With a data directory, its counters survive a restart. */
 export function hostLocal(deps: StrategyDeps): HostedStrategy {
-  const { dataDirectory: directory, port, clock, logger } = deps;
+  const { dataDirectory: directory, dataStatus: status } = deps;
   const strategy = new LocalStrategy(deps);
   const size = (): number => strategy.size;
   if (directory === undefined) return { ...hosted(strategy), size };
 
   const file = countersFile(
-    { directory, name: `local-${port}`, clock, logger },
+    { ...deps, directory, status, sharing: 'local' },
     { read: () => strategy.read(), restore: async (counters) => strategy.restore(counters) },
   );
   return {

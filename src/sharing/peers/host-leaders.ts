@@ -42,7 +42,7 @@ class HostedLeaders implements HostedStrategy {
     deps: StrategyDeps,
     candidates: RegisteredCandidates | undefined,
   ) {
-    const { peers, dataDirectory: directory, clock, logger } = deps;
+    const { peers, dataDirectory: directory, dataStatus: status } = deps;
     assert(peers, `the strategy ${sharing} is created without peers`);
 
     this.#sharing = sharing;
@@ -61,7 +61,7 @@ class HostedLeaders implements HostedStrategy {
 
     if (directory === undefined) return;
     this.#file = countersFile(
-      { directory, name: `${sharing}-${peers.address.port}`, clock, logger },
+      { ...deps, directory, status, sharing, port: peers.address.port },
       {
         read: () => this.#counters(),
         restore: (counters, savedAt) => this.#leaders.holdings.offer(savedAt, counters),

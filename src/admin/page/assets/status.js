@@ -126,6 +126,7 @@ function partsOf(snapshot) {
     redisPart(snapshot),
     instancesPart(snapshot),
     configurationPart(snapshot),
+    dataPart(snapshot),
   ];
 }
 
@@ -182,6 +183,18 @@ function configurationPart({ reload }) {
 
   const title = 'The new configuration is invalid';
   return { problems: [bad(title, reload.errors[0], 'The previous one stays active')] };
+}
+
+/**
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function dataPart({ unsavedFiles }) {
+  if (unsavedFiles.length === 0) return { problems: [] };
+
+  const causes = unsavedFiles.map(({ file, reason }) => `${file}: ${reason}`);
+  const effect = 'Changes and counts that are not in Redis will not survive a restart';
+  return { problems: [bad('Data cannot be saved', effect, ...causes)] };
 }
 
 /**
