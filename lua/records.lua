@@ -1,73 +1,117 @@
 --[[
 Writes records, and reads the records that are new to an instance. Each ID keeps the record with the
-highest version.
+highest version, and of equal versions the record with the highest fingerprint. Several IDs can have
+the same version, because instances also write back what they have received from peers.
 
-KEYS[1]  sorted set of IDs by version. The score of the member `digest` is the sum of the versions
-         of all records, each modulo DIGEST_MODULUS. Instances compare it to notice differences.
+KEYS[1]  sorted set of IDs by version. The scores of three more members summarize all records.
 KEYS[2]  sorted set of records by version; each member is `<id> <value>`
 
-ARGV[1]  the highest version that the instance knows
+ARGV[1]  the version of the last record that the instance has read, or 0
+ARGV[2]  the member of that record, or an empty text
+ARGV[3]  the highest version that the instance has seen. Redis may have lost that version.
 then for each record to write:
          its ID
          its version, or ASSIGN_VERSION for a new record
          its value, or REMOVE to remove this version
 
-Reply    the digest, then for up to PAGE_SIZE records after ARGV[1], in the order of versions:
-         `<id> <value>`, version
+Reply    the digest, then for up to PAGE_SIZE records after the last one that was read, in the order
+         of KEYS[2]: `<id> <value>`, version
 ]]
 --- @include "server_time"
 
 local ASSIGN_VERSION = 0
 local REMOVE = ''
-local DIGEST_MEMBER = 'digest'
-local DIGEST_MODULUS = 1000000000
+local FIRST_WRITE = 4
 local PAGE_SIZE = 500
 local LAST_RANK = -1
 
+-- `record-order.ts` has the same four constants, and explains them.
+local VERSIONS_PER_MS = 1024
+local FINGERPRINT_DIGITS = 12
+local DIGEST_MODULUS = 281474976710656
+local VERSION_SUM_MODULUS = 1000000000
+
+-- The sum of all fingerprints. Instances compare it to notice differences.
+local DIGEST_MEMBER = 'fingerprints'
+-- The sum of all versions, which earlier versions of this script maintain instead of the digest.
+local VERSION_SUM_MEMBER = 'digest'
+-- The sum of all versions when the digest was stored. If the sums differ, the digest is outdated.
+local DIGESTED_SUM_MEMBER = 'digested'
+
 local ids_key = KEYS[1]
 local records_key = KEYS[2]
-local known_version = tonumber(ARGV[1])
+local read_version = tonumber(ARGV[1])
+local read_member = ARGV[2]
+local seen_version = math.max(tonumber(ARGV[3]), read_version)
 
--- Returns the version of the record with this rank, or 0 if there is no such record.
-local function version_at(rank)
-  return tonumber(redis.call('ZRANGE', records_key, rank, rank, 'WITHSCORES')[2] or 0)
+local digest = 0
+local version_sum = 0
+
+local function score_of(member)
+  return tonumber(redis.call('ZSCORE', ids_key, member))
 end
 
--- Writes or removes a record, unless a newer version is stored. Returns the change of the digest.
-local function write_record(id, version, value)
-  local old_version = tonumber(redis.call('ZSCORE', ids_key, id) or 0)
-  if version == ASSIGN_VERSION then
-    version = math.max(server_time(), version_at(LAST_RANK) + 1)
-  end
-  local applies = version > old_version or (version == old_version and value == REMOVE)
-  if not applies then
-    return 0
-  end
-
-  if old_version > 0 then
-    redis.call('ZREMRANGEBYSCORE', records_key, old_version, old_version)
-  end
-  if value == REMOVE then
-    redis.call('ZREM', ids_key, id)
-    return -(old_version % DIGEST_MODULUS)
-  end
-  redis.call('ZADD', ids_key, version, id)
-  redis.call('ZADD', records_key, version, id .. ' ' .. value)
-  return version % DIGEST_MODULUS - old_version % DIGEST_MODULUS
+-- Returns the version and the member of the record with this rank, or 0 if there is none.
+local function record_at(rank)
+  local found = redis.call('ZRANGE', records_key, rank, rank, 'WITHSCORES')
+  return tonumber(found[2] or 0), found[1]
 end
 
--- Finds the rank of the first record that the instance does not know, by binary search.
-local function first_unknown_rank()
+local function id_of(member)
+  return string.sub(member, 1, string.find(member, ' ', 1, true) - 1)
+end
+
+local function fingerprint_of(version, member)
+  local text = string.format('%d %s', math.floor(version * VERSIONS_PER_MS), member)
+  return tonumber(string.sub(redis.sha1hex(text), 1, FINGERPRINT_DIGITS), 16)
+end
+
+-- Adds a record to the summary if `sign` is 1, and subtracts it if `sign` is -1.
+local function summarize(sign, version, member)
+  digest = (digest + sign * fingerprint_of(version, member)) % DIGEST_MODULUS
+  version_sum = version_sum + sign * (version % VERSION_SUM_MODULUS)
+end
+
+local function store_summary()
+  redis.call('ZADD', ids_key, digest, DIGEST_MEMBER)
+  redis.call('ZADD', ids_key, version_sum, VERSION_SUM_MEMBER)
+  redis.call('ZADD', ids_key, version_sum, DIGESTED_SUM_MEMBER)
+end
+
+-- Compares bytes, as a sorted set does. The operator `>` depends on the locale of the server.
+local function sorts_after(text, other)
+  if text == other then
+    return false
+  end
+  for at = 1, math.min(#text, #other) do
+    local difference = string.byte(text, at) - string.byte(other, at)
+    if difference ~= 0 then
+      return difference > 0
+    end
+  end
+  return #text > #other
+end
+
+-- Finds the rank of the first record after this version and member, by binary search.
+local function rank_after(version, member)
+  local function is_after(rank)
+    local its_version, its_member = record_at(rank)
+    if its_version ~= version then
+      return its_version > version
+    end
+    return its_member ~= nil and sorts_after(its_member, member)
+  end
+
   local high = redis.call('ZCARD', records_key)
   -- Nothing is new in most calls.
-  if version_at(LAST_RANK) <= known_version then
+  if not is_after(LAST_RANK) then
     return high
   end
 
   local low = 0
   while low < high do
     local middle = math.floor((low + high) / 2)
-    if version_at(middle) > known_version then
+    if is_after(middle) then
       high = middle
     else
       low = middle + 1
@@ -76,22 +120,103 @@ local function first_unknown_rank()
   return low
 end
 
--- If Redis has evicted only the records, the IDs go too, so that instances restore the two sets.
-if redis.call('ZCARD', records_key) == 0 then
-  redis.call('DEL', ids_key)
+-- Returns the version and the member of the record with this ID, or 0 if there is none.
+local function find_record(id)
+  local indexed_version = score_of(id)
+  if indexed_version == nil then
+    return 0, nil
+  end
+
+  local version, member = record_at(rank_after(indexed_version, id .. ' '))
+  if member == nil or id_of(member) ~= id then
+    return 0, nil
+  end
+  return version, member
 end
 
-local digest = tonumber(redis.call('ZSCORE', ids_key, DIGEST_MEMBER) or 0)
-for at = 2, #ARGV, 3 do
-  local id = ARGV[at]
+-- Returns a version above all that Redis or the instance has seen.
+local function next_version()
+  local last_version = record_at(LAST_RANK)
+  return math.max(server_time(), math.max(last_version, seen_version) + 1 / VERSIONS_PER_MS)
+end
+
+-- Writes or removes a record, unless the stored record wins.
+local function write_record(id, version, value)
+  local member = id .. ' ' .. value
+  local old_version, old_member = find_record(id)
+  if version < old_version then
+    return
+  end
+  if version == old_version and value ~= REMOVE then
+    if fingerprint_of(version, member) <= fingerprint_of(version, old_member) then
+      return
+    end
+  end
+
+  if old_member ~= nil then
+    redis.call('ZREM', records_key, old_member)
+    summarize(-1, old_version, old_member)
+  end
+  if value == REMOVE then
+    redis.call('ZREM', ids_key, id)
+    return
+  end
+  redis.call('ZADD', ids_key, version, id)
+  redis.call('ZADD', records_key, version, member)
+  summarize(1, version, member)
+end
+
+-- Computes the summary from all records, and also the IDs if Redis has evicted them. Of several
+-- records with the same ID, only the last one stays.
+local function rebuild_summary()
+  local has_ids = redis.call('ZCARD', ids_key) > 0
+  local all = redis.call('ZRANGE', records_key, 0, LAST_RANK, 'WITHSCORES')
+  local is_counted = {}
+  for from_end = 1, #all, 2 do
+    local member = all[#all - from_end]
+    local version = tonumber(all[#all - from_end + 1])
+    local id = id_of(member)
+    if is_counted[id] then
+      redis.call('ZREM', records_key, member)
+    else
+      is_counted[id] = true
+      summarize(1, version, member)
+      if not has_ids then
+        redis.call('ZADD', ids_key, version, id)
+      end
+    end
+  end
+  store_summary()
+end
+
+local function load_summary()
+  -- If Redis has evicted only the records, the IDs go too, so that instances restore the two sets.
+  if redis.call('ZCARD', records_key) == 0 then
+    redis.call('DEL', ids_key)
+    return
+  end
+
+  local digested_sum = score_of(DIGESTED_SUM_MEMBER)
+  if digested_sum == nil or digested_sum ~= score_of(VERSION_SUM_MEMBER) then
+    rebuild_summary()
+    return
+  end
+  digest = score_of(DIGEST_MEMBER)
+  version_sum = digested_sum
+end
+
+load_summary()
+for at = FIRST_WRITE, #ARGV, 3 do
   local version = tonumber(ARGV[at + 1])
-  local value = ARGV[at + 2]
-  digest = digest + write_record(id, version, value)
+  if version == ASSIGN_VERSION then
+    version = next_version()
+  end
+  write_record(ARGV[at], version, ARGV[at + 2])
 end
-if #ARGV > 1 then
-  redis.call('ZADD', ids_key, digest, DIGEST_MEMBER)
+if #ARGV >= FIRST_WRITE then
+  store_summary()
 end
 
-local first = first_unknown_rank()
+local first = rank_after(read_version, read_member)
 local page = redis.call('ZRANGE', records_key, first, first + PAGE_SIZE - 1, 'WITHSCORES')
 return { digest, unpack(page) }

@@ -2,6 +2,7 @@
 import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
+import { hash } from '../../core/hash.ts';
 import type { Random } from '../../core/random.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { isRecordVersion } from './record-format.ts';
@@ -19,8 +20,10 @@ export interface PeerRecordStoreOptions {
 /** Asks a peer to merge changes, and to respond with a page of its records if they differ. */
 interface SyncRequest {
   readonly changes: readonly RecordVersion[];
-  /** The digest of the sender's replica. */
-  readonly digest: number;
+  /** The digest of the sender's replica. Earlier versions of Sluice do not send it. */
+  readonly digest: number | undefined;
+  /** The sum of the sender's versions, which is only compared if there is no digest. */
+  readonly versionSum: number;
   /** The stored ID after which the page begins. It is empty for the first page. */
   readonly after: string;
 }
@@ -46,8 +49,9 @@ export class PeerRecordStore implements RecordStore {
   }
 
   async put(changes: readonly StoredChange[]): Promise<void> {
-    const written = this.replica.write(changes);
-    for (const peer of this.#options.membership.peers) {
+    const { self, peers } = this.#options.membership;
+    const written = this.replica.write(changes, hash(self.address, 0));
+    for (const peer of peers) {
       this.#exchange(peer, written).catch(() => {});
     }
   }
@@ -63,32 +67,39 @@ export class PeerRecordStore implements RecordStore {
     let page: readonly RecordVersion[] = [];
     do {
       const [after = ''] = page.at(-1) ?? [];
-      const request = encodeRequest({ changes, digest: this.replica.digest, after });
+      const { digest, versionSum } = this.replica;
+      const request = encodeRequest({ changes, digest, versionSum, after });
       const response = await this.#options.channel.request(address, request);
       page = readVersions(decodeJson(response));
       this.replica.merge(page);
     } while (page.length === RECORDS_PER_RESPONSE);
   }
 
-  #respond({ changes, digest, after }: SyncRequest): readonly RecordVersion[] {
+  #respond({ changes, digest, versionSum, after }: SyncRequest): readonly RecordVersion[] {
     this.replica.merge(changes);
-    if (digest === this.replica.digest) return [];
+
+    const isEqual =
+      digest === undefined
+        ? versionSum === this.replica.versionSum
+        : digest === this.replica.digest;
+    if (isEqual) return [];
     return this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray();
   }
 }
 
-function encodeRequest({ changes, digest, after }: SyncRequest): Buffer {
-  return encodeJson([changes, digest, after]);
+function encodeRequest({ changes, digest, versionSum, after }: SyncRequest): Buffer {
+  return encodeJson([changes, versionSum, after, digest]);
 }
 
 /** @throws WireError if the request is malformed */
 function decodeRequest(payload: Uint8Array): SyncRequest {
   const json = decodeJson(payload);
-  const [changes, digest, after]: readonly unknown[] = Array.isArray(json) ? json : [];
-  if (typeof digest !== 'number' || typeof after !== 'string') {
+  const [changes, versionSum, after, digest]: readonly unknown[] = Array.isArray(json) ? json : [];
+  const isDigest = digest === undefined || typeof digest === 'number';
+  if (!isDigest || typeof versionSum !== 'number' || typeof after !== 'string') {
     throw new WireError('a request for records is malformed');
   }
-  return { changes: readVersions(changes), digest, after };
+  return { changes: readVersions(changes), digest, versionSum, after };
 }
 
 /** @throws WireError if the list or one of its records is malformed */

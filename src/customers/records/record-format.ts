@@ -1,16 +1,25 @@
 /**
  * The format of records in Redis, in the data file, in the log, and in messages to peers and
- * workers. Instances of different versions read each other's records, so the format must not
- * change.
+ * workers. Instances of different versions read each other's records, so the format can only get
+ * optional fields.
  */
 import type { ClientRecordKind, RecordId, RecordValue } from './record.ts';
 
 /**
- * One version of a record. Of two versions with the same ID, the higher one is valid. Versions are
- * Unix milliseconds, but always higher than all earlier versions. A deleted record has the value
- * `null`, so that an older version cannot bring it back.
+ * One version of a record. `record-order.ts` decides which of two versions with the same ID wins.
+ * A version is the time of the change in Unix milliseconds, but always higher than the version that
+ * it replaces. A deleted record has the value `null`, so that no older version brings it back.
+ *
+ * A change that was made among peers also has the time on its instance, and a number for that
+ * instance. They only order equal versions.
  */
-export type RecordVersion = readonly [storedId: string, version: number, value: RecordValue | null];
+export type RecordVersion = readonly [
+  storedId: string,
+  version: number,
+  value: RecordValue | null,
+  madeAt?: number,
+  instance?: number,
+];
 
 /** The new value of a record, before a store has given it a version. */
 export interface StoredChange {
@@ -49,6 +58,7 @@ export function parseRecordId(storedId: string): RecordId | undefined {
 export function isRecordVersion(json: unknown): json is RecordVersion {
   if (!Array.isArray(json)) return false;
 
-  const [storedId, version, value]: readonly unknown[] = json;
-  return typeof storedId === 'string' && typeof version === 'number' && typeof value === 'object';
+  const [storedId, version, value, madeAt = 0, instance = 0]: readonly unknown[] = json;
+  const hasNumbers = [version, madeAt, instance].every(Number.isFinite);
+  return typeof storedId === 'string' && typeof value === 'object' && hasNumbers;
 }

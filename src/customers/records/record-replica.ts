@@ -3,6 +3,7 @@ import type { Clock } from '../../core/clock.ts';
 import { pagesInTurns } from '../../core/pages.ts';
 import type { RecordValue } from './record.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
+import { addToDigest, fingerprintOf, versionSumOf, winsOver } from './record-order.ts';
 
 /**
  * Records are obsolete 30 days after they have expired, and are then removed. Until then, another
@@ -11,11 +12,9 @@ import type { RecordVersion, StoredChange } from './record-format.ts';
 const KEEP_MS = 30 * 86_400_000;
 /** The number of records that a search examines in one turn of the event loop. */
 export const RECORDS_PER_TURN = 5_000;
-/** Keeps the sum of all versions a safe integer. `records.lua` uses the same number. */
-const DIGEST_MODULUS = 1_000_000_000;
 
 /**
- * Keeps the highest version of each record, so replicas agree in whatever order they receive
+ * Keeps the winning version of each record, so replicas agree in whatever order they receive
  * versions (a map of last-writer-wins registers: Shapiro et al., A comprehensive study of
  * Convergent and Commutative Replicated Data Types, 2011). It also keeps records of unknown kinds,
  * and passes them on.
@@ -28,6 +27,7 @@ export class RecordReplica {
   readonly #removalListeners: ((storedId: string) => void)[] = [];
   #highestVersion = 0;
   #digest = 0;
+  #versionSum = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -38,9 +38,19 @@ export class RecordReplica {
     return this.#versions.size;
   }
 
-  /** A sum of all versions. Two replicas with the same records have the same digest. */
+  /** A hash of all IDs, versions and values. Replicas with the same records have the same one. */
   get digest(): number {
     return this.#digest;
+  }
+
+  /** What earlier versions of Sluice compare instead of the digest. It misses some differences. */
+  get versionSum(): number {
+    return this.#versionSum;
+  }
+
+  /** The highest version that the replica has ever had, of any record. */
+  get highestVersion(): number {
+    return this.#highestVersion;
   }
 
   /** Returns whether the replica has a version of the record, even if that is its deletion. */
@@ -72,17 +82,29 @@ export class RecordReplica {
     this.#removalListeners.push(listener);
   }
 
-  /** Gives changes versions above all known ones, merges them, and returns them. */
-  write(changes: readonly StoredChange[]): readonly RecordVersion[] {
-    const first = Math.max(this.#clock.now(), this.#highestVersion + 1);
-    const written = changes.map(
-      ({ storedId, value }, i): RecordVersion => [storedId, first + i, value],
-    );
+  /**
+   * Merges new changes, and returns their versions. A change wins over the known version of its
+   * record, even if that is from a clock that is ahead. Other records have no influence, so that
+   * concurrent changes are ordered by their time.
+   *
+   * @param instance distinguishes this instance from its peers, if it has any
+   */
+  write(changes: readonly StoredChange[], instance?: number): readonly RecordVersion[] {
+    const now = this.#clock.now();
+    // Of several changes of one record, the last one applies.
+    const values = new Map(changes.map(({ storedId, value }) => [storedId, value]));
+
+    const written = Array.from(values, ([storedId, value]): RecordVersion => {
+      const [, knownVersion = 0] = this.#versions.get(storedId) ?? [];
+      const version = Math.max(now, Math.floor(knownVersion) + 1);
+      if (instance === undefined) return [storedId, version, value];
+      return [storedId, version, value, now, instance];
+    });
     this.merge(written);
     return written;
   }
 
-  /** Keeps those of the received versions that are higher than the known version. */
+  /** Keeps the received versions that win over the known version. */
   merge(received: readonly RecordVersion[]): void {
     const changed: RecordVersion[] = [];
     for (const record of received) {
@@ -106,29 +128,32 @@ export class RecordReplica {
   }
 
   #isNews(record: RecordVersion): boolean {
-    const [storedId, version] = record;
+    const [storedId] = record;
     const known = this.#versions.get(storedId);
-    if (known === undefined) return !this.#isObsolete(record);
-
-    const [, knownVersion] = known;
-    return version > knownVersion;
+    return known === undefined ? !this.#isObsolete(record) : winsOver(record, known);
   }
 
   #keep(record: RecordVersion): void {
     const [storedId, version] = record;
     const replaced = this.#versions.get(storedId);
-    if (replaced !== undefined) this.#digest -= digestOf(replaced);
+    if (replaced !== undefined) this.#summarize(-1, replaced);
 
     this.#versions.set(storedId, record);
-    this.#digest += digestOf(record);
+    this.#summarize(1, record);
     this.#highestVersion = Math.max(this.#highestVersion, version);
   }
 
   #remove(record: RecordVersion): void {
     const [storedId] = record;
     this.#versions.delete(storedId);
-    this.#digest -= digestOf(record);
+    this.#summarize(-1, record);
     for (const listener of this.#removalListeners) listener(storedId);
+  }
+
+  /** Adds a record to the digest and to the sum of versions, or subtracts it. */
+  #summarize(sign: 1 | -1, record: RecordVersion): void {
+    this.#digest = addToDigest(this.#digest, sign * fingerprintOf(record));
+    this.#versionSum += sign * versionSumOf(record);
   }
 
   #isObsolete([, , value]: RecordVersion): boolean {
@@ -139,8 +164,4 @@ export class RecordReplica {
 /** Returns whether a record has expired at least `sinceMs` milliseconds ago. */
 export function hasExpired({ expires }: RecordValue, clock: Clock, sinceMs = 0): boolean {
   return expires !== undefined && Date.parse(expires) + sinceMs <= clock.now();
-}
-
-function digestOf([, version]: RecordVersion): number {
-  return version % DIGEST_MODULUS;
 }

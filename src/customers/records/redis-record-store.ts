@@ -6,6 +6,7 @@ import type { ScriptRunner } from '../../sharing/redis/lua-script.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisKeys } from '../../sharing/redis/redis-keys.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
+import { addToDigest } from './record-order.ts';
 import { RecordReplica } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 
@@ -20,6 +21,10 @@ export interface RedisRecordStoreOptions {
 /** The arguments with which the script writes one record. */
 type Write = readonly [storedId: string, version: number, json: string];
 
+/** A place in the sorted set of records. Several records can have the same version. */
+type Cursor = readonly [version: number, member: string];
+
+const BEFORE_FIRST: Cursor = [0, ''];
 /** The maximum number of records in a reply. `records.lua` uses the same number. */
 const READ_PAGE = 500;
 /** Fewer records are written per call, because writes take longer and checks wait for them. */
@@ -38,15 +43,16 @@ const NEVER = Number.POSITIVE_INFINITY;
 /**
  * Redis assigns the versions, so a change applies only after Redis has stored it. A sync reads the
  * versions above the last one that was read. If the digests still differ afterwards, Redis has lost
- * records, and the instances write them back.
+ * records, and the instances write them back. A new version is also above all that its instance
+ * has seen, so a change applies even if Redis has gone back in time.
  */
 export class RedisRecordStore implements RecordStore {
   readonly replica: RecordReplica;
   readonly #options: RedisRecordStoreOptions;
   readonly #script = loadScript('records');
-  #lastReadVersion = 0;
-  /** The digest of the records in Redis at the last sync. */
-  #redisDigest: number | undefined;
+  #lastRead = BEFORE_FIRST;
+  /** By how much the digests of Redis and of the replica differed at the last sync. */
+  #difference = 0;
   /** When this instance writes its records back, in monotonic milliseconds. */
   #restoreAt = NEVER;
 
@@ -61,20 +67,22 @@ export class RedisRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { clock, random } = this.#options;
-    const previousDigest = this.#redisDigest;
-    this.#redisDigest = await this.#exchange([]);
+    const redisDigest = await this.#exchange([]);
+    const previousDifference = this.#difference;
+    this.#difference = addToDigest(redisDigest, -this.replica.digest);
 
     const now = clock.monotonic();
-    if (this.#redisDigest === this.replica.digest) {
+    if (this.#difference === 0) {
       this.#restoreAt = NEVER;
-    } else if (this.#redisDigest !== previousDigest) {
-      // The digest keeps changing while another instance restores records, which postpones this.
+    } else if (this.#difference !== previousDifference) {
+      // The difference keeps changing while another instance restores records, which postpones
+      // this. Changes of other records alter the two digests equally.
       this.#restoreAt = now + random.next() * RESTORE_WITHIN_MS;
     }
     if (now < this.#restoreAt) return;
 
     this.#restoreAt = now + RESTORE_WITHIN_MS;
-    this.#lastReadVersion = 0;
+    this.#lastRead = BEFORE_FIRST;
     await this.#write(this.replica.versions());
   }
 
@@ -89,8 +97,8 @@ export class RedisRecordStore implements RecordStore {
       const [digest, ...membersAndScores] = await this.#run(writes);
       const found = parseRecords(membersAndScores);
       this.replica.merge(found);
-      const [, lastVersion = this.#lastReadVersion] = found.at(-1) ?? [];
-      this.#lastReadVersion = lastVersion;
+      const [lastMember, lastScore] = membersAndScores.slice(-2);
+      if (lastMember !== undefined) this.#lastRead = [Number(lastScore), lastMember];
 
       // The replica refuses only obsolete records. The next call removes them from Redis.
       const obsolete = found.filter(([storedId]) => !this.replica.has(storedId));
@@ -102,7 +110,7 @@ export class RedisRecordStore implements RecordStore {
   /** Retries once: unlike a check, a call can be repeated, and one of many pages may time out. */
   async #run(writes: readonly Write[]): Promise<[digest: number, ...membersAndScores: string[]]> {
     const { runner, keys } = this.#options;
-    const args = [this.#lastReadVersion, ...writes.flat()];
+    const args = [...this.#lastRead, this.replica.highestVersion, ...writes.flat()];
     const run = () => runner.run(this.#script, [keys.recordIds, keys.records], args);
     return (await run().catch(run)) as [number, ...string[]];
   }

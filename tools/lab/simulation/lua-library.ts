@@ -1,6 +1,7 @@
 /**
  * The standard library of Lua and Redis for compiled scripts, as far as Sluice's scripts use it.
  */
+import { hash } from 'node:crypto';
 
 /** A value of Lua in JavaScript, where nil is undefined. */
 export type LuaValue =
@@ -166,6 +167,7 @@ export const LIBRARY = {
       return error === undefined ? [reply] : fail(text(error));
     },
     $pcall: (name: string, ...args: LuaValue[]) => [run(name, args)],
+    $sha1hex: (value: LuaValue) => [hash('sha1', text(value))],
   }),
   ipairs: (table: readonly LuaValue[]) => [
     (function* () {
@@ -181,7 +183,9 @@ export const LIBRARY = {
     }
     return [pairs];
   },
-  tonumber: (value: LuaValue) => [numberIn(value)],
+  tonumber: (value: LuaValue, base?: LuaValue) => [
+    base === undefined ? numberIn(value) : Number.parseInt(text(value), toNumber(base)),
+  ],
   type: (value: LuaValue) => [typeOf(value)],
   unpack: (table: readonly LuaValue[]) => table.slice(1),
   error: (value: LuaValue) => fail(text(value)),
