@@ -8,6 +8,7 @@ import { configJsonSchema } from '../../src/config/schema.ts';
 import { HTTP_ERRORS } from '../../src/http/http-errors.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
+import { eventually } from '../support/eventually.ts';
 import { startUpstream } from '../support/http.ts';
 import { codeOf, readPage } from './markdown.ts';
 
@@ -91,7 +92,11 @@ describe('the reference of a running instance', () => {
   });
 
   it('lists exactly its metrics in docs/operating.md, with type and labels', async () => {
-    const text = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
+    // The histogram of garbage collections shows its label only after the first collection.
+    const text = await eventually('a garbage collection', async () => {
+      const scraped = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
+      return scraped.includes('nodejs_gc_duration_seconds_bucket') && scraped;
+    });
     const real: Record<string, string[]> = {};
     for (const [, name = '', type = ''] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) {
       const sample = new RegExp(`^${name}(?:_bucket)?\\{(.*)\\} `, 'm').exec(text)?.[1] ?? '';
