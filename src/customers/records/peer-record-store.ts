@@ -38,6 +38,8 @@ const RECORDS_PER_RESPONSE = 1_000;
 export class PeerRecordStore implements RecordStore {
   readonly replica: RecordReplica;
   readonly #options: PeerRecordStoreOptions;
+  /** The fetches that are in progress, by the address of the peer. */
+  readonly #fetches = new Map<string, Promise<void>>();
 
   constructor(options: PeerRecordStoreOptions) {
     this.#options = options;
@@ -52,27 +54,47 @@ export class PeerRecordStore implements RecordStore {
     const { self, peers } = this.#options.membership;
     const written = this.replica.write(changes, hash(self.address, 0));
     for (const peer of peers) {
-      this.#exchange(peer, written).catch(() => {});
+      this.#exchange(peer, written, '').catch(() => {});
     }
   }
 
   async sync(): Promise<void> {
     const { membership, random } = this.#options;
     const peer = membership.peers[random.below(membership.peers.length)];
-    if (peer !== undefined) await this.#exchange(peer, []);
+    if (peer === undefined) return;
+
+    // With many records, a fetch outlasts the pause between two syncs. Further fetches would slow
+    // it down until a request times out, and the last pages would never arrive.
+    const { address } = peer;
+    if (!this.#fetches.has(address)) {
+      const fetched = this.#fetch(peer).finally(() => this.#fetches.delete(address));
+      this.#fetches.set(address, fetched);
+    }
+    await this.#fetches.get(address);
   }
 
-  /** Sends changes to a peer, and merges its records page by page. */
-  async #exchange({ address }: Peer, changes: readonly RecordVersion[]): Promise<void> {
+  /** Merges the records of a peer page by page, as long as the replicas differ. */
+  async #fetch(peer: Peer): Promise<void> {
     let page: readonly RecordVersion[] = [];
     do {
       const [after = ''] = page.at(-1) ?? [];
-      const { digest, versionSum } = this.replica;
-      const request = encodeRequest({ changes, digest, versionSum, after });
-      const response = await this.#options.channel.request(address, request);
-      page = readVersions(decodeJson(response));
-      this.replica.merge(page);
+      page = await this.#exchange(peer, [], after);
     } while (page.length === RECORDS_PER_RESPONSE);
+  }
+
+  /** Sends changes to a peer. Merges the page of records in its response, and returns the page. */
+  async #exchange(
+    { address }: Peer,
+    changes: readonly RecordVersion[],
+    after: string,
+  ): Promise<readonly RecordVersion[]> {
+    const { digest, versionSum } = this.replica;
+    const request = encodeRequest({ changes, digest, versionSum, after });
+    const response = await this.#options.channel.request(address, request);
+
+    const page = readVersions(decodeJson(response));
+    this.replica.merge(page);
+    return page;
   }
 
   #respond({ changes, digest, versionSum, after }: SyncRequest): readonly RecordVersion[] {

@@ -112,7 +112,7 @@ test('peers converge despite imports, skewed clocks, loss and reordering', async
 
     net.loss = 0;
     for (let round = 0; round < 25; round++) {
-      for (const store of stores) void store.sync();
+      for (const store of stores) store.sync().catch(() => {});
       await net.advance(100, 50);
     }
     assertConverged(stores, made);

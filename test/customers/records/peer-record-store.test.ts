@@ -65,3 +65,20 @@ test('malformed records of a peer are invalid input, and change nothing', async 
   }
   assert.equal(records.size, 0);
 });
+
+test('a slow fetch of many records is not started again by each sync', async () => {
+  const net = new PeerNet();
+  const [first, second] = [net.host('a:1'), net.host('b:1')];
+  const a = await join(net, first);
+  const ids = Array.from({ length: 2_500 }, (_, i) => `jwt:sub=${i}`);
+  await a.put(ids.map((client) => ({ kind: 'customer', client, value: PRO })));
+  a.stop();
+
+  net.delayMs = 1_000;
+  net.meet(first, second);
+  const b = await join(net, second);
+  await net.advance(5_500, 50);
+  assert.equal(net.requests, 3, 'one request for each page');
+  await net.advance(1_000, 50);
+  assert.equal(b.size, 2_500);
+});
