@@ -1,10 +1,12 @@
 /** The interface between the admin API and the instance that it inspects and controls. */
+
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { UpstreamState } from '../core/telemetry.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
+import type { RedisUsage } from '../customers/usage/redis-usage.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
@@ -58,8 +60,8 @@ export interface AdminDeps {
    * @throws StoreError
    */
   readonly fleetTop: { collect(limit: string): Promise<FleetTop> } | undefined;
-  /** Reads the units of all keys in the period that `totalName` names, if usage is counted. */
-  readonly usage: { read(total: string): Promise<ReadonlyMap<string, number>> } | undefined;
+  /** Reads the usage in the periods that `totalName` names, if usage is counted. */
+  readonly usage: Pick<RedisUsage, 'read' | 'completeness'> | undefined;
   /** Reloads the configuration. Errors in it are reported in the result. */
   reload(): Promise<ReloadReport>;
   /** Returns the result of the latest reload, if there was one. */

@@ -181,7 +181,7 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
   keys: word(
     ['hashed', 'plain', 'none'],
     { default: 'hashed' },
-    'Keys of throttled requests in the access log. hashed: credentials as a hash.',
+    'Keys of throttled and billed requests in the access log. hashed: credentials as a hash.',
   ),
 });
 

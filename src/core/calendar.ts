@@ -60,7 +60,7 @@ function datesOfPeriod(today: number, unit: CalendarUnit, firstDay: number): Per
 }
 
 /** The first instant of a date, which has one of two offsets if the clocks change around it. */
-function startOf(date: number, timeZone: string): number {
+export function startOf(date: number, timeZone: string): number {
   const offsets = [date - MAX_OFFSET_MS, date + MAX_OFFSET_MS].map(
     (at) => wallClock(at, timeZone) - at,
   );

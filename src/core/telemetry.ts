@@ -31,6 +31,8 @@ export interface Telemetry {
   evicted(sharing: SharingName): void;
   /** Redis had evicted a counter or lost its data, and has the counter again. */
   counterRestored(): void;
+  /** Usage for invoices may have been lost, and was marked as incomplete. */
+  usageLost(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
   /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
@@ -59,6 +61,7 @@ export const silentTelemetry: Telemetry = {
   configReload() {},
   evicted() {},
   counterRestored() {},
+  usageLost() {},
   connectionClosed() {},
   upstreamEjected() {},
   upstreamRetry() {},
@@ -86,6 +89,8 @@ export interface RequestEvent {
   readonly violated: readonly string[];
   /** Their keys, as far as the request had them. */
   readonly keys?: readonly DeniedKey[] | undefined;
+  /** What the request has added to the usage for invoices. */
+  readonly usage?: readonly BilledUnits[] | undefined;
   /** Names the part of the key for which `whenMissing: deny` has denied the request. */
   readonly missingKeyPart?: string | undefined;
   readonly upstream: string | undefined;
@@ -101,6 +106,14 @@ export interface RequestEvent {
   readonly upstreamError: UpstreamError | undefined;
   /** The ID of the trace, if requests are traced. */
   readonly traceId: string | undefined;
+}
+
+/** The units that a request has added to the usage of one limit. */
+export interface BilledUnits {
+  readonly limit: string;
+  /** The key as the list of usage shows it, with hashes in place of credentials. */
+  readonly keyId: string;
+  readonly units: number;
 }
 
 /** The key for which a limit denied a request. */

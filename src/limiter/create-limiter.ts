@@ -27,6 +27,7 @@ import type { TopSummary } from '../telemetry/top-summary.ts';
 import { mergeTops } from '../telemetry/top-summary.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
+import { usageUnitOf } from './usage-periods.ts';
 
 /** What an {@link InstanceLimiter} depends on. */
 export interface InstanceLimiterOptions
@@ -159,6 +160,7 @@ export class InstanceLimiter {
     await this.#recordsFile?.start();
     await this.sharing.start(sharingsOf(this.#config));
     if (needsRecords) await this.records.start(this.#logger);
+    if (countsUsage(this.#config)) this.usage?.start();
 
     if (this.#dataDirectory !== undefined) {
       await this.sharing.dataStatus.warnOfUnusedFiles(this.#dataDirectory, this.#logger);
@@ -200,9 +202,14 @@ export class InstanceLimiter {
       const fields = { reason: reasonOf(error) };
       this.#logger.error(fields, 'peers: a sharing strategy could not be started');
     });
+    if (countsUsage(config)) this.usage?.start();
     this.#config = config;
     this.#limits = limits;
   }
+}
+
+function countsUsage(config: Config): boolean {
+  return config.limits.values().some((limit) => usageUnitOf(limit) !== undefined);
 }
 
 function sharingsOf(config: Config): readonly SharingName[] {

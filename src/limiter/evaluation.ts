@@ -5,7 +5,7 @@
 import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { ErrorLog } from '../core/logger.ts';
-import type { DecisionTrace, Telemetry } from '../core/telemetry.ts';
+import type { BilledUnits, DecisionTrace, Telemetry } from '../core/telemetry.ts';
 import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters } from '../sharing/strategy.ts';
@@ -74,6 +74,8 @@ export class Evaluation {
   canRetry = true;
   /** The fewest units that an enforced rate has left, or Infinity if nothing was counted. */
   remaining = Number.POSITIVE_INFINITY;
+  /** What {@link countUsage} has counted for invoices, if anything. */
+  billed: BilledUnits[] | undefined = undefined;
 
   readonly #context: RouteContext;
   readonly #trace: DecisionTrace | undefined;
@@ -318,7 +320,11 @@ export class Evaluation {
   countUsage({ demand, units }: AppliedLimit): void {
     const { limit, plan, keyId } = demand;
     this.#context.top.used(limit.name, keyId, units);
-    if (plan.total !== undefined && units > 0) this.#context.usage?.add(plan.total, keyId, units);
+    if (plan.total === undefined || units <= 0) return;
+
+    this.#context.usage?.add(plan.total, keyId, units);
+    this.billed ??= [];
+    this.billed.push({ limit: limit.name, keyId, units });
   }
 
   /** Changes the charge of a limit to `units`, even above the limit. Can be called again. */

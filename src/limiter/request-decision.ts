@@ -1,5 +1,5 @@
 /** What entry points ask of the limits of a route, and the answers that they get. */
-import type { DecisionTrace, DeniedKey } from '../core/telemetry.ts';
+import type { BilledUnits, DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
@@ -81,6 +81,10 @@ export interface RequestDecision {
 export interface Charges {
   /** It is only set if the cost of the request depends on its response. */
   readonly meter?: Meter | undefined;
+  /** What the request has added to the usage for invoices. Read it after `settle`. */
+  readonly billed?: readonly BilledUnits[] | undefined;
+  /** It is set while a compressed response is still being read, and resolves with its billing. */
+  readonly pendingBilling?: Promise<void> | undefined;
   /**
    * Counts the final cost and releases permits. Call it once, when the exchange has ended.
    *

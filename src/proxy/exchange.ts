@@ -460,7 +460,7 @@ export class Exchange implements CarrierUser {
 
     const now = at || this.#context.clock.monotonic();
     const event = this.#event(now);
-    this.#context.telemetry.requestFinished(event);
+    this.#report(event);
     const { authority, version } = this.request;
     this.trace?.finished(
       event,
@@ -468,6 +468,20 @@ export class Exchange implements CarrierUser {
       now,
     );
     this.#active.remove(this);
+  }
+
+  /** Passes the request to the access log and metrics, as soon as its units are known. */
+  #report(event: RequestEvent): void {
+    const { telemetry } = this.#context;
+    const charges = this.#decision?.charges;
+    if (charges?.pendingBilling === undefined) {
+      telemetry.requestFinished(event);
+      return;
+    }
+
+    void charges.pendingBilling.then(() => {
+      telemetry.requestFinished({ ...event, usage: charges.billed });
+    });
   }
 
   /** Describes the finished request for the access log, metrics and traces. */
@@ -486,6 +500,7 @@ export class Exchange implements CarrierUser {
       clientIp,
       violated: violated.length === 0 ? shadowed : violated,
       keys: decision?.keys,
+      usage: decision?.charges?.billed,
       missingKeyPart: decision?.response?.missingKeyPart,
       upstream: forwarding === undefined ? undefined : this.#route?.upstream,
       durationMs: now - this.#startedAt,

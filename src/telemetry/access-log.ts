@@ -2,7 +2,7 @@
 import type { Clock } from '../core/clock.ts';
 import { explainMissingKey } from '../core/missing-key.ts';
 import type { Random } from '../core/random.ts';
-import type { RequestEvent, UpstreamError } from '../core/telemetry.ts';
+import type { BilledUnits, RequestEvent, UpstreamError } from '../core/telemetry.ts';
 
 /** The settings and dependencies of {@link createAccessLog}. */
 export interface AccessLogOptions {
@@ -58,6 +58,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
   const limits = violated.length === 0 ? undefined : violated;
   const hasReason = limits !== undefined || error !== undefined;
   const reason = hasReason ? fieldsOf({ limits, keys: keysOf(event, keys), error }) : '';
+  const usage = event.usage === undefined ? '' : formatUsage(event.usage, keys);
 
   const explanation = explainError(event);
   const { cause, hint } = explanation ?? {};
@@ -69,12 +70,21 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
   return (
     `{"level":"info","time":"${time}","route":${quote(event.route)},` +
     `"method":${quote(event.method)},"path":${quote(truncate(event.path))},` +
-    `"status":${event.status},"outcome":"${event.outcome}"${reason},` +
+    `"status":${event.status},"outcome":"${event.outcome}"${reason}${usage},` +
     `"client":${quote(event.clientIp)}${upstreamName}${details},` +
     `"durationMs":${roundMs(event.durationMs)},` +
     `"decisionMs":${roundMs(event.decisionMs)}${upstreamTime},` +
     `"bytesIn":${event.bytesIn},"bytesOut":${event.bytesOut}${trace},"msg":"request"}\n`
   );
+}
+
+/** Returns the field with the key ID and the units for each limit, with a comma in front. */
+function formatUsage(usage: readonly BilledUnits[], form: AccessLogOptions['keys']): string {
+  const fields = usage.map(({ limit, keyId, units }) => {
+    const key = form === 'none' ? '' : `"key":${quote(keyId)},`;
+    return `${quote(limit)}:{${key}"units":${units}}`;
+  });
+  return `,"usage":{${fields.join(',')}}`;
 }
 
 /** JSON of some fields, with a comma in front. At least one of them must be defined. */

@@ -145,6 +145,11 @@ export function createFamilies() {
       'Total number of counters that Redis had evicted or lost, and that were restored.',
       [],
     ),
+    usageLosses: new CounterFamily(
+      'sluice_usage_losses_total',
+      'Total number of times that usage for invoices was marked as incomplete.',
+      [],
+    ),
     peerMessages: new CounterFamily(
       'sluice_peer_messages_total',
       'Total number of messages to and from peers, by sharing strategy; membership: ' +

@@ -290,6 +290,10 @@ export class Metrics implements Telemetry {
     this.#families.evicted.series(sharing).add(1);
   }
 
+  usageLost(): void {
+    this.#families.usageLosses.series().add(1);
+  }
+
   counterRestored(): void {
     this.#families.restored.series().add(1);
   }

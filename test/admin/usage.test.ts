@@ -15,6 +15,8 @@ const MONTHLY: LimitConfig = limit({
   calendar: { timeZone: 'Europe/Berlin', firstDay: 1 },
 });
 
+const completeness = async () => ({ countedSince: 0, incompleteSince: () => undefined });
+
 describe('GET /v1/limits/{limit}/usage', () => {
   /** An admin listener in March 2027, with one key in each period. */
   async function start(): Promise<Running> {
@@ -24,7 +26,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     return await startAdmin({
       clock: new VirtualClock(Date.parse('2027-03-29T12:00:00Z')),
       config: () => ({ limits }) as never,
-      usage: { read: async (name) => new Map([[name, 7]]) },
+      usage: { read: async (name) => new Map([[name, 7]]), completeness },
     });
   }
 
@@ -49,6 +51,15 @@ describe('GET /v1/limits/{limit}/usage', () => {
     assert.equal(new Set([...current, ...last]).size, 62);
   });
 
+  it('reads each kept period by a date in the time zone of the limit', async () => {
+    await using admin = await start();
+    const read = (date: string) => admin.call({ path: `/v1/limits/monthly/usage?period=${date}` });
+    const { usage } = (await read('2027-01-01')).json() as { usage: { from: string }[] };
+    assert.equal(usage[0]?.from, '2026-12-31T23:00:00.000Z');
+    assert.equal(problemOf(await read('2027-02-30')).status, 400);
+    assert.equal(problemOf(await read('2026-01-01')).status, 404);
+  });
+
   it('writes a long list over many turns of the event loop, with each row once', async (t) => {
     const keys = Array.from({ length: 3_000 }, (_, i) => `key-${i}`);
     const daily = limit({
@@ -58,7 +69,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     });
     await using admin = await startAdmin({
       config: () => ({ limits: new Map([[daily.name, daily]]) }) as never,
-      usage: { read: async () => new Map(keys.map((key) => [key, 7])) },
+      usage: { read: async () => new Map(keys.map((key) => [key, 7])), completeness },
     });
     const turns = t.mock.method(systemClock, 'endOfTurn');
     const path = '/v1/limits/daily/usage';

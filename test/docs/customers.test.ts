@@ -153,9 +153,9 @@ describe(PAGE, () => {
     const [header, , acme = ''] = (await usage('?period=last', { accept: 'text/csv' })).split(
       '\r\n',
     );
-    assert.equal(header, 'key,label,units,from,to');
-    assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+"$/);
-    assert.ok(acme.endsWith(`"${resetsAt}"`));
+    assert.equal(header, 'key,label,units,from,to,incompleteSince');
+    assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+",""$/);
+    assert.ok(acme.endsWith(`"${resetsAt}",""`));
   });
 
   it('CDN in front: counts by the address that the CDN names, but no others', async () => {

@@ -1,75 +1,85 @@
 /** Keeps the usage of customers in Redis, from which invoices are written. */
+import assert from 'node:assert/strict';
+import type { Period } from '../../core/calendar.ts';
 import type { Timer } from '../../core/clock.ts';
-import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import { pagesInTurns, pagesOf } from '../../core/pages.ts';
+import { DAY_MS } from '../../core/units.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
-import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
+import type { UsageOptions } from './usage-losses.ts';
+import { UsageLosses } from './usage-losses.ts';
 
-type Options = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
-  readonly logger: Logger;
-};
-
-/** The units of some keys, as they are sent to Redis in one call. */
-type Batch = readonly (readonly [key: string, units: number])[];
-
-/** The usage of all keys of a limit in one period. Times are monotonic. */
-interface PeriodUsage {
-  /** Units that are not in a batch yet, by key ID. */
-  readonly added: Map<string, number>;
-  /**
-   * The batch that is repeated until Redis confirms it. It must not change even if it is empty,
-   * because Redis ignores a second batch with the same number.
-   */
-  batch?: Batch | undefined;
-  /** The number of the next batch, or {@link RESTORING_BATCH}. */
-  batchNumber: number;
-  restoredAt: number;
-  /** What Redis has, or had before it lost data. */
-  readonly copy: Map<string, number>;
-  copiedAt: number;
+/** The units of some keys, as they are sent to Redis in one call. A batch never changes. */
+interface Batch {
+  /** The name of the period. */
+  readonly name: string;
+  /** The position among all batches of this process, from 1. */
+  readonly number: number;
+  readonly entries: readonly (readonly [key: string, units: number])[];
 }
 
+/** What this process counts for a limit in one period. */
+interface PeriodUsage {
+  readonly period: Period;
+  /** Units that are not in a batch yet, by key ID. */
+  readonly added: Map<string, number>;
+  /** The batches that Redis has not confirmed or has lost, oldest first. */
+  unconfirmed: Batch[];
+  /** The number of the last batch that Redis had in its latest reply. */
+  stored: number;
+}
+
+/** What is known about the completeness of usage. Times are Unix milliseconds. */
+export type UsageCompleteness = Pick<UsageLosses, 'countedSince' | 'incompleteSince'>;
+
+/** The usage of a period is kept for this long after its end. */
+export const USAGE_LIFETIME_MS = 100 * DAY_MS;
+
 const SEND_MS = 1_000;
-const COPY_MS = 60_000;
 /** Keys per call, which blocks Redis for about a millisecond. */
 const WRITE_PAGE = 200;
 const READ_PAGE = 1_000;
-/** Keys that are copied in one turn of the event loop. */
-const COPY_PAGE = 5_000;
 /** Entries with this prefix number the batches of a process, see `usage_add.lua`. */
 const PROCESS_PREFIX = 'process ';
 /** Maximum number of keys in memory for one period. Clients can invent more. */
 const MAX_KEYS = 200_000;
-/** The name of a special period whose keys are the names of all real periods. */
-const NAMES = 'names';
-/** The number of a batch that restores what Redis may have lost, as in `usage_add.lua`. */
-const RESTORING_BATCH = 0;
-/** Within this time after a loss of data, all processes restore what they know. */
-const RESTORE_MS = 2_500;
+/** The recent batches of all periods have at most this many entries together. */
+const MAX_RECENT_ENTRIES = 50_000;
 /** A stopping process sends this many times, because a call may time out and none follows later. */
 const FINAL_ATTEMPTS = 3;
 
 /**
- * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches,
- * so that none counts twice. If Redis loses data, all processes first write their copies back, and
- * then add new units.
+ * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches.
+ * Redis stores the number with the units, so no unit counts twice, whatever state Redis returns to.
+ *
+ * Usage is as durable as Redis. After a loss, a process repeats its own recent batches, but older
+ * units and the units of ended processes stay lost. {@link UsageLosses} marks such periods.
  *
  * Usage is counted apart from limits, because their counters include leases and reservations.
  */
 export class RedisUsage {
-  readonly #options: Options;
+  readonly #options: UsageOptions;
   readonly #errors: ErrorLog;
+  readonly #losses: UsageLosses;
   readonly #scripts = { add: loadScript('usage_add'), read: loadScript('usage_read') };
   readonly #periods = new Map<string, PeriodUsage>();
-  /** New units wait this long after a restore, except when the process stops. */
-  #restoreMs = RESTORE_MS;
+  /** The latest batches of all periods, oldest first. */
+  readonly #recent = new Set<Batch>();
+  #recentEntries = 0;
+  #createdBatches = 0;
   #timer: Timer | undefined;
   #sending: Promise<void> | undefined;
 
-  constructor(options: Options) {
+  constructor(options: UsageOptions) {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
+    this.#losses = new UsageLosses(options);
+  }
+
+  /** Starts to watch Redis for lost usage, even without requests. Can be called repeatedly. */
+  start(): void {
+    if (this.#timer !== undefined) return;
+    this.#timer = this.#options.clock.every(SEND_MS, () => void this.#send());
+    void this.#send();
   }
 
   /**
@@ -79,33 +89,37 @@ export class RedisUsage {
    *   `monthly:1794006000-1796598000`
    */
   add(name: string, key: string, units: number): void {
-    this.#timer ??= this.#options.clock.every(SEND_MS, () => void this.#send());
     const { added } = this.#usageOf(name);
-    setIfRoom(added, key, (added.get(key) ?? 0) + units);
+    if (added.size < MAX_KEYS || added.has(key)) added.set(key, (added.get(key) ?? 0) + units);
+    else this.#losses.add(name, `more than ${MAX_KEYS} keys were waiting for Redis`);
+    this.start();
   }
 
   /**
    * Reads the units of each key in a period. Of more than {@link MAX_KEYS} keys, it returns the
-   * keys with the most units.
+   * keys with the most units, and marks the period as incomplete.
    *
    * @throws StoreError if Redis is unavailable
    */
   async read(name: string): Promise<ReadonlyMap<string, number>> {
-    const { runner, keys } = this.#options;
+    const { runner, keys, clock } = this.#options;
+    const scriptKeys = [keys.usage(name), keys.usagePeriods];
     const found = new Map<string, number>();
     const processes = new Set<string>();
     let count = MAX_KEYS;
     for (let rank = 0; found.size + processes.size < count; rank += READ_PAGE) {
       const run = (): Promise<unknown> =>
-        runner.run(this.#scripts.read, [keys.usage(name)], [rank, READ_PAGE]);
+        runner.run(this.#scripts.read, scriptKeys, [rank, READ_PAGE, name]);
       // Each page is tried twice, because one timeout among many pages is likely.
-      const [all, page] = (await run().catch(run)) as [number, string[]];
+      const [all, page, expiresAt] = (await run().catch(run)) as [number, string[], number];
       for (let i = 0; i < page.length; i += 2) {
         const key = String(page[i]);
         if (key.startsWith(PROCESS_PREFIX)) processes.add(key);
         else found.set(key, Number(page[i + 1]));
       }
 
+      if (all === 0 && expiresAt > clock.now()) this.#losses.add(name, 'Redis has evicted usage');
+      if (all > MAX_KEYS) this.#losses.add(name, `the period has more than ${MAX_KEYS} keys`);
       count = Math.min(MAX_KEYS, all);
       // Keys that are used meanwhile may have moved to a page that was already read.
       if (rank + READ_PAGE >= all) rank = -READ_PAGE;
@@ -113,26 +127,38 @@ export class RedisUsage {
     return found;
   }
 
-  /** Sends what is left. */
+  /**
+   * Finds out which periods are incomplete. Call it after {@link read}, so that the result covers a
+   * loss during the reading.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  async completeness(): Promise<UsageCompleteness> {
+    await this.#losses.check().catch(() => this.#losses.check());
+    return this.#losses;
+  }
+
+  /** Sends what is left, and logs the periods for which that fails. */
   async stop(): Promise<void> {
-    this.#timer?.cancel();
+    if (this.#timer === undefined) return;
+    this.#timer.cancel();
     await this.#sending;
-    this.#restoreMs = 0;
-    for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt++) await this.#send();
+    for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt++) {
+      await this.#send();
+      if (!this.#periods.values().some(hasUnsentUnits)) return;
+    }
+
+    const periods = [...this.#periods].filter(([, usage]) => hasUnsentUnits(usage));
+    const hint = 'check invoices against the access log of this instance';
+    const fields = { periods: periods.map(([name]) => name), hint };
+    this.#options.logger.error(fields, 'usage: units were not stored before the shutdown');
   }
 
   #usageOf(name: string): PeriodUsage {
     let usage = this.#periods.get(name);
     if (usage === undefined) {
-      usage = {
-        added: new Map(),
-        batchNumber: RESTORING_BATCH,
-        restoredAt: 0,
-        copy: new Map(),
-        copiedAt: -COPY_MS,
-      };
+      usage = { period: periodOf(name), added: new Map(), unconfirmed: [], stored: 0 };
       this.#periods.set(name, usage);
-      if (name !== NAMES) this.add(NAMES, name, 1);
     }
     return usage;
   }
@@ -140,9 +166,10 @@ export class RedisUsage {
   /** Sends the usage of all periods, unless that is in progress already. Never rejects. */
   #send(): Promise<void> {
     const send = async (): Promise<void> => {
+      await this.#losses.check();
       for (const [name, usage] of this.#periods) {
-        if (this.#isOld(name)) this.#periods.delete(name);
-        else await this.#sendUsage(name, usage);
+        await this.#sendUsage(name, usage);
+        if (this.#isOld(usage.period) && !hasUnsentUnits(usage)) this.#periods.delete(name);
       }
     };
     // After an error, the next call retries.
@@ -154,89 +181,68 @@ export class RedisUsage {
     return this.#sending;
   }
 
-  /** Restores, copies and adds the usage of one period, as far as each step is due. */
+  /** Sends all units of one period. Without units, it asks whether Redis still has all batches. */
   async #sendUsage(name: string, usage: PeriodUsage): Promise<void> {
-    const { added, copy } = usage;
-    const now = this.#options.clock.monotonic();
-
-    if (usage.batchNumber === RESTORING_BATCH) {
-      // Redis learns of this process with its first batch, even if that batch is empty.
-      if (copy.size === 0) await this.#run(name, usage, []);
-      for (const page of pagesOf(copy, WRITE_PAGE)) await this.#run(name, usage, page);
-      usage.batchNumber = RESTORING_BATCH + 1;
-      usage.restoredAt = now;
-    }
-
-    if (now >= usage.copiedAt + COPY_MS) {
-      await this.#updateCopy(name, usage);
-      usage.copiedAt = now;
-    }
-
-    if (now < usage.restoredAt + this.#restoreMs) return;
-
-    // Even a batch without units is sent, because its reply shows whether Redis has lost data.
     do {
-      usage.batch ??= takeBatch(added);
-      const isAccepted = await this.#run(name, usage, usage.batch);
-      if (!isAccepted) {
-        usage.batchNumber = RESTORING_BATCH;
-        return;
+      if (usage.unconfirmed.length === 0 && usage.added.size > 0) this.#createBatch(name, usage);
+      const stored = await this.#sendNextBatch(name, usage);
+
+      if (stored < usage.stored) {
+        this.#losses.add(name, 'Redis has lost units that it had confirmed');
+        usage.unconfirmed = [...this.#recent].filter((batch) => batch.name === name);
       }
-      usage.batchNumber++;
-      usage.batch = undefined;
-    } while (added.size > 0);
+      usage.stored = stored;
+      usage.unconfirmed = usage.unconfirmed.filter(({ number }) => number > stored);
+    } while (hasUnsentUnits(usage));
   }
 
-  /**
-   * Copies the units of all processes, because others may end before Redis loses what they have
-   * added.
-   */
-  async #updateCopy(name: string, { copy }: PeriodUsage): Promise<void> {
-    const stored = await this.read(name);
-    for await (const page of pagesInTurns(this.#options.clock, stored, COPY_PAGE)) {
-      for (const [key, units] of page) {
-        setIfRoom(copy, key, Math.max(units, copy.get(key) ?? 0));
-        if (name === NAMES && !this.#isOld(key)) this.#usageOf(key);
-      }
+  /** Moves the keys for one call to Redis from the added units to a new batch. */
+  #createBatch(name: string, usage: PeriodUsage): void {
+    const entries = usage.added.entries().take(WRITE_PAGE).toArray();
+    for (const [key] of entries) usage.added.delete(key);
+    this.#createdBatches += 1;
+    const batch = { name, number: this.#createdBatches, entries };
+    usage.unconfirmed.push(batch);
+
+    this.#recent.add(batch);
+    this.#recentEntries += entries.length;
+    for (const oldest of this.#recent) {
+      if (this.#recentEntries <= MAX_RECENT_ENTRIES) break;
+      this.#recent.delete(oldest);
+      this.#recentEntries -= oldest.entries.length;
     }
   }
 
   /**
-   * Sends one batch, and copies the totals in the reply. Returns false if Redis has lost earlier
-   * batches.
+   * Returns the number of the last batch that Redis has after the call.
    *
    * @throws StoreError if Redis is unavailable
    */
-  async #run(name: string, { batchNumber, copy }: PeriodUsage, entries: Batch): Promise<boolean> {
-    const { runner, keys, instance } = this.#options;
+  async #sendNextBatch(name: string, usage: PeriodUsage): Promise<number> {
+    const { runner, keys, instance, clock } = this.#options;
+    const { number, entries } = usage.unconfirmed[0] ?? { number: usage.stored, entries: [] };
+    const now = Math.floor(clock.now());
+    const lifetimeMs = Math.max(0, usage.period.end - now) + USAGE_LIFETIME_MS;
     const reply = await runner.run(
       this.#scripts.add,
-      [keys.usage(name)],
-      [instance, batchNumber, ...entries.flat()],
+      [keys.usage(name), keys.usagePeriods, keys.usageLosses],
+      [name, now, lifetimeMs, instance, usage.stored, number, ...entries.flat()],
     );
-    if (!Array.isArray(reply)) return false;
-
-    for (const [i, [key]] of entries.entries()) setIfRoom(copy, key, Number(reply[i]));
-    return true;
+    return Number(reply);
   }
 
-  /** Whether the named period and the period after it have both ended. */
-  #isOld(name: string): boolean {
-    const [, start, end] = /(\d+)-(\d+)$/.exec(name) ?? [];
-    const lengthSeconds = Number(end) - Number(start);
-    const nowSeconds = this.#options.clock.now() / 1_000;
-    return nowSeconds > Number(end) + lengthSeconds;
+  /** Whether the period and the period after it have both ended. */
+  #isOld({ start, end }: Period): boolean {
+    return this.#options.clock.now() > end + (end - start);
   }
 }
 
-/** Removes the keys for one call to Redis from the added units, and returns them. */
-function takeBatch(added: Map<string, number>): Batch {
-  const batch = added.entries().take(WRITE_PAGE).toArray();
-  for (const [key] of batch) added.delete(key);
-  return batch;
+function hasUnsentUnits({ added, unconfirmed }: PeriodUsage): boolean {
+  return added.size > 0 || unconfirmed.length > 0;
 }
 
-/** Sets the units of a key, unless the key is new and the map has {@link MAX_KEYS} keys. */
-function setIfRoom(map: Map<string, number>, key: string, units: number): void {
-  if (map.size < MAX_KEYS || map.has(key)) map.set(key, units);
+function periodOf(name: string): Period {
+  const match = /(\d+)-(\d+)$/.exec(name);
+  assert(match !== null, 'the name of a period ends with its start and its end');
+  return { start: Number(match[1]) * 1_000, end: Number(match[2]) * 1_000 };
 }

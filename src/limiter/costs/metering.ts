@@ -41,6 +41,7 @@ const ROUNDING_ERROR = 1e-6;
  * while a longer response streams, and corrects it at the end.
  */
 export class Metering implements Meter, Charges {
+  pendingBilling: Promise<void> | undefined = undefined;
   /** The evaluation that has allowed the request. It is undefined until {@link follow}. */
   #evaluation: Evaluation | undefined = undefined;
   /** The estimates behind the demands of this request. */
@@ -151,6 +152,10 @@ export class Metering implements Meter, Charges {
     return this.#evaluation;
   }
 
+  get billed(): Charges['billed'] {
+    return this.#followed.billed;
+  }
+
   get meter(): Meter {
     return this;
   }
@@ -196,7 +201,11 @@ export class Metering implements Meter, Charges {
   end(): Buffer | undefined {
     const all = [...this.#open];
     this.#open.clear();
+    const billing = Promise.withResolvers<void>();
+    this.pendingBilling = billing.promise;
     const close = (): void => {
+      this.pendingBilling = undefined;
+      billing.resolve();
       for (const open of all) this.#close(open, true);
     };
     if (this.#amounts === undefined) close();

@@ -28,6 +28,13 @@ export function redisKeys(prefix: string) {
     recordIds: `${prefix}:{fleet}:record-ids`,
     /** Sorted set of keys by the units that they have used in one period. */
     usage: (name: string) => `${prefix}:{fleet}:usage:${name}`,
+    /** Sorted set of the periods that have usage, by their expiry. */
+    usagePeriods: `${prefix}:{fleet}:usage-periods`,
+    /** The next four keys show whether usage was lost, see `usage_watch.lua`. */
+    usageProcesses: `${prefix}:{fleet}:usage-processes`,
+    usageLosses: `${prefix}:{fleet}:usage-losses`,
+    usageSince: `${prefix}:{fleet}:usage-since`,
+    usageServer: `${prefix}:{fleet}:usage-server`,
     /** The busiest keys of a limit on one instance. */
     top: (limit: string, instance: string) => `${prefix}:{fleet}:top:${instance}:${limit}`,
     /** Key of the test counter for probes. Different numbers result in different slots. */

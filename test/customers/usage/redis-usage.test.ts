@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
@@ -13,9 +14,10 @@ import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
+const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
 
 function redis() {
-  const clock = new VirtualClock();
+  const clock = new VirtualClock(1_700_000_000_000);
   const data = new RedisData(() => clock.now());
   /** Of each call: whether it arrives, and whether its reply does. */
   let fate: () => 'lost' | 'no reply' | undefined = () => undefined;
@@ -34,14 +36,18 @@ function redis() {
     fail: (next: typeof fate) => {
       fate = next;
     },
-    start: (instance: string) =>
-      new RedisUsage({
+    start(instance: string) {
+      const usage = new RedisUsage({
         logger: silentLogger,
+        telemetry: silentTelemetry,
         clock,
         runner: runner as ScriptRunner,
         keys: redisKeys('team'),
         instance,
-      }),
+      });
+      usage.start();
+      return usage;
+    },
     async pass(seconds: number) {
       for (let i = 0; i < seconds; i++) {
         clock.advance(1_000);
@@ -51,49 +57,57 @@ function redis() {
   };
 }
 
-test('each unit counts once, whatever happens to calls, processes and data', async () => {
-  for (const seed of randomSeeds(100)) {
-    const [random, network] = [seededRandom(seed), seededRandom(seed)];
-    const pick = (count: number): number => random.below(count);
-    const { data, fail, start, pass } = redis();
-    const processes = [0, 1, 2].map((i) => start(`p${i}`));
-    const expected = new Map<string, number>();
-    for (let step = 0; step < 40; step++) {
-      const key = `key-${pick(4)}`;
-      const units = 1 + pick(9);
-      processes[pick(3)]?.add(TOTAL, key, units);
-      expected.set(key, (expected.get(key) ?? 0) + units);
-      const event = pick(12);
-      if (event < 4) await pass(pick(4));
-      else if (event === 4)
-        fail(
-          () =>
-            (['lost', 'no reply', undefined, undefined, undefined, undefined] as const)[
-              network.below(6)
-            ],
-        );
-      else if (event === 5) {
-        const i = pick(3);
-        fail(() => undefined);
-        await processes[i]?.stop();
-        processes[i] = start(`p${i}.${step}`);
-      } else if (event === 6) {
-        // All have copied what others have added, and no call is in doubt.
-        fail(() => undefined);
-        await pass(70);
-        data.delete();
-        // A process that stops before the others have restored their copies could lose its last
-        // units.
-        await pass(2);
-      }
+/** Plays random failures of calls, processes and data, and then reads the usage. */
+async function play(seed: number) {
+  const fates = ['lost', 'no reply', undefined, undefined, undefined, undefined] as const;
+  const random = seededRandom(seed);
+  const { data, clock, fail, start, pass } = redis();
+  const processes = [0, 1, 2].map((i) => start(`p${i}`));
+  const expected = new Map<string, number>();
+  // Only the units of ended processes can be lost.
+  const hasRestarts = random.below(3) > 0;
+  const hasLosses = random.below(3) > 0;
+  const restartEvent = hasRestarts ? 5 : undefined;
+  const [flushEvent, rollbackEvent] = hasLosses ? [6, 7] : [];
+  await pass(2);
+
+  for (let step = 0; step < 40; step++) {
+    const key = `key-${random.below(4)}`;
+    const units = 1 + random.below(9);
+    processes[random.below(3)]?.add(TOTAL, key, units);
+    expected.set(key, (expected.get(key) ?? 0) + units);
+
+    const event = random.below(12);
+    if (event < 4) await pass(random.below(4));
+    else if (event === 4) fail(() => fates[random.below(fates.length)]);
+    else if (event === restartEvent) {
+      const i = random.below(3);
+      fail(() => undefined);
+      await pass(1);
+      await processes[i]?.stop();
+      processes[i] = start(`p${i}.${step}`);
+      await pass(1);
+    } else if (event === flushEvent) data.delete();
+    else if (event === rollbackEvent) data.undoSince(clock.now() - random.below(5_000));
+  }
+  fail(() => undefined);
+  await pass(5);
+
+  const reader = start('reader');
+  const found = await reader.read(TOTAL);
+  const isMarked = (await reader.completeness()).incompleteSince(TOTAL, PERIOD) !== undefined;
+  return { expected, found, isMarked, hasLosses, hasRestarts };
+}
+
+test('each unit counts once, or less in a period that is marked as incomplete', async () => {
+  for (const seed of randomSeeds(200)) {
+    const { expected, found, isMarked, hasLosses, hasRestarts } = await play(seed);
+    assert.ok(hasLosses || !isMarked, `seed ${seed}`);
+    for (const [key, units] of expected) {
+      const counted = found.get(key) ?? 0;
+      const mayBeLower = isMarked && hasRestarts;
+      assert.ok(mayBeLower ? counted <= units : counted === units, `seed ${seed}`);
     }
-    fail(() => undefined);
-    await pass(10);
-    assert.deepEqual(
-      new Map([...(await start('reader').read(TOTAL))].sort()),
-      new Map([...expected].sort()),
-      `seed ${seed}`,
-    );
   }
 });
 
@@ -105,29 +119,42 @@ test('no key is missing if some are used while all are read', async () => {
   let calls = 0;
   fail(() => {
     calls++;
-    if (calls === 2)
-      data.run(loadScript('usage_add'), [redisKeys('team').usage(TOTAL)], ['b', 0, 'key-0', 9_000]);
+    if (calls === 2) {
+      const keys = redisKeys('team');
+      const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses];
+      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, 'key-0', 9_000]);
+    }
     return undefined;
   });
   assert.deepEqual([...(await start('reader').read(TOTAL)).keys()].sort(), ids.sort());
 });
 
-test('an instance restores the usage of ended instances, also of the last period', async () => {
-  const { data, start, pass } = redis();
-  const last = 'monthly:1697000000-1699000000';
-  const first = start('first');
-  for (let i = 0; i < 1_200; i++) first.add(last, `key-${i}`, 1 + (i % 7));
+test('an evicted period is incomplete, whether it is read or written next', async () => {
+  for (const isWritten of [false, true]) {
+    const { data, start } = redis();
+    const first = start('first');
+    first.add(TOTAL, 'key', 5);
+    await first.stop();
+    data.delete(TOTAL);
+
+    const second = start('second');
+    if (isWritten) second.add(TOTAL, 'key', 1);
+    await second.stop();
+    await second.read(TOTAL);
+    assert.notEqual((await second.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+  }
+});
+
+test('a rollback marks neither earlier nor later periods', async () => {
+  const { data, clock, start, pass } = redis();
+  const usage = start('idle');
   await pass(5);
-  await first.stop();
-  const second = start('second');
-  second.add(TOTAL, 'key', 1);
-  await pass(5);
-  data.delete();
-  await pass(5);
-  const found = await second.read(last);
-  assert.equal(found.size, 1_200);
-  assert.equal(found.get('key-6'), 7);
-  assert.ok([...found.values()].slice(-200).every((units) => units < 3));
+  data.undoSince(clock.now() - 2_000);
+  const completeness = await usage.completeness();
+  const marks = [{ start: 0, end: PERIOD.start }, PERIOD, { start: PERIOD.end, end: Infinity }].map(
+    (period) => completeness.incompleteSince('any', period),
+  );
+  assert.deepEqual(marks, [undefined, clock.now(), undefined]);
 });
 
 test('a million invented keys neither fill the memory nor hide the usage of others', async () => {
@@ -139,6 +166,7 @@ test('a million invented keys neither fill the memory nor hide the usage of othe
   };
   const usage = new RedisUsage({
     logger: silentLogger,
+    telemetry: silentTelemetry,
     clock: new VirtualClock(),
     runner: runner as unknown as ScriptRunner,
     keys: redisKeys('team'),

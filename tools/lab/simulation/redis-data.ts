@@ -95,6 +95,7 @@ export class RedisData {
         String(Math.floor((now % 1_000) * 1_000)),
       ];
     }
+    if (name === 'INFO') return { $err: 'ERR the simulated Redis has no INFO' };
     if (name === 'MGET') {
       const values = args.map((each) => this.#read(String(each))?.value);
       return [undefined, ...values.map((value) => (typeof value === 'string' ? value : false))];
