@@ -65,6 +65,7 @@ const EFFECTS: Readonly<Record<Disturbance['do'], 'none' | 'unavailable' | 'loss
   'set clock': 'none',
   read: 'none',
   reset: 'none',
+  block: 'none',
   reload: 'none',
   'etcd hangs': 'none',
   pause: 'unavailable',

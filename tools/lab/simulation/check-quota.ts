@@ -47,7 +47,8 @@ export function checkQuota(history: History, played: PlayedHistory): readonly st
 /** Returns the failure of a history. A shortened history may have none. */
 function failureOf({ events }: History): Failure {
   for (const event of events) {
-    if (event.do === 'request' || event.do === 'read' || event.do === 'reset') continue;
+    const isOfRedis = 'node' in event;
+    if (!isOfRedis) continue;
     const to = event.at + ('ms' in event ? event.ms : 0) + RECOVERY_MS;
     return { from: event.at - TRANSIT_MS, to, isLoss: losesData(event) };
   }
@@ -181,7 +182,9 @@ class Books {
   #boundsOf(request: PlayedRequest, at: number): Bounds {
     const { cost, units, sentAt, settledAt, fallbacks } = request;
     const highest = Math.max(cost, units);
-    if (isUnanswered(request)) return { least: 0, most: isAllowed(request) ? highest : cost };
+    // If the connection breaks before the timeout, Redis may charge the check, and then the units
+    // that the instance has allowed alone.
+    if (isUnanswered(request)) return { least: 0, most: cost + (isAllowed(request) ? highest : 0) };
     if (!isAllowed(request)) return { least: 0, most: 0 };
 
     // A restore raises a counter to what an instance knows, which absorbs the charges before it.

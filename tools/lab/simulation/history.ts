@@ -76,12 +76,19 @@ export type Disturbance = { readonly at: number } & (
       readonly losesData: boolean;
     }
   | { readonly do: 'redis hangs'; readonly node: number; readonly ms: number }
-  /** A replica takes over that has not received the last `lag` milliseconds. */
+  /** A replica takes over, or Redis restarts from a snapshot, without the last `lag` ms. */
   | { readonly do: 'failover'; readonly node: number; readonly ms: number; readonly lag: number }
   | { readonly do: 'evict'; readonly node: number; readonly client: number }
   | { readonly do: 'flush'; readonly node: number }
   | { readonly do: 'set redis clock'; readonly node: number; readonly by: number }
   | { readonly do: 'reset'; readonly on: number; readonly limit: string; readonly client: number }
+  /** An operator blocks a client for a reason, or lifts the block if there is no reason. */
+  | {
+      readonly do: 'block';
+      readonly on: number;
+      readonly client: number;
+      readonly reason: string | undefined;
+    }
   | { readonly do: 'reload'; readonly limits: Limits }
   /** An operator reads the counters. */
   | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }

@@ -122,6 +122,20 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     original: 'return ends_at + GRACE_MS - now',
     replacement: 'return GRACE_MS',
   },
+  {
+    name: 'records-not-restored',
+    effect: 'records that Redis has lost are not written back',
+    file: 'src/customers/records/redis-record-store.ts',
+    original: 'await this.#write(this.replica.versions());',
+    replacement: '',
+  },
+  {
+    name: 'unblock-ignored',
+    effect: 'a block that was lifted still applies',
+    file: 'src/customers/records/records.ts',
+    original: 'if (value === null) map.delete(key);',
+    replacement: 'if (value === null) return;',
+  },
 ];
 
 /**

@@ -2,6 +2,7 @@
 import type { Config } from '../../../src/config/config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { reasonOf } from '../../../src/core/errors.ts';
+import type { ClientRecordId } from '../../../src/customers/records/record.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
@@ -43,11 +44,21 @@ export interface PlayedAction {
   /** For reads. */
   counters?: readonly KeyCounterView[] | undefined;
 }
+/** A block that an operator has set or lifted. */
+export interface PlayedBlock {
+  readonly client: number;
+  readonly reason: string | undefined;
+  /** Whether the operator was told that the change is stored. */
+  isConfirmed: boolean;
+}
 /** What was observed while a history was played. */
 export interface PlayedHistory {
   readonly requests: readonly PlayedRequest[];
   readonly reads: readonly PlayedAction[];
   readonly resets: readonly PlayedAction[];
+  readonly blocks: readonly PlayedBlock[];
+  /** The last process of each instance, with what it had in memory at the end. */
+  readonly instances: readonly Instance[];
   /** Each configuration with the time of its activation. */
   readonly configs: readonly { readonly from: number; readonly config: Config }[];
   readonly problems: ReadonlySet<string>;
@@ -65,6 +76,11 @@ const loading = loadSharing(configOf({ instances: 1, nodes: 1 }, {}), false, sys
 /** The address of a client. */
 export function addressOf(client: number): string {
   return `10.0.0.${client + 1}`;
+}
+
+/** The record that blocks a client. */
+export function recordOf(client: number): ClientRecordId<'block'> {
+  return { kind: 'block', client: `ip=${addressOf(client)}` };
 }
 
 /**
@@ -97,6 +113,7 @@ class Player {
   readonly #requests: PlayedRequest[] = [];
   readonly #reads: PlayedAction[] = [];
   readonly #resets: PlayedAction[] = [];
+  readonly #blocks: PlayedBlock[] = [];
   readonly #configs: { from: number; config: Config }[];
   #started = 0;
 
@@ -132,6 +149,8 @@ class Player {
       requests: this.#requests,
       reads: this.#reads,
       resets: this.#resets,
+      blocks: this.#blocks,
+      instances: this.#instances,
       configs: this.#configs,
       problems,
       network: this.#peers?.network,
@@ -309,6 +328,9 @@ class Player {
       case 'reload':
         this.#reload(event.limits);
         break;
+      case 'block':
+        instance?.clock.receive(() => this.#block(event, instance));
+        break;
       case 'read':
       case 'reset':
         if (instance?.isReady === true)
@@ -342,6 +364,18 @@ class Player {
     const config = configOf(this.#history, limits);
     this.#configs.push({ from: this.#now, config });
     for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
+  }
+
+  #block({ client, reason }: Extract<Disturbance, { do: 'block' }>, instance: Instance): void {
+    const block: PlayedBlock = { client, reason, isConfirmed: false };
+    this.#blocks.push(block);
+
+    const value = reason === undefined ? null : { reason };
+    const confirm = (): void => {
+      block.isConfirmed = true;
+    };
+    // Fails if Redis is unavailable.
+    instance.limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => {});
   }
 
   #useAdmin(

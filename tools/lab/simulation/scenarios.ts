@@ -6,6 +6,7 @@ import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
 import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
+import { checkRecords, drawRecords } from './records-scenario.ts';
 
 /** A way to draw histories, and to judge them. */
 export interface Scenario {
@@ -27,5 +28,6 @@ export interface SeedsReport {
 /** The scenarios in the order in which a seed plays them. */
 export const SCENARIOS: readonly Scenario[] = [
   { name: 'quotas', draw: drawQuota, check: checkQuota },
+  { name: 'records', draw: drawRecords, check: checkRecords },
   { name: 'rates', draw: drawHistory, check: checkHistory },
 ];

@@ -1,0 +1,67 @@
+/**
+ * Draws and checks histories in which operators change records through any instance, while Redis
+ * fails and loses data. In the end, all instances must have the last change of each record.
+ */
+import type { DrawOptions } from './draw-history.ts';
+import { diceOf } from './draw-history.ts';
+import { DELAYS, drawFailure, isUnrestricted } from './draw-quota.ts';
+import type { History, HistoryEvent } from './history.ts';
+import type { PlayedHistory } from './play-history.ts';
+import { recordOf } from './play-history.ts';
+
+const START_MS = 1_000;
+const CLIENTS = 4;
+/** A change begins after the one before has ended, so that their order is certain. */
+const MIN_PAUSE_MS = 300;
+const MAX_PAUSE_MS = 2_000;
+/** Changes continue for up to this long after the failure. */
+const AFTERMATH_MS = 4_000;
+/** In this time, the instances write back what Redis has lost, one instance after another. */
+const CONVERGENCE_MS = 30_000;
+
+/** Draws a history. Returns undefined if the options ask for particular limits or failures. */
+export function drawRecords(seed: number, options: DrawOptions = {}): History | undefined {
+  if (!isUnrestricted(options)) return undefined;
+
+  const dice = diceOf(seed);
+  const { between, chance } = dice;
+  const instances = between(2, 3);
+  const failure = drawFailure(dice, instances, [500, 3_000, 10_000]);
+  const end = failure.at + ('ms' in failure ? failure.ms : 0) + between(0, AFTERMATH_MS);
+
+  const events: HistoryEvent[] = [failure];
+  for (let at = START_MS; at < end; at += between(MIN_PAUSE_MS, MAX_PAUSE_MS)) {
+    const on = between(0, instances - 1);
+    const client = between(0, CLIENTS - 1);
+    events.push({ at, do: 'block', on, client, reason: chance(0.3) ? undefined : `at ${at}` });
+  }
+  events.sort((a, b) => a.at - b.at);
+
+  const limits = { a: { rate: '10/1m' } };
+  return { seed, instances, nodes: 1, delays: DELAYS, limits, events, restMs: CONVERGENCE_MS };
+}
+
+/** Returns the violated guarantees, one sentence for each. */
+export function checkRecords(_history: History, played: PlayedHistory): readonly string[] {
+  const violations = [...played.problems];
+  for (const [client, changes] of Map.groupBy(played.blocks, (block) => block.client)) {
+    const reasons = new Set(
+      played.instances.map(({ limiter }) => {
+        return limiter.records.ofClient('block', recordOf(client).client)?.reason;
+      }),
+    );
+    const found = [...reasons].map((reason) => reason ?? 'none').join(' and ');
+
+    // A change that has failed may still have reached Redis, even after later changes.
+    const possible = new Set([
+      changes.findLast(({ isConfirmed }) => isConfirmed)?.reason,
+      ...changes.filter(({ isConfirmed }) => !isConfirmed).map(({ reason }) => reason),
+    ]);
+    if (reasons.size > 1) {
+      violations.push(`the instances disagree on the block of client ${client}: ${found}`);
+    } else if (![...reasons].every((reason) => possible.has(reason))) {
+      violations.push(`the last change of the block of client ${client} is lost: ${found}`);
+    }
+  }
+  return violations;
+}
