@@ -494,6 +494,41 @@ describe('counters of a file', () => {
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
+  for (const survivor of [0, 1, 2]) {
+    it(`are used after all instances except number ${survivor} have crashed`, async () => {
+      const { fleet, instances } = await started(3);
+      const crashed = instances.filter((_, number) => number !== survivor);
+      const files = crashed.map((instance) => ({ instance, saved: save(instance) }));
+      await fleet.run(1_000);
+      for (const { machine } of crashed) machine.crash();
+      await fleet.run(12_000);
+
+      for (const { instance, saved } of files) {
+        await fleet.start(instance);
+        await fleet.wait(instance.holdings?.offer(...saved) ?? Promise.resolve());
+      }
+      assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
+    });
+  }
+
+  for (const downMs of [0, 12_000]) {
+    it(`do not undo a reset if one instance crashes for ${downMs} ms`, async () => {
+      const { fleet, instances } = await started(3);
+      const [crashed] = instances as [Leader];
+      const saved = save(crashed);
+      for (const [partition, [holder]] of fleet.holders().entries()) {
+        holder?.ledger?.reset(COUNTERS[partition] as string);
+      }
+      await fleet.run(1_000);
+      crashed.machine.crash();
+      await fleet.run(downMs);
+
+      await fleet.start(crashed);
+      await fleet.wait(crashed.holdings?.offer(...saved) ?? Promise.resolve());
+      assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
+    });
+  }
+
   it('are ignored if other instances have newer ones', async () => {
     const { fleet, instances } = await started(2);
     const [x, y] = instances as [Leader, Leader];
