@@ -1,6 +1,17 @@
 /** The events that all parts of Sluice report for metrics, logs and traces. */
 import type { FailurePolicy, LeaderSharingName, ReplicatedSharing, SharingName } from './types.ts';
 
+/** Why a charge in a store may be wrong. docs/guarantees.md explains each reason. */
+export const UNCERTAIN_CHARGE_REASONS = [
+  'no_reply',
+  'queue_full',
+  'data_lost',
+  'shutdown',
+] as const;
+
+/** One of {@link UNCERTAIN_CHARGE_REASONS}. */
+export type UncertainChargeReason = (typeof UNCERTAIN_CHARGE_REASONS)[number];
+
 /** Receives events from all parts of Sluice. Implementations must be fast and must not throw. */
 export interface Telemetry {
   requestFinished(event: RequestEvent): void;
@@ -33,6 +44,8 @@ export interface Telemetry {
   counterRestored(): void;
   /** Usage for invoices may have been lost, and was marked as incomplete. */
   usageLost(): void;
+  /** This many charges in a store may differ from what their requests have used. */
+  uncertainCharges(reason: UncertainChargeReason, count: number): void;
   connectionClosed(reason: ConnectionCloseReason): void;
   /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
@@ -62,6 +75,7 @@ export const silentTelemetry: Telemetry = {
   evicted() {},
   counterRestored() {},
   usageLost() {},
+  uncertainCharges() {},
   connectionClosed() {},
   upstreamEjected() {},
   upstreamRetry() {},

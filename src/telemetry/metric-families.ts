@@ -150,6 +150,11 @@ export function createFamilies() {
       'Total number of times that usage for invoices was marked as incomplete.',
       [],
     ),
+    uncertainCharges: new CounterFamily(
+      'sluice_uncertain_charges_total',
+      'Total number of charges in Redis or at a leader that may differ from what was used.',
+      ['reason'],
+    ),
     peerMessages: new CounterFamily(
       'sluice_peer_messages_total',
       'Total number of messages to and from peers, by sharing strategy; membership: ' +

@@ -11,7 +11,9 @@ import type {
   StoreErrorKind,
   Telemetry,
   TraceSpansResult,
+  UncertainChargeReason,
 } from '../core/telemetry.ts';
+import { UNCERTAIN_CHARGE_REASONS } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
 import type { AccessLog } from './access-log.ts';
 import { LimitSeries, RouteSeries, SeriesByName, UpstreamSeries } from './declared-series.ts';
@@ -298,6 +300,10 @@ export class Metrics implements Telemetry {
     this.#families.restored.series().add(1);
   }
 
+  uncertainCharges(reason: UncertainChargeReason, count: number): void {
+    this.#families.uncertainCharges.series(reason).add(count);
+  }
+
   connectionClosed(reason: ConnectionCloseReason): void {
     this.#families.connectionsClosed.series(reason).add(1);
   }
@@ -359,6 +365,7 @@ function declareFixedLabels(families: Families): void {
       families.connectionsClosed,
       ['pipelining', 'client_limit', 'total_limit', 'memory', 'flood', 'tls'],
     ],
+    [families.uncertainCharges, UNCERTAIN_CHARGE_REASONS],
     [families.configReloads, ['success', 'failure', 'unchanged']],
     [families.traceSpans, ['exported', 'dropped', 'failed']],
   ] as const;

@@ -46,6 +46,12 @@ const STOPPED: Answer = {
   reason: 'the instance that decided on this key has stopped',
 };
 
+/** The peer may have executed the call, and copied the result to the next leader. */
+export const STOPPED_DURING_CALL = {
+  result: 'failed',
+  reason: 'the instance that decided on this key has stopped before it replied',
+} as const;
+
 /**
  * All calls and answers of one turn of the event loop to one peer are one message, if they fit:
  * `[incarnation, calls, answers]`. The incarnation names the process that the message is meant for,
@@ -105,7 +111,7 @@ export class PeerCalls {
         });
         void verify(address).then(() => {
           const hasStopped = this.#peerAt(address)?.incarnation !== to.incarnation;
-          if (hasStopped) this.#pending.get(serial)?.(STOPPED);
+          if (hasStopped) this.#pending.get(serial)?.(STOPPED_DURING_CALL);
         });
       });
 

@@ -17,7 +17,7 @@ import type {
   Settlement,
 } from '../remote/counter-store.ts';
 import { NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
-import { RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
+import { NoLeaderError, RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import type { Holdings } from './holdings.ts';
 import type { Ledger } from './ledger.ts';
@@ -26,7 +26,7 @@ import { ListReader } from './list-reader.ts';
 import type { Operation } from './operations.ts';
 import { CHECK, operationNamed, PEEK, RESET, RESTORE, SETTLE } from './operations.ts';
 import type { Answer, Call } from './peer-calls.ts';
-import { PeerCalls } from './peer-calls.ts';
+import { PeerCalls, STOPPED_DURING_CALL } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
 
 /** The settings and dependencies of {@link PeerStore}. */
@@ -232,5 +232,6 @@ function partitionFor<Request>(operation: Operation<Request, unknown>, request: 
 
 /** The instance that was asked first is not the cause, so its circuit breaker ignores this. */
 function notCharged(reason: string): StoreError {
-  return new RedirectedError('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
+  const ErrorClass = reason === STOPPED_DURING_CALL.reason ? RedirectedError : NoLeaderError;
+  return new ErrorClass('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
 }

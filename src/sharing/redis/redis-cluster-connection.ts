@@ -15,7 +15,7 @@ import {
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
-import { failureOf, isClosedAfterRedirection, storeError } from './redis-errors.ts';
+import { failureOf, isClosedAfterRedirection, NOT_SENT, storeError } from './redis-errors.ts';
 
 interface NodeAddress {
   readonly host: string;
@@ -191,7 +191,7 @@ export class RedisClusterConnection implements ScriptRunner {
       if (this.#connecting.size > 0) await this.#waitForConnection(slot);
       // Fails here, because ioredis would try another node, which redirects to the unreachable one.
       // The message is that of ioredis, which `storeError` recognizes as a missing connection.
-      if (this.#isGone(slot)) throw new Error('Connection is closed.');
+      if (this.#isGone(slot)) throw new Error(NOT_SENT);
 
       const run = () =>
         runScript(this.#cluster, script, keys, args, this.#sentScripts, this.nodeOf(slot));

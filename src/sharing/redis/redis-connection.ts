@@ -5,6 +5,7 @@ import type { Address } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
+import { NotExecutedError } from '../remote/store-errors.ts';
 import type { ConnectionOptions } from './ioredis-client.ts';
 import {
   ignoreFurtherErrors,
@@ -15,7 +16,7 @@ import {
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
-import { failureOf, isReplyError, storeError } from './redis-errors.ts';
+import { failureOf, isReplyError, NOT_SENT, storeError } from './redis-errors.ts';
 import type { SentinelAddress } from './sentinels.ts';
 import { SWITCH_CHANNEL, sentinelOptions, watchSentinels } from './sentinels.ts';
 
@@ -163,8 +164,13 @@ export class RedisConnection implements ScriptRunner {
     args: readonly (string | number)[],
   ): Promise<unknown> {
     if (this.#unusable !== undefined) {
-      const refused = new StoreError('SLUICE_STORE_REFUSED', `redis: ${this.#unusable.text}`);
+      const refused = new NotExecutedError('SLUICE_STORE_REFUSED', `redis: ${this.#unusable.text}`);
       return Promise.reject(refused);
+    }
+
+    // The error of ioredis would be the same as for a call that was sent before the end.
+    if (this.#redis.status === 'end') {
+      return Promise.reject(storeError(new Error(NOT_SENT), this.#failure));
     }
 
     // A pending call keeps the process alive.

@@ -1,7 +1,7 @@
 /** Turns the errors of ioredis and Redis into messages with a cause and a fix. */
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
-import { RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
+import { NotExecutedError, RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
 
 /** Why a call to Redis failed. */
 export interface RedisFailure {
@@ -87,6 +87,13 @@ const NO_CONNECTION_MESSAGES = [
   'Cluster is ended',
 ];
 
+/** The message with which ioredis rejects a call that it has not written to any connection. */
+export const NOT_SENT = "Stream isn't writeable";
+
+/** The replies with which Redis rejects a script before it has written anything. */
+const REJECTED =
+  /^(?:LOADING|BUSY|CLUSTERDOWN|MASTERDOWN|NOAUTH)\b|\b(?:READONLY|OOM|NOREPLICAS|MISCONF) /;
+
 /** The message of ioredis, followed by the error of the last sentinel. */
 const NO_SENTINEL = /^All sentinels are unreachable\b(?:.*?Last error: (.*))?/;
 
@@ -152,10 +159,20 @@ export function storeError(error: unknown, known: RedisFailure | undefined): Sto
   }
 
   const failure = failureOf(reply === undefined ? error : new Error(reply)) ?? known;
-  const ErrorClass = replyAfterRedirection(error) === undefined ? StoreError : RedirectedError;
+  const ErrorClass = errorClassOf(error);
   return new ErrorClass(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, {
     cause: error,
   });
+}
+
+function errorClassOf(error: unknown): typeof StoreError {
+  if (replyAfterRedirection(error) !== undefined) return RedirectedError;
+
+  const reason = reasonOf(error);
+  const isNotExecuted = isReplyError(error)
+    ? REJECTED.test(reason)
+    : reason.startsWith(NOT_SENT) || reason.startsWith("Cluster isn't ready");
+  return isNotExecuted ? NotExecutedError : StoreError;
 }
 
 function codeOf(error: unknown, failure: RedisFailure | undefined): ErrorCode {

@@ -19,6 +19,7 @@ import type { TimedStore } from './store-errors.ts';
 import { isTimeout, replyInTime } from './store-errors.ts';
 import type { RequestGroup } from './store-node.ts';
 import { StoreNode } from './store-node.ts';
+import { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link RemoteStrategy}. */
 export interface RemoteStrategyOptions extends TimedStore {
@@ -71,6 +72,7 @@ export class RemoteStrategy implements Strategy {
   readonly #options: RemoteStrategyOptions;
   /** The known nodes by name. Failovers and resharding add and remove nodes. */
   readonly #nodes = new Map<string, StoreNode>();
+  readonly #uncertain: UncertainCharges;
   readonly #queue: SettleQueue;
   readonly #accounts: Accounts;
   readonly #permits: Permits;
@@ -102,7 +104,16 @@ export class RemoteStrategy implements Strategy {
 
     const isUsable = (slot: number): boolean => this.#isUsable(slot);
     const timeIn = (slot: number): number => this.#timeIn(slot);
-    this.#queue = new SettleQueue({ clock, store, timeoutMs, isUsable });
+    this.#uncertain = new UncertainCharges({ ...options, section: store.section });
+    this.#queue = new SettleQueue({
+      clock,
+      store,
+      timeoutMs,
+      isUsable,
+      isRecovering: (slot) => this.#repair.isRecovering(slot),
+      checkResets: options.checkResets ?? (async () => {}),
+      uncertain: this.#uncertain,
+    });
     this.#permits = new Permits({
       clock,
       queue: this.#queue,
@@ -133,7 +144,7 @@ export class RemoteStrategy implements Strategy {
       isUsable,
       timeIn,
       checkResets: options.checkResets ?? (async () => {}),
-      onLoss: () => this.#queue.forgetAll(),
+      onLoss: (node) => this.#queue.forgetAll(node),
     });
 
     store.onReconnect((node) => {
@@ -179,6 +190,7 @@ export class RemoteStrategy implements Strategy {
     this.#accounts.close();
     this.#permits.close();
     await waitFor([this.#queue.close(), this.#repair.close()]);
+    this.#queue.abandon();
   }
 
   /**
@@ -436,7 +448,7 @@ export class RemoteStrategy implements Strategy {
 
   #recover(...nodes: readonly string[]): void {
     this.#permits.renewAll();
-    for (const node of nodes) void this.#repair.recover(node);
+    for (const node of nodes) void this.#repair.recover(node).then(() => this.#queue.resume());
   }
 
   /** Runs an operation for an operator. It bypasses batches and circuit breakers. */
@@ -458,6 +470,11 @@ export class RemoteStrategy implements Strategy {
       onReply: (group, reply, sentAt, sentWall) => this.#onReply(group, reply, sentAt, sentWall),
       decideFallback: (checks, error, permits) => this.#decideFallback(checks, error, permits),
       onLate: (checks, fallback, reply) => this.#accounts.observeLate(checks, fallback, reply),
+      onUnanswered: (checks) => {
+        // Every outage leaves a few single units in doubt. A reservation can be much of a quota.
+        const charges = checks.filter(({ policy, cost }) => 'windowMs' in policy && cost > 1);
+        this.#uncertain.report('no_reply', charges.length);
+      },
       probeNumber: () => {
         const probeNumber = this.#probeNumberOn(name);
         if (probeNumber === undefined) this.#removeNode(name);

@@ -22,7 +22,7 @@ export interface RepairOptions extends TimedStore {
   /** Checks whether an operator has reset counters, and discards them from the accounts. */
   readonly checkResets: () => Promise<void>;
   /** Is called when a node has lost all its counters. */
-  readonly onLoss: () => void;
+  readonly onLoss: (node: string) => void;
 }
 
 /**
@@ -163,7 +163,7 @@ export class Repair {
   async #restoreAll(node: string): Promise<void> {
     const { accounts, clock, store, onLoss } = this.#options;
     // The owner drops its waiting corrections, because the restored counters contain them.
-    onLoss();
+    onLoss(node);
 
     for (const part of chunks(accounts.values(), MARKS_PER_TURN)) {
       for (const account of part) {

@@ -1,40 +1,55 @@
 /** Sends refunds, further charges and changes of permits to the store, behind the requests. */
 import type { Timer } from '../../core/clock.ts';
-import type { CounterWithPolicy, Settlement } from './counter-store.ts';
+import type {
+  CounterWithPolicy,
+  PermitSettlement,
+  Settlement,
+  UnitSettlement,
+} from './counter-store.ts';
 import type { TimedStore } from './store-errors.ts';
-import { isTimeout, replyInTime, SlotMovingError } from './store-errors.ts';
+import { isTimeout, replyInTime, SlotMovingError, wasNotExecuted } from './store-errors.ts';
+import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link SettleQueue}. */
 export interface SettleQueueOptions extends TimedStore {
   /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;
+  /** Returns whether the node of the slot is recovering from an outage, and may have lost data. */
+  readonly isRecovering: (slot: number) => boolean;
+  /** Checks whether an operator has reset counters, and has the queue forget them if so. */
+  readonly checkResets: () => Promise<void>;
+  readonly uncertain: UncertainCharges;
 }
 
 const RETRY_MS = 200;
-/** The maximum number of settlements that wait for their node. */
+/** The maximum number of corrections, and of releases, that wait for their node. */
 const MAX_WAITING = 20_000;
-/**
- * A full queue drops its oldest settlements. Their units and permits are used until they expire.
- */
-const DROPPED_AT_ONCE = MAX_WAITING / 10;
 const MAX_PER_BATCH = 256;
 
 /**
  * Corrects charges in the store, and releases and renews permits. The settlements of one turn of
- * the event loop are sent in batches, separately from checks, and no request waits for them. They
- * wait while their node is unavailable. A refund is sent at most once, because a second refund
- * would return units that were never charged.
+ * the event loop are sent in batches, separately from checks, and no request waits for them.
+ *
+ * A correction is a refund or a further charge. It waits while its node is unavailable. The store
+ * executes a refund at most once, because a second refund would return units that were never
+ * charged. So a refund is only sent again if the store has certainly not executed it. Corrections
+ * that are given up are reported as {@link UncertainCharges}.
  */
 export class SettleQueue {
   readonly #options: SettleQueueOptions;
   readonly #retryTimer: Timer;
-  #waiting: Settlement[] = [];
+  /** What is sent at the end of this turn of the event loop, or with the next retry. */
+  #due: Settlement[] = [];
+  /** The corrections that wait for their node, oldest first. */
+  #postponed: UnitSettlement[] = [];
   #isScheduled = false;
+  #isResuming = false;
 
   constructor(options: SettleQueueOptions) {
     this.#options = options;
     this.#retryTimer = options.clock.every(RETRY_MS, () => {
-      if (this.#waiting.length > 0 && !this.#isScheduled) void this.#sendAll();
+      if (this.#due.length > 0 && !this.#isScheduled) void this.#sendDue();
+      void this.resume();
     });
   }
 
@@ -63,47 +78,90 @@ export class SettleQueue {
     this.#add({ kind: 'renew', counter, policy, permit });
   }
 
-  /** Drops the refunds and charges of a counter that the store no longer has. */
+  /** Drops the corrections of a counter that an operator has reset. */
   forget(counter: string): void {
-    this.#waiting = this.#waiting.filter(
-      (settlement) => isAboutPermit(settlement) || settlement.counter !== counter,
+    this.#drop((correction) => correction.counter === counter);
+  }
+
+  /** Drops the corrections of all counters, or of those on one node: their charges may be gone. */
+  forgetAll(node?: string): void {
+    const { store, uncertain } = this.#options;
+    const dropped = this.#drop(
+      ({ counter }) => node === undefined || store.nodeOf(store.slotOf(counter)) === node,
     );
+    uncertain.report('data_lost', dropped);
   }
 
-  /** Drops the refunds and charges of all counters. */
-  forgetAll(): void {
-    this.#waiting = this.#waiting.filter(isAboutPermit);
+  /**
+   * Sends the postponed corrections whose node is available again. They wait until resets and lost
+   * data are known, because a refund of a charge that is gone would return the units of others.
+   */
+  async resume(): Promise<void> {
+    if (this.#isResuming || !this.#postponed.some((correction) => this.#isReady(correction)))
+      return;
+
+    this.#isResuming = true;
+    const areResetsKnown = await replyInTime(this.#options, this.#options.checkResets()).then(
+      () => true,
+      () => false,
+    );
+    this.#isResuming = false;
+    if (!areResetsKnown) return;
+
+    const ready = this.#postponed.filter((correction) => this.#isReady(correction));
+    this.#postponed = this.#postponed.filter((correction) => !this.#isReady(correction));
+    this.#due = [...ready, ...this.#due];
+    await this.#sendDue();
   }
 
-  /** Sends all waiting settlements, and stops. */
+  /** Stops retrying, and sends all that the store can take now. */
   async close(): Promise<void> {
     this.#retryTimer.cancel();
-    await this.#sendAll();
+    await Promise.all([this.#sendDue(), this.resume()]);
+  }
+
+  /** Gives up the corrections that {@link close} could not send. */
+  abandon(): void {
+    const dropped = this.#drop(() => true);
+    this.#options.uncertain.report('shutdown', dropped);
+  }
+
+  #isReady({ counter }: UnitSettlement): boolean {
+    const { store, isUsable, isRecovering } = this.#options;
+    const slot = store.slotOf(counter);
+    return isUsable(slot) && !isRecovering(slot);
+  }
+
+  /** Removes the unsent corrections that match, and returns their number. */
+  #drop(matches: (correction: UnitSettlement) => boolean): number {
+    const countBefore = this.#due.length + this.#postponed.length;
+    this.#due = this.#due.filter((settlement) => !isCorrection(settlement) || !matches(settlement));
+    this.#postponed = this.#postponed.filter((correction) => !matches(correction));
+    return countBefore - this.#due.length - this.#postponed.length;
   }
 
   #add(settlement: Settlement): void {
-    if (this.#waiting.length >= MAX_WAITING) this.#waiting.splice(0, DROPPED_AT_ONCE);
-    this.#waiting.push(settlement);
+    this.#due.push(settlement);
     if (this.#isScheduled) return;
 
     this.#isScheduled = true;
     this.#options.clock.endOfTurn(() => {
       this.#isScheduled = false;
-      void this.#sendAll();
+      void this.#sendDue();
     });
   }
 
-  async #sendAll(): Promise<void> {
+  async #sendDue(): Promise<void> {
     const { store, isUsable } = this.#options;
-    const bySlot = Map.groupBy(this.#waiting, ({ counter }) => store.slotOf(counter));
-    this.#waiting = [];
+    const bySlot = Map.groupBy(this.#due, ({ counter }) => store.slotOf(counter));
+    this.#due = [];
 
     const batches: Promise<void>[] = [];
     store.together(() => {
       for (const [slot, settlements] of bySlot) {
         if (!isUsable(slot)) {
-          // Renewals need not wait: all permits are renewed when their node is available again.
-          this.#waiting.push(...settlements.filter(({ kind }) => kind !== 'renew'));
+          this.#retryReleases(settlements);
+          this.#postpone(settlements.filter(isCorrection));
           continue;
         }
         for (let start = 0; start < settlements.length; start += MAX_PER_BATCH) {
@@ -114,10 +172,11 @@ export class SettleQueue {
     await Promise.all(batches);
   }
 
-  /** Does not report errors, because the checks that go to the same node report them. */
+  /** Does not log errors, because the checks that go to the same node report them. */
   async #send(batch: readonly Settlement[]): Promise<void> {
+    const reply = this.#options.store.settle(batch);
     try {
-      await replyInTime(this.#options, this.#options.store.settle(batch));
+      await replyInTime(this.#options, reply);
     } catch (error) {
       if (error instanceof SlotMovingError) {
         const byCounter = Map.groupBy(batch, ({ counter }) => counter);
@@ -127,17 +186,46 @@ export class SettleQueue {
         }
       }
 
-      const retried = batch.filter((settlement) => isRetried(settlement, error));
-      this.#waiting = retried.concat(this.#waiting).slice(-MAX_WAITING);
+      this.#retryReleases(batch);
+      // After a timeout, the store may still confirm the corrections.
+      reply.catch((failure: unknown) => this.#failed(batch.filter(isCorrection), failure));
     }
+  }
+
+  /** Sends corrections again if the store has not executed them, and otherwise reports them. */
+  #failed(corrections: readonly UnitSettlement[], error: unknown): void {
+    if (wasNotExecuted(error)) {
+      this.#postpone(corrections);
+      return;
+    }
+
+    this.#options.uncertain.report('no_reply', corrections.length);
+    // A counter should rather be too high than too low, so further charges are repeated. After a
+    // timeout they are not, because a silent store usually executes them.
+    if (!isTimeout(error)) this.#postpone(corrections.filter(({ kind }) => kind === 'charge'));
+  }
+
+  /** Keeps as many corrections as there is room for, and reports the others. */
+  #postpone(corrections: readonly UnitSettlement[]): void {
+    const kept = corrections.slice(0, MAX_WAITING - this.#postponed.length);
+    this.#postponed.push(...kept);
+    this.#options.uncertain.report('queue_full', corrections.length - kept.length);
+  }
+
+  /**
+   * A release can be repeated safely. If there is no room for it, its permit expires. Renewals need
+   * no retry: all permits are renewed when their node is available again.
+   */
+  #retryReleases(settlements: readonly Settlement[]): void {
+    const room = Math.max(0, MAX_WAITING - this.#due.length);
+    this.#due.push(...settlements.filter(isRelease).slice(0, room));
   }
 }
 
-function isAboutPermit({ kind }: Settlement): boolean {
-  return kind === 'release' || kind === 'renew';
+function isCorrection(settlement: Settlement): settlement is UnitSettlement {
+  return settlement.kind === 'refund' || settlement.kind === 'charge';
 }
 
-/** A charge is not repeated after a timeout, because the store may still execute the first one. */
-function isRetried({ kind }: Settlement, error: unknown): boolean {
-  return kind === 'release' || (kind === 'charge' && !isTimeout(error));
+function isRelease(settlement: Settlement): settlement is PermitSettlement {
+  return settlement.kind === 'release';
 }

@@ -17,6 +17,12 @@ export class RedirectedError extends StoreError {}
  */
 export class SlotMovingError extends RedirectedError {}
 
+/** The operation was never sent, or the node has rejected it without changing anything. */
+export class NotExecutedError extends StoreError {}
+
+/** No instance has executed the operation, because none leads its counters at the moment. */
+export class NoLeaderError extends RedirectedError {}
+
 /** The node has executed the operation, but its reply is malformed. */
 export class MalformedReplyError extends StoreError {}
 
@@ -50,6 +56,21 @@ export function unexpectedReply(operation: string): StoreError {
 /** Returns whether the node may have executed the operation that failed with this error. */
 export function isTimeout(error: unknown): boolean {
   return error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
+}
+
+/** Returns whether the failed operation has certainly had no effect, so that it can be repeated. */
+export function wasNotExecuted(error: unknown): boolean {
+  return (
+    error instanceof NotExecutedError ||
+    error instanceof NoLeaderError ||
+    error instanceof SlotMovingError
+  );
+}
+
+/** Returns whether the operation may have reached its node, but no reply has arrived. */
+export function isUnanswered(error: unknown): boolean {
+  const isDisconnected = error instanceof StoreError && error.code === 'SLUICE_STORE_CONNECTION';
+  return isTimeout(error) || (isDisconnected && !wasNotExecuted(error));
 }
 
 /** Returns the label under which metrics count the error. */

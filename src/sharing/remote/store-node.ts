@@ -11,6 +11,7 @@ import { CircuitBreaker } from './circuit-breaker.ts';
 import type { CheckGroup, GroupReply } from './counter-store.ts';
 import type { TimedStore } from './store-errors.ts';
 import {
+  isUnanswered,
   kindOf,
   RedirectedError,
   replyInTime,
@@ -47,6 +48,8 @@ export interface StoreNodeOptions extends TimedStore {
   ) => Reservation;
   /** Is called if the node replies after the request has got the `fallback` decision. */
   readonly onLate: (checks: readonly Check[], fallback: Reservation, reply: GroupReply) => void;
+  /** Is called if it will never be known whether the node has charged the checks. */
+  readonly onUnanswered: (checks: readonly Check[]) => void;
   /** Returns the number of a test counter on this node, or undefined if it serves no slot. */
   readonly probeNumber: () => number | undefined;
   /** Is called when the state of the circuit breaker has changed. */
@@ -216,6 +219,11 @@ export class StoreNode {
       this.#errors.reportIfBug(store.section, error);
       const isInTime = this.#deadlines.remove(onTimeout);
       if (isInTime) this.#failed(batch, asStoreError(error), deadline);
+
+      // The fallback decisions of checks that have timed out assume that the node has charged them.
+      if (!isInTime || isUnanswered(error)) {
+        this.#options.onUnanswered(batch.flatMap(({ group }) => group.checks));
+      }
       return;
     }
 

@@ -199,6 +199,7 @@ describe('an unexpected error while a reply is processed', () => {
         throw bug;
       },
       onLate: () => {},
+      onUnanswered: () => {},
       probeNumber: () => undefined,
       onState: () => {},
     });

@@ -1,0 +1,95 @@
+/** Refunds for requests that end while a real Redis is unavailable. */
+import assert from 'node:assert/strict';
+import type { ServerResponse } from 'node:http';
+import { describe, it } from 'node:test';
+import { RECOVERY_MS } from '../../../src/sharing/remote/repair.ts';
+import { logLines, startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import { metric } from '../../support/metrics.ts';
+import { startRedis } from '../../support/redis.ts';
+
+const QUOTA = 100_000;
+const COST = 10;
+const KEEPS_DATA = ['--appendonly', 'yes', '--appendfsync', 'always'];
+
+/** Starts a gateway with one request in flight, whose reservation Redis has charged. */
+async function startRequest(redisArgs: readonly string[]) {
+  const stack = new AsyncDisposableStack();
+  const redis = stack.use(await startRedis({ args: redisArgs }));
+  const arrived = Promise.withResolvers<ServerResponse>();
+  const upstream = stack.use(await startUpstream((_, response) => arrived.resolve(response)));
+  const quota = { key: 'global', rate: `${QUOTA}/1mo`, cost: { response: 'header:x-credits' } };
+  const config = {
+    log: { access: 'off' },
+    redis: { url: redis.url, timeout: '5s' },
+    upstreams: { app: { servers: [upstream.url] } },
+    routes: [{ upstream: 'app', limits: ['quota'] }],
+    limits: { quota: { ...quota, sharing: 'redis' } },
+  };
+  const gateway = stack.use(await startApp(config));
+
+  // In the first moments of a new Redis, an outage counts as a loss of data.
+  await eventually('the first recovery has ended', async () => {
+    const [key = ''] = (await redis.cli('keys', '*recover*')).split('\n');
+    return Date.now() - Math.abs(Number(await redis.cli('get', key))) > RECOVERY_MS;
+  });
+  const reply = request({ port: gateway.port });
+  const response = await arrived.promise;
+
+  return {
+    redis,
+    logged: (text: string): boolean => JSON.stringify(logLines(gateway)).includes(text),
+    uncertain: (): Promise<number> => metric(gateway.adminUrl, /^sluice_uncertain_charges_total/),
+    async endRequest(): Promise<void> {
+      response.writeHead(200, { 'x-credits': COST }).end();
+      await reply;
+    },
+    /** Returns NaN while Redis is unavailable. */
+    async charged(): Promise<number> {
+      const found = await fetch(`${gateway.adminUrl}/v1/limits/quota/keys/global`);
+      const text = await found.text();
+      return QUOTA - Number(/"remaining":(\d+)/.exec(text)?.[1]);
+    },
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
+}
+
+describe('the refund of a reservation', { concurrency: true }, () => {
+  it('is sent when Redis is back with its data', async () => {
+    await using scene = await startRequest(KEEPS_DATA);
+    assert.ok((await scene.charged()) > COST);
+
+    await scene.redis.kill9();
+    await eventually('the outage is noticed', () => scene.logged('redis: connection failed'));
+    await scene.endRequest();
+    await scene.redis.restart();
+
+    await eventually('only the cost is charged', async () => (await scene.charged()) === COST);
+    assert.equal(await scene.uncertain(), 0);
+  });
+
+  it('is dropped and reported when Redis is back without the charge', async () => {
+    await using scene = await startRequest([]);
+
+    await scene.redis.kill9();
+    await eventually('the outage is noticed', () => scene.logged('redis: connection failed'));
+    await scene.endRequest();
+    await scene.redis.restart();
+
+    await eventually('the loss is reported', async () => (await scene.uncertain()) === 1);
+    await eventually('the cost is restored', async () => (await scene.charged()) === COST);
+  });
+
+  it('is reported if it was sent to a Redis that never replies', async () => {
+    await using scene = await startRequest(KEEPS_DATA);
+
+    scene.redis.freeze();
+    await scene.endRequest();
+    assert.equal(await scene.uncertain(), 0);
+    await scene.redis.kill9();
+
+    await eventually('the refund is reported', async () => (await scene.uncertain()) === 1);
+    assert.ok(scene.logged('redis: some counters may be wrong'));
+  });
+});
