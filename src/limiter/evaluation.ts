@@ -183,22 +183,23 @@ export class Evaluation {
         return this.abort(error);
       }
     };
-    return result.then(resume, (error: unknown) => resume(this.#reserveAfterBug(error, rates)));
+    return result.then(resume, (error: unknown) => resume(this.#reserveAfterFailure(error, rates)));
   }
 
   #reserve(strategy: Strategy, rates: readonly AppliedRate[]): Reservation | Promise<Reservation> {
     try {
       return strategy.reserve(rates);
     } catch (error) {
-      return this.#reserveAfterBug(error, rates);
+      return this.#reserveAfterFailure(error, rates);
     }
   }
 
   /**
-   * Decides after an unexpected error in a strategy. With `onFailure: local`, this process counts
-   * on its own: otherwise, a key that causes the error would have no limit.
+   * Decides after an unexpected error in a strategy, or in a worker whose supervisor is silent.
+   * With `onFailure: local`, this process counts on its own: otherwise, a key that causes the error
+   * would have no limit.
    */
-  #reserveAfterBug(error: unknown, rates: readonly AppliedRate[]): Reservation {
+  #reserveAfterFailure(error: unknown, rates: readonly AppliedRate[]): Reservation {
     const { fallback, errors } = this.#context;
     const uncounted = decideWithoutCounters(rates, error);
     if (!uncounted.allowed) return uncounted;

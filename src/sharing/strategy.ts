@@ -93,8 +93,8 @@ export interface Strategy {
   /**
    * Charges all allowed checks of one request, or none if an enforced check is denied. Always
    * decides: while the store or peers are unavailable, by the failure policy of each check. Throws
-   * or rejects only because of a bug; the limiter then decides. Returns synchronously if there is
-   * no I/O.
+   * or rejects only because of a bug, or in a worker whose supervisor is silent; the limiter then
+   * decides. Returns synchronously if there is no I/O.
    */
   reserve(checks: readonly Check[]): Reservation | Promise<Reservation>;
   /**

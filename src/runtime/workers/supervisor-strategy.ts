@@ -8,7 +8,8 @@ import type {
   Reservation,
   Strategy,
 } from '../../sharing/strategy.ts';
-import type { Handlers, Link } from './link.ts';
+import type { Handlers } from './link.ts';
+import type { SupervisorCalls } from './supervisor-calls.ts';
 
 /** A {@link Check}. The policy is a number. `limit` is only sent if units may be leased. */
 type SentCheck = readonly [
@@ -44,7 +45,7 @@ const MAX_POLICIES = 100_000;
  */
 export class SupervisorStrategy implements Strategy {
   readonly sharing: SharingName;
-  readonly #link: Link;
+  readonly #calls: SupervisorCalls;
   /**
    * The number of each policy that the supervisor knows. The size of the map is the next number, so
    * evicting single entries would give two policies one number. The map is only cleared as a whole,
@@ -52,9 +53,9 @@ export class SupervisorStrategy implements Strategy {
    */
   readonly #policies = new Map<Policy, number>();
 
-  constructor(sharing: SharingName, link: Link) {
+  constructor(sharing: SharingName, calls: SupervisorCalls) {
     this.sharing = sharing;
-    this.#link = link;
+    this.#calls = calls;
   }
 
   async start(): Promise<void> {}
@@ -62,16 +63,16 @@ export class SupervisorStrategy implements Strategy {
   async close(): Promise<void> {}
 
   /**
-   * Rejects after an unexpected error in the supervisor, or its end. The limiter then decides
-   * without it.
+   * Rejects if the supervisor does not reply in time, has an unexpected error, or has ended. The
+   * limiter then decides by `onFailure`.
    */
   async reserve(checks: readonly Check[]): Promise<Reservation> {
     if (this.#policies.size > MAX_POLICIES) this.#policies.clear();
     const sent = checks.map((check) => this.#sent(check));
-    const [allowed, ...decisions] = await this.#link.call<SentReservation>(
+    const [allowed, ...decisions] = await this.#calls.call<SentReservation>(
       'reserve',
-      this.sharing,
-      sent,
+      [this.sharing, sent],
+      (late) => this.#undo(checks, sent, late),
     );
     return {
       allowed,
@@ -79,20 +80,38 @@ export class SupervisorStrategy implements Strategy {
     };
   }
 
+  /**
+   * Returns the units and permits of a reservation that has arrived after its request was decided.
+   * The costs are taken from `sent`, because the limiter changes the costs of its checks.
+   */
+  #undo(checks: readonly Check[], sent: readonly SentCheck[], late: SentReservation): void {
+    const [isAllowed, ...decisions] = late;
+    if (!isAllowed) return;
+
+    for (const [index, [, , cost]] of sent.entries()) {
+      const check = checks[index];
+      const sentBack = decisions[index];
+      if (check === undefined || !sentBack) continue;
+
+      const decision = receivedDecision(sentBack);
+      if (decision.allowed) this.settle({ ...check, cost }, decision, 0);
+    }
+  }
+
   /** Corrects a reservation, without waiting. Sends nothing if there is nothing to correct. */
   settle(check: Check, decision: Decision, units: number): void {
     if (units === check.cost && decision.permit === undefined) return;
-    this.#link.notify('settle', this.sharing, this.#sent(check), sentDecision(decision), units);
+    this.#calls.notify('settle', this.sharing, this.#sent(check), sentDecision(decision), units);
   }
 
   /** Reads a counter of the supervisor without charging it. */
   peek(check: Check): Promise<CounterView> {
-    return this.#link.call('peek', this.sharing, this.#sent(check));
+    return this.#calls.call('peek', [this.sharing, this.#sent(check)]);
   }
 
   /** Resets a counter of the supervisor. */
   reset(check: Check): Promise<boolean> {
-    return this.#link.call('reset', this.sharing, this.#sent(check));
+    return this.#calls.call('reset', [this.sharing, this.#sent(check)]);
   }
 
   #sent({ limit, counter, policy, cost, shadow, onFailure, lease }: Check): SentCheck {
@@ -107,7 +126,7 @@ export class SupervisorStrategy implements Strategy {
     if (number === undefined) {
       number = this.#policies.size;
       this.#policies.set(policy, number);
-      this.#link.notify('policy', this.sharing, number, policy);
+      this.#calls.notify('policy', this.sharing, number, policy);
     }
     return number;
   }

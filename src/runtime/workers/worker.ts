@@ -25,6 +25,7 @@ import { DataPlane } from '../data-plane.ts';
 import { warmUp } from '../warm-up.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
+import { SupervisorCalls } from './supervisor-calls.ts';
 import { SupervisorStrategy } from './supervisor-strategy.ts';
 
 /** The program that the supervisor runs. */
@@ -59,6 +60,11 @@ export interface WorkerReport {
 
 const REPORT_MS = 250;
 /**
+ * A worker waits this long for its supervisor, in addition to the time that the supervisor may wait
+ * for a peer. A pause for garbage collection is much shorter, so limits stay exact under load.
+ */
+const SUPERVISOR_TIMEOUT_MS = 1_000;
+/**
  * Maximum number of limits in a report whose busiest keys are included, because each takes about
  * 0.2 ms.
  */
@@ -84,15 +90,22 @@ function run(): void {
   const handlers: Handlers = {
     start: async (settings: WorkerSettings): Promise<Address> => {
       const logs = createLogger({ level: settings.logLevel });
+      const config = receivedConfig(settings.config);
+      const calls = new SupervisorCalls({
+        link,
+        clock: systemClock,
+        logger: logs.logger,
+        timeoutMs: SUPERVISOR_TIMEOUT_MS + (config.peers?.timeoutMs ?? 0),
+      });
       const options = {
         ...settings,
-        config: receivedConfig(settings.config),
+        config,
         ticketKeys: Buffer.from(settings.ticketKeys, 'hex'),
         clock: systemClock,
         random: systemRandom,
         logs,
         supervisorStrategies: new Map(
-          settings.sharings.map((name) => [name, new SupervisorStrategy(name, link)]),
+          settings.sharings.map((name) => [name, new SupervisorStrategy(name, calls)]),
         ),
       };
 

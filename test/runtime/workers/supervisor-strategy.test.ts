@@ -3,10 +3,12 @@ import { readFile } from 'node:fs/promises';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { framesOf, isBug, SluiceError, StoreError } from '../../../src/core/errors.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { SharingName } from '../../../src/core/types.ts';
 import type { Handlers } from '../../../src/runtime/workers/link.ts';
 import { Link } from '../../../src/runtime/workers/link.ts';
+import { SupervisorCalls } from '../../../src/runtime/workers/supervisor-calls.ts';
 import {
   StrategyServer,
   SupervisorStrategy,
@@ -42,12 +44,17 @@ function connect(
   return { worker, messages: () => messages };
 }
 
+function strategyOn(link: Link): SupervisorStrategy {
+  const options = { link, clock: systemClock, logger: silentLogger, timeoutMs: 60_000 };
+  return new SupervisorStrategy('local', new SupervisorCalls(options));
+}
+
 function share(strategy: Strategy): {
   readonly strategy: SupervisorStrategy;
   readonly server: StrategyServer;
 } {
   const server = new StrategyServer(new Map<SharingName, Strategy>([['local', strategy]]));
-  return { strategy: new SupervisorStrategy('local', connect(server.handlers).worker), server };
+  return { strategy: strategyOn(connect(server.handlers).worker), server };
 }
 
 const SLIDING = {
@@ -88,10 +95,7 @@ describe('a strategy of the supervisor', () => {
   it('rejects when the supervisor has ended, so that the limiter decides', async () => {
     const { worker } = connect({});
     worker.close(new Error('exited'));
-    await assert.rejects(
-      new SupervisorStrategy('local', worker).reserve([check(SLIDING)]),
-      /exited/,
-    );
+    await assert.rejects(strategyOn(worker).reserve([check(SLIDING)]), /exited/);
   });
 
   it('releases the permits of a worker that has exited', async () => {

@@ -75,6 +75,36 @@ describe('two workers', { concurrency: 3 }, () => {
     });
   }
 
+  it('apply onFailure while the supervisor is frozen, and return its late charges', async () => {
+    const limits = {
+      rate: { key: 'ip', rate: '1/1h', onFailure: 'deny' },
+      permits: { key: 'ip', algorithm: 'concurrency', max: 1, onFailure: 'deny' },
+      own: { key: 'ip', rate: '1/1h' },
+    };
+    const routes = [
+      { match: { path: '/own' }, upstream: 'shop', limits: ['own'] },
+      { upstream: 'shop', limits: ['rate', 'permits'] },
+    ];
+    await using gateway = await startGateway({ config: config({ limits, routes }) });
+    // One connection stays with one worker.
+    await using connection = await Connection.open(gateway.port);
+    const statusOf = async (path: string): Promise<number> => {
+      connection.write(formatRequest({ port: gateway.port, path }));
+      return (await connection.readReply()).status;
+    };
+
+    process.kill(gateway.pid, 'SIGSTOP');
+    try {
+      assert.equal(await statusOf('/'), 503);
+      assert.deepEqual([await statusOf('/own'), await statusOf('/own')], [200, 429]);
+    } finally {
+      process.kill(gateway.pid, 'SIGCONT');
+    }
+
+    await eventually('the unit and the permit are free', async () => (await statusOf('/')) === 200);
+    assert.equal(await statusOf('/'), 429);
+  });
+
   it('add their processes to valid metrics, also while one of them is frozen', async () => {
     await using gateway = await startGateway({ config: config() });
     const limits = readFileSync(`/proc/${gateway.pid}/limits`, 'utf8');
