@@ -64,6 +64,7 @@ const EFFECTS: Readonly<Record<Disturbance['do'], 'none' | 'unavailable' | 'loss
   stop: 'none',
   'set clock': 'none',
   read: 'none',
+  'read usage': 'none',
   reset: 'none',
   block: 'none',
   reload: 'none',

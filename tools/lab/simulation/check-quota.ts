@@ -4,6 +4,7 @@
  * recovery, each decision and each read must agree with the units that the client has used.
  */
 import assert from 'node:assert/strict';
+import { violationsOfUsage } from './check-usage.ts';
 import { losesData } from './draw-quota.ts';
 import type { History } from './history.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
@@ -33,7 +34,7 @@ const RESET_MS = 1_200;
 
 /** Returns the violated guarantees, one sentence for each. */
 export function checkQuota(history: History, played: PlayedHistory): readonly string[] {
-  const violations = [...played.problems];
+  const violations = [...played.problems, ...violationsOfUsage(played)];
   for (const client of new Set(played.requests.map((request) => request.client))) {
     const books = new Books(history, played, client);
     const found = [books.exceededShare(), books.wrongDecision(), books.wrongRead()];

@@ -43,6 +43,8 @@ const HOUR_MS = 3_600_000;
 /** No request is this close to the end of a period, on which the clocks may disagree. */
 const BOUNDARY_MS = 100;
 const READ_INTERVAL_MS = 1_000;
+/** In this time after the last request, all requests end, and their usage reaches Redis. */
+const LAST_READS_MS = 4_000;
 /** What a request reserves if its real units are only known at its end. */
 const RESERVED_UNITS = 3;
 /** The requests of each client in one phase, as a part of its quota. */
@@ -81,6 +83,9 @@ export function drawQuota(seed: number, options: DrawOptions = {}): History | un
     ...drawAdminCalls(dice, setting, client),
   ]);
 
+  const usageReadAt = failureEnd + AFTERMATH_MS + LAST_READS_MS;
+  const usageRead = { at: usageReadAt, do: 'read usage', on: 0, limit: 'a' } as const;
+
   const limit = { ...period.settings, rate: `${quota}/${period.window}`, cost: 'header:x-cost' };
   return {
     seed,
@@ -89,7 +94,7 @@ export function drawQuota(seed: number, options: DrawOptions = {}): History | un
     delays: DELAYS,
     ...(period.end !== undefined && { epoch: period.end - periodEndsAt, periodEndsAt }),
     limits: { a: limit },
-    events: [failure, ...ofClients].sort((a, b) => a.at - b.at),
+    events: [failure, ...ofClients, usageRead].sort((a, b) => a.at - b.at),
     restMs: 100,
   };
 }
@@ -102,7 +107,8 @@ export function isUnrestricted(options: DrawOptions): boolean {
 
 /** Returns whether Redis has fewer charges after the disturbance than before. */
 export function losesData(event: Disturbance): boolean {
-  return event.do === 'redis crashes' ? event.losesData : event.do === 'flush';
+  if (event.do === 'redis crashes') return event.losesData;
+  return event.do === 'flush' || event.do === 'failover';
 }
 
 /** Draws a failure of a single Redis, or of the network, that lasts for one of the durations. */
@@ -155,7 +161,7 @@ function* drawAdminCalls(
   { instances, failureEnd }: Setting,
   client: number,
 ): Generator<HistoryEvent> {
-  const lastReadAt = failureEnd + AFTERMATH_MS + 3 * READ_INTERVAL_MS;
+  const lastReadAt = failureEnd + AFTERMATH_MS + LAST_READS_MS;
   for (let at = failureEnd; at <= lastReadAt; at += READ_INTERVAL_MS) {
     yield { at, do: 'read', on: between(0, instances - 1), limit: 'a', client };
   }

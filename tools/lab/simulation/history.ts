@@ -90,6 +90,8 @@ export type Disturbance = { readonly at: number } & (
       readonly reason: string | undefined;
     }
   | { readonly do: 'reload'; readonly limits: Limits }
+  /** An operator reads the usage of all periods so far, if the limit has a calendar. */
+  | { readonly do: 'read usage'; readonly on: number; readonly limit: string }
   /** An operator reads the counters. */
   | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }
 );

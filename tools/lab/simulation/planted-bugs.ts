@@ -123,6 +123,13 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     replacement: 'return GRACE_MS',
   },
   {
+    name: 'usage-overwritten',
+    effect: 'the usage of one instance replaces that of the others',
+    file: 'lua/usage_add.lua',
+    original: 'total + tonumber(ARGV[at + 1])',
+    replacement: 'ARGV[at + 1]',
+  },
+  {
     name: 'records-not-restored',
     effect: 'records that Redis has lost are not written back',
     file: 'src/customers/records/redis-record-store.ts',

@@ -1,5 +1,6 @@
 /** Plays a history in virtual time, and records what happened to each request. */
 import type { Config } from '../../../src/config/config.ts';
+import { periodAt } from '../../../src/core/calendar.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { reasonOf } from '../../../src/core/errors.ts';
 import type { ClientRecordId } from '../../../src/customers/records/record.ts';
@@ -7,6 +8,7 @@ import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOf } from './history.ts';
 import { Instance } from './instance.ts';
@@ -51,12 +53,20 @@ export interface PlayedBlock {
   /** Whether the operator was told that the change is stored. */
   isConfirmed: boolean;
 }
+/** The usage for invoices, as an operator has read it. */
+export interface PlayedUsage {
+  /** The units of each key in each period. */
+  readonly rows: readonly (readonly [key: string, units: number])[];
+  /** Whether any of the periods is marked as incomplete. */
+  readonly isIncomplete: boolean;
+}
 /** What was observed while a history was played. */
 export interface PlayedHistory {
   readonly requests: readonly PlayedRequest[];
   readonly reads: readonly PlayedAction[];
   readonly resets: readonly PlayedAction[];
   readonly blocks: readonly PlayedBlock[];
+  readonly usage: PlayedUsage | undefined;
   /** The last process of each instance, with what it had in memory at the end. */
   readonly instances: readonly Instance[];
   /** Each configuration with the time of its activation. */
@@ -115,6 +125,7 @@ class Player {
   readonly #resets: PlayedAction[] = [];
   readonly #blocks: PlayedBlock[] = [];
   readonly #configs: { from: number; config: Config }[];
+  #usage: PlayedUsage | undefined;
   #started = 0;
 
   constructor(history: History, modules: Modules, trace?: (line: string) => void) {
@@ -150,6 +161,7 @@ class Player {
       reads: this.#reads,
       resets: this.#resets,
       blocks: this.#blocks,
+      usage: this.#usage,
       instances: this.#instances,
       configs: this.#configs,
       problems,
@@ -331,6 +343,9 @@ class Player {
       case 'block':
         instance?.clock.receive(() => this.#block(event, instance));
         break;
+      case 'read usage':
+        instance?.clock.receive(() => this.#watch(this.#readUsage(event.limit, instance)));
+        break;
       case 'read':
       case 'reset':
         if (instance?.isReady === true)
@@ -376,6 +391,27 @@ class Player {
     };
     // Fails if Redis is unavailable.
     instance.limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => {});
+  }
+
+  /** Reads the period in which the history began, and the current period. */
+  async #readUsage(name: string, { limiter: { usage } }: Instance): Promise<void> {
+    const limit = this.#configs.at(-1)?.config.limits.get(name);
+    const unit = limit && usageUnitOf(limit);
+    if (limit === undefined || unit === undefined || usage === undefined) return;
+
+    const calendar = { timeZone: 'UTC', firstDay: 1, ...limit.calendar };
+    const now = this.#world.clock.now();
+    const periods = [now - this.#now, now].map((at) => periodAt(at, unit, calendar));
+    const byName = new Map(periods.map((period) => [totalName(name, period), period]));
+    const totals = await Promise.all(byName.keys().map((total) => usage.read(total)));
+    const losses = await usage.completeness();
+
+    this.#usage = {
+      rows: totals.flatMap((total) => [...total]),
+      isIncomplete: [...byName].some(([total, period]) => {
+        return losses.incompleteSince(total, period) !== undefined;
+      }),
+    };
   }
 
   #useAdmin(
