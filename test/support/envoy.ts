@@ -1,4 +1,4 @@
-/** Starts Envoy with its rate limit filter. */
+/** Starts Envoy with its rate limit filter, or as a proxy for Redis. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -33,11 +33,47 @@ export interface Envoy extends AsyncDisposable {
 const TYPES = 'type.googleapis.com/envoy.extensions';
 
 export async function startEnvoy(options: EnvoyOptions): Promise<Envoy> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-envoy-'));
   const ports: number[] = [];
   for (const _ of options.services) ports.push(await freePort());
+  return launch(bootstrap(options, ports), ports);
+}
+
+export interface RedisProxyOptions {
+  readonly port: number;
+  /** The ports of the Redis servers over which the keys are distributed. */
+  readonly shards: readonly number[];
+  readonly followsHashTags: boolean;
+}
+
+/** Starts Envoy with its filter `redis_proxy`. */
+export function startRedisProxy(options: RedisProxyOptions): Promise<Envoy> {
+  const proxy = {
+    '@type': `${TYPES}.filters.network.redis_proxy.v3.RedisProxy`,
+    stat_prefix: 'redis',
+    settings: { op_timeout: '10s', enable_hashtagging: options.followsHashTags },
+    prefix_routes: { catch_all_route: { cluster: 'redis' } },
+  };
+  const listener = {
+    address: address(options.port),
+    filter_chains: [{ filters: [{ name: 'redis', typed_config: proxy }] }],
+  };
+
+  const endpoints = options.shards.map((port) => ({ endpoint: { address: address(port) } }));
+  const shards = {
+    name: 'redis',
+    lb_policy: 'MAGLEV',
+    load_assignment: { cluster_name: 'redis', endpoints: [{ lb_endpoints: endpoints }] },
+  };
+  return launch({ static_resources: { listeners: [listener], clusters: [shards] } }, [
+    options.port,
+  ]);
+}
+
+/** Starts Envoy, and waits until it listens on all `ports`. */
+async function launch(config: object, ports: readonly number[]): Promise<Envoy> {
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-envoy-'));
   const file = join(dir, 'envoy.json');
-  writeFileSync(file, JSON.stringify(bootstrap(options, ports)));
+  writeFileSync(file, JSON.stringify(config));
   const args = ['-c', file, '--concurrency', '1', '--use-dynamic-base-id', '--log-level', 'error'];
   const child = spawnOwned(requireServer('envoy'), args, { stdio: ['ignore', 'ignore', 'pipe'] });
   let log = '';

@@ -21,15 +21,20 @@ const CRC_OF_BYTE = Uint16Array.from({ length: BYTE_MASK + 1 }, (_, byte) => {
   return crc & CRC_MASK;
 });
 
-/**
- * Returns the hash slot of a key. If the key has a hash tag, which is a text between the first `{`
- * and the next `}`, only the tag is hashed. The key must be ASCII, like all keys of Sluice.
- */
+/** Returns the hash slot of a key. The key must be ASCII, like all keys of Sluice. */
 export function hashSlot(key: string): number {
+  return crc16(hashedPartOf(key)) % SLOTS;
+}
+
+/**
+ * Returns the part of a key that selects its shard: its hash tag, which is a text between the first
+ * `{` and the next `}`, or else the whole key.
+ */
+export function hashedPartOf(key: string): string {
   const open = key.indexOf('{');
   const close = open === -1 ? -1 : key.indexOf('}', open + 1);
   const hasTag = close > open + 1;
-  return crc16(hasTag ? key.slice(open + 1, close) : key) % SLOTS;
+  return hasTag ? key.slice(open + 1, close) : key;
 }
 
 function crc16(text: string): number {

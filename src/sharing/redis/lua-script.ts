@@ -94,7 +94,7 @@ function fail(file: string, what: string): never {
 /** Runs scripts on Redis: a single server, a primary with sentinels, or a cluster. */
 export interface ScriptRunner {
   /**
-   * Hash slot of a key; always 0 without a cluster. All keys of a call must be in the same slot.
+   * Slot of a key; always 0 on a single server. All keys of a call must be in the same slot.
    */
   slotOf(key: string): number;
   /**

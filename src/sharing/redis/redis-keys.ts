@@ -39,6 +39,8 @@ export function redisKeys(prefix: string) {
     top: (limit: string, instance: string) => `${prefix}:{fleet}:top:${instance}:${limit}`,
     /** Key of the test counter for probes. Different numbers result in different slots. */
     probe: (n: number) => `${prefix}:probe:${n}`,
+    /** Prefix of the keys that show whether an address has several shards. */
+    shardProbes: `${prefix}:probe:shards:`,
     /** Start of the last recovery of a node. Different numbers result in different slots. */
     recovery: (n: number) => `${prefix}:recovery:${n}`,
   };

@@ -18,6 +18,7 @@ import { PeerRegistry } from './peer-registry.ts';
 import type { RedisAccess } from './redis-access.ts';
 import { RedisClusterConnection } from './redis-cluster-connection.ts';
 import { RedisConnection } from './redis-connection.ts';
+import { RedisEndpoint } from './redis-endpoint.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
@@ -120,10 +121,10 @@ export class RedisSharing {
 /** A connection that reconnects on its own. */
 export type Connection = ScriptRunner & { start(): Promise<void>; close(): void };
 
-/** Creates the connection to a cluster, to the primary of Sentinel, or to a single server. */
+/** Creates the connection to a cluster, to the primary of Sentinel, or to a single address. */
 function connect(
   config: RedisConfig,
-  { clock, logger, instance }: RedisSharingOptions,
+  { clock, logger, random, instance }: RedisSharingOptions,
 ): Connection {
   const { url, cluster, username, password, tls, timeoutMs } = config;
   const common = {
@@ -140,9 +141,15 @@ function connect(
   }
   if (url === undefined)
     return new RedisConnection({ ...common, address: { sentinel: config.sentinel } });
-  return new RedisConnection({
-    ...common,
-    address: { ...url.address, database: url.database ?? 0 },
+
+  const address = { ...url.address, database: url.database ?? 0 };
+  const connection = new RedisConnection({ ...common, address });
+  return new RedisEndpoint({
+    connection,
+    keys: redisKeys(config.keyPrefix),
+    clock,
+    logger,
+    random,
   });
 }
 
