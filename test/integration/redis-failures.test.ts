@@ -1,14 +1,18 @@
 /** A Redis that responds but cannot count: what clients get, and what the instance logs. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
+import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';
 import { logLines, startApp } from '../support/app.ts';
 import { startDelayProxy } from '../support/delay-proxy.ts';
 import { eventually } from '../support/eventually.ts';
+import { freePort } from '../support/free-port.ts';
 import { Connection, formatRequest, request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
 import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
+import { addSlots, startRedis } from '../support/redis.ts';
 import { count, startFleet } from './fleet.ts';
 
 interface LogLine {
@@ -50,6 +54,23 @@ async function statusesUntil(
   return statuses;
 }
 
+/** Like a DNS name: new connections follow `moveTo`, and open ones stay with their server. */
+async function startMovableAddress(firstPort: number) {
+  let targetPort = firstPort;
+  const server = createServer((client) => {
+    pipeline(client, connect(targetPort, '127.0.0.1'), client, () => {});
+  });
+  const port = await freePort();
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  return {
+    url: `redis://127.0.0.1:${port}`,
+    moveTo(newPort: number): void {
+      targetPort = newPort;
+    },
+    [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
+  };
+}
+
 interface Failure {
   readonly name: string;
   readonly args?: readonly string[];
@@ -60,7 +81,7 @@ interface Failure {
 const FAILURES: readonly Failure[] = [
   {
     name: 'a read-only replica',
-    args: ['--replicaof', '127.0.0.1 1'],
+    args: ['--replicaof', '127.0.0.1', '1'],
     reason: /server is a read-only replica \(READONLY\)/,
   },
   {
@@ -71,7 +92,7 @@ const FAILURES: readonly Failure[] = [
   {
     name: 'a node of an incomplete cluster',
     args: ['--cluster-enabled', 'yes'],
-    setUp: (redis) => redis.cli('CLUSTER', 'ADDSLOTSRANGE', '0', '99'),
+    setUp: (redis) => addSlots(redis, 0, 99),
     reason: /CLUSTERDOWN/,
   },
 ];
@@ -111,7 +132,16 @@ describe('Redis responds but cannot count', () => {
     );
     assert.equal((await request({ port: gateway.port })).status, 200);
     await gateway.stop();
-    assert.match(redisLogs(gateway)[0]?.reason ?? '', /not a Redis server|ECONNRESET|EPIPE/);
+    assert.match(redisLogs(gateway)[0]?.reason ?? '', /not a Redis server|closed the connection/);
+  });
+
+  it('a proxy that closes the connection after HELLO: logs the reason', async () => {
+    await using proxy = createServer((client) => client.once('data', () => client.destroy()));
+    const port = await freePort();
+    await once(proxy.listen(port, '127.0.0.1'), 'listening');
+    await using gateway = await startApp(config(`redis://127.0.0.1:${port}`, 'http://127.0.0.1:9'));
+    await gateway.stop();
+    assert.match(redisLogs(gateway)[0]?.reason ?? '', /after HELLO.*twemproxy/);
   });
 });
 
@@ -160,6 +190,19 @@ describe('Redis fails and recovers', () => {
       gateway,
       async () => (await request({ port: gateway.port })).status === 200,
     );
+  });
+
+  it('a managed failover: leaves the demoted server for the new one at its address', async () => {
+    await using old = await startRedis();
+    await using promoted = await startRedis();
+    await using address = await startMovableAddress(old.port);
+    await using upstream = await startUpstream();
+    await using gateway = await startApp(config(address.url, upstream.url));
+    await statusesUntil(gateway, () => true);
+
+    address.moveTo(promoted.port);
+    await old.cli('REPLICAOF', '127.0.0.1', String(promoted.port));
+    await statusesUntil(gateway, async () => (await promoted.cli('KEYS', '*:c:l:*')) !== '');
   });
 
   it('onFailure applies while Redis loads its data', async () => {

@@ -24,6 +24,8 @@ import {
   LLAMA,
   missingServers,
   RATELIMIT,
+  REDIS_6,
+  VALKEY,
 } from './servers.ts';
 
 /**
@@ -64,6 +66,8 @@ export function installServers(names: readonly ServerName[]): readonly ServerNam
       'actionlint',
     ]);
   if (missing.includes('llama-server')) createFolder(LLAMA, installLlama);
+  if (missing.includes('redis-6.2')) createFolder(REDIS_6, fromCondaForge('redis-server=6.2'));
+  if (missing.includes('valkey')) createFolder(VALKEY, fromCondaForge('valkey-server=9.1'));
   if (missing.includes('envoy')) createFolder(ENVOY, installEnvoy);
   if (missing.includes('ratelimit')) createFolder(RATELIMIT, installRatelimit);
   return missingServers(missing);
@@ -107,6 +111,12 @@ function run(
   env: Readonly<Record<string, string>> = {},
 ): boolean {
   return spawnSync(program, args, { env: { ...process.env, ...env } }).status === 0;
+}
+
+/** Returns a function that installs a package of conda-forge in a folder. */
+function fromCondaForge(spec: string): (target: string) => boolean {
+  return (target) =>
+    run('micromamba', ['create', '-y', '-q', '-p', target, '-c', 'conda-forge', spec]);
 }
 
 /** Leaves out 700 MB of kernels for BLAS, which the small model of the tests does not use. */

@@ -3,7 +3,7 @@ import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
 import type { Redis } from './redis.ts';
-import { startRedis } from './redis.ts';
+import { addSlots, REDIS_SERVER, startRedis } from './redis.ts';
 
 export interface RedisClusterOptions {
   /** Default 3. */
@@ -78,11 +78,16 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
   }
 }
 
+/** Redis 6.2 has no option for the port of the cluster bus. */
+const BUS_PORT_OFFSET = 10_000;
+
 async function startNode(options: RedisClusterOptions): Promise<StartedNode> {
   for (let attempt = 1; ; attempt++) {
     const port = await freePort();
-    const busPort = await freePort();
-    const cluster = ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)];
+    const hasFixedBus = REDIS_SERVER === 'redis-6.2';
+    const busPort = hasFixedBus ? port + BUS_PORT_OFFSET : await freePort();
+    const bus = hasFixedBus ? [] : ['--cluster-port', String(busPort)];
+    const cluster = ['--cluster-enabled', 'yes', ...bus];
     const nodeTimeoutMs = options.nodeTimeoutMs ?? (options.replicas === 0 ? 15_000 : 1_500);
     const timeout = ['--cluster-node-timeout', String(nodeTimeoutMs)];
     const quickFailover = [
@@ -109,7 +114,7 @@ async function joinNodes(started: readonly StartedNode[], primaries: number): Pr
       if (i >= primaries) return;
       const from = Math.ceil((i * SLOTS) / primaries);
       const to = Math.ceil(((i + 1) * SLOTS) / primaries) - 1;
-      await redis.cli('CLUSTER', 'ADDSLOTSRANGE', String(from), String(to));
+      await addSlots(redis, from, to);
     }),
   );
   // Each pair, because nodes that hear of each other from a third one take seconds to connect.

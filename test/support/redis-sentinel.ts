@@ -8,7 +8,7 @@ import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
 import type { Redis } from './redis.ts';
-import { startRedis } from './redis.ts';
+import { REDIS_SERVER, startRedis } from './redis.ts';
 import { requireServer } from './servers.ts';
 
 export interface RedisSentinelOptions {
@@ -63,7 +63,7 @@ export async function startRedisSentinel(
     const first = await start(args);
     const replicas = await Promise.all(
       Array.from({ length: options.replicas ?? 1 }, () =>
-        start([...args, '--replicaof', `127.0.0.1 ${first.port}`]),
+        start([...args, '--replicaof', '127.0.0.1', `${first.port}`]),
       ),
     );
     const synced = (replica: Redis): Promise<unknown> =>
@@ -128,7 +128,7 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
       `sentinel failover-timeout ${NAME} 3000`,
     ];
     writeFileSync(file, `${lines.join('\n')}\n`);
-    const child = spawnOwned(requireServer('redis-server'), [file, '--sentinel'], {
+    const child = spawnOwned(requireServer(REDIS_SERVER), [file, '--sentinel'], {
       stdio: 'ignore',
     });
     const sentinel: Sentinel = {
@@ -153,6 +153,9 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
         return (await sentinel.cli('SENTINEL', 'MYID')) !== '';
       });
       if (hasEnded(child)) throw new Error(`the sentinel on port ${port} ended`);
+      // Redis 6.2 does not have SENTINEL DEBUG.
+      if (REDIS_SERVER === 'redis-6.2') return sentinel;
+
       // By default, sentinels exchange state every 2 s and query replicas every 10 s.
       await sentinel.cli(
         'SENTINEL',

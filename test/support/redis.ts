@@ -12,7 +12,8 @@ import { promisify } from 'node:util';
 import type { RedisAccess } from '../../src/sharing/redis/ioredis-client.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
-import { requireServer } from './servers.ts';
+import type { ServerName } from './servers.ts';
+import { isServerName, requireServer } from './servers.ts';
 
 export interface RedisOptions {
   /** Default: a free port. */
@@ -57,6 +58,25 @@ export const NO_CREDENTIALS: RedisAccess = {
   password: undefined,
   tls: undefined,
 };
+
+/** The server that tests start. `SLUICE_TEST_REDIS` selects `redis-6.2` or `valkey` instead. */
+export const REDIS_SERVER = selectedServer();
+
+function selectedServer(): ServerName {
+  const name = process.env['SLUICE_TEST_REDIS'] ?? 'redis-server';
+  if (!isServerName(name))
+    throw new Error(`SLUICE_TEST_REDIS: use redis-6.2 or valkey, not ${name}`);
+  return name;
+}
+
+/** Redis 6.2 always allows DEBUG, and does not know the option. */
+const ALLOW_DEBUG = REDIS_SERVER === 'redis-6.2' ? [] : ['--enable-debug-command', 'local'];
+
+/** Assigns the hash slots from `first` to `last` to a node. Redis 6.2 has no ADDSLOTSRANGE. */
+export async function addSlots(node: Redis, first: number, last: number): Promise<void> {
+  const slots = Array.from({ length: last - first + 1 }, (_, i) => String(first + i));
+  await node.cli('CLUSTER', 'ADDSLOTS', ...slots);
+}
 
 const MAX_ATTEMPTS = 10;
 const READY_WITHIN_MS = 10_000;
@@ -136,7 +156,7 @@ async function launch(
   args: readonly string[],
 ): Promise<ChildProcess | Error> {
   const child = spawnOwned(
-    requireServer('redis-server'),
+    requireServer(REDIS_SERVER),
     [
       '--port',
       String(port),
@@ -148,8 +168,7 @@ async function launch(
       '',
       '--appendonly',
       'no',
-      '--enable-debug-command',
-      'local',
+      ...ALLOW_DEBUG,
       ...args,
     ],
     { stdio: ['ignore', 'pipe', 'pipe'] },

@@ -7,9 +7,13 @@ import { fileURLToPath } from 'node:url';
 interface Server {
   /** None: `install-servers.ts` downloads it, on some platforms. */
   readonly debianPackages: readonly string[];
-  /** Path of the file if it is not a program. */
+  /** Path of the file if it is not a program that is found by its name. */
   readonly file?: string;
 }
+
+/** Folders for other servers than Debian's Redis. They are not searched for `redis-server`. */
+export const REDIS_6 = fileURLToPath(new URL('../../.cache/redis-6.2', import.meta.url));
+export const VALKEY = fileURLToPath(new URL('../../.cache/valkey-9.1', import.meta.url));
 
 const SERVERS = {
   'redis-server': { debianPackages: ['redis-server'] },
@@ -33,6 +37,8 @@ const SERVERS = {
   traefik: { debianPackages: [] },
   actionlint: { debianPackages: [] },
   'llama-server': { debianPackages: [] },
+  'redis-6.2': { debianPackages: [], file: join(REDIS_6, 'bin/redis-server') },
+  valkey: { debianPackages: [], file: join(VALKEY, 'bin/valkey-server') },
   envoy: { debianPackages: [] },
   /** Envoy's rate limit service. */
   ratelimit: { debianPackages: [] },
@@ -145,6 +151,8 @@ const OPTIONAL_SERVERS: readonly ServerName[] = [
   'envoy',
   'ratelimit',
   'actionlint',
+  'redis-6.2',
+  'valkey',
 ];
 
 /** Stands for `npm test`, `npm run test:system` or `npm run test:long`. */
@@ -250,6 +258,10 @@ export function installHint(names: readonly ServerName[]): string {
       'node test/support/install-servers.ts helm, or https://helm.sh/docs/intro/install',
     names.includes('llama-server') &&
       'node test/support/install-servers.ts llama-server, which needs micromamba',
+    names.includes('redis-6.2') &&
+      'node test/support/install-servers.ts redis-6.2, which needs micromamba',
+    names.includes('valkey') &&
+      'node test/support/install-servers.ts valkey, which needs micromamba',
     names.includes('envoy') && 'node test/support/install-servers.ts envoy, which needs pip3',
     names.includes('ratelimit') &&
       'node test/support/install-servers.ts ratelimit, which needs Go 1.25 or newer',

@@ -16,7 +16,7 @@ import {
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
-import { failureOf, isReplyError, NOT_SENT, storeError } from './redis-errors.ts';
+import { failureOf, isReadOnlyError, isReplyError, NOT_SENT, storeError } from './redis-errors.ts';
 import type { SentinelAddress } from './sentinels.ts';
 import { SWITCH_CHANNEL, sentinelOptions, watchSentinels } from './sentinels.ts';
 
@@ -49,6 +49,8 @@ export class RedisConnection implements ScriptRunner {
   #onReconnect: (node: string) => void = () => {};
   #isStarted = false;
   #isClosed = false;
+  /** Whether the server has accepted the connection, and it is neither ready nor has it failed. */
+  #isInHandshake = false;
   /** The cause of the missing connection, if known. */
   #failure: RedisFailure | undefined;
   /** The last error of a connection to a sentinel. */
@@ -81,7 +83,7 @@ export class RedisConnection implements ScriptRunner {
       retryStrategy: reconnectDelay,
       // If the server was demoted to a replica, reconnects to find the new primary. Does not retry
       // the command.
-      reconnectOnError: (error) => error.message.startsWith('READONLY'),
+      reconnectOnError: isReadOnlyError,
     });
     this.#listen(socketTimeout);
   }
@@ -101,6 +103,7 @@ export class RedisConnection implements ScriptRunner {
   #listen(maxSilenceMs: number): void {
     this.#redis.on('connect', () => {
       this.#unusable = undefined;
+      this.#isInHandshake = true;
       this.#watchStream(this.#redis.stream, maxSilenceMs);
     });
     this.#redis.on('reconnecting', () => {
@@ -111,11 +114,15 @@ export class RedisConnection implements ScriptRunner {
 
     ignoreFurtherErrors(this.#redis);
     this.#redis.on('error', (error: unknown) => this.#failed(error));
+    this.#redis.on('close', () => {
+      if (this.#isInHandshake && !this.#isClosed) this.#report(closedInHandshake('no reply'));
+    });
     this.#redis.on('end', () => {
       if (!this.#isClosed) this.#clock.after(RESTART_MS, () => this.#restart());
     });
 
     this.#redis.on('ready', () => {
+      this.#isInHandshake = false;
       this.#sentScripts.clear();
       if (this.#unusable !== undefined) return;
       this.#failure = undefined;
@@ -224,9 +231,16 @@ export class RedisConnection implements ScriptRunner {
   #failed(error: unknown): void {
     const failure = failureOf(error, this.#sentinelError);
     if (failure === undefined) return;
-    this.#failure = failure;
     // ioredis would continue in database 0, which may contain other counters.
     if (isReplyError(error) && error.message.includes('DB index')) this.#unusable = failure;
+
+    const isCutOff = this.#isInHandshake && /EPIPE|ECONNRESET/.test(failure.text);
+    this.#report(isCutOff ? closedInHandshake(failure.text) : failure);
+  }
+
+  #report(failure: RedisFailure): void {
+    this.#isInHandshake = false;
+    this.#failure = failure;
     if (this.#isStarted) this.#log.failed(failure.text);
   }
 }
@@ -235,4 +249,12 @@ export class RedisConnection implements ScriptRunner {
 function endpointOf({ host, port }: Address): Address | { readonly path: string } {
   const path = socketPath(host);
   return path === undefined ? { host, port } : { path };
+}
+
+/** Explains an early close. Its cause is uncertain: a TCP proxy without a server does the same. */
+function closedInHandshake(symptom: string): RedisFailure {
+  const text =
+    `server closed the connection after HELLO (${symptom}): if it is a proxy without this ` +
+    'command, such as twemproxy, connect to Redis directly; otherwise check the server and TLS';
+  return { text, isPermanent: false };
 }

@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
-import { SlotMovingError } from '../remote/store-errors.ts';
+import { NotExecutedError, SlotMovingError } from '../remote/store-errors.ts';
 import { hashedPartOf } from './hash-slot.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisConnection } from './redis-connection.ts';
@@ -27,7 +27,7 @@ const PROBE_ID_BYTES = 8;
 /** 48 bits fit into a number, and two keys of one batch practically never share them. */
 const SLOT_HEX_DIGITS = 12;
 
-const IGNORES_HASH_TAGS = new StoreError(
+const IGNORES_HASH_TAGS = new NotExecutedError(
   'SLUICE_STORE_REFUSED',
   'redis: redis.url has several shards and ignores hash tags, so it cannot be used: ' +
     'enable hash tags in the proxy (Envoy: enable_hashtagging), see docs/redis.md',

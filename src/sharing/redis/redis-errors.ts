@@ -103,7 +103,7 @@ const NO_SENTINEL = /^All sentinels are unreachable\b(?:.*?Last error: (.*))?/;
  *   contain
  */
 export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure | undefined {
-  const reason = reasonOf(error);
+  const reason = withoutScriptPrefix(reasonOf(error));
   if (isNoConnection(reason)) return undefined;
 
   const noSentinel = NO_SENTINEL.exec(reason);
@@ -114,6 +114,22 @@ export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure
     text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason,
     isPermanent: permanent !== undefined,
   };
+}
+
+/** Returns whether a server has rejected a write because it is a replica. */
+export function isReadOnlyError(error: Error): boolean {
+  return withoutScriptPrefix(error.message).startsWith('READONLY');
+}
+
+/**
+ * Redis 6 puts this before the error of a command that a script has called, as in `ERR Error
+ * running script (call to f_…): @user_script:7: @user_script: 7: -READONLY You can't write…`.
+ */
+const SCRIPT_PREFIX =
+  /^ERR Error running script \(.*?\): (?:@user_script: ?\d+: )+-?(?=[A-Z]{3,} )/;
+
+function withoutScriptPrefix(message: string): string {
+  return message.replace(SCRIPT_PREFIX, '');
 }
 
 function isNoConnection(reason: string): boolean {
