@@ -46,6 +46,8 @@ export interface Telemetry {
   usageLost(): void;
   /** This many charges in a store may differ from what their requests have used. */
   uncertainCharges(reason: UncertainChargeReason, count: number): void;
+  /** A node of Redis has lost data, or may have lost data in a restart or a failover. */
+  storeRollback(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
   /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
@@ -76,6 +78,7 @@ export const silentTelemetry: Telemetry = {
   counterRestored() {},
   usageLost() {},
   uncertainCharges() {},
+  storeRollback() {},
   connectionClosed() {},
   upstreamEjected() {},
   upstreamRetry() {},

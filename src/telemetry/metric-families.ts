@@ -140,6 +140,11 @@ export function createFamilies() {
       'Total number of counters evicted because memory was full.',
       ['sharing'],
     ),
+    rollbacks: new CounterFamily(
+      'sluice_store_rollbacks_total',
+      'Total number of times that a node of Redis has lost data, restarted or failed over.',
+      [],
+    ),
     restored: new CounterFamily(
       'sluice_counters_restored_total',
       'Total number of counters that Redis had evicted or lost, and that were restored.',

@@ -296,6 +296,10 @@ export class Metrics implements Telemetry {
     this.#families.usageLosses.series().add(1);
   }
 
+  storeRollback(): void {
+    this.#families.rollbacks.series().add(1);
+  }
+
   counterRestored(): void {
     this.#families.restored.series().add(1);
   }

@@ -158,7 +158,11 @@ describe('Redis fails and recovers', () => {
       'redis: connection failed',
       'redis: circuit breaker open, applying onFailure',
     ];
-    const recoveries = ['redis: connected', 'redis: circuit breaker closed'];
+    const recoveries = [
+      'redis: connected',
+      'redis: circuit breaker closed',
+      'redis: node has lost data; restoring the counters that this instance knows',
+    ];
     await redis.kill9();
     // If Redis were back before the first reconnection attempt, the log would report a failed check
     // instead.

@@ -43,6 +43,8 @@ export function redisKeys(prefix: string) {
     shardProbes: `${prefix}:probe:shards:`,
     /** Start of the last recovery of a node. Different numbers result in different slots. */
     recovery: (n: number) => `${prefix}:recovery:${n}`,
+    /** Sorted set of processes by their last mark on a node. The number selects the slot. */
+    marks: (n: number) => `${prefix}:recovery:marks:${n}`,
   };
 }
 

@@ -18,6 +18,7 @@ import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import { PolicyTable } from './policy-table.ts';
 import type { RedisKeys } from './redis-keys.ts';
+import { RedisMarks } from './redis-marks.ts';
 import { ScriptReply } from './script-reply.ts';
 
 // The operations of `lua/settle.lua`, which uses the same constants.
@@ -35,6 +36,7 @@ export type CounterScripts = Readonly<ReturnType<typeof loadScripts>>;
  */
 export class RedisStore implements CounterStore {
   readonly section = 'redis';
+  readonly marks: RedisMarks;
   readonly #runner: ScriptRunner;
   readonly #keys: RedisKeys;
   readonly #scripts: CounterScripts;
@@ -43,6 +45,7 @@ export class RedisStore implements CounterStore {
   constructor(runner: ScriptRunner, keys: RedisKeys, scripts?: Partial<CounterScripts>) {
     this.#runner = runner;
     this.#keys = keys;
+    this.marks = new RedisMarks(runner, keys);
     this.#scripts = { ...loadScripts(), ...scripts };
   }
 

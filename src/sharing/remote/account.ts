@@ -49,6 +49,8 @@ export class Account implements CounterEntry {
   policy: WindowedPolicy;
   /** The counter after the last reply, with later corrections that the store probably has. */
   state: WindowedState | undefined = undefined;
+  /** When `state` last learned of units, by the clock of the store. */
+  learnedAt = 0;
   /** The last denial by the store, which is repeated for a short time. */
   denial: Denial | undefined = undefined;
   /** The units that the store has charged ahead of demand. */

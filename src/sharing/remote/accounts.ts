@@ -326,6 +326,7 @@ export class Accounts {
     expected: CounterDecision<WindowedState>,
   ): Decision {
     if (expected.allowed) account.state = expected.next;
+    account.learnedAt = at;
     if (leased > 0) this.#options.queue.refund(account, leased, at);
     this.markLost(account);
     this.#options.onLost();
@@ -352,6 +353,7 @@ export class Accounts {
 
     account.policy = policy;
     account.state = state;
+    account.learnedAt = at;
     account.isLost = false;
 
     const storeAheadMs = at - now;
@@ -471,6 +473,7 @@ export class Accounts {
       if (isLate) {
         fallback.sent = algorithm.decide(policy, fallback.sent, units, now, now).next;
         account.state = algorithm.decide(policy, account.state, cost, now, now).next;
+        account.learnedAt = now;
       }
       this.#keepFallback(account, decision.next, now);
     }
@@ -529,6 +532,7 @@ export class Accounts {
     }
     const algorithm = algorithmOf(policy);
     account.state = algorithm.decide(policy, account.state, more, storeTime, decision.at).next;
+    account.learnedAt = storeTime;
     account.keepUntil(now + algorithm.expiresAt(policy, account.state) - storeTime);
     this.#options.queue.charge(check, more, decision.at);
   }
@@ -633,6 +637,11 @@ export class Accounts {
     const now = this.#options.timeIn(slot);
     const units = usedIn(policy, fallback.state, now) - usedIn(policy, fallback.sent, now);
     return Math.max(0, Math.round(units / fallback.instances));
+  }
+
+  /** Returns the account of a counter, if this instance has one. */
+  accountOf(counter: string): Readonly<Account> | undefined {
+    return this.#find(counter);
   }
 
   /** Discards what is known about a counter that an operator has reset. */

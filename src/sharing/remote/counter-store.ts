@@ -19,6 +19,9 @@ export interface CounterStore {
   /** The section of the configuration that describes the store. Messages start with it. */
   readonly section: StoreSection;
 
+  /** Exists if a node can return with an older state of its counters. */
+  readonly marks?: MarkStore;
+
   /** Returns the slot of a counter, which never changes. */
   slotOf(counter: string): number;
 
@@ -57,6 +60,36 @@ export interface CounterStore {
 
   /** Tells the other instances to discard what they know about a counter. */
   announceReset(counter: string): Promise<void>;
+}
+
+/** Keeps a mark for each process on each node. `rollback-watch.ts` explains their purpose. */
+export interface MarkStore {
+  /** Returns where the marks of a node are kept, or undefined if it serves no slot. */
+  placeOn(node: string): number | undefined;
+
+  /** Renews a mark, unless the node has an older mark or another run than it has confirmed. */
+  renew(request: MarkRequest): Promise<MarkReply>;
+}
+
+/** A point in the history of a node. */
+export interface Mark {
+  /** The time by the clock of the node, in Unix milliseconds. It is 0 if there is no mark. */
+  readonly at: number;
+  /** Changes with each start of a server. It is empty if the server does not tell. */
+  readonly run: string;
+}
+
+/** Names the mark of a process, and says what the node has last confirmed. */
+export interface MarkRequest {
+  readonly place: number;
+  readonly process: string;
+  readonly confirmed: Mark;
+}
+
+/** The time of the mark that a node had, and the mark that it has now. */
+export interface MarkReply {
+  readonly foundAt: number;
+  readonly mark: Mark;
 }
 
 /** The section of the configuration that has the settings of a store. */

@@ -14,6 +14,9 @@ import type { CheckGroup, GroupReply, LeaseRequest } from './counter-store.ts';
 import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import { Permits } from './permits.ts';
 import { RECOVERY_MS, Repair } from './repair.ts';
+import { Resets } from './resets.ts';
+import type { Rollback } from './rollback-watch.ts';
+import { RollbackWatch } from './rollback-watch.ts';
 import { SettleQueue } from './settle-queue.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, replyInTime } from './store-errors.ts';
@@ -77,6 +80,8 @@ export class RemoteStrategy implements Strategy {
   readonly #accounts: Accounts;
   readonly #permits: Permits;
   readonly #repair: Repair;
+  readonly #watch: RollbackWatch;
+  readonly #resets: Resets;
   /** Monotonic time of the last reconnect, by node. */
   readonly #reconnectedAt = new Map<string, number>();
   /** How far the wall clock is ahead of the monotonic clock. */
@@ -114,10 +119,11 @@ export class RemoteStrategy implements Strategy {
       checkResets: options.checkResets ?? (async () => {}),
       uncertain: this.#uncertain,
     });
+    const process = `${instance}.${random.hex(4)}`;
     this.#permits = new Permits({
       clock,
       queue: this.#queue,
-      prefix: `${instance}.${random.hex(4)}.`,
+      prefix: `${process}.`,
       liveInstances,
     });
     this.#accounts = new Accounts({
@@ -144,7 +150,27 @@ export class RemoteStrategy implements Strategy {
       isUsable,
       timeIn,
       checkResets: options.checkResets ?? (async () => {}),
+      checkRollback: (node) => this.#watch.check(node),
+      sendCorrections: () => this.#queue.flush(),
       onLoss: (node) => this.#queue.forgetAll(node),
+    });
+    this.#watch = new RollbackWatch({
+      clock,
+      store,
+      timeoutMs,
+      process,
+      nodes: () => this.#nodes.keys(),
+      onRollback: (rollback) => this.#onRollback(rollback),
+    });
+    this.#resets = new Resets({
+      clock,
+      store,
+      timeoutMs,
+      logger: options.logger,
+      accounts: this.#accounts,
+      watch: this.#watch,
+      isEmpty: (node) => this.#repair.join(node).then(({ isLoss, leftMs }) => isLoss && leftMs > 0),
+      timeIn,
     });
 
     store.onReconnect((node) => {
@@ -163,6 +189,7 @@ export class RemoteStrategy implements Strategy {
     await Promise.all(Array.from(this.#nodes, ([name, node]) => this.#startNode(name, node)));
     this.#reportState();
     this.#sweeper = clock.every(SWEEP_MS, () => this.#accounts.sweep());
+    this.#watch.start();
   }
 
   async #startNode(name: string, node: StoreNode): Promise<void> {
@@ -176,13 +203,15 @@ export class RemoteStrategy implements Strategy {
       return;
     }
     // Joining leaves a mark on the node. If it is missing after an outage, the data was lost.
-    await this.#repair.join(name);
+    await Promise.all([this.#repair.join(name), this.#watch.check(name)]);
   }
 
   /** Waits for pending checks, and returns leased units. Each step takes at most one timeout. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#sweeper?.cancel();
+    this.#watch.stop();
+    this.#resets.close();
     const waitFor = (work: readonly Promise<void>[]): Promise<unknown> =>
       replyInTime(this.#options, Promise.all(work)).catch(() => {});
 
@@ -410,18 +439,8 @@ export class RemoteStrategy implements Strategy {
    * @throws StoreError if the store is unavailable
    */
   async reset({ counter }: Check): Promise<boolean> {
-    const { store } = this.#options;
-    const announce = async (): Promise<void> => {
-      await this.#ask(() => store.announceReset(counter));
-      this.#accounts.forget(counter);
-    };
-
-    // The first announcement keeps instances from restoring the counter. The second one removes
-    // the denials that they have received in the meantime.
-    await announce();
-    const existed = await this.#ask(() => store.reset(counter));
-    await announce();
-    return existed;
+    if (this.#isClosed) throw CLOSED;
+    return this.#resets.reset(counter);
   }
 
   /** Discards what is known about counters that an operator has reset, or else about all. */
@@ -444,6 +463,22 @@ export class RemoteStrategy implements Strategy {
   resend(): void {
     this.#permits.renewAll();
     void this.#repair.send();
+  }
+
+  #onRollback(rollback: Rollback): void {
+    const { node, since, isCertain } = rollback;
+    const { logger, telemetry, store } = this.#options;
+    const event = isCertain ? 'has lost data' : 'has restarted or failed over, and may lack data';
+    logger.warn(
+      { node, since: since > 0 ? new Date(since).toISOString() : undefined },
+      `${store.section}: node ${event}; restoring the counters that this instance knows`,
+    );
+    telemetry.storeRollback();
+    if (this.#isClosed) return;
+
+    void this.#resets.repeatAfter(rollback);
+    this.#permits.renewAll();
+    this.#repair.restoreSince(node, since);
   }
 
   #recover(...nodes: readonly string[]): void {
@@ -490,6 +525,7 @@ export class RemoteStrategy implements Strategy {
     const hasStarted = this.#sweeper !== undefined;
     if (hasStarted) this.#removeNodesWithoutSlots();
     this.#nodes.set(name, node);
+    if (hasStarted) void this.#watch.check(name);
     this.#reportState();
     return node;
   }

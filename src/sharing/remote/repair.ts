@@ -21,7 +21,11 @@ export interface RepairOptions extends TimedStore {
   readonly timeIn: (slot: number) => number;
   /** Checks whether an operator has reset counters, and discards them from the accounts. */
   readonly checkResets: () => Promise<void>;
-  /** Is called when a node has lost all its counters. */
+  /** Checks whether a node has gone back in time, and calls {@link Repair.restoreSince} if so. */
+  readonly checkRollback: (node: string) => Promise<void>;
+  /** Sends the corrections that are waiting for their node. */
+  readonly sendCorrections: () => Promise<void>;
+  /** Is called when a node has lost all charges of this process. */
   readonly onLoss: (node: string) => void;
 }
 
@@ -62,9 +66,9 @@ interface Batch {
  * All instances end a recovery together, because one that returned earlier would give out the units
  * of the others again.
  *
- * A missing counter reveals a loss of data. A marker key would need a read in each call to the
- * store, and would not notice evictions. Operators reset counters through the admin API, which
- * announces the reset, so that it is not undone.
+ * A missing counter reveals an eviction or a loss of data, and `RollbackWatch` reveals a node whose
+ * counters are merely too old. Operators reset counters through the admin API, which announces the
+ * reset, so that it is not undone.
  */
 export class Repair {
   readonly #options: RepairOptions;
@@ -73,6 +77,8 @@ export class Repair {
   readonly #recoveries = new Map<string, RecoveryPhase>();
   #currentTransfer = Promise.resolve();
   #nextTransfer: Promise<void> | undefined;
+  /** Whether the next transfer is the first one after a rollback. */
+  #followsRollback = false;
 
   constructor(options: RepairOptions) {
     this.#options = options;
@@ -96,11 +102,14 @@ export class Repair {
     const { clock } = this.#options;
     this.#recoveries.set(node, 'charging');
 
+    await this.#options.checkRollback(node);
     const { leftMs, isLoss } = await this.join(node);
     if (leftMs > 0) {
       if (isLoss) {
         this.#recoveries.set(node, 'restoring');
-        void this.#restoreAll(node);
+        // The owner drops its waiting corrections, because the restored counters contain them.
+        this.#options.onLoss(node);
+        void this.#restoreAll(node, Number.NEGATIVE_INFINITY);
       } else {
         void this.send();
       }
@@ -115,6 +124,20 @@ export class Repair {
     this.#recoveries.delete(node);
     // More units may have been allowed during the last transfer.
     await this.send();
+  }
+
+  /**
+   * Restores the counters of a node that may lack the writes since a time of its clock. Accounts
+   * that have learned nothing since then are left out: the node has their units, and perhaps later
+   * refunds by other instances, which a restore would undo.
+   */
+  restoreSince(node: string, since: number): void {
+    void this.recover(node);
+    this.#recoveries.set(node, 'restoring');
+    // A node without any mark of this process has none of its charges to correct.
+    if (since === 0) this.#options.onLoss(node);
+    else this.#followsRollback = true;
+    void this.#restoreAll(node, since);
   }
 
   /** Starts or joins the recovery of a node. A node that does not reply has no recovery. */
@@ -157,19 +180,17 @@ export class Repair {
   }
 
   /**
-   * Restores all counters of a node, without waiting for their next request. Clients may send that
-   * request to an instance that does not know the counter.
+   * Restores the counters of a node that were used since a time, without waiting for their next
+   * request. Clients may send that request to an instance that does not know the counter.
    */
-  async #restoreAll(node: string): Promise<void> {
-    const { accounts, clock, store, onLoss } = this.#options;
-    // The owner drops its waiting corrections, because the restored counters contain them.
-    onLoss(node);
-
+  async #restoreAll(node: string, since: number): Promise<void> {
+    const { accounts, clock, store } = this.#options;
     for (const part of chunks(accounts.values(), MARKS_PER_TURN)) {
       for (const account of part) {
         accounts.refresh(account);
         const isOnNode = store.nodeOf(account.slot) === node;
-        if (isOnNode && account.state !== undefined) accounts.markLost(account);
+        const knowsMore = account.state !== undefined && account.learnedAt >= since;
+        if (isOnNode && knowsMore) accounts.markLost(account);
       }
       void this.send();
       await endOfTurn(clock);
@@ -180,6 +201,12 @@ export class Repair {
     const { accounts, clock, isUsable, checkResets } = this.#options;
     if (!accounts.pending.keys().some(isUsable)) return;
     await checkResets();
+    if (this.#followsRollback) {
+      this.#followsRollback = false;
+      // The node may or may not have the charge that a correction refers to. The accounts contain
+      // the corrections, so a restore that follows them has the right result in both cases.
+      await this.#options.sendCorrections();
+    }
 
     for (const batches of chunks(this.#batches(), BATCHES_PER_TURN)) {
       const received = await Promise.all(batches.map((batch) => this.#sendBatch(batch)));
@@ -264,6 +291,7 @@ export class Repair {
       const { policy, state } = account;
 
       account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
+      account.learnedAt = at;
       if (account.isLost) this.#options.telemetry.counterRestored();
       account.isLost = false;
     }

@@ -114,6 +114,16 @@ export class SettleQueue {
     await this.#sendDue();
   }
 
+  /**
+   * Sends the postponed corrections without waiting for the end of a recovery, and resolves when
+   * their nodes have replied or failed. The caller has checked for resets.
+   */
+  flush(): Promise<void> {
+    this.#due = [...this.#postponed, ...this.#due];
+    this.#postponed = [];
+    return this.#sendDue();
+  }
+
   /** Stops retrying, and sends all that the store can take now. */
   async close(): Promise<void> {
     this.#retryTimer.cancel();

@@ -55,10 +55,14 @@ const SET: LuaScript = {
   sha: 'set',
   source: "return redis.call('SET', KEYS[1], ARGV[1])",
 };
-/** Reads the time from a key, and lets no key expire, because real time would pass meanwhile. */
+/**
+ * Reads the time from a key, and lets no key expire, because real time would pass meanwhile. Denies
+ * INFO, as the simulated Redis does.
+ */
 const SERVER_TIME = `
 local real = redis
 local function run(name, ...)
+  if name == 'INFO' then return { err = 'NOPERM' } end
   local args = { ... }
   if args[3] == 'PX' then args[4] = 100000000 end
   if name == 'PEXPIRE' then args[2] = 100000000 end

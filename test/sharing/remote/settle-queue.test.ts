@@ -31,7 +31,7 @@ async function startRequest(redisArgs: readonly string[]) {
 
   // In the first moments of a new Redis, an outage counts as a loss of data.
   await eventually('the first recovery has ended', async () => {
-    const [key = ''] = (await redis.cli('keys', '*recover*')).split('\n');
+    const [key = ''] = (await redis.cli('keys', '*:recovery:[0-9]*')).split('\n');
     return Date.now() - Math.abs(Number(await redis.cli('get', key))) > RECOVERY_MS;
   });
   const reply = request({ port: gateway.port });

@@ -1,0 +1,37 @@
+/** Keeps the marks by which a process notices that a node of Redis has gone back in time. */
+import type { MarkReply, MarkRequest, MarkStore } from '../remote/counter-store.ts';
+import { firstNumberOn } from '../remote/counter-store.ts';
+import { unexpectedReply } from '../remote/store-errors.ts';
+import type { ScriptRunner } from './lua-script.ts';
+import { loadScript } from './lua-script.ts';
+import type { RedisKeys } from './redis-keys.ts';
+
+/** Calls `lua/mark.lua`. A place is the number in the name of its key. */
+export class RedisMarks implements MarkStore {
+  readonly #runner: ScriptRunner;
+  readonly #keys: RedisKeys;
+  readonly #script = loadScript('mark');
+
+  constructor(runner: ScriptRunner, keys: RedisKeys) {
+    this.#runner = runner;
+    this.#keys = keys;
+  }
+
+  placeOn(node: string): number | undefined {
+    const runner = this.#runner;
+    return firstNumberOn(node, (place) => runner.nodeOf(runner.slotOf(this.#keys.marks(place))));
+  }
+
+  renew({ place, process, confirmed }: MarkRequest): Promise<MarkReply> {
+    const args = [process, confirmed.at, confirmed.run];
+    return this.#runner.run(this.#script, [this.#keys.marks(place)], args).then(decodeReply);
+  }
+}
+
+function decodeReply(reply: unknown): MarkReply {
+  const [foundAt, at, run]: unknown[] = Array.isArray(reply) ? reply : [];
+  if (typeof foundAt !== 'number' || typeof at !== 'number' || typeof run !== 'string') {
+    throw unexpectedReply('mark');
+  }
+  return { foundAt, mark: { at, run } };
+}

@@ -1,0 +1,135 @@
+/** Resets counters for operators, and repeats the resets that a node has lost. */
+import { algorithmOf } from '../../algorithms/registry.ts';
+import { sleep } from '../../core/clock.ts';
+import { reasonOf } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
+import type { Accounts } from './accounts.ts';
+import type { RestoreRequest } from './counter-store.ts';
+import { RECOVERY_MS } from './repair.ts';
+import type { Rollback, RollbackWatch } from './rollback-watch.ts';
+import type { TimedStore } from './store-errors.ts';
+import { replyInTime } from './store-errors.ts';
+
+/** The settings and dependencies of {@link Resets}. */
+export interface ResetsOptions extends TimedStore {
+  readonly logger: Logger;
+  readonly accounts: Accounts;
+  readonly watch: RollbackWatch;
+  /** Resolves with whether the node has just lost all its data. */
+  readonly isEmpty: (node: string) => Promise<boolean>;
+  /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
+  readonly timeIn: (slot: number) => number;
+}
+
+/** Only this many of the latest resets can be repeated. */
+const MAX_REMEMBERED = 1_000;
+/** Older resets are not repeated. By default, Redis saves a change within an hour. */
+const REMEMBERED_MS = 24 * 60 * 60 * 1_000;
+/** Instances hear of a reset with their next heartbeat, which they send once a second. */
+const ANNOUNCED_WITHIN_MS = 2_000;
+
+/**
+ * A snapshot from before a reset brings the old counter back, which a restore cannot lower. The
+ * process that has made the reset therefore makes it again, and then restores the units that it
+ * has seen since the first time. Units that only other processes have seen are lost.
+ */
+export class Resets {
+  readonly #options: ResetsOptions;
+  /** The time of the last mark before each reset, by counter. The oldest reset comes first. */
+  readonly #markBefore = new Map<string, number>();
+  #isClosed = false;
+
+  constructor(options: ResetsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Resets a counter in the store and on all instances. Resolves with whether it existed.
+   * @throws StoreError if the store is unavailable
+   */
+  async reset(counter: string): Promise<boolean> {
+    // The first announcement keeps instances from restoring the counter. The second one removes
+    // the denials that they have received in the meantime.
+    await this.#announce(counter);
+    const existed = await replyInTime(this.#options, this.#options.store.reset(counter));
+    await this.#announce(counter);
+    await this.#remember(counter);
+    return existed;
+  }
+
+  /** Repeats the resets that a node has lost. Call it as soon as the rollback is known. */
+  async repeatAfter({ node, since, until }: Rollback): Promise<void> {
+    const { clock, isEmpty } = this.#options;
+    const lostFrom = Math.max(since, until - REMEMBERED_MS);
+    const lost = [...this.#markBefore]
+      .filter(([counter, markedAt]) => markedAt >= lostFrom && this.#nodeOf(counter) === node)
+      .map(([counter, markedAt]) => ({ counter, markedAt, known: this.#unitsSinceReset(counter) }));
+    if (lost.length === 0) return;
+
+    // An instance that learns of a reset as it reconnects discards all counters that it knows, so
+    // the instances restore them first.
+    const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, RECOVERY_MS)]);
+    for (const { counter, markedAt, known } of lost) {
+      if (this.#isClosed) return;
+      // An empty node only gets the old counter from an instance that has missed the announcement.
+      const mayBeUndone = !wasEmpty || markedAt >= until - ANNOUNCED_WITHIN_MS;
+      if (mayBeUndone) await this.#repeat(counter, known);
+    }
+  }
+
+  /** Cancels the repetitions that are waiting. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  async #announce(counter: string): Promise<void> {
+    const { store, accounts } = this.#options;
+    await replyInTime(this.#options, store.announceReset(counter));
+    accounts.forget(counter);
+  }
+
+  /** A node that has the mark which follows the reset also has the reset. */
+  async #remember(counter: string): Promise<void> {
+    const { store, watch } = this.#options;
+    const node = this.#nodeOf(counter);
+    if (store.marks === undefined || node === undefined) return;
+
+    this.#markBefore.delete(counter);
+    this.#markBefore.set(counter, watch.markedAt(node));
+    const [oldest] = this.#markBefore.keys();
+    if (oldest !== undefined && this.#markBefore.size > MAX_REMEMBERED) {
+      this.#markBefore.delete(oldest);
+    }
+    await watch.check(node);
+  }
+
+  /** Must be called before the account takes over the old counter from the node. */
+  #unitsSinceReset(counter: string): RestoreRequest | undefined {
+    const { accounts, timeIn } = this.#options;
+    const account = accounts.accountOf(counter);
+    if (account?.state === undefined) return undefined;
+
+    const { policy, state, slot } = account;
+    const { remaining } = algorithmOf(policy).decide(policy, state, 0, timeIn(slot));
+    return { counter, policy, state, maxRemaining: remaining, units: 0 };
+  }
+
+  async #repeat(counter: string, known: RestoreRequest | undefined): Promise<void> {
+    const { store, logger } = this.#options;
+    try {
+      await this.reset(counter);
+      if (known !== undefined) await replyInTime(this.#options, store.restore([known]));
+      logger.warn({ counter }, `${store.section}: repeated a reset that the node had lost`);
+    } catch (error) {
+      logger.error(
+        { counter, reason: reasonOf(error) },
+        `${store.section}: cannot repeat a reset that the node has lost: reset the key again`,
+      );
+    }
+  }
+
+  #nodeOf(counter: string): string | undefined {
+    const { store } = this.#options;
+    return store.nodeOf(store.slotOf(counter));
+  }
+}

@@ -1,0 +1,102 @@
+/** Notices that a node of the store has restarted or gone back in time. */
+import type { Timer } from '../../core/clock.ts';
+import type { Mark, MarkReply } from './counter-store.ts';
+import type { TimedStore } from './store-errors.ts';
+import { replyInTime } from './store-errors.ts';
+
+/** A node may have lost its latest writes. */
+export interface Rollback {
+  readonly node: string;
+  /** The node has all writes before this time of its clock, in Unix ms. It is 0 if unknown. */
+  readonly since: number;
+  /** The time of the last mark that the node had confirmed, shortly before it failed. */
+  readonly until: number;
+  /** Whether writes are known to be lost. Otherwise, only the server is not the same anymore. */
+  readonly isCertain: boolean;
+}
+
+/** The settings and dependencies of {@link RollbackWatch}. */
+export interface RollbackWatchOptions extends TimedStore {
+  /** A name that no other process has, not even an earlier run of this instance. */
+  readonly process: string;
+  /** Returns the names of the nodes to watch. */
+  readonly nodes: () => Iterable<string>;
+  readonly onRollback: (rollback: Rollback) => void;
+}
+
+const INTERVAL_MS = 1_000;
+const NO_MARK: Mark = { at: 0, run: '' };
+
+/**
+ * Leaves a mark with the time on each node, once a second. A snapshot or a replica has all writes
+ * up to some moment, so the mark that a node still has tells since when writes may be missing. Each
+ * process has its own mark, because other processes would renew a shared mark and hide the loss.
+ *
+ * Marks cannot show the loss of writes after the last mark, so a restart or a failover counts as a
+ * rollback to that mark. A node that hands its slots over without failing has passed on all writes.
+ */
+export class RollbackWatch {
+  readonly #options: RollbackWatchOptions;
+  /** The confirmed marks by their place, which stays the same if a replica replaces the node. */
+  readonly #marks = new Map<number, Mark>();
+  /** The node that has confirmed the last mark of each place, unless a call has failed since. */
+  readonly #healthyNodes = new Map<number, string>();
+  #timer: Timer | undefined;
+
+  constructor(options: RollbackWatchOptions) {
+    this.#options = options;
+  }
+
+  /** Starts to check all nodes regularly, if the store keeps marks. */
+  start(): void {
+    const { clock, store, nodes } = this.#options;
+    if (store.marks === undefined) return;
+    this.#timer = clock.every(INTERVAL_MS, () => {
+      for (const node of nodes()) void this.check(node);
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Returns the time of the last mark that the node has confirmed, or 0. */
+  markedAt(node: string): number {
+    const place = this.#options.store.marks?.placeOn(node);
+    return place === undefined ? NO_MARK.at : this.#markIn(place).at;
+  }
+
+  /** Renews the mark on a node, and reports a rollback. Resolves within one timeout. */
+  async check(node: string): Promise<void> {
+    const { store, process } = this.#options;
+    const place = store.marks?.placeOn(node);
+    if (store.marks === undefined || place === undefined) return;
+
+    // The reply is handled at once, before the replies to later checks can lower the accounts.
+    const confirmed = this.#markIn(place);
+    const handled = store.marks
+      .renew({ place, process, confirmed })
+      .then((reply) => this.#replied(node, place, confirmed, reply));
+    // The checks of requests report a node that fails.
+    await replyInTime(this.#options, handled).catch(() => this.#healthyNodes.delete(place));
+  }
+
+  #markIn(place: number): Mark {
+    return this.#marks.get(place) ?? NO_MARK;
+  }
+
+  #replied(node: string, place: number, confirmed: Mark, { foundAt, mark }: MarkReply): void {
+    const isCertain = foundAt < confirmed.at;
+    const isOtherRun = mark.run !== confirmed.run && mark.run !== '' && confirmed.run !== '';
+    const previousNode = this.#healthyNodes.get(place);
+    const isHandover = previousNode !== undefined && previousNode !== node;
+    const isRollback = isCertain || (isOtherRun && !isHandover);
+    // Calls that overlap find the same rollback.
+    if (isRollback && this.#markIn(place) !== confirmed) return;
+
+    this.#marks.set(place, mark);
+    this.#healthyNodes.set(place, node);
+    if (!isRollback) return;
+    this.#options.onRollback({ node, since: foundAt, until: confirmed.at, isCertain });
+  }
+}
