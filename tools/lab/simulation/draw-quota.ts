@@ -35,6 +35,8 @@ const PERIODS: readonly Period[] = [
 const START_MS = 1_000;
 const RESET_AT = 2_000;
 const FAILURE_AT = 8_000;
+/** The oldest snapshot to which Redis returns. It has the reset, which a rollback would undo. */
+const SNAPSHOT_AGE_MS = 4_000;
 /** Requests continue for this long after the failure, which is longer than the recovery. */
 const AFTERMATH_MS = 7_000;
 /** Outlasts the registration of an instance in Redis, and the names of counters that were reset. */
@@ -125,6 +127,7 @@ export function drawFailure(
     { at, do: 'redis hangs', node, ms },
     { at, do: 'redis crashes', node, ms, losesData: false },
     { at, do: 'redis crashes', node, ms, losesData: true },
+    { at, do: 'failover', node, ms, lag: between(SNAPSHOT_AGE_MS / 4, SNAPSHOT_AGE_MS) },
     { at, do: 'flush', node },
   ]);
 }

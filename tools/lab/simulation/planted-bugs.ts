@@ -123,6 +123,20 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     replacement: 'return GRACE_MS',
   },
   {
+    name: 'rollback-ignored',
+    effect: 'counters stay too low after Redis has restarted from a snapshot',
+    file: 'src/sharing/remote/rollback-watch.ts',
+    original: 'this.#options.onRollback(',
+    replacement: 'void (',
+  },
+  {
+    name: 'usage-twice',
+    effect: 'usage that a snapshot already has is added again',
+    file: 'src/customers/usage/redis-usage.ts',
+    original: '.filter((batch) => batch.name === name)',
+    replacement: '.map((batch) => ({ ...batch, number: ++this.#createdBatches }))',
+  },
+  {
     name: 'usage-overwritten',
     effect: 'the usage of one instance replaces that of the others',
     file: 'lua/usage_add.lua',
