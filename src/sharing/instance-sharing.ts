@@ -8,7 +8,7 @@ import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
 import { DataStatus } from './data-status.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
-import type { PeerSharing, PeersReport } from './peers/peer-sharing.ts';
+import type { PeerSharing, PeerSharingDeps, PeersReport } from './peers/peer-sharing.ts';
 import type { RedisSharing, RedisSharingOptions } from './redis/redis-sharing.ts';
 import { loadStrategies } from './registry.ts';
 import type { Strategy } from './strategy.ts';
@@ -26,6 +26,8 @@ export interface InstanceSharingOptions
   readonly topOfInstance: (limit: string) => TopSummary | undefined;
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: RedisSharingOptions['connect'];
+  /** Replaces the connections to peers, for simulations. */
+  readonly connectPeers?: PeerSharingDeps['connectPeers'];
 }
 
 /** The result of {@link loadSharingModules}. */

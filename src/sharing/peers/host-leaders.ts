@@ -1,6 +1,5 @@
 /** Creates the strategies `leader` and `random-leaders`, and connects them to the peers. */
 import assert from 'node:assert/strict';
-import { EtcdRegistryStore } from '../../cluster/discovery/registry-discovery.ts';
 import type { LeaderSharingName } from '../../core/types.ts';
 import { countersFile } from '../counters-file.ts';
 import type { DataFile } from '../data-file.ts';
@@ -19,11 +18,9 @@ export function hostRandomLeaders(deps: StrategyDeps): HostedStrategy {
 /** Creates the strategy `leader`, in which only instances that are registered in etcd may lead. */
 export function hostRegisteredLeaders(deps: StrategyDeps): HostedStrategy {
   const { peers, clock, logger } = deps;
-  assert(peers?.etcd, 'the strategy leader is created without etcd');
+  assert(peers?.leaderRegistry, 'the strategy leader is created without etcd');
 
-  const { client, prefix } = peers.etcd;
-  const store = new EtcdRegistryStore({ client, prefix: `${prefix}/leaders` });
-  const { membership } = peers;
+  const { membership, leaderRegistry: store } = peers;
   const candidates = new RegisteredCandidates({ store, membership, clock, logger });
   return new HostedLeaders('leader', deps, candidates);
 }

@@ -1,52 +1,26 @@
 /** The connections of an instance to its peers, which all strategies without Redis use. */
-import assert from 'node:assert/strict';
 import { hostname } from 'node:os';
 import type { Channel, Member, Membership, Peer } from '../../cluster/cluster.ts';
-import type { Discovery } from '../../cluster/discovery/discovery.ts';
-import { DnsDiscovery } from '../../cluster/discovery/dns-discovery.ts';
-import { FileDiscovery } from '../../cluster/discovery/file-discovery.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
-import {
-  EtcdRegistryStore,
-  RegistryDiscovery,
-} from '../../cluster/discovery/registry-discovery.ts';
-import type { EtcdClient } from '../../cluster/etcd/etcd-client.ts';
 import { Swim } from '../../cluster/membership/swim.ts';
 import { untilReached } from '../../cluster/membership/until-reached.ts';
-import { TcpTransport } from '../../cluster/transport/tcp-transport.ts';
-import type { Transport } from '../../cluster/transport/transport.ts';
-import { UdpTransport } from '../../cluster/transport/udp-transport.ts';
-import { Messenger } from '../../cluster/wire/messenger.ts';
 import { formatAddress } from '../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../config/config.ts';
-import type { Clock } from '../../core/clock.ts';
 import { SluiceError } from '../../core/errors.ts';
-import type { Logger } from '../../core/logger.ts';
-import type { Random } from '../../core/random.ts';
-import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
+import type { PeerTraffic } from '../../core/telemetry.ts';
 import type { PeerStates } from '../../telemetry/gauges.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { LeaderReport } from '../hosting.ts';
+import type { OwnedMembership, PeerConnections, PeerConnectionsDeps } from './peer-connections.ts';
+import { connectPeers } from './peer-connections.ts';
 import { PeerTopKeys } from './peer-top-keys.ts';
 
-/** A client of etcd, and the prefix of the keys that belong to this deployment. */
-export interface Etcd {
-  readonly client: EtcdClient;
-  readonly prefix: string;
-}
-
 /** What {@link PeerSharing} depends on. */
-export interface PeerSharingDeps {
+export interface PeerSharingDeps extends PeerConnectionsDeps {
   /** The address at which peers reach this instance. */
   readonly address: Address;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
-  readonly logger: Logger;
-  /** {@link PeerSharing.leave} closes the client. */
-  readonly etcd: Etcd | undefined;
-  /** The list of instances in Redis, for `discovery: { registry: redis }`. */
-  readonly redisRegistry: RegistryStore | undefined;
+  /** Replaces the connections to peers, for simulations. */
+  readonly connectPeers?: ((self: Peer) => PeerConnections) | undefined;
   /** The start time of this process, in Unix milliseconds. */
   readonly startedAt: number;
   /** Returns the busiest keys of a limit on this instance, or undefined for an unknown limit. */
@@ -75,35 +49,31 @@ export class PeerSharing {
   readonly config: PeersConfig;
   /** The address at which peers reach this instance. */
   readonly address: Address;
-  readonly etcd: Etcd | undefined;
+  /** The store in which candidates of the strategy `leader` register, if there is etcd. */
+  readonly leaderRegistry: RegistryStore | undefined;
   readonly topKeys: PeerTopKeys;
   readonly #deps: PeerSharingDeps;
-  readonly #transport: Transport;
-  readonly #messenger: Messenger;
-  readonly #membership: Swim;
-  readonly #discovery: Discovery;
+  readonly #connections: PeerConnections;
+  readonly #membership: OwnedMembership;
 
   constructor(config: PeersConfig, deps: PeerSharingDeps) {
     const { clock, random, telemetry, logger } = deps;
-    const { listen, forgetAfterMs } = config;
+    const { forgetAfterMs } = config;
     const self: Peer = { address: formatAddress(deps.address), incarnation: deps.startedAt };
     this.config = config;
     this.address = deps.address;
-    this.etcd = deps.etcd;
     this.#deps = deps;
 
-    const ConfiguredTransport = config.transport === 'udp' ? UdpTransport : TcpTransport;
-    const transport = new ConfiguredTransport({ listen, clock, random, telemetry });
-    // Configurations without a secret only allow peers on loopback.
-    const secret = config.secret ?? '';
-    this.#transport = transport;
-    this.#messenger = new Messenger({ self, secret, transport, clock, telemetry, logger });
+    const connections = deps.connectPeers?.(self) ?? connectPeers(self, config, deps);
+    this.#connections = connections;
+    this.leaderRegistry = connections.leaderRegistry;
 
     const channel = this.channel('membership');
-    const membership = new Swim({ self, channel, clock, random, logger, telemetry, forgetAfterMs });
-    this.#messenger.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
+    const membership =
+      connections.membership ??
+      new Swim({ self, channel, clock, random, logger, telemetry, forgetAfterMs });
+    connections.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
     this.#membership = membership;
-    this.#discovery = createDiscovery(config.discovery, self, deps);
 
     this.topKeys = new PeerTopKeys({
       clock,
@@ -128,7 +98,7 @@ export class PeerSharing {
 
   /** Opens the channel for one kind of traffic. Call it once for each kind. */
   channel(traffic: PeerTraffic): Channel {
-    return this.#messenger.channel(traffic);
+    return this.#connections.channel(traffic);
   }
 
   /**
@@ -138,13 +108,14 @@ export class PeerSharing {
    */
   async join(): Promise<void> {
     const membership = this.#membership;
-    await this.#transport.start();
+    const { discovery } = this.#connections;
+    await this.#connections.listen();
     membership.start();
-    await this.#discovery.start((addresses) => membership.discovered(addresses));
+    await discovery.start((addresses) => membership.discovered(addresses));
     await membership.joined(JOIN_WAIT_MS);
 
     const { self, peers } = membership;
-    const fields = { self: self.address, peers: peers.length, discovery: this.#discovery.source };
+    const fields = { self: self.address, peers: peers.length, discovery: discovery.source };
     this.#deps.logger.info(fields, 'peers: joined');
   }
 
@@ -178,9 +149,8 @@ export class PeerSharing {
    */
   async leave(handOver: () => Promise<unknown>): Promise<void> {
     this.#membership.stop();
-    await Promise.all([this.#discovery.stop(), handOver()]);
-    this.etcd?.client.close();
-    await this.#transport.stop();
+    await Promise.all([this.#connections.discovery.stop(), handOver()]);
+    await this.#connections.close();
   }
 
   /** Returns the number of peers in each state, and the largest difference between clocks. */
@@ -189,7 +159,7 @@ export class PeerSharing {
     let clockDifference = 0;
     for (const { state, address } of this.#membership.all) {
       states[state] += 1;
-      const aheadMs = state === 'alive' ? this.#messenger.clocks.differenceOf(address) : undefined;
+      const aheadMs = state === 'alive' ? this.#connections.clockAheadMs(address) : undefined;
       if (aheadMs !== undefined) clockDifference = Math.max(clockDifference, Math.abs(aheadMs));
     }
     return { ...states, clockDifference };
@@ -203,28 +173,8 @@ export class PeerSharing {
     const peers = all.map((member) => ({
       ...member,
       since: Math.round(monotonicEpoch + member.since),
-      clockAheadMs: this.#messenger.clocks.differenceOf(member.address),
+      clockAheadMs: this.#connections.clockAheadMs(member.address),
     }));
-    return { self, discovery: this.#discovery.source, visibleShare, peers, leaders };
+    return { self, discovery: this.#connections.discovery.source, visibleShare, peers, leaders };
   }
-}
-
-function createDiscovery(
-  { hosts, file, dns, registry }: PeersConfig['discovery'],
-  { address }: Peer,
-  { clock, logger, etcd, redisRegistry }: PeerSharingDeps,
-): Discovery {
-  if (hosts !== undefined) {
-    return {
-      source: 'hosts',
-      start: async (found) => found(hosts.map(formatAddress)),
-      stop: async () => {},
-    };
-  }
-  if (file !== undefined) return new FileDiscovery({ file, clock, logger });
-  if (dns !== undefined) return new DnsDiscovery({ ...dns, clock, logger });
-
-  const store = registry === 'redis' ? redisRegistry : etcd && new EtcdRegistryStore(etcd);
-  assert(store, 'validation ensures that the registry of peers is configured');
-  return new RegistryDiscovery({ source: registry, store, address, clock, logger });
 }

@@ -11,7 +11,7 @@ import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
 import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
-import { InstancePeers } from './instance-peers.ts';
+import { connectSimulatedPeers, peerModules } from './instance-peers.ts';
 import { RedisLink } from './redis-link.ts';
 import type { World } from './world.ts';
 
@@ -40,7 +40,6 @@ export class Instance {
   readonly links: readonly RedisLink[];
   /** Whether it receives requests. */
   isReady = false;
-  readonly #peers: InstancePeers | undefined;
   #limits: LimitSet;
   #reconnected: (node: string) => void = () => {};
   /** Nodes to which it has tried to connect. */
@@ -60,12 +59,12 @@ export class Instance {
       return new RedisLink({ world, clock, node, instance: name, timeoutMs, onAttempt });
     });
     const random = seededRandom(hash(name, world.seed));
-    this.#peers = peers && new InstancePeers({ ...peers, on, config, clock, random });
     const error: Logger['error'] = (fields, message) => {
       world.problems.add(`logged error: ${message} ${JSON.stringify(fields)}`);
     };
     // The modules are loaded once for all histories, including those without Redis.
-    const strategies = new Map(sharing.strategies);
+    const forPeers = peerModules(config, on);
+    const strategies = new Map([...sharing.strategies, ...forPeers.strategies]);
     if (sharing.redis === undefined) strategies.delete('redis');
     this.limiter = new InstanceLimiter(
       config,
@@ -77,9 +76,9 @@ export class Instance {
         instance: name,
         counterBytes: 1e9,
         connect: () => this.#connect(world),
-        supervisorStrategies: this.#peers?.strategies,
+        connectPeers: peers && ((self) => connectSimulatedPeers(peers, on, self, clock)),
       },
-      { ...sharing, strategies },
+      { ...sharing, peers: forPeers.peers, strategies },
     );
     this.#limits = this.limiter.limits.set([...config.limits.values()]);
   }
@@ -114,8 +113,9 @@ export class Instance {
   }
 
   async start(): Promise<void> {
-    await this.#peers?.start();
-    await this.limiter.start();
+    // The lab counts the messages for counters, so peers do not exchange records.
+    const needsRecords = this.limiter.sharing.peers === undefined;
+    await this.limiter.start(needsRecords);
     await this.limiter.sharing.redis?.heartbeat.start();
     this.isReady = true;
   }
@@ -151,7 +151,6 @@ export class Instance {
   /** Ends like after SIGTERM: the process stops when its counters are on other instances. */
   async close(): Promise<void> {
     await this.limiter.close();
-    await this.#peers?.close();
     this.kill();
   }
 

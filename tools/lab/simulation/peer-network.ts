@@ -1,6 +1,8 @@
 /** The simulated network between peers, which delays and loses messages and can be split. */
 import type { Channel, Peer, Receiver } from '../../../src/cluster/cluster.ts';
 import { envelopeBytes } from '../../../src/cluster/wire/envelope.ts';
+import { formatAddress } from '../../../src/config/addresses.ts';
+import type { Address } from '../../../src/config/config.ts';
 import { PeerError, reasonOf } from '../../../src/core/errors.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
@@ -42,6 +44,11 @@ const RETRANSMIT_MS = 200;
 /** Datagrams arrive at multiples of this time, so that many of them are one event. */
 const TICK_MS = 1 / 8;
 
+/** Returns the address at which peers reach the instance number `on`. */
+export function peerAddressOf(on: number): Address {
+  return { host: `10.0.${on >> 8}.${on & 255}`, port: 7946 };
+}
+
 /**
  * The network between instances. It replaces sockets and signatures, and counts what strategies
  * send.
@@ -72,7 +79,7 @@ export class PeerNetwork {
     this.#counted = counted;
     this.#random = seededRandom(world.seed + 1);
     for (let on = 0; on < instances; on++) {
-      this.#numbers.set(`10.0.${on >> 8}.${on & 255}:7946`, on);
+      this.#numbers.set(formatAddress(peerAddressOf(on)), on);
       this.messagesOf.push(0);
     }
   }
