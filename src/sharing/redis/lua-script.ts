@@ -102,6 +102,8 @@ export interface ScriptRunner {
    * resharding change it.
    */
   nodeOf(slot: number): string | undefined;
+  /** Returns whether a node may be a proxy for several servers. Without this method, none is. */
+  mayHaveShards?(): boolean;
   /**
    * Runs `script` with at least one key; resolves with the raw reply.
    * @throws StoreError if the node is unreachable, does not reply in time, or replies with an error

@@ -18,8 +18,15 @@ export class RedisMarks implements MarkStore {
   }
 
   placeOn(node: string): number | undefined {
-    const runner = this.#runner;
-    return firstNumberOn(node, (place) => runner.nodeOf(runner.slotOf(this.#keys.marks(place))));
+    return firstNumberOn(node, (place) => this.nodeOf(place));
+  }
+
+  nodeOf(place: number): string | undefined {
+    return this.#runner.nodeOf(this.#runner.slotOf(this.#keys.marks(place)));
+  }
+
+  coversAllCounters(): boolean {
+    return this.#runner.mayHaveShards?.() !== true;
   }
 
   renew({ place, process, confirmed }: MarkRequest): Promise<MarkReply> {

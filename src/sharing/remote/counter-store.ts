@@ -67,6 +67,12 @@ export interface MarkStore {
   /** Returns where the marks of a node are kept, or undefined if it serves no slot. */
   placeOn(node: string): number | undefined;
 
+  /** Returns the name of the node that serves the place now, or undefined if none is known. */
+  nodeOf(place: number): string | undefined;
+
+  /** Returns whether each node is known to be one server, which has its marks and its counters. */
+  coversAllCounters(): boolean;
+
   /** Renews a mark, unless the node has an older mark or another run than it has confirmed. */
   renew(request: MarkRequest): Promise<MarkReply>;
 }

@@ -77,8 +77,8 @@ export class Repair {
   readonly #recoveries = new Map<string, RecoveryPhase>();
   #currentTransfer = Promise.resolve();
   #nextTransfer: Promise<void> | undefined;
-  /** Whether the next transfer is the first one after a rollback. */
-  #followsRollback = false;
+  /** The nodes that have gone back in time, and get their corrections before any restore. */
+  readonly #awaitingCorrections = new Set<string>();
 
   constructor(options: RepairOptions) {
     this.#options = options;
@@ -136,7 +136,7 @@ export class Repair {
     this.#recoveries.set(node, 'restoring');
     // A node without any mark of this process has none of its charges to correct.
     if (since === 0) this.#options.onLoss(node);
-    else this.#followsRollback = true;
+    else this.#awaitingCorrections.add(node);
     void this.#restoreAll(node, since);
   }
 
@@ -201,8 +201,9 @@ export class Repair {
     const { accounts, clock, isUsable, checkResets } = this.#options;
     if (!accounts.pending.keys().some(isUsable)) return;
     await checkResets();
-    if (this.#followsRollback) {
-      this.#followsRollback = false;
+    const readyNodes = [...this.#awaitingCorrections].filter((node) => this.#canSendTo(node));
+    if (readyNodes.length > 0) {
+      for (const node of readyNodes) this.#awaitingCorrections.delete(node);
       // The node may or may not have the charge that a correction refers to. The accounts contain
       // the corrections, so a restore that follows them has the right result in both cases.
       await this.#options.sendCorrections();
@@ -215,9 +216,20 @@ export class Repair {
     }
   }
 
+  /** Returns whether the node is available, and has pending accounts. */
+  #canSendTo(node: string): boolean {
+    const { accounts, store, isUsable } = this.#options;
+    return accounts.pending.keys().some((slot) => store.nodeOf(slot) === node && isUsable(slot));
+  }
+
+  #awaitsCorrections(slot: number): boolean {
+    const node = this.#options.store.nodeOf(slot);
+    return node !== undefined && this.#awaitingCorrections.has(node);
+  }
+
   *#batches(): Generator<Batch> {
     for (const [slot, pending] of this.#options.accounts.pending) {
-      if (!this.#options.isUsable(slot)) continue;
+      if (!this.#options.isUsable(slot) || this.#awaitsCorrections(slot)) continue;
       for (const accounts of chunks(pending, ACCOUNTS_PER_BATCH)) yield { slot, accounts };
     }
   }

@@ -31,7 +31,8 @@ const ANNOUNCED_WITHIN_MS = 2_000;
 /**
  * A snapshot from before a reset brings the old counter back, which a restore cannot lower. The
  * process that has made the reset therefore makes it again, and then restores the units that it
- * has seen since the first time. Units that only other processes have seen are lost.
+ * has seen since the first time. Units that only other processes have seen are lost, so repeating a
+ * reset that the node still has would give out a quota twice. In doubt, the operator decides.
  */
 export class Resets {
   readonly #options: ResetsOptions;
@@ -57,9 +58,12 @@ export class Resets {
     return existed;
   }
 
-  /** Repeats the resets that a node has lost. Call it as soon as the rollback is known. */
-  async repeatAfter({ node, since, until }: Rollback): Promise<void> {
-    const { clock, isEmpty } = this.#options;
+  /**
+   * Repeats the resets that a node has lost, and logs the resets that it may have lost. Call it as
+   * soon as the rollback is known.
+   */
+  async repeatAfter({ node, since, until, isCertain }: Rollback): Promise<void> {
+    const { clock, store, isEmpty } = this.#options;
     const lostFrom = Math.max(since, until - REMEMBERED_MS);
     const lost = [...this.#markBefore]
       .filter(([counter, markedAt]) => markedAt >= lostFrom && this.#nodeOf(counter) === node)
@@ -69,11 +73,18 @@ export class Resets {
     // An instance that learns of a reset as it reconnects discards all counters that it knows, so
     // the instances restore them first.
     const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, RECOVERY_MS)]);
+    // A mark that is missing altogether may have been evicted, or the node was refilled long ago.
+    const hasGoneBack = isCertain && (since > 0 || wasEmpty);
+    const isLossProven = hasGoneBack && store.marks?.coversAllCounters() === true;
+
     for (const { counter, markedAt, known } of lost) {
       if (this.#isClosed) return;
       // An empty node only gets the old counter from an instance that has missed the announcement.
       const mayBeUndone = !wasEmpty || markedAt >= until - ANNOUNCED_WITHIN_MS;
-      if (mayBeUndone) await this.#repeat(counter, known);
+      if (!mayBeUndone) continue;
+
+      if (isLossProven) await this.#repeat(counter, known);
+      else this.#reportDoubt(counter);
     }
   }
 
@@ -126,6 +137,15 @@ export class Resets {
         `${store.section}: cannot repeat a reset that the node has lost: reset the key again`,
       );
     }
+  }
+
+  #reportDoubt(counter: string): void {
+    const { store, logger } = this.#options;
+    logger.warn(
+      { counter },
+      `${store.section}: the node may have lost a reset: ` +
+        'check the counter, and reset the key again if its old units are back',
+    );
   }
 
   #nodeOf(counter: string): string | undefined {

@@ -69,14 +69,17 @@ export class RollbackWatch {
   /** Renews the mark on a node, and reports a rollback. Resolves within one timeout. */
   async check(node: string): Promise<void> {
     const { store, process } = this.#options;
-    const place = store.marks?.placeOn(node);
-    if (store.marks === undefined || place === undefined) return;
+    const { marks } = store;
+    const place = marks?.placeOn(node);
+    if (marks === undefined || place === undefined) return;
 
     // The reply is handled at once, before the replies to later checks can lower the accounts.
     const confirmed = this.#markIn(place);
-    const handled = store.marks
-      .renew({ place, process, confirmed })
-      .then((reply) => this.#replied(node, place, confirmed, reply));
+    const handled = marks.renew({ place, process, confirmed }).then((reply) => {
+      // The call may have been redirected to a node that has taken over the place.
+      const replyingNode = marks.nodeOf(place) ?? node;
+      this.#replied(replyingNode, place, confirmed, reply);
+    });
     // The checks of requests report a node that fails.
     await replyInTime(this.#options, handled).catch(() => this.#healthyNodes.delete(place));
   }

@@ -1,0 +1,220 @@
+/** What an instance does if a node has, or only seems to have, gone back in time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
+import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
+import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
+import type { Check, Decision } from '../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
+import { check } from '../../conformance/strategy.ts';
+
+const DAY_MS = 24 * 60 * 60 * 1_000;
+const LIMIT = 100;
+const STEP_MS = 10;
+/** Covers the next mark, a recovery and the repetition of resets. */
+const SETTLED_MS = 5_000;
+const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+
+function quota(counter: string): Check {
+  const policy = { algorithm: 'fixed-window', limit: LIMIT, windowMs: DAY_MS } as const;
+  return check(policy, { counter, onFailure: 'allow' });
+}
+
+const FIRST = quota('first');
+const SECOND = quota('second');
+
+/** Runs the shipped scripts in virtual time. Slot 1 has `SECOND`, and slot 0 all other keys. */
+class Scene implements ScriptRunner {
+  readonly clock = new VirtualClock(20_000 * DAY_MS);
+  readonly firstSlot = new RedisData(() => this.clock.now());
+  readonly secondSlot = new RedisData(() => this.clock.now());
+  readonly warnings: { readonly fields: object; readonly message: string }[] = [];
+  /** The nodes by slot, as the client knows them. */
+  readonly nodes = ['a', 'b'];
+  /** The server that has slot 0. If it is not the known node, a call is redirected. */
+  firstServer = 'a';
+  hasShards = false;
+  /** Selects the calls to slot 0 that fail, by the name of their script. */
+  refuses: (script: string) => boolean = () => false;
+
+  slotOf(key: string): number {
+    return key.endsWith(SECOND.counter) ? 1 : 0;
+  }
+
+  nodeOf(slot: number): string | undefined {
+    return this.nodes[slot];
+  }
+
+  mayHaveShards(): boolean {
+    return this.hasShards;
+  }
+
+  onReconnect(): void {}
+
+  together(send: () => void): void {
+    send();
+  }
+
+  readonly run: ScriptRunner['run'] = async (script, keys, args) => {
+    if (keys.some((key) => this.slotOf(key) === 1)) return this.secondSlot.run(script, keys, args);
+    if (this.refuses(script.name)) throw REFUSED;
+
+    this.nodes[0] = this.firstServer;
+    const reply = this.firstSlot.run(script, keys, args);
+    // The simulated Redis has no INFO, so the name of the server stands in for its run ID.
+    return script.name === 'mark' && Array.isArray(reply) ? reply.with(2, this.firstServer) : reply;
+  };
+
+  async start(): Promise<RemoteStrategy> {
+    const strategy = new RemoteStrategy({
+      clock: this.clock,
+      random: seededRandom(1),
+      sharing: 'redis',
+      store: new RedisStore(this, redisKeys('test')),
+      instance: 'instance',
+      liveInstances: () => 1,
+      timeoutMs: 50,
+      telemetry: silentTelemetry,
+      logger: {
+        ...silentLogger,
+        warn: (fields, message) => this.warnings.push({ fields, message }),
+      },
+    });
+    await strategy.start();
+    await this.pass(SETTLED_MS);
+    return strategy;
+  }
+
+  async pass(ms: number): Promise<void> {
+    for (let passed = 0; passed < ms; passed += STEP_MS) {
+      await new Promise((resolve) => setImmediate(resolve));
+      this.clock.advance(STEP_MS);
+    }
+  }
+
+  async spend(strategy: RemoteStrategy, on: Check, cost: number): Promise<Decision> {
+    const reservation = strategy.reserve([{ ...on, cost }]);
+    await this.pass(2 * STEP_MS);
+    const [decision] = (await reservation).decisions;
+    assert.ok(decision?.allowed);
+    return decision;
+  }
+
+  /** Charges units that the instance does not see. */
+  async spendElsewhere({ counter, policy }: Check, cost: number): Promise<void> {
+    const checks = [{ counter, policy, cost, shadow: false }];
+    const store = new RedisStore(this, redisKeys('test'));
+    await store.check([{ checks, permits: undefined, leases: undefined }]);
+  }
+
+  warningsWith(text: string): readonly object[] {
+    return this.warnings.filter(({ message }) => message.includes(text)).map((line) => line.fields);
+  }
+}
+
+async function used(strategy: RemoteStrategy, on: Check): Promise<number> {
+  return LIMIT - (await strategy.peek(on)).remaining;
+}
+
+describe('a reset', () => {
+  /** Uses up a quota, resets it, and lets another instance use 30 units. */
+  async function resetAndUse(scene: Scene, on: Check) {
+    const strategy = await scene.start();
+    await scene.spend(strategy, on, LIMIT);
+    const beforeReset = scene.clock.now();
+    await strategy.reset(on);
+    await scene.spendElsewhere(on, 30);
+    await scene.pass(SETTLED_MS);
+    return { strategy, beforeReset };
+  }
+
+  it('is repeated if its server has returned to an earlier mark', async () => {
+    const scene = new Scene();
+    const { strategy, beforeReset } = await resetAndUse(scene, FIRST);
+    scene.firstSlot.undoSince(beforeReset);
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await used(strategy, FIRST), 0);
+    assert.deepEqual(scene.warningsWith('repeated a reset'), [{ counter: FIRST.counter }]);
+  });
+
+  it('is only reported if the mark has vanished', async () => {
+    const scene = new Scene();
+    const { strategy } = await resetAndUse(scene, FIRST);
+    scene.firstSlot.delete(':marks:');
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await used(strategy, FIRST), 30);
+    assert.deepEqual(scene.warningsWith('check the counter'), [{ counter: FIRST.counter }]);
+  });
+
+  it('is only reported if the mark may be on another shard', async () => {
+    const scene = new Scene();
+    scene.nodes[1] = 'a';
+    scene.hasShards = true;
+    const { strategy, beforeReset } = await resetAndUse(scene, SECOND);
+    scene.firstSlot.undoSince(beforeReset);
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await used(strategy, SECOND), 30);
+    assert.deepEqual(scene.warningsWith('check the counter'), [{ counter: SECOND.counter }]);
+  });
+});
+
+describe('a refund that waits for a node which has gone back in time', () => {
+  it('is subtracted once, even if another node is repaired first', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    await scene.spend(strategy, SECOND, 1);
+    await scene.spend(strategy, FIRST, 60);
+    const snapshotAt = scene.clock.now();
+    await scene.pass(SETTLED_MS);
+    const decision = await scene.spend(strategy, FIRST, 30);
+
+    // The circuit breaker opens, and stays open while the marks reveal the rollback.
+    scene.refuses = (script) => script !== 'mark';
+    for (let failures = 0; failures < 5; failures++) await scene.spend(strategy, quota('other'), 1);
+    strategy.settle({ ...FIRST, cost: 30 }, decision, 10);
+    scene.firstSlot.undoSince(snapshotAt);
+    await scene.pass(SETTLED_MS);
+
+    scene.secondSlot.delete();
+    await scene.spend(strategy, SECOND, 1);
+    await scene.pass(SETTLED_MS);
+    assert.equal(await used(strategy, SECOND), 2);
+
+    scene.refuses = () => false;
+    await scene.pass(3 * SETTLED_MS);
+    assert.equal(await used(strategy, FIRST), 70);
+  });
+});
+
+describe('a mark that is redirected to another node', () => {
+  it('is no rollback if that node has all writes', async () => {
+    const scene = new Scene();
+    await scene.start();
+    scene.firstServer = 'c';
+    await scene.pass(SETTLED_MS);
+
+    assert.deepEqual(scene.warnings, []);
+  });
+
+  it('reveals the rollback of that node if writes are missing', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const snapshotAt = scene.clock.now();
+    await scene.spend(strategy, FIRST, 10);
+    await scene.pass(SETTLED_MS);
+    scene.firstSlot.undoSince(snapshotAt);
+    scene.firstServer = 'c';
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await used(strategy, FIRST), 10);
+  });
+});
