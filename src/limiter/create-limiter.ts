@@ -2,7 +2,7 @@
  * Composes limiters from their parts: for an instance, with all sharing strategies, and for
  * commands that work offline.
  */
-import type { Config } from '../config/config.ts';
+import type { Config, LimitConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
@@ -160,7 +160,7 @@ export class InstanceLimiter {
     await this.#recordsFile?.start();
     await this.sharing.start(sharingsOf(this.#config));
     if (needsRecords) await this.records.start(this.#logger);
-    if (countsUsage(this.#config)) this.usage?.start();
+    this.watchUsageOf(this.#config.limits.values());
 
     if (this.#dataDirectory !== undefined) {
       await this.sharing.dataStatus.warnOfUnusedFiles(this.#dataDirectory, this.#logger);
@@ -186,6 +186,14 @@ export class InstanceLimiter {
     await this.#recordsFile?.close();
   }
 
+  /**
+   * Starts to watch Redis for lost usage if one of the limits counts usage. A reload calls this for
+   * each part of its limits, because reading all of them at once would delay requests.
+   */
+  watchUsageOf(limits: IteratorObject<LimitConfig>): void {
+    if (limits.some((limit) => usageUnitOf(limit) !== undefined)) this.usage?.start();
+  }
+
   /** Prepares the limits of a configuration for {@link apply}. */
   compile(config: Config): CompiledLimits {
     const deps = { records: this.records, listedKinds: this.#listedKinds, tokens: this.tokens };
@@ -202,14 +210,9 @@ export class InstanceLimiter {
       const fields = { reason: reasonOf(error) };
       this.#logger.error(fields, 'peers: a sharing strategy could not be started');
     });
-    if (countsUsage(config)) this.usage?.start();
     this.#config = config;
     this.#limits = limits;
   }
-}
-
-function countsUsage(config: Config): boolean {
-  return config.limits.values().some((limit) => usageUnitOf(limit) !== undefined);
 }
 
 function sharingsOf(config: Config): readonly SharingName[] {

@@ -201,9 +201,10 @@ export class DataPlane {
     const { limiter } = this;
     const limits = limiter.compile(config);
     this.#declare(config);
-    const parts = await mapInSteps(this.#clock, partsOf(config), (part) =>
-      routesOf(deepFreeze(part), limits),
-    );
+    const parts = await mapInSteps(this.#clock, partsOf(config), (part) => {
+      if (part.limits !== undefined) limiter.watchUsageOf(part.limits.values());
+      return routesOf(deepFreeze(part), limits);
+    });
     deepFreeze(config);
     const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
 
