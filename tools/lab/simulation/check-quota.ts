@@ -201,12 +201,13 @@ class Books {
   }
 }
 
-function isAllowed({ decision }: PlayedRequest): boolean {
+/** Returns whether the request was decided, and allowed. */
+export function isAllowed({ decision }: PlayedRequest): boolean {
   return decision !== undefined && decision.response === undefined;
 }
 
 /** Whether a check was sent to Redis without a reply, so that it may or may not be charged. */
-function isUnanswered({ decision, fallbacks, sentAt, decidedAt }: PlayedRequest): boolean {
+export function isUnanswered({ decision, fallbacks, sentAt, decidedAt }: PlayedRequest): boolean {
   return decision === undefined || (fallbacks.size > 0 && decidedAt > sentAt);
 }
 

@@ -18,6 +18,8 @@ export interface History {
   readonly epoch?: number;
   /** When the period of a quota ends. Only the check reads it. */
   readonly periodEndsAt?: number;
+  /** Whether each instance has a `data` directory, which its next process finds again. */
+  readonly hasData?: boolean;
   /** Needed if a limit uses a replicated strategy. */
   readonly peers?: {
     /** As in the configuration file. */

@@ -9,6 +9,7 @@ import { InstanceLimiter } from '../../../src/limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
 import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
+import type { Disks } from './disks.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
 import { connectSimulatedPeers, peerModules } from './instance-peers.ts';
@@ -22,6 +23,8 @@ export interface InstanceOptions {
   /** Its number. */
   readonly on: number;
   readonly peers: SimulatedPeers | undefined;
+  /** Where it has its `data` directory, if it has one. */
+  readonly disks: Disks | undefined;
   readonly config: Config;
   /** The modules of the sharing strategies. Importing them takes real time. */
   readonly sharing: Awaited<ReturnType<typeof loadSharing>>;
@@ -46,7 +49,7 @@ export class Instance {
   readonly #attempted = new Set<number>();
   #isStarted = false;
 
-  constructor({ world, name, on, peers, config, sharing, driftPpm }: InstanceOptions) {
+  constructor({ world, name, on, peers, disks, config, sharing, driftPpm }: InstanceOptions) {
     const clock = new InstanceClock({ base: world.clock, driftPpm });
     const timeoutMs = config.redis?.timeoutMs ?? 0;
     this.name = name;
@@ -67,7 +70,7 @@ export class Instance {
     const strategies = new Map([...sharing.strategies, ...forPeers.strategies]);
     if (sharing.redis === undefined) strategies.delete('redis');
     this.limiter = new InstanceLimiter(
-      config,
+      { ...config, data: disks?.mount(on, clock) },
       {
         clock,
         random,

@@ -157,6 +157,20 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     original: 'if (value === null) map.delete(key);',
     replacement: 'if (value === null) return;',
   },
+  {
+    name: 'saved-only-at-stop',
+    effect: 'a crash loses all counters since the start, although there is a data file',
+    file: 'src/sharing/data-file.ts',
+    original: 'this.#load().finally(() => this.#saveAfter(SAVE_EVERY_MS))',
+    replacement: 'this.#load()',
+  },
+  {
+    name: 'former-copy-trusted',
+    effect: 'customers get a new quota if two of three leaders crash and return with their files',
+    file: 'src/sharing/leaders/holdings.ts',
+    original: 'this.#distrustFormerCopies();',
+    replacement: '',
+  },
 ];
 
 /**

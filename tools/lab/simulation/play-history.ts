@@ -9,6 +9,7 @@ import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
+import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOf } from './history.ts';
 import { Instance } from './instance.ts';
@@ -119,6 +120,7 @@ class Player {
   readonly #modules: Modules;
   readonly #world: World;
   readonly #peers: SimulatedPeers | undefined;
+  readonly #disks: Disks | undefined;
   readonly #instances: Instance[] = [];
   readonly #requests: PlayedRequest[] = [];
   readonly #reads: PlayedAction[] = [];
@@ -137,6 +139,7 @@ class Player {
       registry: new PeerRegistry(this.#world),
       canFail: history.events.some((event) => event.do !== 'request' && event.do !== 'read'),
     };
+    this.#disks = history.hasData ? new Disks() : undefined;
     this.#configs = [{ from: 0, config: configOf(history, history.limits) }];
   }
 
@@ -145,6 +148,11 @@ class Player {
   }
 
   play(): PlayedHistory {
+    if (this.#disks === undefined) return this.#playEvents();
+    return this.#disks.replaceFileSystem(() => this.#playEvents());
+  }
+
+  #playEvents(): PlayedHistory {
     const { instances, events, restMs = END_MS } = this.#history;
     const { clock, problems } = this.#world;
     for (let on = 0; on < instances; on++) this.#start(on);
@@ -178,6 +186,7 @@ class Player {
       name: `${String.fromCharCode(97 + on)}${this.#started++}`,
       on,
       peers: this.#peers,
+      disks: this.#disks,
       config,
       sharing: {
         ...this.#modules,
@@ -365,8 +374,8 @@ class Player {
 
   /** Begins the orderly stop of the instance with the number `on`, and returns what ends it. */
   #stop(on: number, instance: Instance | undefined): () => void {
-    if (instance !== undefined && this.#peers !== undefined) {
-      // A peer needs its address until it has ended.
+    if (instance !== undefined && (this.#peers !== undefined || this.#disks !== undefined)) {
+      // A process needs its address for peers, and its files, until it has ended.
       instance.isReady = false;
       return () => this.#watch(instance.close().then(() => this.#restart(on, instance)));
     }

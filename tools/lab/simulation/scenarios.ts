@@ -1,6 +1,7 @@
 /** The kinds of histories that each seed stands for, with their checks. */
 import { checkHistory } from './check-history.ts';
 import { checkQuota } from './check-quota.ts';
+import { checkData, drawData } from './data-scenario.ts';
 import type { DrawOptions } from './draw-history.ts';
 import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
@@ -30,4 +31,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'quotas', draw: drawQuota, check: checkQuota },
   { name: 'records', draw: drawRecords, check: checkRecords },
   { name: 'rates', draw: drawHistory, check: checkHistory },
+  { name: 'data', draw: drawData, check: checkData },
 ];
