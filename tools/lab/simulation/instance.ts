@@ -115,9 +115,10 @@ export class Instance {
     };
   }
 
-  async start(): Promise<void> {
-    // The lab counts the messages for counters, so peers do not exchange records.
-    const needsRecords = this.limiter.sharing.peers === undefined;
+  /** @param hasRecords whether operators change records in this history */
+  async start(hasRecords: boolean): Promise<void> {
+    // The lab counts the messages for counters, so peers only exchange records if there are some.
+    const needsRecords = hasRecords || this.limiter.sharing.peers === undefined;
     await this.limiter.start(needsRecords);
     await this.limiter.sharing.redis?.heartbeat.start();
     this.isReady = true;

@@ -171,6 +171,13 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     original: 'this.#distrustFormerCopies();',
     replacement: '',
   },
+  {
+    name: 'missed-records-not-fetched',
+    effect: 'a peer never gets the changes of records that it has missed',
+    file: 'src/customers/records/peer-record-store.ts',
+    original: 'this.replica.merge(page);',
+    replacement: '',
+  },
 ];
 
 /**

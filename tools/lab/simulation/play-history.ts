@@ -196,7 +196,8 @@ class Player {
       driftPpm: this.#peers === undefined ? ((on * 71 + this.#history.seed) % 401) - 200 : 0,
     });
     this.#instances[on] = instance;
-    this.#watch(instance.start());
+    const hasRecords = this.#history.events.some((event) => event.do === 'block');
+    this.#watch(instance.start(hasRecords));
   }
 
   /**
@@ -350,7 +351,7 @@ class Player {
         this.#reload(event.limits);
         break;
       case 'block':
-        instance?.clock.receive(() => this.#block(event, instance));
+        if (instance?.isReady === true) instance.clock.receive(() => this.#block(event, instance));
         break;
       case 'read usage':
         instance?.clock.receive(() => this.#watch(this.#readUsage(event.limit, instance)));
@@ -390,16 +391,17 @@ class Player {
     for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
   }
 
-  #block({ client, reason }: Extract<Disturbance, { do: 'block' }>, instance: Instance): void {
+  #block({ client, reason }: Extract<Disturbance, { do: 'block' }>, { limiter }: Instance): void {
     const block: PlayedBlock = { client, reason, isConfirmed: false };
     this.#blocks.push(block);
 
     const value = reason === undefined ? null : { reason };
-    const confirm = (): void => {
-      block.isConfirmed = true;
+    const confirm = async (): Promise<void> => {
+      const saveFailure = await limiter.saveRecords();
+      block.isConfirmed = saveFailure === undefined;
     };
     // Fails if Redis is unavailable.
-    instance.limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => {});
+    limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => {});
   }
 
   /** Reads the period in which the history began, and the current period. */

@@ -7,7 +7,7 @@ import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
 import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
-import { checkRecords, drawRecords } from './records-scenario.ts';
+import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 
 /** A way to draw histories, and to judge them. */
 export interface Scenario {
@@ -32,4 +32,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'records', draw: drawRecords, check: checkRecords },
   { name: 'rates', draw: drawHistory, check: checkHistory },
   { name: 'data', draw: drawData, check: checkData },
+  { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
 ];
