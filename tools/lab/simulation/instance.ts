@@ -24,7 +24,7 @@ export interface InstanceOptions {
   readonly on: number;
   readonly peers: SimulatedPeers | undefined;
   /** Where it has its `data` directory, if it has one. */
-  readonly disks: Disks | undefined;
+  readonly disks?: Disks | undefined;
   readonly config: Config;
   /** The modules of the sharing strategies. Importing them takes real time. */
   readonly sharing: Awaited<ReturnType<typeof loadSharing>>;
@@ -116,7 +116,7 @@ export class Instance {
   }
 
   /** @param hasRecords whether operators change records in this history */
-  async start(hasRecords: boolean): Promise<void> {
+  async start(hasRecords = false): Promise<void> {
     // The lab counts the messages for counters, so peers only exchange records if there are some.
     const needsRecords = hasRecords || this.limiter.sharing.peers === undefined;
     await this.limiter.start(needsRecords);

@@ -178,6 +178,13 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     original: 'this.replica.merge(page);',
     replacement: '',
   },
+  {
+    name: 'unsent-refund-dropped',
+    effect: 'reserved units stay charged if Redis is down when their request ends',
+    file: 'src/sharing/remote/settle-queue.ts',
+    original: 'if (wasNotExecuted(error)) {',
+    replacement: 'if (false) {',
+  },
 ];
 
 /**

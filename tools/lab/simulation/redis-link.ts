@@ -2,6 +2,7 @@
 import { StoreError } from '../../../src/core/errors.ts';
 import { reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
+import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { RedisNode } from './redis-node.ts';
 import type { World } from './world.ts';
@@ -113,8 +114,12 @@ export class RedisLink {
     keys: readonly string[],
     args: readonly (string | number)[],
   ): Promise<unknown> {
-    if (!this.#isReady)
-      return Promise.reject(new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected'));
+    // Like ioredis without its offline queue, this sends nothing while there is no connection.
+    if (!this.#isReady) {
+      const notSent = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+      return Promise.reject(notSent);
+    }
+
     const { clock, node, timeoutMs } = this.#options;
     const session = this.#session;
     const life = this.#life;

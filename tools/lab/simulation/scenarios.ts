@@ -8,6 +8,7 @@ import { drawQuota } from './draw-quota.ts';
 import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
+import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
 
 /** A way to draw histories, and to judge them. */
 export interface Scenario {
@@ -31,6 +32,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'quotas', draw: drawQuota, check: checkQuota },
   { name: 'records', draw: drawRecords, check: checkRecords },
   { name: 'rates', draw: drawHistory, check: checkHistory },
+  { name: 'refunds', draw: drawRefunds, check: checkRefunds },
   { name: 'data', draw: drawData, check: checkData },
   { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
 ];

@@ -1,0 +1,28 @@
+/** Plays a few seeds of each scenario of the simulator. `npm run test:long` plays thousands. */
+import assert from 'node:assert/strict';
+import { readdir } from 'node:fs/promises';
+import { describe, it } from 'node:test';
+import { drawData } from '../../../tools/lab/simulation/data-scenario.ts';
+import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import { SCENARIOS } from '../../../tools/lab/simulation/scenarios.ts';
+
+const SEEDS = 5;
+
+describe('a scenario', () => {
+  for (const { name, draw, check } of SCENARIOS) {
+    it(`${name} violates no guarantee`, async () => {
+      for (let seed = 1; seed <= SEEDS; seed++) {
+        const history = draw(seed, {});
+        assert.ok(history);
+        assert.deepEqual(check(history, await playHistory(history)), [], `seed ${seed}`);
+      }
+    });
+  }
+
+  it('with data files leaves the real file system usable', async () => {
+    const history = drawData(1);
+    assert.ok(history);
+    await playHistory(history);
+    assert.ok((await readdir(import.meta.dirname)).includes('scenarios.test.ts'));
+  });
+});
