@@ -132,7 +132,7 @@ export class Resets {
       if (known !== undefined) await replyInTime(this.#options, store.restore([known]));
       logger.warn({ counter }, `${store.section}: repeated a reset that the node had lost`);
     } catch (error) {
-      logger.error(
+      logger.warn(
         { counter, reason: reasonOf(error) },
         `${store.section}: cannot repeat a reset that the node has lost: reset the key again`,
       );
