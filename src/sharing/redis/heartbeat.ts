@@ -1,5 +1,6 @@
 /** Tells Redis once a second that this instance runs, and hears what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
+import { heartbeatIntervalMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -21,11 +22,11 @@ export interface HeartbeatOptions {
   readonly onTopWanted?: (limits: readonly string[]) => void;
 }
 
-const INTERVAL_MS = 1_000;
+const INTERVAL_MS = heartbeatIntervalMs(1);
 /** Redis keeps the names of counters that were reset for this long. */
 const RESETS_MS = 60_000;
 /** An instance without a heartbeat for this long does not count as live. */
-const LEASE_MS = 5_000;
+const LEASE_MS = registrationLeaseMs(1);
 /** After many resets, `lua/announce_reset.lua` replaces their names with this name. */
 const ALL_COUNTERS = '';
 
