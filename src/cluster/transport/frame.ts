@@ -13,10 +13,37 @@ export const MAX_HELLO = 512;
 // The types of frames.
 export const HELLO = 1;
 export const MESSAGE = 2;
+/** Requests and responses start with the ID of the request. */
 export const REQUEST = 3;
 export const RESPONSE = 4;
 /** Acknowledges everything that was sent on this connection. */
 export const ACK = 5;
+/** Tells that the request with this ID gets no response. */
+export const DECLINED = 6;
+/** Contains the next bytes of a large frame. Other frames may come between two parts. */
+export const PART = 7;
+/** Confirms one part. */
+export const PART_READ = 8;
+
+/** The ID of a request is an unsigned integer (big-endian). */
+export const ID_BYTES = 4;
+export const MAX_REQUEST_ID = 2 ** (8 * ID_BYTES) - 1;
+
+/** Returns a frame with the ID of a request and a copy of the bytes. */
+export function numberedFrame(type: number, id: number, bytes: Uint8Array): Buffer {
+  const out = Buffer.allocUnsafe(FRAME_HEAD + ID_BYTES + bytes.length);
+  out.writeUInt8(type, 0);
+  out.writeUIntBE(ID_BYTES + bytes.length, 1, LENGTH_BYTES);
+  out.writeUIntBE(id, FRAME_HEAD, ID_BYTES);
+  out.set(bytes, FRAME_HEAD + ID_BYTES);
+  return out;
+}
+
+/** Splits the contents of a {@link numberedFrame}. Returns `undefined` if they are too short. */
+export function readNumbered(bytes: Buffer): { id: number; body: Buffer } | undefined {
+  if (bytes.length < ID_BYTES) return undefined;
+  return { id: bytes.readUIntBE(0, ID_BYTES), body: bytes.subarray(ID_BYTES) };
+}
 
 /** Returns a frame with a copy of the bytes. */
 export function frame(type: number, bytes: Uint8Array): Buffer {

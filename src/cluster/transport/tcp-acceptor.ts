@@ -2,14 +2,28 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
-import { ACK, FrameReader, frame, HELLO, MAX_HELLO, MESSAGE, REQUEST, RESPONSE } from './frame.ts';
+import {
+  ACK,
+  DECLINED,
+  frame,
+  HELLO,
+  ID_BYTES,
+  MAX_HELLO,
+  MESSAGE,
+  numberedFrame,
+  REQUEST,
+  RESPONSE,
+  readNumbered,
+} from './frame.ts';
+import { FrameStream } from './frame-stream.ts';
 import type { TransportHandler } from './transport.ts';
-import { MAX_REQUEST } from './transport.ts';
+import { MAX_PENDING_BYTES, MAX_REQUEST } from './transport.ts';
 
 /** The time that a peer has to send its greeting. */
 const HELLO_TIMEOUT_MS = 2_000;
-/** The time that a peer has to complete a frame, or to read a response. */
+/** The time that a peer has to complete a frame, or to read MIN_READ_BYTES of its responses. */
 const FRAME_TIMEOUT_MS = 10_000;
+const MIN_READ_BYTES = 64 * 1024;
 /** A connection without any data is closed after this time. */
 const IDLE_TIMEOUT_MS = 120_000;
 /** Maximum size of the incomplete frames of all connections in bytes. */
@@ -30,27 +44,39 @@ export interface AcceptedConnectionOptions {
 }
 
 /**
- * An accepted connection. The peer sends a greeting, then either messages or a single request.
+ * An accepted connection. The peer sends a greeting, then messages and requests.
  * Reads at most {@link MAX_HELLO} bytes until the greeting is accepted.
  */
 export class AcceptedConnection {
   readonly #socket: Socket;
   readonly #options: AcceptedConnectionOptions;
-  readonly #reader: FrameReader;
-  #state: 'unknown' | 'peer' | 'responded' | 'closed' = 'unknown';
+  readonly #stream: FrameStream;
+  #state: 'unknown' | 'peer' | 'closed' = 'unknown';
   #timeoutAt: number;
   #frameSince: number | undefined;
+  /** When the peer last kept up with the responses, and how many bytes were sent until then. */
+  #readAt: number;
+  #sentBytes = 0;
   #isAckPending = false;
+  /** The bytes that this connection has taken from the budget. */
+  #heldBytes = 0;
 
   constructor(socket: Socket, options: AcceptedConnectionOptions) {
     this.#socket = socket;
     this.#options = options;
+    this.#readAt = options.clock.monotonic();
     this.#timeoutAt = options.clock.monotonic() + HELLO_TIMEOUT_MS;
-    this.#reader = new FrameReader(
-      true,
-      (type) => this.#limitOf(type),
-      (type, bytes) => this.#receive(type, bytes),
-    );
+    this.#stream = new FrameStream(socket, {
+      clock: options.clock,
+      startsWithPreface: true,
+      acceptsParts: () => this.#state === 'peer',
+      limitOf: (type) => this.#limitOf(type),
+      onFrame: (type, bytes) => this.#receive(type, bytes),
+      onProgress: () => {
+        // Every frame has a timeout of its own.
+        this.#frameSince = undefined;
+      },
+    });
     socket.on('data', (chunk: Buffer) => this.#read(chunk));
     // Every error is followed by `close`.
     socket.on('error', () => {});
@@ -61,7 +87,7 @@ export class AcceptedConnection {
   close(): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
-    this.#options.budget.held -= this.#reader.held;
+    this.#options.budget.held -= this.#heldBytes;
     this.#socket.destroy();
     this.#options.onClosed();
   }
@@ -71,6 +97,11 @@ export class AcceptedConnection {
     if (this.#isAckPending && this.#state === 'peer') {
       this.#isAckPending = false;
       this.#socket.write(frame(ACK, new Uint8Array()));
+    }
+
+    if (this.#isNotReading(now)) {
+      this.close();
+      return;
     }
 
     const frameTimeoutAt =
@@ -83,35 +114,43 @@ export class AcceptedConnection {
     else this.close();
   }
 
+  /** Returns whether the peer has left responses unread for too long. */
+  #isNotReading(now: number): boolean {
+    const { unsentBytes } = this.#stream;
+    const sentBytes = this.#socket.bytesWritten - this.#socket.writableLength;
+    if (unsentBytes === 0 || sentBytes - this.#sentBytes >= MIN_READ_BYTES) {
+      this.#sentBytes = sentBytes;
+      this.#readAt = now;
+    }
+    return now - this.#readAt >= FRAME_TIMEOUT_MS;
+  }
+
   #limitOf(type: number): number | undefined {
     if (this.#state === 'unknown') return type === HELLO ? MAX_HELLO : undefined;
-    if (type === REQUEST) return MAX_REQUEST;
+    if (type === REQUEST) return ID_BYTES + MAX_REQUEST;
     return type === MESSAGE ? this.#options.maxMessage : undefined;
   }
 
   #read(chunk: Buffer): void {
-    if (this.#state === 'responded' || this.#state === 'closed') return;
+    if (this.#state === 'closed') return;
     const { budget, clock } = this.#options;
-    const heldBefore = this.#reader.held;
-    const rejection = this.#reader.push(chunk);
+    const rejection = this.#stream.push(chunk);
     if (this.#isClosed()) return;
 
-    budget.held += this.#reader.held - heldBefore;
+    budget.held += this.#stream.heldBytes - this.#heldBytes;
+    this.#heldBytes = this.#stream.heldBytes;
     const reason = rejection ?? (budget.held > MAX_HELD_BYTES ? 'overloaded' : undefined);
     if (reason !== undefined) this.#reject(reason);
     if (this.#state !== 'peer') return;
 
     const now = clock.monotonic();
     this.#timeoutAt = now + IDLE_TIMEOUT_MS;
-    if (!this.#reader.isInsideFrame) this.#frameSince = undefined;
-    else if (this.#frameSince === undefined || heldBefore === 0) this.#frameSince = now;
+    if (this.#stream.isInsideFrame) this.#frameSince ??= now;
   }
 
   /** Handles a complete frame. Returns whether further frames should be read. */
   #receive(type: number, bytes: Buffer): boolean {
     const handler = this.#options.handler();
-    // Every frame has a timeout of its own.
-    this.#frameSince = undefined;
     // The handler reports why it does not admit a connection.
     const peer = type === HELLO ? handler?.admit(bytes) : undefined;
     if (handler === undefined || (type === HELLO && peer === undefined)) {
@@ -124,24 +163,32 @@ export class AcceptedConnection {
       this.#options.onAdmitted(peer);
       return true;
     }
-    if (type === REQUEST) {
-      this.#respond(handler.request(bytes));
-      return false;
-    }
 
-    this.#isAckPending = true;
-    handler.message(bytes);
+    if (type === REQUEST) {
+      this.#respond(handler, bytes);
+    } else {
+      this.#isAckPending = true;
+      handler.message(bytes);
+    }
     return !this.#isClosed();
   }
 
-  #respond(response: Uint8Array | undefined): void {
-    if (response === undefined || response.length > MAX_REQUEST) {
-      this.close();
+  #respond(handler: TransportHandler, bytes: Buffer): void {
+    const request = readNumbered(bytes);
+    if (request === undefined) {
+      this.#reject('malformed');
       return;
     }
-    this.#state = 'responded';
-    this.#timeoutAt = this.#options.clock.monotonic() + FRAME_TIMEOUT_MS;
-    this.#socket.end(frame(RESPONSE, response));
+
+    const isOverloaded = this.#stream.unsentBytes >= MAX_PENDING_BYTES;
+    if (isOverloaded) this.#options.telemetry.peerMessageRejected('overloaded');
+    const response = isOverloaded ? undefined : handler.request(request.body);
+
+    if (response === undefined || response.length > MAX_REQUEST) {
+      this.#stream.write(numberedFrame(DECLINED, request.id, new Uint8Array()));
+    } else {
+      this.#stream.write(numberedFrame(RESPONSE, request.id, response));
+    }
   }
 
   /** A method, because the compiler does not expect callbacks to change the state. */

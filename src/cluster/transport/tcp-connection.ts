@@ -3,10 +3,21 @@ import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
-import { codeOf, PeerError, reasonOf, UnsentRequestError } from '../../core/errors.ts';
+import { codeOf, reasonOf } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
-import { ACK, FRAME_HEAD, FrameReader, MESSAGE, putFrame, RESPONSE } from './frame.ts';
+import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
+import {
+  ACK,
+  DECLINED,
+  FRAME_HEAD,
+  ID_BYTES,
+  MESSAGE,
+  putFrame,
+  RESPONSE,
+  readNumbered,
+} from './frame.ts';
+import { FrameStream } from './frame-stream.ts';
+import { PendingRequests } from './pending-requests.ts';
 import { MAX_REQUEST } from './transport.ts';
 
 const MAX_QUEUE_BYTES = 512 * 1024;
@@ -23,13 +34,18 @@ const LATE_MS = 500;
  * broken connection sooner than TCP.
  */
 const ACK_TIMEOUT_MS = 4_000;
+/** If a request times out after a silence of this length, the connection is replaced at once. */
+const SUSPICIOUS_SILENCE_MS = 2_000;
 const IDLE_TIMEOUT_MS = 60_000;
-/** Timeout of requests, including the time to connect. */
-const REQUEST_TIMEOUT_MS = 3_000;
 const FIRST_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 5_000;
-/** Errors of the system which mean that this process cannot open another socket. */
-const NO_SOCKET_CODES: ReadonlySet<string | undefined> = new Set(['EMFILE', 'ENFILE']);
+/** The maximum bytes of each type of frame that the peer may send back. */
+const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
+  [ACK, 0],
+  [RESPONSE, ID_BYTES + MAX_REQUEST],
+  [DECLINED, ID_BYTES],
+]);
+const CLOSED_BY_PEER = 'the connection was closed (do both instances have the same peers.secret?)';
 
 /** The settings and dependencies of {@link TcpConnection}. */
 export interface TcpConnectionOptions {
@@ -51,14 +67,18 @@ interface QueuedMessage {
 }
 
 /**
- * Sends messages to one peer over a connection that is kept open and reconnects. Messages wait in a
- * queue of at most 512 KiB and 5 s, from which the oldest are dropped, so a slow peer does not
- * affect the others.
+ * Sends messages and requests to one peer over a connection that is kept open and reconnects.
+ * Messages wait in a queue of at most 512 KiB and 5 s, from which the oldest are dropped, and
+ * pending requests have limits too, so a slow peer does not affect the others. Requests do not wait
+ * for the backoff, because a refused connection tells their callers that the peer has stopped.
  */
 export class TcpConnection {
   readonly #address: Address;
   readonly #options: TcpConnectionOptions;
+  readonly #requests: PendingRequests;
   #socket: Socket | undefined;
+  /** The frames of the socket, once it is connected. */
+  #stream: FrameStream | undefined;
   #state: State = 'idle';
   /** When the state was entered, monotonic milliseconds. */
   #stateSince = 0;
@@ -71,7 +91,11 @@ export class TcpConnection {
   #unacknowledgedSince: number | undefined;
   #usedAt: number;
 
-  constructor(address: Address, options: TcpConnectionOptions) {
+  /** @param to the address as text, for errors */
+  constructor(to: string, address: Address, options: TcpConnectionOptions) {
+    this.#requests = new PendingRequests(to, options.clock, () =>
+      this.#replaceIfSilent(SUSPICIOUS_SILENCE_MS),
+    );
     this.#address = address;
     this.#options = options;
     this.#usedAt = options.clock.monotonic();
@@ -90,17 +114,30 @@ export class TcpConnection {
   }
 
   /**
+   * Sends a request, connects if necessary, and resolves with the response.
+   *
+   * @throws PeerError if the peer does not respond
+   * @throws UnsentRequestError if this instance cannot send another request to the peer now
+   */
+  async request(bytes: Uint8Array): Promise<Uint8Array> {
+    this.#usedAt = this.#options.clock.monotonic();
+    // The request should not overtake the messages of this turn.
+    if (this.#state === 'open') this.#flush();
+    const response = this.#requests.add(bytes, this.#stream);
+
+    if (this.#stream !== undefined) this.#unacknowledgedSince ??= this.#usedAt;
+    else if (this.#state !== 'connecting') this.#connect();
+    return response;
+  }
+
+  /**
    * Must be called regularly, to apply the timeouts. Returns false if the connection has not been
    * used for a minute.
    */
   tick(now: number): boolean {
     if (this.#state === 'connecting' && now - this.#stateSince >= CONNECT_TIMEOUT_MS)
-      this.#failed();
-    if (
-      this.#unacknowledgedSince !== undefined &&
-      now - this.#unacknowledgedSince >= ACK_TIMEOUT_MS
-    )
-      this.#failed();
+      this.#broke(`no connection in ${CONNECT_TIMEOUT_MS} ms`);
+    this.#replaceIfSilent(ACK_TIMEOUT_MS);
     return now - this.#usedAt < IDLE_TIMEOUT_MS;
   }
 
@@ -117,12 +154,13 @@ export class TcpConnection {
     this.#reconnect();
   }
 
-  /** Closes the connection for good, and drops the queued messages. */
+  /** Closes the connection for good, drops the queued messages, and fails the requests. */
   close(): void {
     this.#enter('closed');
     this.#retryTimer?.cancel();
-    this.#socket?.destroy();
+    this.#disconnect();
     this.#queue = [];
+    this.#requests.failAll('this instance has stopped');
   }
 
   #enter(state: State): void {
@@ -132,40 +170,92 @@ export class TcpConnection {
 
   #connect(): void {
     this.#enter('connecting');
-    this.#socket?.destroy();
+    this.#retryTimer?.cancel();
+    this.#disconnect();
+    this.#requests.connecting();
+
     const socket = connect({ ...this.#address, noDelay: true, keepAlive: true });
     this.#socket = socket;
-    const reader = new FrameReader(
-      false,
-      (type) => (type === ACK ? 0 : undefined),
-      () => {
-        // During backpressure, more bytes wait for an acknowledgment.
-        this.#unacknowledgedSince =
-          this.#state === 'blocked' ? this.#options.clock.monotonic() : undefined;
-        this.#backoffMs = FIRST_BACKOFF_MS;
-        return true;
-      },
-    );
+    // A later greeting could move the replay window of the peer past the pending requests.
+    const greeting = this.#options.greeting();
 
     const isCurrent = (): boolean => this.#socket === socket;
     socket.on('connect', () => {
       if (!isCurrent()) return;
-      socket.write(this.#options.greeting());
-      this.#enter('open');
-      this.#flush();
-    });
-    socket.on('data', (chunk: Buffer) => {
-      if (isCurrent() && reader.push(chunk) !== undefined) this.#failed();
+      socket.write(greeting);
+      this.#open(socket);
     });
     socket.on('drain', () => {
       if (!isCurrent() || this.#state !== 'blocked') return;
       this.#enter('open');
       this.#flush();
     });
-    socket.on('error', () => {});
-    socket.on('close', () => {
-      if (isCurrent()) this.#failed();
+    socket.on('error', (error) => {
+      if (!isCurrent()) return;
+      // A peer that is just stopping resets the connections that it has not accepted yet.
+      if (this.#state !== 'connecting' || codeOf(error) === 'ECONNRESET') {
+        this.#broke(reasonOf(error));
+        return;
+      }
+      this.#requests.connectFailed(error);
+      this.#failed();
     });
+    socket.on('close', () => {
+      if (isCurrent()) this.#broke(CLOSED_BY_PEER);
+    });
+  }
+
+  /** Starts to read from a connected socket, and sends what has waited for it. */
+  #open(socket: Socket): void {
+    const { clock } = this.#options;
+    const stream = new FrameStream(socket, {
+      clock,
+      startsWithPreface: false,
+      acceptsParts: () => true,
+      limitOf: (type) => FRAME_LIMITS.get(type),
+      onFrame: (type, bytes) => this.#receive(type, bytes),
+      onProgress: () => this.#acknowledged(),
+    });
+    this.#stream = stream;
+    socket.on('data', (chunk: Buffer) => {
+      if (this.#stream !== stream) return;
+      const rejection = stream.push(chunk);
+      if (rejection !== undefined) this.#rejectPeer(rejection);
+    });
+
+    this.#enter('open');
+    this.#flush();
+    this.#requests.connected(stream);
+    if (!this.#requests.isEmpty) this.#unacknowledgedSince ??= clock.monotonic();
+  }
+
+  /** Handles a complete frame. Returns whether further frames should be read. */
+  #receive(type: number, bytes: Buffer): boolean {
+    if (type === ACK) return true;
+    const reply = readNumbered(bytes);
+    if (reply === undefined) {
+      this.#rejectPeer('malformed');
+      return false;
+    }
+
+    if (type === RESPONSE) this.#requests.resolve(reply.id, reply.body);
+    else this.#requests.fail(reply.id, 'the peer has declined it');
+    this.#acknowledged();
+    return true;
+  }
+
+  /** Notes that the peer reads from this connection. */
+  #acknowledged(): void {
+    const expectsMore = this.#state === 'blocked' || !this.#requests.isEmpty;
+    this.#unacknowledgedSince = expectsMore ? this.#options.clock.monotonic() : undefined;
+    this.#backoffMs = FIRST_BACKOFF_MS;
+  }
+
+  /** Replaces a connection that may be half-open, as after a network partition. */
+  #replaceIfSilent(maxSilenceMs: number): void {
+    if (this.#unacknowledgedSince === undefined) return;
+    const silenceMs = this.#options.clock.monotonic() - this.#unacknowledgedSince;
+    if (silenceMs >= maxSilenceMs) this.#broke('the peer is silent');
   }
 
   /** Everything that is sent in one turn of the event loop goes out in one write. */
@@ -218,13 +308,33 @@ export class TcpConnection {
       this.#queuedBytes -= FRAME_HEAD + bytes.length;
   }
 
+  #rejectPeer(rejection: PeerRejection): void {
+    this.#requests.failAll(`the response is not from a peer (${rejection})`);
+    this.#failed();
+  }
+
+  #broke(reason: string): void {
+    this.#requests.connectionBroke(reason);
+    this.#failed();
+  }
+
+  #disconnect(): void {
+    this.#socket?.destroy();
+    this.#socket = undefined;
+    this.#stream = undefined;
+    this.#unacknowledgedSince = undefined;
+  }
+
+  /** Connects again: at once if requests are pending, and otherwise after the backoff. */
   #failed(): void {
     if (this.#state === 'closed') return;
+    if (!this.#requests.isEmpty) {
+      this.#connect();
+      return;
+    }
+
     const { clock, random } = this.#options;
-    const socket = this.#socket;
-    this.#socket = undefined;
-    socket?.destroy();
-    this.#unacknowledgedSince = undefined;
+    this.#disconnect();
     this.#enter('waiting');
 
     // A random delay from half to all of the backoff keeps peers from reconnecting together.
@@ -236,59 +346,7 @@ export class TcpConnection {
   #reconnect(): void {
     this.#enter('idle');
     this.#dropOld(this.#options.clock.monotonic());
-    if (this.#queue.length > 0) this.#connect();
+    if (this.#queue.length > 0 || !this.#requests.isEmpty) this.#connect();
+    else this.#disconnect();
   }
-}
-
-/** Creates the error of a failed request to the peer with the address `to`. */
-export function requestError(to: string, reason: string, isRefused = false): PeerError {
-  return new PeerError(`request to ${to} failed: ${reason}`, isRefused);
-}
-
-function socketError(to: string, error: Error): PeerError {
-  const code = codeOf(error);
-  if (NO_SOCKET_CODES.has(code)) return new UnsentRequestError(to, reasonOf(error));
-  return requestError(to, reasonOf(error), code === 'ECONNREFUSED');
-}
-
-/**
- * Sends one request over its own connection, so that a large response does not delay messages, and
- * a refused connection means that the peer has stopped. The caller can destroy the socket with the
- * reason.
- *
- * @param parts of the request, sent in one write
- * @returns the socket, and the response or a PeerError
- */
-export function sendRequest(to: string, address: Address, parts: readonly Buffer[], clock: Clock) {
-  const { promise: response, resolve, reject } = Promise.withResolvers<Uint8Array>();
-  const socket = connect({ ...address, noDelay: true });
-  const late = clock.after(REQUEST_TIMEOUT_MS, () =>
-    socket.destroy(new Error(`no response in ${REQUEST_TIMEOUT_MS} ms`)),
-  );
-  const reader = new FrameReader(
-    false,
-    (type) => (type === RESPONSE ? MAX_REQUEST : undefined),
-    (_type, bytes) => {
-      resolve(bytes);
-      socket.destroy();
-      return false;
-    },
-  );
-  socket.on('data', (chunk: Buffer) => {
-    const rejection = reader.push(chunk);
-    if (rejection !== undefined)
-      socket.destroy(new Error(`the response is not from a peer (${rejection})`));
-  });
-  socket.on('error', (error) => reject(socketError(to, error)));
-  socket.on('close', () => {
-    late.cancel();
-    reject(
-      requestError(to, 'the connection was closed (do both instances have the same peers.secret?)'),
-    );
-  });
-
-  socket.cork();
-  for (const part of parts) socket.write(part);
-  socket.uncork();
-  return { socket, response };
 }

@@ -7,10 +7,11 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { UnsentRequestError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { FRAME_HEAD, frame, HELLO, PREFACE, REQUEST } from './frame.ts';
+import { FRAME_HEAD, frame, HELLO, ID_BYTES, PREFACE } from './frame.ts';
 import { addressToBind, parseHostPort } from './peer-address.ts';
+import { requestError } from './pending-requests.ts';
 import { AcceptedConnection } from './tcp-acceptor.ts';
-import { requestError, sendRequest, TcpConnection } from './tcp-connection.ts';
+import { TcpConnection } from './tcp-connection.ts';
 import type { Transport, TransportHandler } from './transport.ts';
 import { MAX_REQUEST } from './transport.ts';
 
@@ -18,34 +19,28 @@ import { MAX_REQUEST } from './transport.ts';
 export interface TransportOptions {
   readonly listen: Address;
   readonly clock: Clock;
+  readonly random: Random;
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;
   /** Maximum number of accepted connections. Default 4,096. */
   readonly maxConnections?: number;
 }
 
 const MAX_MESSAGE = 64 * 1024;
-/** Maximum number of connections for messages, one per peer. */
-const MAX_CONNECTIONS = 4_096;
-const CONNECTION_TICK_MS = 500;
 
 /**
  * Messages and requests over TCP, for networks that lose or forbid datagrams. Each instance keeps
- * one connection to every peer that it sends messages to, and opens one for each request.
+ * one connection to every peer that it sends messages or requests to.
  */
 export class TcpTransport implements Transport {
   readonly maxMessage = MAX_MESSAGE;
   readonly maxRequest = MAX_REQUEST;
   readonly framing;
-  readonly #options: TransportOptions & { readonly random: Random };
+  readonly #listen: Address;
   readonly #endpoint: TcpEndpoint;
-  readonly #connections = new Map<string, TcpConnection>();
-  #timer: Timer | undefined;
 
-  constructor(options: TransportOptions & { readonly random: Random }) {
-    this.#options = options;
-    this.#endpoint = new TcpEndpoint(options, MAX_MESSAGE, (peer) =>
-      this.#connections.get(peer)?.retry(),
-    );
+  constructor(options: TransportOptions) {
+    this.#listen = options.listen;
+    this.#endpoint = new TcpEndpoint(options, MAX_MESSAGE);
     this.framing = { message: FRAME_HEAD, request: this.#endpoint.framing };
   }
 
@@ -54,95 +49,55 @@ export class TcpTransport implements Transport {
   }
 
   async start(): Promise<number> {
-    const { listen, clock } = this.#options;
-    const port = await this.#endpoint.listen(await addressToBind(listen), listen.port);
-    this.#timer = clock.every(CONNECTION_TICK_MS, () => this.#tick());
-    return port;
+    return this.#endpoint.listen(await addressToBind(this.#listen), this.#listen.port);
   }
 
   send(to: string, bytes: Uint8Array): void {
-    if (this.#timer === undefined || bytes.length > MAX_MESSAGE) return;
-    const connection = this.#connections.get(to) ?? this.#connect(to);
-    connection?.send(bytes);
+    if (bytes.length <= MAX_MESSAGE) this.#endpoint.send(to, bytes);
   }
 
   request(to: string, bytes: Uint8Array): Promise<Uint8Array> {
     return this.#endpoint.request(to, bytes);
   }
 
-  async stop(): Promise<void> {
-    this.#timer?.cancel();
-    this.#timer = undefined;
-    for (const connection of this.#connections.values()) connection.close();
-    this.#connections.clear();
-    await this.#endpoint.stop();
-  }
-
-  #connect(to: string): TcpConnection | undefined {
-    const address = parseHostPort(to);
-    if (address === undefined) return undefined;
-    const { clock, random, telemetry } = this.#options;
-    if (this.#connections.size >= MAX_CONNECTIONS) {
-      telemetry.peerMessageRejected('overloaded');
-      return undefined;
-    }
-
-    const greeting = (): Buffer => Buffer.concat([PREFACE, this.#endpoint.hello()]);
-    const connection = new TcpConnection(address, { clock, random, telemetry, greeting });
-    this.#connections.set(to, connection);
-    return connection;
-  }
-
-  #tick(): void {
-    const now = this.#options.clock.monotonic();
-    for (const [to, connection] of this.#connections) {
-      if (connection.tick(now)) continue;
-      connection.close();
-      this.#connections.delete(to);
-    }
+  stop(): Promise<void> {
+    return this.#endpoint.stop();
   }
 }
 
+/** Maximum number of connections that this instance opens, one per peer. */
+const MAX_CONNECTIONS = 4_096;
+const CONNECTION_TICK_MS = 500;
 const ENDPOINT_TICK_MS = 1_000;
 /**
  * Maximum number of accepted connections without a greeting. Peers send it in their first packet.
  */
 const MAX_AWAITING_GREETING = 128;
-const MAX_PENDING_REQUESTS = 256;
 const DEFAULT_MAX_ACCEPTED = 4_096;
 /** The number of connections that the kernel keeps until this process accepts them. */
 const LISTEN_BACKLOG = 1_024;
 
 /**
- * The part that both transports have in common: accepts connections, and sends and receives
- * requests.
+ * The part that both transports have in common: accepts connections, and keeps one connection
+ * to each peer that it sends something to.
  */
 export class TcpEndpoint {
-  readonly framing = PREFACE.length + 2 * FRAME_HEAD;
+  readonly framing = FRAME_HEAD + ID_BYTES;
   readonly #options: TransportOptions;
   readonly #maxMessage: number | undefined;
-  readonly #onConnected: (peer: string) => void;
   #server: Server | undefined;
   #handler: TransportHandler | undefined;
-  #timer: Timer | undefined;
+  #timers: Timer[] = [];
   readonly #budget = { held: 0 };
   readonly #accepted = new Set<AcceptedConnection>();
   readonly #awaitingGreeting = new Set<AcceptedConnection>();
-  /** The connections of pending requests. */
-  readonly #requests = new Set<Socket>();
+  /** The connections that this instance has opened, by the address of the peer. */
+  readonly #connections = new Map<string, TcpConnection>();
 
-  /**
-   * @param maxMessage the maximum bytes of a message, if messages are sent over TCP
-   * @param onConnected called when a peer has opened a connection
-   */
-  constructor(
-    options: TransportOptions,
-    maxMessage?: number,
-    onConnected: (peer: string) => void = () => {},
-  ) {
+  /** @param maxMessage the maximum bytes of a message, if messages are sent over TCP */
+  constructor(options: TransportOptions, maxMessage?: number) {
     this.#options = options;
     this.#maxMessage = maxMessage;
-    this.#onConnected = onConnected;
   }
 
   /** The receiver of messages and requests, once {@link receive} was called. */
@@ -170,51 +125,88 @@ export class TcpEndpoint {
       server.on('error', (error) => reject(cannotListen(listen, error, 'peers.listen')));
       server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
         this.#server = server;
-        this.#timer = clock.every(ENDPOINT_TICK_MS, () => {
-          const now = clock.monotonic();
-          for (const connection of this.#accepted) connection.tick(now);
-        });
+        this.#timers = [
+          clock.every(ENDPOINT_TICK_MS, () => this.#tickAccepted()),
+          clock.every(CONNECTION_TICK_MS, () => this.#tickConnections()),
+        ];
         resolve((server.address() as AddressInfo).port);
       });
     });
   }
 
+  /** Queues a message for the peer, best effort. */
+  send(to: string, bytes: Uint8Array): void {
+    if (this.#server !== undefined) this.#connectionTo(to)?.send(bytes);
+  }
+
   /**
-   * Sends a request over a connection of its own, and resolves with the response.
+   * Sends a request over the connection to the peer, and resolves with the response.
    *
    * @throws PeerError if the peer does not respond
    * @throws UnsentRequestError if this instance cannot send another request now
    */
   async request(to: string, bytes: Uint8Array): Promise<Uint8Array> {
-    const address = parseHostPort(to);
-    if (address === undefined) throw requestError(to, 'the address is not host:port');
+    if (parseHostPort(to) === undefined) throw requestError(to, 'the address is not host:port');
     if (this.#server === undefined) throw requestError(to, 'this instance has stopped');
-    if (this.#requests.size >= MAX_PENDING_REQUESTS) {
-      throw new UnsentRequestError(to, 'too many requests are pending');
-    }
+    if (bytes.length > MAX_REQUEST) throw requestError(to, 'the request is too large');
 
-    const parts = [PREFACE, this.hello(), frame(REQUEST, bytes)];
-    const { socket, response } = sendRequest(to, address, parts, this.#options.clock);
-    this.#requests.add(socket);
-    socket.on('close', () => this.#requests.delete(socket));
-    return response;
-  }
-
-  /** Returns the frame with a new greeting, which follows the preface. */
-  hello(): Buffer {
-    return frame(HELLO, this.#handler?.hello() ?? new Uint8Array());
+    const connection = this.#connectionTo(to);
+    if (connection === undefined) throw new UnsentRequestError(to, 'too many connections are open');
+    return connection.request(bytes);
   }
 
   async stop(): Promise<void> {
-    this.#timer?.cancel();
+    for (const timer of this.#timers) timer.cancel();
     const server = this.#server;
     this.#server = undefined;
-    for (const socket of this.#requests) socket.destroy(new Error('this instance has stopped'));
-    for (const connection of this.#accepted) connection.close();
-    await new Promise<void>((resolve) => {
+
+    // The port closes first, so that peers which reconnect at once are refused.
+    const closed = new Promise<void>((resolve) => {
       if (server === undefined) resolve();
       else server.close(() => resolve());
     });
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
+    for (const connection of this.#accepted) connection.close();
+    await closed;
+  }
+
+  /** Returns `undefined` if the address is invalid, or if there are too many connections. */
+  #connectionTo(to: string): TcpConnection | undefined {
+    const existing = this.#connections.get(to);
+    if (existing !== undefined) return existing;
+
+    const address = parseHostPort(to);
+    if (address === undefined) return undefined;
+    const { clock, random, telemetry } = this.#options;
+    if (this.#connections.size >= MAX_CONNECTIONS) {
+      telemetry.peerMessageRejected('overloaded');
+      return undefined;
+    }
+
+    const greeting = (): Buffer => this.#greeting();
+    const connection = new TcpConnection(to, address, { clock, random, telemetry, greeting });
+    this.#connections.set(to, connection);
+    return connection;
+  }
+
+  /** Returns the first bytes of a connection: the preface and a new greeting. */
+  #greeting(): Buffer {
+    return Buffer.concat([PREFACE, frame(HELLO, this.#handler?.hello() ?? new Uint8Array())]);
+  }
+
+  #tickAccepted(): void {
+    const now = this.#options.clock.monotonic();
+    for (const connection of this.#accepted) connection.tick(now);
+  }
+
+  #tickConnections(): void {
+    const now = this.#options.clock.monotonic();
+    for (const [to, connection] of this.#connections) {
+      if (connection.tick(now)) continue;
+      connection.close();
+      this.#connections.delete(to);
+    }
   }
 
   #accept(socket: Socket): void {
@@ -233,7 +225,7 @@ export class TcpEndpoint {
       handler: () => this.#handler,
       onAdmitted: (peer) => {
         this.#awaitingGreeting.delete(connection);
-        this.#onConnected(peer);
+        this.#connections.get(peer)?.retry();
       },
       onClosed: () => {
         this.#awaitingGreeting.delete(connection);

@@ -2,6 +2,12 @@
 
 /** Maximum size of a request or response in bytes. */
 export const MAX_REQUEST = 4 * 1024 ** 2;
+/** Timeout of requests, including the time to connect. */
+export const REQUEST_TIMEOUT_MS = 3_000;
+/** Maximum number of requests that wait for the response of one peer. */
+export const MAX_PENDING_REQUESTS = 1_024;
+/** No request is added while this many bytes of requests, or of responses, wait for one peer. */
+export const MAX_PENDING_BYTES = 64 * 1024 ** 2;
 
 /**
  * Sends bytes between instances. Every implementation, including the simulated network, must pass
@@ -30,7 +36,9 @@ export interface Transport {
    */
   send(to: string, bytes: Uint8Array): void;
   /**
-   * Sends a request and resolves with the response.
+   * Sends a request and resolves with the response. If a connection breaks, the request may arrive
+   * again; the replay guard then rejects the copy.
+   *
    * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's
    *   machine refused the connection
    * @throws UnsentRequestError if this instance cannot send another request now

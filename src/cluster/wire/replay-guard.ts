@@ -17,7 +17,8 @@ const FORGET_MS = 2 * MAX_CLOCK_GAP_MS + 1_000;
  * cluster sends in a second.
  */
 const MESSAGE_WINDOW = 8_192;
-const SESSION_WINDOW = 1_024;
+/** Small requests overtake large ones, and an instance may ask all its peers at once. */
+const SESSION_WINDOW = 8_192;
 
 const MAX_SENDERS = 16_384;
 
@@ -31,7 +32,7 @@ interface Sender {
 }
 
 /**
- * Remembers the sequence numbers of each sender, to accept no message twice. About 1.3 KiB per
+ * Remembers the sequence numbers of each sender, to accept no message twice. About 2.2 KiB per
  * sender, until 21 s after its last message.
  */
 export class ReplayGuard {

@@ -17,14 +17,14 @@ export type TransportName = 'udp' | 'tcp';
 
 export function makeTransport(
   name: TransportName,
-  options: Omit<TransportOptions, 'telemetry'>,
+  options: Omit<TransportOptions, 'telemetry' | 'random'>,
   rejections: PeerRejection[] = [],
 ): Transport {
   const telemetry = {
     peerMessageRejected: (reason: PeerRejection): void => void rejections.push(reason),
   };
   return name === 'udp'
-    ? new UdpTransport({ ...options, telemetry })
+    ? new UdpTransport({ ...options, telemetry, random: seededRandom(1) })
     : new TcpTransport({ ...options, telemetry, random: seededRandom(1) });
 }
 

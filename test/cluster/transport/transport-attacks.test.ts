@@ -5,7 +5,16 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { frame, HELLO, MESSAGE, PREFACE, REQUEST } from '../../../src/cluster/transport/frame.ts';
+import {
+  frame,
+  HELLO,
+  MESSAGE,
+  numberedFrame,
+  PART,
+  PREFACE,
+  REQUEST,
+} from '../../../src/cluster/transport/frame.ts';
+import { MAX_PENDING_REQUESTS } from '../../../src/cluster/transport/transport.ts';
 import { UnsentRequestError } from '../../../src/core/errors.ts';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -38,11 +47,15 @@ for (const name of ['udp', 'tcp'] as const) {
       for (const each of bytes) socket.write(each);
       return Object.assign(socket, { ended });
     }
+    /** Asserts that a new peer can connect and gets a response. */
     async function works(): Promise<true> {
-      assert.equal(
-        String(await instance.transport.request(instance.address, Buffer.from('ping'))),
-        'ping',
-      );
+      const { transport } = await startInstance(network(name));
+      try {
+        const response = await transport.request(instance.address, Buffer.from('ping'));
+        assert.equal(String(response), 'ping');
+      } finally {
+        await transport.stop();
+      }
       return true;
     }
 
@@ -52,11 +65,12 @@ for (const name of ['udp', 'tcp'] as const) {
         Buffer.from([0x16, 3, 1, 2, 0]),
         Buffer.concat([PREFACE, frame(MESSAGE, Buffer.from('no greeting'))]),
         Buffer.concat([PREFACE, frame(REQUEST, Buffer.from('no greeting'))]),
+        Buffer.concat([PREFACE, frame(PART, Buffer.from('no greeting'))]),
       ]) {
         const socket = await open(bytes);
         await socket.ended;
       }
-      assert.deepEqual(rejections, ['malformed', 'malformed', 'malformed', 'malformed']);
+      assert.deepEqual(rejections, Array(5).fill('malformed'));
       assert.deepEqual(instance.inbox.messages, []);
     });
 
@@ -136,19 +150,13 @@ for (const name of ['udp', 'tcp'] as const) {
       assert.deepEqual(rejections, ['malformed']);
     });
 
-    it('closes connections with requests that are too large or concurrent', async () => {
-      const large = await open(GREETING, Buffer.of(REQUEST, 0x40, 0, 1));
-      await large.ended;
-      assert.deepEqual(rejections, ['too_large']);
-      let requests = 0;
-      instance.inbox.respond = (request) => {
-        requests++;
-        return request;
-      };
-      const request = frame(REQUEST, Buffer.from('?'));
-      const twice = await open(GREETING, request, request);
-      await twice.ended;
-      assert.equal(requests, 1);
+    it('closes connections with requests that are too large or have no ID', async () => {
+      const tooLarge = Buffer.of(REQUEST, 0x40, 0, 5);
+      for (const bytes of [tooLarge, frame(PART, tooLarge), frame(REQUEST, Buffer.from('?'))]) {
+        const socket = await open(GREETING, bytes);
+        await socket.ended;
+      }
+      assert.deepEqual(rejections, ['too_large', 'too_large', 'malformed']);
     });
 
     it('closes connections that do not read their response, after a timeout', async () => {
@@ -165,7 +173,7 @@ for (const name of ['udp', 'tcp'] as const) {
       slowReader.on('error', () => {});
       slowReader.pause();
       await once(slowReader, 'connect');
-      slowReader.write(Buffer.concat([GREETING, frame(REQUEST, Buffer.from('?'))]));
+      slowReader.write(Buffer.concat([GREETING, numberedFrame(REQUEST, 1, Buffer.from('?'))]));
       await eventually('the request has arrived', () => requests === 1);
       instance.inbox.respond = (request) => request;
       unsubscribe('net.server.socket', onAccepted);
@@ -220,7 +228,7 @@ for (const name of ['udp', 'tcp'] as const) {
       await once(silent, 'listening');
       const ask = () => instance.transport.request(`127.0.0.1:${portOf(silent)}`, Buffer.from('?'));
 
-      const pending = Promise.allSettled(Array.from({ length: 256 }, ask));
+      const pending = Promise.allSettled(Array.from({ length: MAX_PENDING_REQUESTS }, ask));
       await assert.rejects(ask(), UnsentRequestError);
 
       await instance.transport.stop();
