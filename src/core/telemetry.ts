@@ -188,6 +188,23 @@ export type ConnectionCloseReason =
   /** The TLS handshake failed or took too long. */
   | 'tls';
 
+/** How the attempt of an instance to become the leader of a partition has ended. */
+export type ClaimResult =
+  /** The instance leads the partition. */
+  | 'won'
+  /** A peer with a higher weight leads or claims the partition. */
+  | 'refused'
+  /** The claim has ended without a leader, usually because answers were missing. */
+  | 'failed';
+
+/** What one instance contributes to a strategy with leaders. */
+export interface LeaderStats {
+  /** The number of partitions that it leads now. */
+  readonly partitions: number;
+  /** The number of its claims since its start, by result. */
+  readonly claims: Readonly<Record<ClaimResult, number>>;
+}
+
 /** What has become of finished spans. */
 export type TraceSpansResult = 'exported' | 'dropped' | 'failed';
 

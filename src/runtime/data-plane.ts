@@ -129,6 +129,7 @@ export class DataPlane {
       liveInstances: () => limiter.sharing.liveInstances,
       countersHeld: () => limiter.sharing.size,
       peers: () => limiter.sharing.peers?.states(),
+      leaders: () => limiter.sharing.leaderStats(),
       failedSaves: () => limiter.sharing.dataStatus.failedSaves,
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,

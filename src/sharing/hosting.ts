@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
-import type { Telemetry } from '../core/telemetry.ts';
+import type { LeaderStats, Telemetry } from '../core/telemetry.ts';
 import type { LeaderSharingName } from '../core/types.ts';
 import type { CounterMemory } from './counter-map.ts';
 import type { DataStatus } from './data-status.ts';
@@ -50,6 +50,8 @@ export interface HostedStrategy {
   handOver?(): Promise<void>;
   /** Returns the leaders that this instance knows, for the admin API. */
   leaders?(): readonly LeaderReport[];
+  /** Counts the partitions that this instance leads, and its claims, for the metrics. */
+  leaderStats?(): LeaderStats;
 }
 
 /** An instance that leads partitions of the counters. */

@@ -3,6 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
 import { SHARINGS, usesPeers } from '../core/sharings.ts';
+import type { LeaderStats } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
@@ -74,6 +75,8 @@ export class InstanceSharing {
   readonly #withoutPeers: readonly HostedStrategy[];
   /** The strategies with peers that limits have used, each with the promise of its start. */
   readonly #started = new Map<HostedStrategy, Promise<void>>();
+  /** The strategies of the current limits. Others may still run, for the sake of peers. */
+  #used: readonly SharingName[] = [];
 
   constructor(config: Config, options: InstanceSharingOptions, modules: SharingModules) {
     const { clock } = options;
@@ -156,6 +159,16 @@ export class InstanceSharing {
     };
   }
 
+  /** Counts the partitions and claims of each strategy with leaders that a limit uses. */
+  leaderStats(): ReadonlyMap<SharingName, LeaderStats> {
+    const stats = new Map<SharingName, LeaderStats>();
+    for (const name of this.#used) {
+      const ofStrategy = this.#hosted.get(name)?.leaderStats?.();
+      if (ofStrategy !== undefined) stats.set(name, ofStrategy);
+    }
+    return stats;
+  }
+
   /** Describes the peers and leaders, if the configuration has peers. */
   reportPeers(): PeersReport | undefined {
     const leaders = [...this.#hosted.values()].flatMap((hosted) => hosted.leaders?.() ?? []);
@@ -188,6 +201,7 @@ export class InstanceSharing {
 
   /** Starts the used strategies with peers, unless they run. Resolves when they have synced. */
   async use(used: readonly SharingName[]): Promise<void> {
+    this.#used = used;
     for (const name of used.filter(usesPeers)) {
       const hosted = this.#hosted.get(name);
       if (hosted === undefined || this.#started.has(hosted)) continue;

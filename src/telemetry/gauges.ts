@@ -1,5 +1,6 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
-import type { UpstreamState } from '../core/telemetry.ts';
+import type { LeaderStats, UpstreamState } from '../core/telemetry.ts';
+import type { SharingName } from '../core/types.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { Reading } from './series.ts';
 
@@ -25,6 +26,8 @@ export interface Readings {
   workerProcesses?: WorkerProcesses;
   /** Number of peers by state. */
   peers?(): PeerStates | undefined;
+  /** The partitions and claims of each strategy with leaders that is in use. */
+  leaders?(): ReadonlyMap<SharingName, LeaderStats>;
 }
 
 /** The number of known peers in each state of the membership protocol. */
@@ -103,6 +106,15 @@ export function gaugesOf(state: GaugeState): Reading[] {
       name: 'sluice_peer_clock_difference_seconds',
       help: 'Largest difference between the clocks of this instance and of a peer that is alive.',
       read: () => (state.peers?.()?.clockDifference ?? 0) / 1_000,
+    },
+    {
+      name: 'sluice_leader_partitions',
+      help: 'Number of partitions that this instance leads. The sum over a fleet should be 64.',
+      read: () =>
+        Array.from(state.leaders?.() ?? [], ([sharing, { partitions }]) => ({
+          labels: { sharing },
+          value: partitions,
+        })),
     },
     {
       name: 'sluice_store_circuit_state',

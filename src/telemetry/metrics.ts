@@ -113,6 +113,14 @@ export class Metrics implements Telemetry {
       help: 'Total number of times that a file in the data directory could not be saved.',
       read: () => state.failedSaves?.() ?? 0,
     });
+    const leaderClaims = readFamily('counter', {
+      name: 'sluice_leader_claims_total',
+      help: 'Total number of attempts to become the leader of a partition, by result.',
+      read: () =>
+        [...(state.leaders?.() ?? [])].flatMap(([sharing, { claims }]) =>
+          Object.entries(claims).map(([result, value]) => ({ labels: { sharing, result }, value })),
+        ),
+    });
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
@@ -120,6 +128,7 @@ export class Metrics implements Telemetry {
       ...Object.values(serviceFamilies),
       logLinesDropped,
       failedSaves,
+      leaderClaims,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
 

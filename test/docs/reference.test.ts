@@ -9,6 +9,7 @@ import { HTTP_ERRORS } from '../../src/http/http-errors.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
+import { freePort } from '../support/free-port.ts';
 import { startUpstream } from '../support/http.ts';
 import { codeOf, readPage } from './markdown.ts';
 
@@ -79,7 +80,10 @@ describe('the reference of a running instance', () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;
   before(async () => {
     upstream = await startUpstream();
+    // The metrics of leaders have samples only if a limit uses leaders.
+    const peer = `127.0.0.1:${await freePort()}`;
     gateway = await startApp({
+      peers: { listen: peer, discovery: { hosts: [peer] } },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['per-client'] }],
       limits: { 'per-client': { key: 'ip', rate: '1/1h' } },

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../support/eventually.ts';
 import { request, startUpstream } from '../support/http.ts';
+import { metric } from '../support/metrics.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 
@@ -48,6 +49,43 @@ async function leadTogether(instances: readonly PeerInstance[]): Promise<void> {
   });
 }
 
+/** Returns the sum of the samples that match the pattern, over all instances. */
+async function sumOf(instances: readonly PeerInstance[], pattern: RegExp): Promise<number> {
+  const values = await Promise.all(
+    instances.map(({ gateway }) => metric(gateway.adminUrl, pattern)),
+  );
+  return values.reduce((sum, value) => sum + value);
+}
+
+/** Returns the samples of the metrics of leaders. */
+async function leaderSamplesOf({ gateway }: PeerInstance): Promise<readonly string[]> {
+  const text = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
+  return text.split('\n').filter((line) => line.startsWith('sluice_leader_'));
+}
+
+/** Changes settings of the shared limit by a reload. */
+async function reload({ gateway }: PeerInstance, settings: object): Promise<void> {
+  const file = gateway.configFile ?? '';
+  const config = JSON.parse(readFileSync(file, 'utf8'));
+  config.limits.shared = { ...config.limits.shared, ...settings };
+  writeFileSync(file, JSON.stringify(config));
+
+  const headers = { authorization: `Bearer ${TOKEN}` };
+  const reply = await fetch(`${gateway.adminUrl}/v1/reload`, { method: 'POST', headers });
+  assert.equal(reply.status, 200, await reply.text());
+}
+
+const PARTITIONS_LED = /^sluice_leader_partitions\{sharing="random-leaders"\}/;
+const CLAIMS_WON = /^sluice_leader_claims_total\{sharing="random-leaders",result="won"\}/;
+
+/** Waits until the metrics of the instances show 64 partitions. */
+async function leadAllPartitions(instances: readonly PeerInstance[]): Promise<void> {
+  await eventually('64 partitions have a leader', async () => {
+    assert.equal(await sumOf(instances, PARTITIONS_LED), 64);
+    return true;
+  });
+}
+
 describe('limits on which leaders decide', { concurrency: false, timeout: 180_000 }, () => {
   const limit = { rate: '10/1d', onFailure: 'deny' };
   // Other tests use the CPU.
@@ -66,6 +104,9 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
     await leadTogether(fleet.instances);
     for (const key of ['a', 'b', 'c', 'd'])
       assert.equal(await allowedOf(fleet.instances, key, 24), 10);
+
+    await leadAllPartitions(fleet.instances);
+    assert.ok((await sumOf(fleet.instances, CLAIMS_WON)) >= 64);
   });
 
   it('have a new leader soon after a crash, which knows the counters', async () => {
@@ -93,7 +134,7 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
     for (const key of keys) assert.equal(await allowedOf(others, key, 6), 4, key);
   });
 
-  it('can be added by a reload', async () => {
+  it('can be added and removed by a reload, with their metrics', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
       sharing: 'mesh',
@@ -103,16 +144,17 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
       peers,
     });
     await fleet.together();
-    for (const { gateway } of fleet.instances) {
-      const file = gateway.configFile ?? '';
-      const config = JSON.parse(readFileSync(file, 'utf8'));
-      config.limits.shared = { ...config.limits.shared, ...limit, sharing: 'random-leaders' };
-      writeFileSync(file, JSON.stringify(config));
-      const headers = { authorization: `Bearer ${TOKEN}` };
-      const reply = await fetch(`${gateway.adminUrl}/v1/reload`, { method: 'POST', headers });
-      assert.equal(reply.status, 200, await reply.text());
+    for (const instance of fleet.instances) {
+      assert.deepEqual(await leaderSamplesOf(instance), []);
+      await reload(instance, { ...limit, sharing: 'random-leaders' });
     }
     await leadTogether(fleet.instances);
     assert.equal(await allowedOf(fleet.instances, 'a', 24), 10);
+    await leadAllPartitions(fleet.instances);
+
+    for (const instance of fleet.instances) {
+      await reload(instance, { sharing: 'mesh' });
+      assert.deepEqual(await leaderSamplesOf(instance), []);
+    }
   });
 });

@@ -51,6 +51,48 @@ tests:
               summary: The 99th percentile of Redis calls is 47.56ms
               description: Requests wait for these calls, up to redis.timeout.
 
+  - name: several fleets and both strategies with 64 partitions each, and a short change of leaders
+    interval: 1m
+    input_series:
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="leader"}', values: '30x2 10 30x2' }
+      - { series: 'sluice_leader_partitions{job="a",instance="2",sharing="leader"}', values: '34x6' }
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="random-leaders"}', values: '64x6' }
+      - { series: 'sluice_leader_partitions{job="a",instance="2",sharing="random-leaders"}', values: '0x6' }
+      - { series: 'sluice_leader_partitions{job="b",instance="3",sharing="leader"}', values: '64x6' }
+      - { series: 'sluice_leader_partitions{namespace="shop",job="b",instance="4",sharing="leader"}', values: '64x6' }
+      - { series: 'sluice_leader_partitions{cluster="west",namespace="shop",job="b",instance="5",sharing="leader"}', values: '64x6' }
+      # A reload removes the last limit with this strategy.
+      - { series: 'sluice_leader_partitions{job="c",instance="6",sharing="leader"}', values: '64x1 stale' }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
+      - { eval_time: 4m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
+      - { eval_time: 6m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
+
+  - name: too few, too many and no leaders fire an alert after a minute
+    interval: 1m
+    input_series:
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="leader"}', values: '64x1 40x3' }
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="random-leaders"}', values: '32x1 64x3' }
+      - { series: 'sluice_leader_partitions{job="a",instance="2",sharing="random-leaders"}', values: '32x1 24x3' }
+      - { series: 'sluice_leader_partitions{job="b",instance="3",sharing="leader"}', values: '64x1 0x3' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: SluiceLeadersInconsistent
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, sharing: leader }
+            exp_annotations:
+              summary: The instances of a lead 40 partitions instead of 64 (leader)
+              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+          - exp_labels: { severity: critical, job: a, sharing: random-leaders }
+            exp_annotations:
+              summary: The instances of a lead 88 partitions instead of 64 (random-leaders)
+              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+          - exp_labels: { severity: critical, job: b, sharing: leader }
+            exp_annotations:
+              summary: The instances of b lead 0 partitions instead of 64 (leader)
+              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+
   - name: unreachable and rejected peers, a missing leader, stale counters
     interval: 1m
     input_series:

@@ -115,5 +115,40 @@ export const stores: Board = {
         },
       ],
     },
+    {
+      title: 'Leaders',
+      panels: [
+        {
+          kind: 'graph',
+          title: 'Partitions with a leader',
+          description:
+            'The sum over all instances of a fleet should be 64. ' +
+            'Below that, keys have no leader; above, they have several.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            {
+              expr: `sum by (job, sharing) (sluice_leader_partitions{${CHOSEN}})`,
+              legend: '{{job}} {{sharing}}',
+            },
+          ],
+        },
+        {
+          kind: 'graph',
+          title: 'Claims',
+          description:
+            'Attempts to become the leader of a partition, by result. ' +
+            'They should only occur when instances start or stop.',
+          unit: 'ops',
+          min: 0,
+          queries: [
+            {
+              expr: rate('sluice_leader_claims_total', 'sharing, result'),
+              legend: '{{sharing}} {{result}}',
+            },
+          ],
+        },
+      ],
+    },
   ],
 };

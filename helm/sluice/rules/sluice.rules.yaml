@@ -81,6 +81,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ $value }} unreachable peers'
           description: They have crashed, or the network is partitioned. Until they return, onFailure applies to limits with mesh and gossip.
+      - alert: SluiceLeadersInconsistent
+        # A fleet is a job. Fleets in other namespaces or clusters may have the same job name.
+        expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The instances of {{ $labels.job }} lead {{ $value }} partitions instead of 64 ({{ $labels.sharing }})'
+          description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
       - alert: SluicePeerMessagesRejected
         expr: sum by (job, instance, reason) (rate(sluice_peer_rejections_total{reason=~"unauthenticated|version|clock|malformed"}[5m])) > 0
         for: 5m

@@ -1,5 +1,6 @@
 /** Creates the strategies `leader` and `random-leaders`, and connects them to the peers. */
 import assert from 'node:assert/strict';
+import type { LeaderStats } from '../../core/telemetry.ts';
 import type { LeaderSharingName } from '../../core/types.ts';
 import { countersFile } from '../counters-file.ts';
 import type { DataFile } from '../data-file.ts';
@@ -99,6 +100,10 @@ class HostedLeaders implements HostedStrategy {
 
     const sharing = this.#sharing;
     return Array.from(counts, ([address, partitions]) => ({ sharing, address, partitions }));
+  }
+
+  leaderStats(): LeaderStats {
+    return this.#leaders.holdings.stats();
   }
 
   *#counters(): Iterable<SavedCounter> {
