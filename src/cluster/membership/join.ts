@@ -69,6 +69,8 @@ export class Join {
   readonly #discovered = new Map<string, number>();
   /** Seeds that led back to this instance, even if they are not listed now. */
   readonly #selfSeeds = new Set<string>();
+  /** Seeds of which it is not known yet whether an instance runs there. */
+  readonly #undecided = new Set<Seed>();
   #requests = 0;
   #untried = 0;
   #hasJoined = false;
@@ -83,6 +85,19 @@ export class Join {
   /** Whether another process has responded with the address of this instance. */
   get isTaken(): boolean {
     return this.#isTaken;
+  }
+
+  /**
+   * Returns the number of new seeds that have neither responded nor refused, and are not in the
+   * member list yet. An instance may run behind each of them.
+   */
+  countUndecided(): number {
+    for (const seed of this.#undecided) {
+      if (seed.isSelf || this.#options.list.get(seed.name) !== undefined) {
+        this.#undecided.delete(seed);
+      }
+    }
+    return this.#undecided.size;
   }
 
   /** @param addresses all that discovery lists now */
@@ -134,6 +149,7 @@ export class Join {
     if (seed.isSelf) return list.present.size === 0;
     const record = list.get(seed.name);
     if (record === undefined || !isPresent(record.state)) return true;
+    this.#undecided.delete(seed);
     this.#tried(seed);
     return false;
   }
@@ -167,6 +183,7 @@ export class Join {
     const { self, onResponse } = this.#options;
     const { address, incarnation } = response.self;
     const isListed = this.#seeds.get(seed.address) === seed;
+    this.#undecided.delete(seed);
     seed.silentSince = undefined;
     seed.isCounted = false;
     seed.delay = FIRST_DELAY;
@@ -192,6 +209,7 @@ export class Join {
     const { list, suspicion, ticks } = this.#options;
     if (seed.isSelf) return;
     const record = list.get(seed.name);
+    if (isRefused || record !== undefined) this.#undecided.delete(seed);
     if (isRefused) {
       seed.silentSince = undefined;
       seed.isCounted = false;
@@ -203,6 +221,7 @@ export class Join {
     if (record !== undefined) seed.isCounted = true;
     if (seed.isCounted || list.isFull || ticks() - seed.silentSince < MISSING_TICKS) return;
     seed.isCounted = true;
+    this.#undecided.delete(seed);
     list.add({ address: seed.name, incarnation: 0 }, 'dead');
   }
 
@@ -220,6 +239,7 @@ export class Join {
     };
     this.#seeds.set(address, seed);
     this.#turns.add(seed);
+    this.#undecided.add(seed);
     this.#untried++;
     if (this.#selfSeeds.has(address)) this.#linkToSelf(seed);
     else this.#link(seed, address);
@@ -228,6 +248,7 @@ export class Join {
   #remove(seed: Seed): void {
     this.#seeds.delete(seed.address);
     this.#turns.remove(seed);
+    this.#undecided.delete(seed);
     this.#tried(seed);
     this.#unlink(seed);
   }

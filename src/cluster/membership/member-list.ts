@@ -65,6 +65,10 @@ export class MemberList {
     this.#all ??= this.#members((record) => record.isListed);
     return this.#all;
   }
+  /** The number of peers that are unreachable, and neither known to have stopped nor forgotten. */
+  get missing(): number {
+    return this.#count.dead;
+  }
   get visibleShare(): number {
     const visible = 1 + this.present.size;
     return visible / (visible + this.#count.dead);

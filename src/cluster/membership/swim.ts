@@ -142,6 +142,13 @@ export class Swim implements Membership {
   get visibleShare(): number {
     return this.#list.visibleShare;
   }
+  /**
+   * The number of instances that may be running: this one, its peers, unreachable peers until they
+   * are forgotten, and discovered addresses that have not answered yet.
+   */
+  get fleetSize(): number {
+    return 1 + this.#list.present.size + this.#list.missing + this.#join.countUndecided();
+  }
   get isReached(): boolean {
     return this.#isReached;
   }

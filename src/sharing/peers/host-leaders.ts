@@ -52,8 +52,8 @@ class HostedLeaders implements HostedStrategy {
       membership: peers.membership,
       channel: peers.channel(sharing),
       timeoutMs: peers.config.timeoutMs,
-      // Registered instances behind a network partition still use their shares of a limit.
-      liveInstances: () => Math.max(peers.instances, candidates?.addresses.length ?? 0),
+      // Instances behind a network partition still use their shares of a limit.
+      liveInstances: () => Math.max(peers.fleetSize, candidates?.addresses.length ?? 0),
     });
     this.strategy = this.#leaders.strategy;
 

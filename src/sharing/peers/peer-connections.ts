@@ -23,7 +23,7 @@ import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 
 /** Membership, with the operations that only its owner calls. */
 export type OwnedMembership = Membership &
-  Pick<Swim, 'start' | 'discovered' | 'joined' | 'isTaken' | 'stop'>;
+  Pick<Swim, 'start' | 'discovered' | 'joined' | 'isTaken' | 'fleetSize' | 'stop'>;
 
 /** The network between peers, their discovery, and the registry of leaders. */
 export interface PeerConnections {

@@ -96,6 +96,11 @@ export class PeerSharing {
     return this.#membership.peers.length + 1;
   }
 
+  /** The number of instances that may be running, including this one and unreachable ones. */
+  get fleetSize(): number {
+    return this.#membership.fleetSize;
+  }
+
   /** Opens the channel for one kind of traffic. Call it once for each kind. */
   channel(traffic: PeerTraffic): Channel {
     return this.#connections.channel(traffic);

@@ -294,3 +294,35 @@ it('another process with the same address is logged once', async () => {
   await fleet.run(1_000);
   assert.deepEqual(errors, ['peers: a newer process uses the address of this instance']);
 });
+
+it('the size of the fleet includes unreachable peers until they are forgotten', async () => {
+  const { fleet, a, b, c, agree } = threeMachines({ forgetAfterMs: 60_000 });
+  const list = [a.address, b.address, c.address];
+  const swim = a.start(list);
+  b.start(list);
+  c.start(list);
+  await agree();
+  assert.equal(swim.fleetSize, 3);
+
+  c.crash();
+  await fleet.until('the stopped peer is not counted', () => swim.fleetSize === 2, 12_000);
+
+  fleet.partition([a], [b, c]);
+  await fleet.run(30_000);
+  assert.equal(swim.peers.length, 0);
+  assert.equal(swim.fleetSize, 2);
+
+  await fleet.run(60_000);
+  assert.equal(swim.fleetSize, 1);
+});
+
+it('the size of the fleet includes silent seeds from the start', async () => {
+  const { fleet, a, b, c } = threeMachines();
+  fleet.partition([a], [b, c]);
+  const swim = a.start([a.address, b.address, c.address]);
+
+  for (let second = 0; second < 20; second++) {
+    assert.equal(swim.fleetSize, 3);
+    await fleet.run(1_000);
+  }
+});

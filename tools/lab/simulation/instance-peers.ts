@@ -35,6 +35,9 @@ class FixedMembership implements OwnedMembership {
   get all(): readonly Member[] {
     return this.peers;
   }
+  get fleetSize(): number {
+    return this.peers.length + 1;
+  }
   receivedFrom(): void {}
   async verify(): Promise<void> {}
   start(): void {}
