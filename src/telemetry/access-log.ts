@@ -1,5 +1,6 @@
 /** The access log, which has one line of JSON for each finished request. */
 import type { Clock } from '../core/clock.ts';
+import { cutIfLong } from '../core/long-text.ts';
 import { explainMissingKey } from '../core/missing-key.ts';
 import type { Random } from '../core/random.ts';
 import type { BilledUnits, RequestEvent, UpstreamError } from '../core/telemetry.ts';
@@ -69,7 +70,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
 
   return (
     `{"level":"info","time":"${time}","route":${quote(event.route)},` +
-    `"method":${quote(event.method)},"path":${quote(truncate(event.path))},` +
+    `"method":${quote(event.method)},"path":${quote(cutIfLong(event.path, MAX_TEXT))},` +
     `"status":${event.status},"outcome":"${event.outcome}"${reason}${usage},` +
     `"client":${quote(event.clientIp)}${upstreamName}${details},` +
     `"durationMs":${roundMs(event.durationMs)},` +
@@ -108,16 +109,12 @@ function keysOf(
   if (form === 'none') return undefined;
   const shown = keys
     .filter(({ limit }) => violated.includes(limit))
-    .map((key) => [key.limit, truncate(key[form])]);
+    .map((key) => [key.limit, cutIfLong(key[form], MAX_TEXT)]);
   return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }
 
 /** Paths and keys are cut after this many characters, because clients choose them. */
 const MAX_TEXT = 256;
-
-function truncate(text: string): string {
-  return text.length > MAX_TEXT ? `${text.slice(0, MAX_TEXT)}…` : text;
-}
 
 /** Rounds milliseconds to three decimals. */
 function roundMs(ms: number): number {

@@ -1,6 +1,7 @@
 /** Gives each part of Sluice an authenticated channel to its peers. */
 import type { Clock } from '../../core/clock.ts';
 import { PeerError, WireError } from '../../core/errors.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
@@ -43,11 +44,12 @@ export class Messenger {
   readonly #envelope: Envelope;
   readonly #receivers = new Map<number, Receiver>();
   #onReceived: (from: Peer, hasConnected: boolean) => void = () => {};
-  #warnedAt = Number.NEGATIVE_INFINITY;
+  readonly #warnings: LogThrottle;
 
   constructor(options: MessengerOptions) {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
+    this.#warnings = new LogThrottle(options.clock, { intervalMs: WARN_EVERY_MS });
     this.#envelope = new Envelope(options.self, options.secret, options.clock);
     this.clocks = new PeerClocks(options.clock, options.logger);
     options.transport.receive({
@@ -191,11 +193,12 @@ export class Messenger {
    * counted.
    */
   #warn({ rejected, from }: Rejected): void {
-    const { self, clock, logger } = this.#options;
-    if (from === undefined || clock.monotonic() - this.#warnedAt < WARN_EVERY_MS) return;
+    const { self, logger } = this.#options;
+    if (from === undefined) return;
     const isDuplicate = from.address === self.address && from.incarnation > self.incarnation;
     if (rejected !== 'clock' && !isDuplicate) return;
-    this.#warnedAt = clock.monotonic();
+    if (!this.#warnings.tryAcquire('rejection')) return;
+
     const message = isDuplicate
       ? 'peers: another instance uses the address of this one, ' +
         'set a different peers.advertise on each'

@@ -1,6 +1,7 @@
 /** Warns operators when the clocks of instances differ. */
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Clock } from '../../core/clock.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
 
 /** A measurement ends when it has both this duration and this number of messages. */
@@ -27,11 +28,12 @@ export class PeerClocks {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #measurements = new BoundedCache<string, Measurement>(MAX_PEERS);
-  #warnedAt = Number.NEGATIVE_INFINITY;
+  readonly #warnings: LogThrottle;
 
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock;
     this.#logger = logger;
+    this.#warnings = new LogThrottle(clock, { intervalMs: WARN_EVERY_MS });
   }
 
   /**
@@ -67,8 +69,7 @@ export class PeerClocks {
     measurement.messages = 0;
     measurement.highest = Number.NEGATIVE_INFINITY;
 
-    if (Math.abs(difference) <= MAX_DIFFERENCE_MS || now - this.#warnedAt < WARN_EVERY_MS) return;
-    this.#warnedAt = now;
+    if (Math.abs(difference) <= MAX_DIFFERENCE_MS || !this.#warnings.tryAcquire('clock')) return;
     const text =
       'peers: the clocks of a peer and this instance differ by more than 1 s, ' +
       'synchronize them with NTP';

@@ -1,4 +1,5 @@
 /** The spans of one sampled request, and their attributes. */
+import { cutIfLong } from '../../core/long-text.ts';
 import type {
   LimitDecision,
   RequestEvent,
@@ -226,7 +227,7 @@ const MAX_METHOD_LENGTH = 32;
 export function serverAttributes(event: RequestEvent, request: TracedRequest): Attributes {
   const attributes: Attributes = {
     'url.scheme': request.scheme,
-    'url.path': truncate(event.path, MAX_PATH_LENGTH),
+    'url.path': cutIfLong(event.path, MAX_PATH_LENGTH),
     'network.protocol.version': request.httpVersion,
     'http.response.status_code': event.status,
     'sluice.outcome': event.outcome,
@@ -255,7 +256,7 @@ export function attemptAttributes(
   event: RequestEvent,
   index: number,
 ): Attributes {
-  const path = event.path === '*' ? '' : truncate(event.path, MAX_PATH_LENGTH);
+  const path = event.path === '*' ? '' : cutIfLong(event.path, MAX_PATH_LENGTH);
   const attributes: Attributes = { 'url.full': attempt.origin + path };
   addMethod(attributes, event.method);
   addServer(attributes, attempt.origin.replace(/^(?:unix:|https?:\/\/)/, ''));
@@ -272,7 +273,7 @@ function addMethod(attributes: Attributes, method: string): void {
   const isKnown = METHODS.has(method);
   attributes['http.request.method'] = isKnown ? method : '_OTHER';
   if (!isKnown && method !== '')
-    attributes['http.request.method_original'] = truncate(method, MAX_METHOD_LENGTH);
+    attributes['http.request.method_original'] = cutIfLong(method, MAX_METHOD_LENGTH);
 }
 
 /** Adds the address and port of the server, from a host with an optional port. */
@@ -283,10 +284,6 @@ function addServer(attributes: Attributes, authority: string): void {
   const host = port === '' ? authority : authority.slice(0, colon);
 
   // Brackets belong to the URL, not to the IPv6 address.
-  attributes['server.address'] = truncate(host.replace(/^\[|\]$/g, ''), MAX_HOST_LENGTH);
+  attributes['server.address'] = cutIfLong(host.replace(/^\[|\]$/g, ''), MAX_HOST_LENGTH);
   if (/^\d{1,5}$/.test(port)) attributes['server.port'] = Number(port);
-}
-
-function truncate(text: string, length: number): string {
-  return text.length > length ? `${text.slice(0, length)}…` : text;
 }
