@@ -22,13 +22,19 @@ import { startRelay } from '../../support/relay.ts';
 import type { Line } from '../etcd/candidates.ts';
 import { accessTo, loggerTo } from '../etcd/candidates.ts';
 
+const LEASE_MS = 5_000;
+/** Servers count whole milliseconds, by a clock of their own. */
+const ROUNDING_MS = 10;
+
 interface Instance {
   readonly address: string;
   readonly registry: RegistryDiscovery;
   /** The last reported list; undefined before the first one. */
   readonly found: () => readonly string[] | undefined;
   readonly log: readonly Line[];
-  /** Stops without deregistering, like a crash. */
+  /** When the last confirmed registration was sent. Its lease has begun no earlier. */
+  readonly renewedAt: () => number;
+  /** Stops without deregistering, like a crash. Takes seconds, because its calls time out. */
   crash(): Promise<void>;
 }
 
@@ -86,9 +92,16 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       const relay = await startRelay(server.port);
       const { store, close } = await join(relay.port);
       const log: Line[] = [];
+      let renewedAt = Number.NaN;
+      const beat: RegistryStore['beat'] = async (...args) => {
+        const sentAt = performance.now();
+        const registrations = await store.beat(...args);
+        renewedAt = sentAt;
+        return registrations;
+      };
       const registry = new RegistryDiscovery({
         source,
-        store,
+        store: { beat, leave: (own) => store.leave(own) },
         address,
         clock: systemClock,
         logger: loggerTo(log),
@@ -108,7 +121,7 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
         relay.cut();
         await registry.stop();
       };
-      return { address, registry, found: () => found, log, crash };
+      return { address, registry, found: () => found, renewedAt: () => renewedAt, log, crash };
     };
     const all = (
       instances: readonly Instance[],
@@ -130,10 +143,11 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       await b.registry.stop();
       await all([a, c], a.address, c.address);
       assert.ok(performance.now() - left < 3_000, 'after the next heartbeat');
-      await c.crash();
-      const crashed = performance.now();
+      const crashing = c.crash();
       await all([a], a.address);
-      assert.ok(performance.now() - crashed > 1_000, 'its lease has expired');
+      const sinceRenewalMs = performance.now() - c.renewedAt();
+      assert.ok(sinceRenewalMs > LEASE_MS - ROUNDING_MS, 'its lease has expired');
+      await crashing;
       const again = await start(c.address);
       await all([a, again], a.address, c.address);
     });
