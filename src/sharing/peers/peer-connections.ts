@@ -99,7 +99,7 @@ export function connectPeers(
 function createDiscovery(
   { hosts, file, dns, registry }: PeersConfig['discovery'],
   { address }: Peer,
-  { clock, logger, etcd, redisRegistry }: PeerConnectionsDeps,
+  { clock, random, logger, etcd, redisRegistry }: PeerConnectionsDeps,
 ): Discovery {
   if (hosts !== undefined) {
     return {
@@ -113,5 +113,5 @@ function createDiscovery(
 
   const store = registry === 'redis' ? redisRegistry : etcd && new EtcdRegistryStore(etcd);
   assert(store, 'validation ensures that the registry of peers is configured');
-  return new RegistryDiscovery({ source: registry, store, address, clock, logger });
+  return new RegistryDiscovery({ source: registry, store, address, clock, random, logger });
 }

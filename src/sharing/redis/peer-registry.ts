@@ -1,4 +1,6 @@
 /** Lets instances find each other through Redis, by `lua/peer_registry.lua`. */
+import type { Registrations, RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
+import { MAX_LISTED, SAMPLE_SIZE } from '../../cluster/discovery/registry-discovery.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
@@ -9,30 +11,54 @@ const UNEXPECTED = new StoreError(
   'redis: unexpected reply from the peer registry',
 );
 
-/** Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. */
-export class PeerRegistry {
+/** A complete list of peers, as Redis has sent it. */
+interface PeerList {
+  readonly version: string;
+  readonly addresses: readonly string[];
+}
+
+const NO_LIST: PeerList = { version: '', addresses: [] };
+
+/**
+ * Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. Redis sends
+ * the list only after it has changed, and only a sample of more than {@link MAX_LISTED} peers.
+ */
+export class PeerRegistry implements RegistryStore {
   readonly #runner: ScriptRunner;
-  readonly #key: string;
+  readonly #keys: readonly string[];
   readonly #script = loadScript('peer_registry');
+  #list = NO_LIST;
 
   constructor(runner: ScriptRunner, keys: RedisKeys) {
     this.#runner = runner;
-    this.#key = keys.peers;
+    this.#keys = [keys.peers, keys.peersVersion];
   }
 
   /**
-   * Registers `address` for `leaseMs` milliseconds by the clock of Redis. Resolves with all live
-   * addresses, and with whether `address` was missing.
+   * Registers `address` for `leaseMs` milliseconds by the clock of Redis.
    * @throws StoreError if Redis is unavailable
    */
   async beat(
     address: string,
     leaseMs: number,
-  ): Promise<{ addresses: readonly string[]; joined: boolean }> {
-    const reply = await this.#runner.run(this.#script, [this.#key], [address, leaseMs]);
-    const [joined, addresses]: unknown[] = Array.isArray(reply) ? reply : [];
-    if (typeof joined !== 'number' || !Array.isArray(addresses)) throw UNEXPECTED;
-    return { addresses: addresses.map(String), joined: joined === 1 };
+    toVerify: readonly string[] = [],
+  ): Promise<Registrations> {
+    const known = this.#list;
+    const args = [address, leaseMs, known.version, MAX_LISTED, SAMPLE_SIZE, ...toVerify];
+    const reply = await this.#runner.run(this.#script, this.#keys, args);
+
+    const fields: unknown[] = Array.isArray(reply) ? reply : [];
+    const [kind, added, registered, version, listed, unregistered] = fields;
+    if (typeof registered !== 'number' || typeof version !== 'string') throw UNEXPECTED;
+    if (!Array.isArray(listed) || !Array.isArray(unregistered)) throw UNEXPECTED;
+
+    const joined = added === 1;
+    const addresses = kind === 'unchanged' ? known.addresses : listed.map(String);
+    if (kind === 'sample') {
+      return { addresses, joined, sample: { registered, unregistered: unregistered.map(String) } };
+    }
+    this.#list = { version, addresses };
+    return { addresses, joined };
   }
 
   /**
@@ -40,6 +66,6 @@ export class PeerRegistry {
    * @throws StoreError if Redis is unavailable
    */
   async leave(address: string): Promise<void> {
-    await this.#runner.run(this.#script, [this.#key], [address, 0]);
+    await this.#runner.run(this.#script, this.#keys, [address, 0]);
   }
 }

@@ -14,6 +14,8 @@ export function redisKeys(prefix: string) {
     instances: `${prefix}:{fleet}:instances`,
     /** Sorted set of peers that use Redis for discovery, by the end of their lease. */
     peers: `${prefix}:{fleet}:peers`,
+    /** Changes whenever a peer is added or removed, so that an unchanged list is not sent. */
+    peersVersion: `${prefix}:{fleet}:peers-version`,
     /**
      * Time of the last reset by an operator. When it changes, instances discard what they know
      * about counters.
@@ -23,6 +25,8 @@ export function redisKeys(prefix: string) {
     resetCounters: `${prefix}:{fleet}:reset-counters`,
     /** Sorted set of the limits whose busiest keys were requested, by the expiry of the request. */
     topWanted: `${prefix}:{fleet}:top-wanted`,
+    /** Sorted set of the instances of a large fleet that publish their busiest keys. */
+    topSample: `${prefix}:{fleet}:top-sample`,
     /** Sorted sets of customers and other records, and of their IDs, by version. */
     records: `${prefix}:{fleet}:records`,
     recordIds: `${prefix}:{fleet}:record-ids`,

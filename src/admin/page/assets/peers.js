@@ -17,14 +17,14 @@ export class Peers {
   /** @param {Snapshot} snapshot */
   show(snapshot) {
     const { peers, peersLeftOut, at } = snapshot;
-    const { self, discovery } = peers;
+    const { self } = peers;
     this.#panel.hidden = self === undefined;
     if (self === undefined) return;
     // Unreachable ones are first.
     const shown = peers.peers.slice(0, MAX_ROWS);
     const left = peers.peers.length - shown.length + peersLeftOut;
     const more = left === 0 ? '' : `${count(left)} more not shown; `;
-    setText(this.#note, more + (discovery === undefined ? '' : `discovery: ${discovery}`));
+    setText(this.#note, more + discoveryOf(peers));
     const rows = [
       [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
       ...shown.map((peer) => [
@@ -68,4 +68,11 @@ function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
   const texts = led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`);
   return texts.join(', ') || '–';
+}
+
+/** @param {Snapshot['peers']} peers */
+function discoveryOf({ discovery, discoverySampledFrom }) {
+  if (discovery === undefined) return '';
+  if (discoverySampledFrom === undefined) return `discovery: ${discovery}`;
+  return `discovery: ${discovery} (a sample of ${count(discoverySampledFrom)} instances)`;
 }
