@@ -1,15 +1,16 @@
 --[[
-Publishes the busiest keys of a limit on one instance.
+Publishes the busiest keys of one instance.
 
-KEYS[1]  key of the summary
+KEYS     key of the summary of each limit
 
-ARGV[1]  the summary
-ARGV[2]  its lifetime in ms
+ARGV[1]  lifetime of the summaries in ms
+ARGV[2]  and following: the summaries in the order of KEYS
 
-Reply    OK
+Reply    the number of summaries
 ]]
-local summary_key = KEYS[1]
-local summary = ARGV[1]
-local lifetime_ms = ARGV[2]
+local lifetime_ms = ARGV[1]
 
-return redis.call('SET', summary_key, summary, 'PX', lifetime_ms)
+for i, summary_key in ipairs(KEYS) do
+  redis.call('SET', summary_key, ARGV[i + 1], 'PX', lifetime_ms)
+end
+return #KEYS

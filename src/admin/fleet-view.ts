@@ -1,6 +1,7 @@
 /** Collects the busiest keys of all instances for the dashboard. */
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
+import { heartbeatIntervalMs } from '../sharing/remote/fleet-timing.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { FleetTop, Summary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -9,8 +10,10 @@ import type { AdminDeps } from './admin-deps.ts';
 export const MAX_TOPS = 12;
 /** A result is reused for this long, so that more open pages do not cause more collections. */
 const REUSE_MS = 1_000;
-/** Longer than two collections in a row, and shorter than the page waits for a snapshot. */
-const TIMEOUT_MS = 4_000;
+/** A round fails after this many heartbeat intervals, which is longer than two collections. */
+const ROUND_INTERVALS = 4;
+/** The longest wait of a reader, which is shorter than the page waits for a snapshot. */
+const MAX_WAIT_MS = 4_000;
 
 type Collector = NonNullable<AdminDeps['fleetTop']>;
 
@@ -22,8 +25,10 @@ export interface FleetState {
   readonly denyingLimits: readonly string[];
   /** The number of instances whose keys are included in all of `tops`. */
   readonly instances: number;
-  /** The number of known instances whose keys are not included. */
+  /** The number of known instances whose keys are not included, although they were asked. */
   readonly missing: number;
+  /** The number of all instances, if only a sample of them was asked. */
+  readonly sampledFrom?: number | undefined;
   /** Why the other instances could not be asked. */
   readonly error?: string;
 }
@@ -40,25 +45,48 @@ export class FleetView {
   #latest: Promise<FleetState> | undefined;
   /** The monotonic time until which `#latest` is reused; infinity while a round is running. */
   #expiresAt = 0;
+  /** The result of the last round, and the monotonic time at which that round ended. */
+  #previous: { readonly state: FleetState; readonly endedAt: number } | undefined;
 
   constructor(deps: AdminDeps, collector: Collector) {
     this.#deps = deps;
     this.#collector = collector;
   }
 
-  /** Returns a state with an `error` if the store fails or is too slow. */
+  /**
+   * Returns a state with an `error` if the store fails or is too slow. In a large fleet, a round
+   * may take longer than a reader can wait. It then continues, and the reader gets the last result.
+   */
   read(): Promise<FleetState> {
     const { clock } = this.#deps;
-    if (this.#latest !== undefined && clock.monotonic() < this.#expiresAt) return this.#latest;
+    const roundMs = ROUND_INTERVALS * heartbeatIntervalMs(this.#instancesOfStore());
+    if (this.#latest === undefined || clock.monotonic() >= this.#expiresAt) {
+      this.#latest = this.#startRound(roundMs);
+    }
+    if (roundMs <= MAX_WAIT_MS) return this.#latest;
+
+    const stillRunning = () => new FleetTimeout('still waiting for their next heartbeats');
+    return withDeadline(clock, MAX_WAIT_MS, this.#latest, stillRunning).catch((error: unknown) => {
+      const previous = this.#previous;
+      const isRecent = previous !== undefined && clock.monotonic() < previous.endedAt + roundMs;
+      return isRecent && error instanceof FleetTimeout ? previous.state : this.#failed(error);
+    });
+  }
+
+  async #startRound(timeoutMs: number): Promise<FleetState> {
+    const { clock } = this.#deps;
+    const seconds = Math.round(timeoutMs / 1_000);
+    const timeout = () => new FleetTimeout(`no response within ${seconds} seconds`);
 
     this.#expiresAt = Number.POSITIVE_INFINITY;
-    const timeout = () => new FleetTimeout(`no response within ${TIMEOUT_MS / 1_000} seconds`);
-    this.#latest = withDeadline(clock, TIMEOUT_MS, this.#collect(), timeout)
-      .catch((error: unknown) => this.#failed(error))
-      .finally(() => {
-        this.#expiresAt = clock.monotonic() + REUSE_MS;
-      });
-    return this.#latest;
+    try {
+      const round = withDeadline(clock, timeoutMs, this.#collect(), timeout);
+      const state = await round.catch((error: unknown) => this.#failed(error));
+      this.#previous = { state, endedAt: clock.monotonic() };
+      return state;
+    } finally {
+      this.#expiresAt = clock.monotonic() + REUSE_MS;
+    }
   }
 
   async #collect(): Promise<FleetState> {
@@ -67,10 +95,17 @@ export class FleetView {
 
     const results = [overview, ...tops.values()];
     const instances = Math.min(...results.map((result) => result.instances.length));
+    const denyingLimits = overview.denied.keys.map(({ key }) => key);
+
+    const sampledFrom = results.find((result) => result.sampledFrom !== undefined)?.sampledFrom;
+    if (sampledFrom !== undefined) {
+      const missing = Math.max(...results.map((result) => result.missing.length));
+      return { tops, denyingLimits, instances, missing, sampledFrom };
+    }
+
     const asked = results.map((result) => result.instances.length + result.missing.length);
     // After a restart, Redis does not list the instances that have not sent a heartbeat yet.
     const known = Math.max(this.#instancesOfStore(), ...asked);
-    const denyingLimits = overview.denied.keys.map(({ key }) => key);
     return { tops, denyingLimits, instances, missing: known - instances };
   }
 

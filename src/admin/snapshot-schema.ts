@@ -46,7 +46,12 @@ const SharingDecisions = Type.Object({
 const Fleet = Type.Object(
   {
     instances: Type.Integer({ description: 'Instances whose keys are included, with this one.' }),
-    missing: Type.Integer({ description: 'Known instances whose keys are not included.' }),
+    missing: Type.Integer({
+      description: 'Known instances whose keys are not included. Of a sample, if there is one.',
+    }),
+    sampledFrom: Type.Optional(
+      Type.Integer({ description: 'Only if a sample was asked: the number of all instances.' }),
+    ),
     error: Type.Optional(Type.String({ description: 'Why other instances could not be asked.' })),
     otherThrottlingLimits: Type.Array(Type.String(), {
       description: 'Limits that throttle on some instance, and whose keys are not included.',

@@ -83,11 +83,16 @@ function decisionsOf(deps: AdminDeps, rates: Rates): Snapshot['decisions'] {
 }
 
 function fleetOf(deps: AdminDeps, fleet: FleetState): Snapshot['fleet'] {
-  const { tops, denyingLimits, instances, missing, error } = fleet;
+  const { tops, denyingLimits, instances, missing, sampledFrom, error } = fleet;
   const shadowLimits = deps.limits().filter(({ mode }) => mode === 'shadow');
   const shadowNames = new Set(shadowLimits.map(({ name }) => name));
   const others = denyingLimits.filter((name) => !tops.has(name) && !shadowNames.has(name));
-  return { instances, missing, ...definedFields({ error }), otherThrottlingLimits: others };
+  return {
+    instances,
+    missing,
+    ...definedFields({ sampledFrom, error }),
+    otherThrottlingLimits: others,
+  };
 }
 
 function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store'] {

@@ -5,7 +5,7 @@ import { customerWith } from '../customers/callers.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
-import type { Summary, TopSummary } from '../telemetry/top-summary.ts';
+import type { FleetTop, Summary, TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { definedFields, timeText } from './json-values.ts';
@@ -26,7 +26,10 @@ const Query = Type.Object(
       }),
     ),
     fleet: Type.Optional(
-      Type.String({ description: 'true: sum over all instances.', pattern: '^(true|false)$' }),
+      Type.String({
+        description: 'true: sum over all instances, or over a sample of a large fleet.',
+        pattern: '^(true|false)$',
+      }),
     ),
   },
   { additionalProperties: false },
@@ -97,6 +100,13 @@ const Fleet = Type.Object(
     missing: Type.Array(Type.String(), {
       description: 'Ids of live or unreachable instances that did not respond in time.',
     }),
+    sampledFrom: Type.Optional(
+      Type.Integer({
+        description:
+          'Only if a sample was asked: the number of all live instances. ' +
+          'Counts, errors and `others` then cover only the instances that are listed.',
+      }),
+    ),
   },
   { description: 'With fleet=true.' },
 );
@@ -145,10 +155,14 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
         limit,
         ...topReport(limit, top, maxKeys, deps),
         others: { requested: requested.floor, denied: denied.floor, used: used.floor },
-        ...(report && { fleet: { instances: report.instances, missing: report.missing } }),
+        ...(report && { fleet: coverageOf(report) }),
       };
     },
   );
+}
+
+function coverageOf({ instances, missing, sampledFrom }: FleetTop) {
+  return { instances, missing, ...definedFields({ sampledFrom }) };
 }
 
 function topOfAll(limit: string, { fleetTop }: AdminDeps) {

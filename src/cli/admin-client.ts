@@ -36,14 +36,17 @@ export function adminUrl({ host, port }: Address): string {
 
 /**
  * Requests a path with the token in `SLUICE_ADMIN_TOKEN`, and returns the JSON of the response.
- * Without a `change`, the method is GET.
  * @throws Error with a message of one line if there is no successful response
  */
-export async function callAdmin(url: string, path: string, change?: Change): Promise<unknown> {
+export async function callAdmin(
+  url: string,
+  path: string,
+  options?: CallOptions,
+): Promise<unknown> {
   const { status, body } = await getAdmin(
     url + path,
     process.env['SLUICE_ADMIN_TOKEN'] || undefined,
-    change,
+    options,
   );
   if (status === 401) throw new Error(`${url} requires a token: set SLUICE_ADMIN_TOKEN`);
   if (status !== 200) throw new Error(`${url} responded with ${status}${problemDetail(body)}`);
@@ -54,19 +57,22 @@ export async function callAdmin(url: string, path: string, change?: Change): Pro
   }
 }
 
-interface Change {
-  readonly method: 'PUT' | 'DELETE';
+interface CallOptions {
+  /** The default is GET. */
+  readonly method?: 'PUT' | 'DELETE';
   readonly body?: object | undefined;
+  /** Replaces the default time to wait for the response. */
+  readonly timeoutMs?: number;
 }
 
 /**
  * Sends a request on a connection of its own. Rejects with an Error of one line if there is no
- * response within 3 s, or 10 s for a change.
+ * response in time: by default within 3 s, or 10 s for a change.
  */
 export async function getAdmin(
   url: string,
   token?: string,
-  { method, body }: Partial<Change> = {},
+  { method, body, timeoutMs = method ? CHANGE_TIMEOUT_MS : TIMEOUT_MS }: CallOptions = {},
 ): Promise<{ readonly status: number; readonly body: string }> {
   // A listener without a token accepts no other host.
   const headers: Record<string, string> = { host: 'localhost' };
@@ -78,7 +84,6 @@ export async function getAdmin(
     readBody(response).then((body) => resolve({ status: response.statusCode ?? 0, body }), reject);
   });
   sent.on('error', reject);
-  const timeoutMs = method === undefined ? TIMEOUT_MS : CHANGE_TIMEOUT_MS;
   const late = systemClock.after(timeoutMs, () =>
     sent.destroy(new Error(`no response within ${timeoutMs} ms`)),
   );

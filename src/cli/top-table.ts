@@ -17,7 +17,15 @@ export interface Top {
   readonly denied: readonly TopKey[];
   /** In units. Empty if each request costs one. */
   readonly used: readonly TopKey[];
-  readonly fleet?: { readonly instances: readonly object[]; readonly missing: readonly string[] };
+  readonly fleet?: Coverage;
+}
+
+/** The instances whose keys are included. */
+interface Coverage {
+  readonly instances: readonly object[];
+  readonly missing: readonly string[];
+  /** The number of all instances, if only a sample of them was asked. */
+  readonly sampledFrom?: number;
 }
 
 interface TopKey {
@@ -25,6 +33,8 @@ interface TopKey {
   readonly count: number;
 }
 
+/** The number of missing instances that are named. */
+const MAX_NAMED = 8;
 /** Width of a column of numbers: up to 9,999,999. */
 const COLUMN = 10;
 /** Width of the longest bar, in characters. */
@@ -81,11 +91,17 @@ function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet 
   const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
   const text = `${name}: ${rule} by ${key.join(' + ')}${shadow}; last ${Math.round(seconds)} s`;
-  if (fleet === undefined) return text;
-  const { instances, missing } = fleet;
-  const all = instances.length + missing.length;
-  const absent = missing.length === 0 ? '' : ` (no response: ${missing.join(', ')})`;
-  return `${text}; ${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}${absent}`;
+  return fleet === undefined ? text : `${text}; ${describeCoverage(fleet)}`;
+}
+
+function describeCoverage({ instances, missing, sampledFrom }: Coverage): string {
+  const all = sampledFrom ?? instances.length + missing.length;
+  const sample = sampledFrom === undefined ? '' : 'sample of ';
+  const text = `${sample}${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}`;
+  if (missing.length === 0) return text;
+
+  const more = missing.length > MAX_NAMED ? ` and ${missing.length - MAX_NAMED} more` : '';
+  return `${text} (no response: ${missing.slice(0, MAX_NAMED).join(', ')}${more})`;
 }
 
 /** Aligns a number in its column. An unknown number is shown as `few`. */

@@ -29,6 +29,8 @@ interface LimitTop {
 const MAX_KEYS = 100;
 /** The number of keys that are printed for each limit without a terminal. */
 const PRINTED_KEYS = 10;
+/** An instance waits up to 1.5 heartbeat intervals for others: 16 s in a fleet of 10,000. */
+const FLEET_TIMEOUT_MS = 60_000;
 const MIN_INTERVAL_MS = 200;
 /** The size that is assumed if the terminal does not report one. */
 const DEFAULT_ROWS = 24;
@@ -87,8 +89,9 @@ async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop
   const { limits } = (await get('/v1/limits')) as { readonly limits?: readonly ShownLimit[] };
   if (limits === undefined) throw new Error(`${url} is not the admin listener of Sluice`);
   const getTop = (name: string): Promise<unknown> => {
-    const fleet = flags.fleet === true ? '&fleet=true' : '';
-    return get(`/v1/top?limit=${encodeURIComponent(name)}&count=${MAX_KEYS}${fleet}`);
+    const path = `/v1/top?limit=${encodeURIComponent(name)}&count=${MAX_KEYS}`;
+    if (flags.fleet !== true) return get(path);
+    return callAdmin(url, `${path}&fleet=true`, { timeoutMs: FLEET_TIMEOUT_MS });
   };
   const chosen = limits.filter(({ name }) => flags.limit === undefined || name === flags.limit);
   // For an unknown name, the error of the admin API suggests a similar one.

@@ -85,6 +85,11 @@ export interface FleetTop extends TopSummary {
   }[];
   /** Ids of live instances that did not respond in time. */
   readonly missing: readonly string[];
+  /**
+   * The number of live instances, if only a sample of them was asked. Counts and their errors then
+   * cover only the sample.
+   */
+  readonly sampledFrom?: number | undefined;
 }
 
 /** Adds up summaries of one limit that cover about the same time. */

@@ -251,6 +251,16 @@ describe('names and keys in a terminal', () => {
     );
   });
 
+  it('say that they are from a sample, and name only some of the missing instances', () => {
+    const limit = { name: 'l', key: ['ip'], rates: ['5/1m'], mode: 'enforce' };
+    const fleet = { instances: [{}, {}], missing: [...'abcdefghij'], sampledFrom: 900 };
+    const top = { limit: 'l', seconds: 60, requested: [], denied: [], used: [], fleet };
+    assert.match(
+      topLines(limit, top, 5, undefined)[0] ?? '',
+      /; sample of 2 of 900 instances \(no response: a, b, c, d, e, f, g, h and 2 more\)$/,
+    );
+  });
+
   it('are cut to the width of the terminal', () => {
     const limit = { name: 'l', key: ['ip'], rates: ['5/1m'], mode: 'enforce' };
     const keys = [{ key: 'k'.repeat(200), count: 5 }];

@@ -23,7 +23,7 @@ async function shows(page: Page, selector: string, text: RegExp): Promise<void> 
   await eventually(`${selector} shows ${text}`, isShown, { within: 30_000 });
 }
 
-describe('the dashboard of a fleet', { timeout: 180_000 }, () => {
+describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
   let browser: Browser;
   before(async () => {
     browser = await startBrowser();
@@ -55,6 +55,31 @@ describe('the dashboard of a fleet', { timeout: 180_000 }, () => {
     await shows(page, '#fleet-warning', /^Only this instance is shown. The others cannot be asked/);
     assert.equal(await textOf(page, '#not-throttled'), 'None on this instance.');
     assert.deepEqual(errors, []);
+  });
+
+  it('says that it shows a sample of a large fleet, although that answers slowly', async (t) => {
+    const redis = await startRedis();
+    t.after(() => redis.stop());
+    // These instances never send a heartbeat, so each collection waits for 1.5 long intervals.
+    const silent = Array.from({ length: 2_999 }, (_, i) => ['99999999999999', `silent-${i}`]);
+    await redis.cli('ZADD', 'sluice:{fleet}:instances', ...silent.flat());
+    const config = {
+      listen: '127.0.0.1:0',
+      admin: { listen: '127.0.0.1:0' },
+      redis: { url: redis.url, timeout: '2s' },
+      routes: [{ respond: {}, limits: ['shared'] }],
+      limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
+    };
+    await using gateway = await startGateway({ config });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+
+    await shows(page, '#limits-scope', /on a sample of 1 of 3,000 instances/);
+    assert.equal(await textOf(page, '#not-throttled'), 'None on the sampled instances.');
+    assert.deepEqual(errors, []);
+
+    const response = await fetch(`${gateway.adminUrl}/v1/top?limit=shared&fleet=true`);
+    assert.match(await response.text(), /"missing":\[\],"sampledFrom":3000/);
   });
 
   it('asks peers while Redis fails, and says if one of them does not respond', async (t) => {

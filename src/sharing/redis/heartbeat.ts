@@ -123,7 +123,13 @@ export class Heartbeat {
   /** Resolves with undefined after an error. The checks of requests report such errors. */
   #send(): Promise<HeartbeatReply | undefined> {
     const { runner, keys, instance } = this.#options;
-    const scriptKeys = [keys.instances, keys.resets, keys.topWanted, keys.resetCounters];
+    const scriptKeys = [
+      keys.instances,
+      keys.resets,
+      keys.topWanted,
+      keys.resetCounters,
+      keys.topSample,
+    ];
     const args = [instance, this.#leaseMs, this.#lastReset ?? 0];
     return runner.run(this.#script, scriptKeys, args).then(decodeReply, () => undefined);
   }

@@ -77,7 +77,15 @@ export class RedisSharing {
     this.access = { ...options, runner, strategy, timeoutMs };
 
     this.registry = new PeerRegistry(runner, keys);
-    this.fleetTop = new RedisTopKeys({ clock, runner, keys, instance, host: hostname(), own: top });
+    this.fleetTop = new RedisTopKeys({
+      clock,
+      runner,
+      keys,
+      instance,
+      host: hostname(),
+      own: top,
+      liveInstances: () => this.heartbeat.live,
+    });
     this.heartbeat = new Heartbeat({
       clock,
       runner,

@@ -1,9 +1,11 @@
-/** Adds up the busiest keys of all instances that share a Redis, for the admin API. */
+/** Adds up the busiest keys of the instances that share a Redis, for the admin API. */
 import { sleep } from '../../core/clock.ts';
+import { StoreError } from '../../core/errors.ts';
 import { SharedRequests } from '../../telemetry/top-keys.ts';
 import { readTop, writeTop } from '../../telemetry/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
 import { addUpTops } from '../../telemetry/top-summary.ts';
+import { heartbeatIntervalMs } from '../remote/fleet-timing.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';
 
@@ -14,25 +16,39 @@ export interface RedisTopKeysOptions
   readonly host: string;
   /** The busiest keys of a limit on this instance, or undefined for an unknown limit. */
   readonly own: (limit: string) => TopSummary | undefined;
+  /** The last known number of live instances, which determines the heartbeat interval. */
+  readonly liveInstances: () => number;
 }
 
-/** Instances publish their busiest keys for this long after the last request. */
-const REQUEST_MS = 10_000;
-/** A summary expires after this time unless a heartbeat renews it. */
-const FRESH_MS = 3_000;
-/** Maximum wait for summaries, which must be longer than the heartbeat interval. */
-const MAX_WAIT_MS = 1_500;
+/** Instances publish their busiest keys for this many heartbeat intervals after a request. */
+const REQUEST_INTERVALS = 10;
+/** A summary expires after this many intervals unless a heartbeat renews it. */
+const FRESH_INTERVALS = 3;
+/** Maximum wait for summaries. Each running instance sends a heartbeat in this time. */
+const MAX_WAIT_INTERVALS = 1.5;
+/** Maximum wait once a sample is full. Its instances have already received the request. */
+const FULL_SAMPLE_WAIT_MS = 1_500;
 const PAUSE_MS = 100;
 /** Maximum number of requested limits, because each heartbeat returns them. */
 const MAX_LIMITS = 64;
-/** Maximum number of summaries per script call, which blocks Redis. */
-const MAX_INSTANCES = 256;
+
+/** The instances that publish their busiest keys, as `lua/top_request.lua` reports them. */
+interface Publishers {
+  readonly ids: readonly string[];
+  /** The number of live instances, if only a sample of them publishes. */
+  readonly sampledFrom: number | undefined;
+  /** Whether the sample has free places, which the next heartbeats will take. */
+  readonly isGrowing: boolean;
+}
 
 /**
  * Collects the busiest keys of a limit from all instances that share a Redis. A request registers
  * the limit in Redis. Instances receive it with their next heartbeat and publish their summaries,
  * so the first response takes about a second, and later ones are immediate. Without requests,
  * nothing is published.
+ *
+ * Of more than 256 instances, only a sample of 256 receives the request (`top_sample.lua`). The
+ * result then says so, and its counts are those of the sample.
  */
 export class RedisTopKeys {
   readonly #options: RedisTopKeysOptions;
@@ -52,19 +68,23 @@ export class RedisTopKeys {
    * missing.
    */
   publish(limits: readonly string[]): void {
-    const { runner, keys, instance, host, own } = this.#options;
+    const { runner, keys, instance, host, own, liveInstances } = this.#options;
+    const texts = new Map<string, string>();
     for (const limit of limits) {
       const summary = own(limit);
       if (summary === undefined) continue;
-      const text = writeTop({ host, ...summary });
-      runner
-        .run(this.#scripts.publish, [keys.top(limit, instance)], [text, FRESH_MS])
-        .catch(() => {});
+      texts.set(keys.top(limit, instance), writeTop({ host, ...summary }));
     }
+    if (texts.size === 0) return;
+
+    const freshMs = FRESH_INTERVALS * heartbeatIntervalMs(liveInstances());
+    runner
+      .run(this.#scripts.publish, [...texts.keys()], [freshMs, ...texts.values()])
+      .catch(() => {});
   }
 
   /**
-   * Collects the busiest keys of a limit from all live instances, and names the instances that
+   * Collects the busiest keys of a limit from all live instances or a sample, and names those that
    * have not published theirs in time. Concurrent calls share one result.
    * @throws StoreError if Redis is unavailable
    */
@@ -73,32 +93,65 @@ export class RedisTopKeys {
   }
 
   async #startCollecting(limit: string): Promise<FleetTop> {
-    const { clock, runner, keys, instance, host, own } = this.#options;
-    const deadline = clock.monotonic() + MAX_WAIT_MS;
-    const reply = await runner.run(
-      this.#scripts.request,
-      [keys.topWanted, keys.instances],
-      [limit, REQUEST_MS, MAX_LIMITS],
-    );
-    const live = Array.isArray(reply) ? reply.map(String).filter((id) => id !== instance) : [];
-    const instances = live.slice(0, MAX_INSTANCES);
+    const { clock, instance, host, own, liveInstances } = this.#options;
+    const startedAt = clock.monotonic();
+    let publishers = await this.#request(limit);
+    const intervalMs = heartbeatIntervalMs(publishers.sampledFrom ?? liveInstances());
+    let deadline = startedAt + MAX_WAIT_INTERVALS * intervalMs;
 
     const found = new Map<string, SentTop>();
     const ownSummary = own(limit);
     if (ownSummary !== undefined) found.set(instance, { host, ...ownSummary });
+    const missing = () => publishers.ids.filter((id) => id !== instance && !found.has(id));
+
     for (;;) {
-      const awaited = instances.filter((id) => !found.has(id));
-      if (awaited.length > 0) await this.#read(limit, awaited, found);
-      if (awaited.every((id) => found.has(id)) || clock.monotonic() >= deadline) break;
+      const { sampledFrom, isGrowing } = publishers;
+      const isSample = sampledFrom !== undefined;
+      if (isSample && !isGrowing) {
+        deadline = Math.min(deadline, clock.monotonic() + FULL_SAMPLE_WAIT_MS);
+      }
+
+      await this.#read(limit, missing(), found);
+      const isComplete = !isGrowing && missing().length === 0;
+      if (isComplete || clock.monotonic() >= deadline) break;
+
       await sleep(clock, PAUSE_MS);
+      // After a failure, the instances that are known so far are still awaited.
+      if (isSample) publishers = await this.#request(limit).catch(() => publishers);
     }
 
-    const missing = live.filter((id) => !found.has(id));
-    return addUpTops(found, missing);
+    // The sample may have been replaced meanwhile.
+    const included = new Set([instance, ...publishers.ids]);
+    const summaries = new Map([...found].filter(([id]) => included.has(id)));
+    return { ...addUpTops(summaries, missing()), sampledFrom: publishers.sampledFrom };
+  }
+
+  /**
+   * Registers or renews the request for a limit.
+   * @throws StoreError if Redis is unavailable
+   */
+  async #request(limit: string): Promise<Publishers> {
+    const { runner, keys, liveInstances } = this.#options;
+    const reply = await runner.run(
+      this.#scripts.request,
+      [keys.topWanted, keys.instances, keys.topSample],
+      [limit, REQUEST_INTERVALS * heartbeatIntervalMs(liveInstances()), MAX_LIMITS],
+    );
+
+    const [ids, sampledFrom, freePlaces]: unknown[] = Array.isArray(reply) ? reply : [];
+    if (!Array.isArray(ids) || typeof sampledFrom !== 'number') {
+      throw new StoreError('SLUICE_STORE_REPLY', 'redis: unexpected reply for the busiest keys');
+    }
+    return {
+      ids: ids.map(String),
+      sampledFrom: sampledFrom === 0 ? undefined : sampledFrom,
+      isGrowing: freePlaces !== 0,
+    };
   }
 
   /** Adds the published summaries to `found`. Ignores a failure, because the caller retries. */
   async #read(limit: string, ids: readonly string[], found: Map<string, SentTop>): Promise<void> {
+    if (ids.length === 0) return;
     const { runner, keys } = this.#options;
     const names = ids.map((id) => keys.top(limit, id));
     const reply = await runner.run(this.#scripts.read, names, []).catch(() => undefined);

@@ -10,6 +10,7 @@ import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts'
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
 import { SpaceSaving } from '../../../src/telemetry/space-saving.ts';
+import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
 
@@ -43,8 +44,9 @@ async function join(
     instance,
     host: `host-${instance}`,
     own: (limit) => (limit === 'l' ? own() : undefined),
+    liveInstances: () => heartbeat.live,
   });
-  const heartbeat = new Heartbeat({
+  const heartbeat: Heartbeat = new Heartbeat({
     clock: systemClock,
     runner,
     keys,
@@ -127,6 +129,39 @@ describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () 
       assert.deepEqual([instances.length, missing], [2, []]);
     } finally {
       for (const { heartbeat } of [a, b]) await heartbeat.stop();
+      runner.close();
+    }
+  });
+
+  it('are published by a sample of 256 in a larger fleet, which the result says', async () => {
+    await using redis = await startRedis();
+    const runner = new RedisConnection({
+      ...common,
+      timeoutMs: 20_000,
+      address: { host: '127.0.0.1', port: redis.port, database: 0 },
+      clientName: 't',
+    });
+    await runner.start();
+    const asker = await join(runner, 'asker', {});
+    const others = await Promise.all(
+      Array.from({ length: 400 }, (_, i) => join(runner, `i${i}`, { alice: 1 })),
+    );
+    const beatAll = () => Promise.all(others.map(({ heartbeat }) => heartbeat.check()));
+    try {
+      await eventually('the whole sample has published', async () => {
+        const [top] = await Promise.all([asker.fleetTop.collect('l'), beatAll()]);
+        if (top.instances.length < 256 || top.missing.length > 0) return false;
+
+        assert.equal(top.sampledFrom, 401);
+        assert.ok(top.instances.length <= 257);
+        assert.equal(top.requested.keys[0]?.count, top.instances.length - 1, 'not scaled up');
+        return true;
+      });
+      await beatAll();
+      assert.equal(await redis.cli('ZCARD', keys.topSample), '256');
+      assert.ok((await redis.cli('KEYS', keys.top('l', '*'))).split('\n').length < 400);
+    } finally {
+      await Promise.all([asker, ...others].map(({ heartbeat }) => heartbeat.stop()));
       runner.close();
     }
   });

@@ -33,7 +33,8 @@ export class Fleet {
 }
 
 /** @param {NonNullable<Snapshot['fleet']>} fleet */
-function noteOf({ instances, missing, error }) {
+function noteOf({ instances, missing, sampledFrom, error }) {
+  if (sampledFrom !== undefined) return `(sample: ${count(instances)} of ${count(sampledFrom)})`;
   if (missing > 0) return `(${count(instances)} of ${count(instances + missing)})`;
   return error === undefined ? `(${count(instances)})` : '';
 }
@@ -48,8 +49,12 @@ function warningOf({ missing, error }) {
 
 /** @param {Snapshot['fleet']} fleet */
 function scopeOf(fleet) {
-  if (fleet === undefined || fleet.instances === 1) return 'this instance';
-  const { instances, missing } = fleet;
+  if (fleet === undefined) return 'this instance';
+  const { instances, missing, sampledFrom } = fleet;
+  if (sampledFrom !== undefined) {
+    return `a sample of ${count(instances)} of ${count(sampledFrom)} instances`;
+  }
+  if (instances === 1) return 'this instance';
   if (missing === 0) return `all ${count(instances)} instances`;
   return `${count(instances)} of ${count(instances + missing)} instances`;
 }

@@ -60,6 +60,9 @@ export class Throttled {
 function noteOf({ fleetTop, fleet }, hasClients) {
   const others = fleet?.otherThrottlingLimits ?? [];
   if (others.length > 0) return `Not listed: clients that are throttled by ${listed(others)}.`;
+  if (fleet?.sampledFrom !== undefined) {
+    return hasClients ? 'Counted on a sample of the instances.' : 'None on the sampled instances.';
+  }
   if (hasClients) return '';
 
   const isComplete = fleet !== undefined && fleet.missing === 0 && fleet.error === undefined;
