@@ -4,6 +4,7 @@ import { checkAdmin } from './check-admin.ts';
 import { checkCosts } from './check-cost.ts';
 import { checkCustomers, checkLowerLimits } from './check-customers.ts';
 import { checkDurability } from './check-durability.ts';
+import { checkFleetSize } from './check-fleet-size.ts';
 import { checkLimit } from './check-limit.ts';
 import { checkListeners } from './check-listeners.ts';
 import { checkRoute } from './check-route.ts';
@@ -37,6 +38,7 @@ export function checkSemantics(subject: Subject): void {
   checkRedis(subject);
   checkEtcd(subject);
   checkPeers(subject);
+  checkFleetSize(subject);
   checkTracing(subject);
 
   checkUpstreamTls(subject);

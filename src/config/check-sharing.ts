@@ -152,11 +152,11 @@ function checkDiscovery({ discovery }: PeersShape, subject: Subject): void {
 }
 
 function checkPeersFile(file: string, subject: Subject): void {
-  const problem = subject.pem.unreadable(file);
-  if (problem === undefined) return;
+  const reading = subject.pem.readList(file);
+  if ('text' in reading) return;
 
   const path = 'peers/discovery/file';
-  const message = `${subject.places.show(path, file)} ${problem}`;
+  const message = `${subject.places.show(path, file)} ${reading.error}`;
   reporter(subject, 'bad-file').atValue(path, message, 'use a file with one host:port per line');
 }
 

@@ -31,10 +31,9 @@ export class PemFiles {
     return resolve(this.#directory, path);
   }
 
-  /** Returns why a text file cannot be read, or undefined if it is readable. */
-  unreadable(path: string): string | undefined {
-    const reading = readText(this.resolve(path), 'a list');
-    return 'error' in reading ? reading.error : undefined;
+  /** Returns the content of a list, or why it is unreadable. Its changes start no reload. */
+  readList(path: string): PemReading {
+    return readText(this.resolve(path), 'a list');
   }
 
   /** Returns the content of a PEM file, or why it is invalid. */

@@ -8,6 +8,7 @@ import type { SharingName } from '../core/types.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
 import { DataStatus } from './data-status.ts';
+import { FleetSizeWatch } from './fleet-size-watch.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
 import type { PeerSharing, PeerSharingDeps, PeersReport } from './peers/peer-sharing.ts';
 import type { RedisSharing, RedisSharingOptions } from './redis/redis-sharing.ts';
@@ -45,6 +46,7 @@ export async function loadSharingModules(config: Config, isWorker: boolean, cloc
   const blocks = { redis, peers, etcd };
 
   return {
+    isWorker,
     redis: redis && { config: redis, ...(await import('./redis/redis-sharing.ts')) },
     peers: peers && (await loadPeers(peers, clock)),
     etcd: etcd && { config: etcd, ...(await import('../cluster/etcd/etcd-client.ts')) },
@@ -76,10 +78,12 @@ export class InstanceSharing {
   /** The strategies with peers that limits have used, each with the promise of its start. */
   readonly #started = new Map<HostedStrategy, Promise<void>>();
   /** The strategies of the current limits. Others may still run, for the sake of peers. */
-  #used: readonly SharingName[] = [];
+  #used: ReadonlySet<SharingName> = new Set();
+  /** A worker has no watch, because it would repeat the warnings of its supervisor. */
+  readonly #sizeWatch: FleetSizeWatch | undefined;
 
   constructor(config: Config, options: InstanceSharingOptions, modules: SharingModules) {
-    const { clock } = options;
+    const { clock, logger } = options;
     const { redis, peers, etcd } = modules;
     const { maxKeys } = config.memory;
     const memory = new CounterMemory(options.counterBytes);
@@ -127,6 +131,15 @@ export class InstanceSharing {
       .filter(({ name }) => !usesPeers(name))
       .sort((a, b) => SHARINGS[a.name].needs.length - SHARINGS[b.name].needs.length)
       .map(({ hosted }) => hosted);
+
+    if (!modules.isWorker && (redis !== undefined || peers !== undefined)) {
+      this.#sizeWatch = new FleetSizeWatch({
+        clock,
+        logger,
+        used: () => this.#used,
+        instancesOf: (name) => this.#instancesOf(name),
+      });
+    }
   }
 
   /** The number of known instances that share limits, including this one. */
@@ -185,23 +198,15 @@ export class InstanceSharing {
    *   SLUICE_DATA_UNREADABLE if saved counters cannot be read
    */
   async start(used: readonly SharingName[]): Promise<void> {
+    this.#used = new Set(used);
     for (const hosted of this.#withoutPeers) await hosted.start();
-    if (this.peers === undefined) return;
-
-    for (const name of used) this.#hosted.get(name)?.listen?.();
-    await this.peers.join();
-    try {
-      await this.peers.checkAddress();
-      await this.use(used);
-    } catch (error) {
-      await this.#leavePeers();
-      throw error;
-    }
+    if (this.peers !== undefined) await this.#joinPeers(this.peers, used);
+    this.#sizeWatch?.start();
   }
 
   /** Starts the used strategies with peers, unless they run. Resolves when they have synced. */
   async use(used: readonly SharingName[]): Promise<void> {
-    this.#used = used;
+    this.#used = new Set(used);
     for (const name of used.filter(usesPeers)) {
       const hosted = this.#hosted.get(name);
       if (hosted === undefined || this.#started.has(hosted)) continue;
@@ -215,8 +220,27 @@ export class InstanceSharing {
    * stays open for its other users, until `redis.disconnect()`.
    */
   async close(): Promise<void> {
+    this.#sizeWatch?.stop();
     await this.#leavePeers();
     for (const hosted of this.#withoutPeers.toReversed()) await hosted.close();
+  }
+
+  /** Returns the number of live instances that take part in a strategy, including this one. */
+  #instancesOf(name: SharingName): number {
+    if (usesPeers(name)) return 1 + (this.peers?.membership.peers.length ?? 0);
+    return this.redis?.heartbeat.live ?? 1;
+  }
+
+  async #joinPeers(peers: PeerSharing, used: readonly SharingName[]): Promise<void> {
+    for (const name of used) this.#hosted.get(name)?.listen?.();
+    await peers.join();
+    try {
+      await peers.checkAddress();
+      await this.use(used);
+    } catch (error) {
+      await this.#leavePeers();
+      throw error;
+    }
   }
 
   async #leavePeers(): Promise<void> {

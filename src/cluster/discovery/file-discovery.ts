@@ -1,9 +1,10 @@
 /** Discovers peers through a file that lists their addresses. */
+
+import { parseHostList } from '../../config/host-list.ts';
 import type { Clock } from '../../core/clock.ts';
 import { FileWatcher } from '../../core/file-watcher.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Discovery } from './discovery.ts';
-import { parseHostList } from './host-list.ts';
 
 /** The settings and dependencies of {@link FileDiscovery}. */
 export interface FileDiscoveryOptions {

@@ -7,10 +7,10 @@ import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
 import { isLoopback } from '../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../config/config.ts';
+import { parseHostList } from '../../config/host-list.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { parseHostPort } from '../transport/peer-address.ts';
-import { parseHostList } from './host-list.ts';
 
 /** Maximum time for DNS lookups. */
 const LOOKUP_TIMEOUT_MS = 2_000;

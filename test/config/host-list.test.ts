@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { parseHostList } from '../../../src/cluster/discovery/host-list.ts';
-import { anyCharacter } from '../../support/any-character.ts';
+import { parseHostList } from '../../src/config/host-list.ts';
+import { anyCharacter } from '../support/any-character.ts';
 
 it('accepts one host per line, without comments, blank lines, CRs and duplicates', () => {
   const text = [

@@ -1,6 +1,7 @@
 /** The format of the file that lists the addresses of peers. */
-import { formatAddress, readAddress } from '../../config/addresses.ts';
-import { canonicalIp } from '../../core/ip-address.ts';
+
+import { canonicalIp } from '../core/ip-address.ts';
+import { formatAddress, readAddress } from './addresses.ts';
 
 /** An invalid line. */
 export interface HostListError {
