@@ -254,10 +254,12 @@ export class Ledger {
   reset(counter: string): boolean {
     const now = this.#clock.now();
     const stored = this.#find(counter, now);
-    if (stored === undefined || !this.peek(stored).present) return false;
+    if (stored === undefined) return false;
 
+    // A token bucket that is full under its last policy would lack units under a higher burst.
+    const hadUnits = this.peek(stored).present;
     this.#store(counter, stored.policy, undefined, now);
-    return true;
+    return hadUnits;
   }
 
   /** Yields all counters of a partition that have not expired. */

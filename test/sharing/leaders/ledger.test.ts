@@ -6,6 +6,7 @@ import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { ListReader } from '../../../src/sharing/leaders/list-reader.ts';
 import type { Operation } from '../../../src/sharing/leaders/operations.ts';
@@ -245,6 +246,20 @@ describe('Ledger', () => {
         throw new Error(`history ${seed} ends with\n${last.join('\n')}`, { cause });
       }
     }
+  });
+
+  it('resets a token bucket that is full only under a lower burst', () => {
+    const clock = new VirtualClock();
+    const ledger = new Ledger({ ...OPTIONS, clock });
+    const counter = 'a:t:k';
+    const large = { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 30 } as const;
+    const settlement = { counter, units: 1, chargedAt: clock.now() };
+    ledger.settle([{ ...settlement, kind: 'charge', policy: large }]);
+    ledger.settle([{ ...settlement, kind: 'refund', policy: { ...large, burst: 8 } }]);
+
+    ledger.reset(counter);
+
+    assert.equal(ledger.peek({ counter, policy: large }).remaining, 30);
   });
 
   it('has all counters of a key in one partition', () => {
