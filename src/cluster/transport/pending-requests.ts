@@ -6,7 +6,7 @@ import type { FrameStream } from './frame-stream.ts';
 import { MAX_PENDING_BYTES, MAX_PENDING_REQUESTS, REQUEST_TIMEOUT_MS } from './transport.ts';
 
 /** A request fails when this many connections that were opened after it have broken. */
-const MAX_CONNECTS = 2;
+export const MAX_CONNECTS = 2;
 /** Errors of the system which mean that this process cannot open another socket. */
 const NO_SOCKET_CODES: ReadonlySet<string | undefined> = new Set(['EMFILE', 'ENFILE']);
 

@@ -20,25 +20,25 @@ import { FrameStream } from './frame-stream.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { MAX_REQUEST } from './transport.ts';
 
-const MAX_QUEUE_BYTES = 512 * 1024;
+export const MAX_QUEUE_BYTES = 512 * 1024;
 /**
  * Older messages are dropped, because newer messages contain their counts too, and peers reject
  * messages older than 10 s.
  */
-const MAX_QUEUE_AGE_MS = 5_000;
-const CONNECT_TIMEOUT_MS = 2_000;
+export const MAX_QUEUE_AGE_MS = 5_000;
+export const CONNECT_TIMEOUT_MS = 2_000;
 /** An attempt to connect may be restarted after this time. TCP would retry only after a second. */
 const LATE_MS = 500;
 /**
  * Peers acknowledge every second. If the acknowledgment is missing, reconnect: that detects a
  * broken connection sooner than TCP.
  */
-const ACK_TIMEOUT_MS = 4_000;
+export const ACK_TIMEOUT_MS = 4_000;
 /** If a request times out after a silence of this length, the connection is replaced at once. */
-const SUSPICIOUS_SILENCE_MS = 2_000;
+export const SUSPICIOUS_SILENCE_MS = 2_000;
 const IDLE_TIMEOUT_MS = 60_000;
-const FIRST_BACKOFF_MS = 100;
-const MAX_BACKOFF_MS = 5_000;
+export const FIRST_BACKOFF_MS = 100;
+export const MAX_BACKOFF_MS = 5_000;
 /** The maximum bytes of each type of frame that the peer may send back. */
 const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
   [ACK, 0],

@@ -25,7 +25,7 @@ export interface TransportOptions {
   readonly maxConnections?: number;
 }
 
-const MAX_MESSAGE = 64 * 1024;
+export const MAX_MESSAGE = 64 * 1024;
 
 /**
  * Messages and requests over TCP, for networks that lose or forbid datagrams. Each instance keeps

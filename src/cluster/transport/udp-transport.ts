@@ -13,7 +13,7 @@ import { MAX_REQUEST } from './transport.ts';
 /**
  * Fits into the smallest common MTU, 1,500 bytes minus tunnels and headers, to avoid fragmentation.
  */
-const MAX_PACKET = 1_400;
+export const MAX_PACKET = 1_400;
 /** Maximum number of bytes waiting for space in the socket buffer of the kernel. */
 const MAX_UNSENT_BYTES = 1024 ** 2;
 const RECEIVE_BUFFER = 4 * 1024 ** 2;

@@ -76,6 +76,54 @@ describe('a leader whose clock is set back by one window', () => {
   });
 });
 
+describe('a leader whose clock is ahead by one window, and which crashes', () => {
+  it('may leave units that count for that much longer', async () => {
+    const history: History = {
+      ...WITH_PEERS,
+      instances: 4,
+      limits: { a: { sharing: 'random-leaders', onFailure: 'deny', rate: '10/20s' } },
+      events: [
+        { at: 5_000, do: 'set clock', on: 2, by: 20_000 },
+        ...requests(0, 15_000, 10),
+        { at: 15_800, do: 'crash', on: 2, ms: 1_000 },
+        ...requests(0, 43_000, 1),
+        ...requests(0, 61_000, 10),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    const denied = played.requests.filter(({ decision }) => decision?.response !== undefined);
+    assert.deepEqual(
+      denied.map(({ sentAt }) => sentAt),
+      [43_000],
+    );
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
+describe('a check for a permit that times out in a short network partition', () => {
+  it('reaches the leader before its release, and so leaves no permit behind', async () => {
+    const request = { do: 'request', on: 0, client: 1 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      limits: {
+        a: { algorithm: 'concurrency', sharing: 'random-leaders', max: 4, leaseTime: '10s' },
+      },
+      events: [
+        { at: 3_633, do: 'isolate', all: [0], ms: 250 },
+        { ...request, at: 3_738, ms: 153 },
+        ...[9_700, 9_800, 9_900, 10_000].map((at) => ({ ...request, at, ms: 1_000 })),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.equal(played.requests[0]?.fallbacks.size, 1);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
 describe('restarts of simulated peers', () => {
   for (const disturbance of ['stop', 'crash'] as const) {
     it(`start one successor if a ${disturbance} overlaps with another`, async () => {

@@ -33,6 +33,12 @@ interface Failure {
   readonly endsAt: number;
 }
 
+/** A clock is set forward by `by` milliseconds at the time `at`. */
+interface ClockStep {
+  readonly at: number;
+  readonly by: number;
+}
+
 const NEVER = Number.POSITIVE_INFINITY;
 /** The Unix time, in milliseconds, at which a history begins. */
 const EPOCH = 1_700_000_000_000;
@@ -69,6 +75,10 @@ const EFFECTS: Readonly<Record<Disturbance['do'], 'none' | 'unavailable' | 'loss
   block: 'none',
   reload: 'none',
   'etcd hangs': 'none',
+  grow: 'none',
+  slow: 'unavailable',
+  'machine fails': 'unavailable',
+  'one-way partition': 'unavailable',
   pause: 'unavailable',
   partition: 'unavailable',
   isolate: 'unavailable',
@@ -146,6 +156,20 @@ function* violationsOfRequests(
   }
 }
 
+/**
+ * If a counter moves between peers whose clocks differ, its time may go back by that difference.
+ * Returns such a step for each failure that may move counters after a clock was set.
+ */
+function stepsOfTakeovers({ peers, events }: History, failures: readonly Failure[]): ClockStep[] {
+  if (peers === undefined) return [];
+
+  const steps = events.flatMap((event) => (event.do === 'set clock' ? event : []));
+  const takeovers = failures.filter(({ event }) => event.do !== 'set clock');
+  return takeovers.flatMap(({ endsAt }) =>
+    steps.filter(({ at }) => at < endsAt).map(({ by }) => ({ at: endsAt, by: -Math.abs(by) })),
+  );
+}
+
 /** Finds excess, false denials and wrong reads, for each client under each limit. */
 function* violationsOfCounters(
   history: History,
@@ -160,13 +184,14 @@ function* violationsOfCounters(
   const clock = history.peers === undefined ? 'set redis clock' : 'set clock';
   const clockSteps = history.events.flatMap((event) => (event.do === clock ? event : []));
   const isClockSet = clockSteps.length > 0;
+  const allSteps = [...clockSteps, ...stepsOfTakeovers(history, failures)];
 
   const violationsOf = (counter: Counter): readonly string[] => {
     // The windows have moved.
     if (isClockSet && counter.limit.algorithm === 'fixed-window') return [];
 
     const isExact = !isLossy && counter.limit.onFailure === 'deny';
-    const expiredAt = Math.max(calmFrom, counter.caughtUpAt(clockSteps)) + counter.longestMs;
+    const expiredAt = Math.max(calmFrom, counter.caughtUpAt(allSteps)) + counter.longestMs;
     return [
       counter.excess(isExact ? 0 : calmFrom),
       failures.length === 1 ? counter.excessOfFailure(history) : undefined,
@@ -306,7 +331,7 @@ class Counter {
    * The time at which clocks that were set back have caught up. No units of a sliding window expire
    * until then. A step that is longer than all buckets resets the counter instead of pausing it.
    */
-  caughtUpAt(clockSteps: readonly { readonly at: number; readonly by: number }[]): number {
+  caughtUpAt(clockSteps: readonly ClockStep[]): number {
     const { algorithm, rates } = this.limit;
     if (algorithm !== 'sliding-window') return 0;
 

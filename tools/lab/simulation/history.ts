@@ -31,7 +31,7 @@ export interface History {
   };
   /** By name, as in the configuration file. All apply to each request. */
   readonly limits: Limits;
-  /** In order of their time. All instances have started by 1000. */
+  /** In order of their time. All instances have started by 1000, except those of `grow`. */
   readonly events: readonly HistoryEvent[];
   /** Time after the last event. Default: 10,000, in which all requests end. */
   readonly restMs?: number;
@@ -67,6 +67,19 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'crash' | 'stop' | 'pause'; readonly on: number; readonly ms: number }
   | { readonly do: 'set clock'; readonly on: number; readonly by: number }
   | { readonly do: 'partition'; readonly on: number; readonly node: number; readonly ms: number }
+  /** The process is starved of CPU: it runs only for a moment after each `by` milliseconds. */
+  | { readonly do: 'slow'; readonly on: number; readonly by: number; readonly ms: number }
+  /** The machine neither responds nor refuses connections, and returns with a new process. */
+  | { readonly do: 'machine fails'; readonly on: number; readonly ms: number }
+  /** These instances start only now, and discovery begins to list them. */
+  | { readonly do: 'grow'; readonly all: readonly number[] }
+  /** The instances `from` cannot connect to the instances `to`. All of them reach etcd. */
+  | {
+      readonly do: 'one-way partition';
+      readonly from: readonly number[];
+      readonly to: readonly number[];
+      readonly ms: number;
+    }
   /** These instances reach only each other. */
   | { readonly do: 'isolate'; readonly all: readonly number[]; readonly ms: number }
   | { readonly do: 'etcd hangs'; readonly ms: number }

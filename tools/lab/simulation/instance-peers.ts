@@ -77,22 +77,27 @@ export function connectSimulatedPeers(
   clock: InstanceClock,
 ): PeerConnections {
   let onReceived: PeerProcess['onReceived'] = () => {};
+  let onDiscovered: PeerProcess['onDiscovered'] = () => {};
   const process: PeerProcess = {
     on,
     self,
     clock,
     receivers: new Map(),
     onReceived: (peer, hasConnected) => onReceived(peer, hasConnected),
+    onDiscovered: (addresses) => onDiscovered(addresses),
   };
   network.add(process);
 
   return {
     discovery: {
       source: 'hosts',
-      start: async (found) => found(network.addresses),
+      start: async (found) => {
+        onDiscovered = found;
+        found(network.addresses);
+      },
       stop: async () => {},
     },
-    leaderRegistry: registry.connect(clock, () => !network.isApart(on)),
+    leaderRegistry: registry.connect(clock, () => network.reachesEtcd(on)),
     membership: canFail ? undefined : new FixedMembership(self, network.addresses),
     channel: (traffic) => network.channel(process, traffic),
     onReceived: (listener) => {

@@ -37,6 +37,8 @@ const START_WAIT_MS = 3_000;
 /** One instance of Sluice with the shipped limiter, without its proxy. */
 export class Instance {
   readonly name: string;
+  /** Its number. */
+  readonly on: number;
   readonly clock: InstanceClock;
   readonly limiter: InstanceLimiter;
   /** One connection for each node of Redis. */
@@ -53,6 +55,7 @@ export class Instance {
     const clock = new InstanceClock({ base: world.clock, driftPpm });
     const timeoutMs = config.redis?.timeoutMs ?? 0;
     this.name = name;
+    this.on = on;
     this.clock = clock;
     this.links = world.nodes.map((node, i) => {
       const onAttempt = (isConnected: boolean): void => {

@@ -1,6 +1,11 @@
 /** The simulated network between peers, which delays and loses messages and can be split. */
+import assert from 'node:assert/strict';
 import type { Channel, Peer, Receiver } from '../../../src/cluster/cluster.ts';
+import { MAX_MESSAGE } from '../../../src/cluster/transport/tcp-transport.ts';
+import { MAX_REQUEST } from '../../../src/cluster/transport/transport.ts';
+import { MAX_PACKET } from '../../../src/cluster/transport/udp-transport.ts';
 import { envelopeBytes } from '../../../src/cluster/wire/envelope.ts';
+import { MAX_CLOCK_GAP_MS } from '../../../src/cluster/wire/replay-guard.ts';
 import { formatAddress } from '../../../src/config/addresses.ts';
 import type { Address } from '../../../src/config/config.ts';
 import { PeerError, reasonOf } from '../../../src/core/errors.ts';
@@ -9,6 +14,8 @@ import { seededRandom } from '../../../src/core/random.ts';
 import type { PeerTraffic } from '../../../src/core/telemetry.ts';
 import type { History } from './history.ts';
 import type { InstanceClock } from './instance-clock.ts';
+import type { Message } from './peer-connection.ts';
+import { PeerConnection, RETRANSMIT_MS } from './peer-connection.ts';
 import type { World } from './world.ts';
 
 /** One process on the network. A restarted instance has the same number and address. */
@@ -19,30 +26,35 @@ export interface PeerProcess {
   readonly clock: InstanceClock;
   /** Called for each message and response of a peer. */
   readonly onReceived: (from: Peer, hasConnected: boolean) => void;
+  /** Called when discovery lists other addresses. */
+  readonly onDiscovered: (addresses: readonly string[]) => void;
   readonly receivers: Map<PeerTraffic, Receiver>;
 }
-interface Datagram {
-  readonly from: PeerProcess;
-  readonly to: number;
-  readonly subject: PeerTraffic;
-  readonly payload: Uint8Array;
+
+/** The settings of {@link PeerNetwork}. */
+export interface PeerNetworkOptions extends NonNullable<History['peers']> {
+  readonly instances: number;
+  /** The instances that discovery lists only after {@link PeerNetwork.list}. */
+  readonly unlisted: readonly number[];
+  /** How messages travel. Requests always use TCP. */
+  readonly transport: 'tcp' | 'udp';
 }
 
-const MAX_PACKET = 1_400;
-/** Over TCP, which strategies with leaders require. */
-const MAX_MESSAGE = 65_536;
-/**
- * Over TCP, a sender keeps messages for this long while it is not connected, and tries to connect
- * this often.
- */
-const QUEUE_MS = 5_000;
-const RECONNECT_MS = 500;
-const MAX_REQUEST = 4 << 20;
-const REQUEST_TIMEOUT_MS = 1_000;
-/** TCP sends a lost packet again after this time. */
-const RETRANSMIT_MS = 200;
+/** The connections that one process has opened, by the number of the peer. */
+type Connections = Map<number, PeerConnection<PeerProcess>>;
+
+/** Returns whether the instance `from` can send datagrams and open connections to `to`. */
+type Firewall = (from: number, to: number) => boolean;
+
+interface Datagram {
+  readonly to: number;
+  readonly message: Message<PeerProcess>;
+}
+
 /** Datagrams arrive at multiples of this time, so that many of them are one event. */
 const TICK_MS = 1 / 8;
+/** The first bytes of a claim, as leaders write it. */
+const CLAIM_START = Buffer.from('["claim"');
 
 /** Returns the address at which peers reach the instance number `on`. */
 export function peerAddressOf(on: number): Address {
@@ -51,122 +63,227 @@ export function peerAddressOf(on: number): Address {
 
 /**
  * The network between instances. It replaces sockets and signatures, and counts what strategies
- * send.
+ * send. Sizes, queues, pending requests and timeouts have the limits of the shipped transport.
+ * Bandwidth is unlimited.
  */
 export class PeerNetwork {
   readonly traffic = { messages: 0, bytes: 0 };
   /** Messages sent and received by each instance. */
   readonly messagesOf: number[] = [];
+  /** The number of claims that leaders have sent, or have tried to send. */
+  claims = 0;
   readonly #world: World;
   readonly #random: Random;
-  readonly #loss: number;
-  readonly #counted: readonly [from: number, until: number];
+  readonly #options: PeerNetworkOptions;
   readonly #processes: PeerProcess[] = [];
+  readonly #connections = new WeakMap<PeerProcess, Connections>();
   readonly #numbers = new Map<string, number>();
+  readonly #unlisted: Set<number>;
   readonly #arrivals = new Map<number, Datagram[]>();
-  /** The last arrival by sender and receiver, because TCP keeps the order. */
-  readonly #lastArrivals = new Map<string, number>();
-  /** Instances that reach only each other. */
-  #apart: ReadonlySet<number> = new Set();
+  readonly #firewalls = new Set<Firewall>();
+  /** Groups of instances that reach only each other, and not etcd. */
+  readonly #islands = new Set<ReadonlySet<number>>();
 
-  constructor(
-    world: World,
-    instances: number,
-    { loss, counted = [0, 0] }: NonNullable<History['peers']>,
-  ) {
+  constructor(world: World, options: PeerNetworkOptions) {
     this.#world = world;
-    this.#loss = loss;
-    this.#counted = counted;
+    this.#options = options;
+    this.#unlisted = new Set(options.unlisted);
     this.#random = seededRandom(world.seed + 1);
-    for (let on = 0; on < instances; on++) {
+    for (let on = 0; on < options.instances; on++) {
       this.#numbers.set(formatAddress(peerAddressOf(on)), on);
       this.messagesOf.push(0);
     }
   }
 
-  /** All instances, running or not. */
+  /** The instances that discovery lists, running or not. */
   get addresses(): readonly string[] {
-    return [...this.#numbers.keys()];
+    const listed = [...this.#numbers].filter(([, on]) => !this.#unlisted.has(on));
+    return listed.map(([address]) => address);
+  }
+
+  /** Adds instances to the list of discovery. */
+  list(instances: readonly number[]): void {
+    for (const on of instances) this.#unlisted.delete(on);
+
+    const { addresses } = this;
+    for (const process of Object.values(this.#processes)) {
+      process.clock.receive(() => process.onDiscovered(addresses));
+    }
   }
 
   /** Replaces an earlier process of the same instance. */
   add(process: PeerProcess): void {
     this.#processes[process.on] = process;
+    this.#connections.set(process, new Map());
   }
 
-  /** Disconnects these instances from all others, until the next call. */
-  setApart(instances: readonly number[]): void {
-    this.#apart = new Set(instances);
+  /** Disconnects these instances from all others and from etcd. Returns what ends that. */
+  isolate(instances: readonly number[]): () => void {
+    const island = new Set(instances);
+    const removeFirewall = this.#addFirewall((from, to) => island.has(from) === island.has(to));
+    this.#islands.add(island);
+    return () => {
+      removeFirewall();
+      this.#islands.delete(island);
+    };
   }
-  isApart(on: number): boolean {
-    return this.#apart.has(on);
+
+  /**
+   * Drops the datagrams and connections from `senders` to `receivers`. Connections in the opposite
+   * direction work, including their responses. Returns what ends that.
+   */
+  blockOneWay(senders: readonly number[], receivers: readonly number[]): () => void {
+    return this.#addFirewall((from, to) => !(senders.includes(from) && receivers.includes(to)));
+  }
+
+  reachesEtcd(on: number): boolean {
+    return !this.#islands.values().some((island) => island.has(on));
   }
 
   channel(from: PeerProcess, subject: PeerTraffic): Channel {
     const overhead = envelopeBytes(from.self);
-    const isTcp = subject === 'leader' || subject === 'random-leaders';
-    const isCounted = (): boolean => subject !== 'membership' && this.#isCounting;
-    const count = (on: number, bytes: number): void => {
-      if (!isCounted()) return;
-      this.traffic.messages += 1;
-      this.traffic.bytes += bytes + overhead;
-      this.messagesOf[on] = (this.messagesOf[on] ?? 0) + 1;
-    };
+    const maxPayload = (this.#options.transport === 'tcp' ? MAX_MESSAGE : MAX_PACKET) - overhead;
     return {
-      maxPayload: (isTcp ? MAX_MESSAGE : MAX_PACKET) - overhead,
-      maxRequest: MAX_REQUEST,
+      maxPayload,
+      maxRequest: MAX_REQUEST - overhead,
       receive: (receiver) => from.receivers.set(subject, receiver),
       send: (address, payload) => {
-        const to = this.#numbers.get(address);
-        if (from.clock.isDead) return;
-        count(from.on, payload.length);
-        if (to === undefined) return;
-        const message = { from, to, subject, payload };
-        if (!isTcp && (!this.#connects(from.on, to) || this.#random.next() < this.#loss)) return;
-        if (isCounted()) this.messagesOf[to] = (this.messagesOf[to] ?? 0) + 1;
-        if (isTcp) this.#stream(message);
-        else this.#deliver(message);
+        if (payload.length > maxPayload) {
+          throw new RangeError(`a message of ${payload.length} bytes is too large`);
+        }
+        if (!from.clock.isDead) this.#send(from, address, subject, payload);
       },
-      request: (address, payload) => {
-        count(from.on, payload.length);
-        return this.#request(from, this.#numbers.get(address), (process) => {
-          const response = this.#guard(() =>
-            process.receivers.get(subject)?.request(from.self, payload),
-          );
-          if (response !== undefined) count(process.on, response.length);
-          return response;
-        });
-      },
+      request: (address, payload) => this.#request(from, address, subject, payload),
     };
   }
 
-  get #isCounting(): boolean {
-    const now = this.#world.clock.monotonic();
-    return now >= this.#counted[0] && now < this.#counted[1];
+  #addFirewall(firewall: Firewall): () => void {
+    this.#firewalls.add(firewall);
+    return () => void this.#firewalls.delete(firewall);
   }
 
-  #connects(a: number, b: number): boolean {
-    return this.#apart.has(a) === this.#apart.has(b);
+  #connects(from: number, to: number): boolean {
+    for (const lets of this.#firewalls) if (!lets(from, to)) return false;
+    return true;
   }
 
-  /** Sends a message over TCP. */
-  #stream(message: Datagram): void {
+  #isLost(): boolean {
+    return this.#random.next() < this.#options.loss;
+  }
+
+  #send(from: PeerProcess, address: string, subject: PeerTraffic, payload: Uint8Array): void {
+    const to = this.#numbers.get(address);
+    const bytes = payload.length + envelopeBytes(from.self);
+    const isTcp = this.#options.transport === 'tcp';
+    this.#countSent(from.on, subject, bytes);
+    if (to === undefined) return;
+    if (!isTcp && (!this.#connects(from.on, to) || this.#isLost())) return;
+    if (this.#isCounted(subject)) this.#countAt(to);
+
+    const sentAt = this.#world.clock.monotonic();
+    const arrive = (target: PeerProcess): void => {
+      if (this.#isTooOld(sentAt)) return;
+      target.onReceived(from.self, true);
+      this.#guard(() => target.receivers.get(subject)?.message(from.self, payload));
+    };
+    const message = { bytes, sentAt, arrive };
+    if (isTcp) this.#connection(from, to).send(message);
+    else this.#sendDatagram({ to, message });
+  }
+
+  #sendDatagram(datagram: Datagram): void {
     const { clock } = this.#world;
-    const { from, to } = message;
-    const link = `${from.on} ${to}`;
-    const until = clock.monotonic() + QUEUE_MS;
-    const send = (): void => {
-      let at = clock.monotonic() + this.#world.delay();
-      while (this.#random.next() < this.#loss) at += RETRANSMIT_MS;
-      at = Math.max(at, this.#lastArrivals.get(link) ?? 0);
-      this.#lastArrivals.set(link, at);
-      clock.after(at - clock.monotonic(), () => {
-        if (this.#connects(from.on, to) && this.#processes[to]?.clock.isDead === false)
-          this.#arrive(message);
-        else if (clock.monotonic() < until && !from.clock.isDead) clock.after(RECONNECT_MS, send);
-      });
+    const now = clock.monotonic();
+    const tick = Math.ceil((now + this.#world.delay()) / TICK_MS);
+    const known = this.#arrivals.get(tick);
+    if (known !== undefined) {
+      known.push(datagram);
+      return;
+    }
+
+    const arrivals = [datagram];
+    this.#arrivals.set(tick, arrivals);
+    clock.after(tick * TICK_MS - now, () => {
+      this.#arrivals.delete(tick);
+      for (const { to, message } of arrivals) {
+        const target = this.#processes[to];
+        target?.clock.receive(() => message.arrive(target));
+      }
+    });
+  }
+
+  async #request(
+    from: PeerProcess,
+    address: string,
+    subject: PeerTraffic,
+    payload: Uint8Array,
+  ): Promise<Uint8Array> {
+    const to = this.#numbers.get(address);
+    const overhead = envelopeBytes(from.self);
+    this.#countSent(from.on, subject, payload.length + overhead);
+    if (CLAIM_START.equals(payload.subarray(0, CLAIM_START.length))) this.claims += 1;
+    if (to === undefined) throw new PeerError(`no machine has the address ${address}`, false);
+
+    const sentAt = this.#world.clock.monotonic();
+    const fits = ({ length }: Uint8Array): boolean => length + overhead <= MAX_REQUEST;
+    const respond = (target: PeerProcess): Uint8Array | undefined => {
+      if (!fits(payload) || this.#isTooOld(sentAt)) return undefined;
+      target.onReceived(from.self, true);
+      const response = this.#guard(() =>
+        target.receivers.get(subject)?.request(from.self, payload),
+      );
+      if (response === undefined || !fits(response)) return undefined;
+
+      this.#countSent(target.on, subject, response.length + overhead);
+      return response;
     };
-    send();
+
+    const connection = this.#connection(from, to);
+    const [response, target] = await connection.request(payload.length + overhead, respond);
+    from.onReceived(target.self, false);
+    return response;
+  }
+
+  #connectionsOf(process: PeerProcess): Connections {
+    const connections = this.#connections.get(process);
+    assert(connections !== undefined, 'the process was added to the network');
+    return connections;
+  }
+
+  #connection(from: PeerProcess, to: number): PeerConnection<PeerProcess> {
+    const connections = this.#connectionsOf(from);
+    const known = connections.get(to);
+    if (known !== undefined) return known;
+
+    const connection = new PeerConnection<PeerProcess>({
+      address: formatAddress(peerAddressOf(to)),
+      clock: this.#world.clock,
+      senderClock: from.clock,
+      random: this.#random,
+      delay: () => this.#delayOverTcp(),
+      isPassable: () => this.#connects(from.on, to),
+      listener: () => {
+        const process = this.#processes[to];
+        return process?.clock.isDead === false ? process : undefined;
+      },
+      onAccepted: (listener) => {
+        listener.onReceived(from.self, true);
+        this.#connectionsOf(listener).get(from.on)?.retry();
+      },
+    });
+    connections.set(to, connection);
+    return connection;
+  }
+
+  #delayOverTcp(): number {
+    let delay = this.#world.delay();
+    while (this.#isLost()) delay += RETRANSMIT_MS;
+    return delay;
+  }
+
+  /** Whether the receiver would take a message for a replay, because it has waited too long. */
+  #isTooOld(sentAt: number): boolean {
+    return this.#world.clock.monotonic() - sentAt > MAX_CLOCK_GAP_MS;
   }
 
   /** Like the shipped messenger, which rejects messages that it cannot read. */
@@ -179,79 +296,22 @@ export class PeerNetwork {
     }
   }
 
-  #deliver(datagram: Datagram): void {
-    const { clock } = this.#world;
-    const now = clock.monotonic();
-    const tick = Math.ceil((now + this.#world.delay()) / TICK_MS);
-    const arrivals = this.#arrivals.get(tick);
-    if (arrivals !== undefined) {
-      arrivals.push(datagram);
-      return;
-    }
-    this.#arrivals.set(tick, [datagram]);
-    clock.after(tick * TICK_MS - now, () => {
-      const all = this.#arrivals.get(tick) ?? [];
-      this.#arrivals.delete(tick);
-      for (const each of all) this.#arrive(each);
-    });
+  #isCounted(subject: PeerTraffic): boolean {
+    const { counted } = this.#options;
+    if (counted === undefined || subject === 'membership') return false;
+
+    const now = this.#world.clock.monotonic();
+    return now >= counted[0] && now < counted[1];
   }
 
-  #arrive({ from, to, subject, payload }: Datagram): void {
-    const process = this.#processes[to];
-    if (process === undefined || process.clock.isDead) return;
-    const receive = (): void => {
-      process.onReceived(from.self, true);
-      this.#guard(() => process.receivers.get(subject)?.message(from.self, payload));
-    };
-    if (process.clock.isPaused) process.clock.receive(receive);
-    else receive();
+  #countSent(on: number, subject: PeerTraffic, bytes: number): void {
+    if (!this.#isCounted(subject)) return;
+    this.traffic.messages += 1;
+    this.traffic.bytes += bytes;
+    this.#countAt(on);
   }
 
-  /**
-   * One round trip for the connection, and one for the request. A machine without a process refuses
-   * connections.
-   */
-  #request(
-    from: PeerProcess,
-    to: number | undefined,
-    respond: (process: PeerProcess) => Uint8Array | undefined,
-  ): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      const fail = (reason: string, isRefused: boolean): void =>
-        reject(new PeerError(reason, isRefused));
-      from.clock.after(REQUEST_TIMEOUT_MS, () => fail('no response', false));
-      if (to === undefined) return;
-      const back = (arrive: () => void): void =>
-        this.#travel(from.on, to, () => from.clock.receive(arrive));
-      this.#travel(from.on, to, () => {
-        const process = this.#processes[to];
-        if (process === undefined || process.clock.isDead)
-          return back(() => fail('connection refused', true));
-        back(() =>
-          this.#travel(from.on, to, () =>
-            process.clock.receive(() => {
-              const response = respond(process);
-              if (response === undefined) return;
-              back(() => {
-                from.onReceived(process.self, false);
-                resolve(response);
-              });
-            }),
-          ),
-        );
-      });
-    });
-  }
-
-  /**
-   * The way of a packet over TCP, which is slower if it is lost, and never ends without a
-   * connection.
-   */
-  #travel(a: number, b: number, arrive: () => void): void {
-    let delay = this.#world.delay();
-    while (this.#random.next() < this.#loss) delay += RETRANSMIT_MS;
-    this.#world.clock.after(delay, () => {
-      if (this.#connects(a, b)) arrive();
-    });
+  #countAt(on: number): void {
+    this.messagesOf[on] = (this.messagesOf[on] ?? 0) + 1;
   }
 }

@@ -9,6 +9,7 @@ import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
+import type { PeersReport } from '../../../src/sharing/peers/peer-sharing.ts';
 import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOf } from './history.ts';
@@ -70,6 +71,8 @@ export interface PlayedHistory {
   readonly usage: PlayedUsage | undefined;
   /** The last process of each instance, with what it had in memory at the end. */
   readonly instances: readonly Instance[];
+  /** The peers and leaders that each running instance saw at the end. */
+  readonly reports: readonly PeersReport[];
   /** Each configuration with the time of its activation. */
   readonly configs: readonly { readonly from: number; readonly config: Config }[];
   readonly problems: ReadonlySet<string>;
@@ -79,6 +82,8 @@ export interface PlayedHistory {
 const NEVER = Number.POSITIVE_INFINITY;
 /** After the last event, everything ends within this time. */
 const END_MS = 10_000;
+/** A slow process runs for this long between two of its pauses. */
+const TIME_SLICE_MS = 5;
 
 /** The modules of the sharing strategies. Importing them takes real time. */
 type Modules = Awaited<ReturnType<typeof loadSharing>>;
@@ -115,6 +120,19 @@ export async function playHistory(
   });
 }
 
+/** Returns the instances that start later than the others. */
+function newcomersOf({ events }: History): readonly number[] {
+  return events.flatMap((event) => (event.do === 'grow' ? event.all : []));
+}
+
+/** Leaders require TCP. The replicated strategies are played with UDP, which loses messages. */
+function transportOf({ limits }: Config): 'tcp' | 'udp' {
+  const hasLeaders = limits
+    .values()
+    .some(({ sharing }) => sharing === 'leader' || sharing === 'random-leaders');
+  return hasLeaders ? 'tcp' : 'udp';
+}
+
 class Player {
   readonly #history: History;
   readonly #modules: Modules;
@@ -134,13 +152,19 @@ class Player {
     this.#history = history;
     this.#modules = modules;
     this.#world = new World({ ...history, trace });
+    const config = configOf(history, history.limits);
     this.#peers = history.peers && {
-      network: new PeerNetwork(this.#world, history.instances, history.peers),
+      network: new PeerNetwork(this.#world, {
+        ...history.peers,
+        instances: history.instances,
+        unlisted: newcomersOf(history),
+        transport: transportOf(config),
+      }),
       registry: new PeerRegistry(this.#world),
       canFail: history.events.some((event) => event.do !== 'request' && event.do !== 'read'),
     };
     this.#disks = history.hasData ? new Disks() : undefined;
-    this.#configs = [{ from: 0, config: configOf(history, history.limits) }];
+    this.#configs = [{ from: 0, config }];
   }
 
   get #now(): number {
@@ -155,7 +179,8 @@ class Player {
   #playEvents(): PlayedHistory {
     const { instances, events, restMs = END_MS } = this.#history;
     const { clock, problems } = this.#world;
-    for (let on = 0; on < instances; on++) this.#start(on);
+    const newcomers = newcomersOf(this.#history);
+    for (let on = 0; on < instances; on++) if (!newcomers.includes(on)) this.#start(on);
     for (const event of events) {
       clock.after(event.at, () => {
         if (event.do === 'request') this.#receive(event);
@@ -163,7 +188,10 @@ class Player {
       });
     }
     this.#world.run((events.at(-1)?.at ?? 0) + restMs);
-    for (const instance of this.#instances) instance.kill();
+
+    const running = Object.values(this.#instances).filter(({ clock }) => !clock.isDead);
+    const reports = running.flatMap(({ limiter }) => limiter.sharing.reportPeers() ?? []);
+    for (const instance of running) instance.kill();
     return {
       requests: this.#requests,
       reads: this.#reads,
@@ -171,6 +199,7 @@ class Player {
       blocks: this.#blocks,
       usage: this.#usage,
       instances: this.#instances,
+      reports,
       configs: this.#configs,
       problems,
       network: this.#peers?.network,
@@ -307,15 +336,18 @@ class Player {
       case 'partition':
         instance?.links[event.node]?.cut();
         return () => instance?.links[event.node]?.heal();
-      case 'isolate': {
-        const links = event.all.flatMap((on) => this.#instances[on]?.links ?? []);
-        for (const link of links) link.cut();
-        this.#peers?.network.setApart(event.all);
-        return () => {
-          for (const link of links) link.heal();
-          this.#peers?.network.setApart([]);
-        };
-      }
+      case 'slow':
+        return instance && this.#slowDown(instance, event.by);
+      case 'machine fails':
+        return instance && this.#failMachine(event.on, instance);
+      case 'isolate':
+        return this.#isolate(event.all);
+      case 'one-way partition':
+        return this.#peers?.network.blockOneWay(event.from, event.to);
+      case 'grow':
+        this.#peers?.network.list(event.all);
+        for (const on of event.all) this.#start(on);
+        break;
       case 'etcd hangs':
         this.#peers?.registry.hang();
         return () => this.#peers?.registry.resume();
@@ -362,6 +394,45 @@ class Player {
           instance.clock.receive(() => this.#useAdmin(event, instance));
     }
     return undefined;
+  }
+
+  /** Disconnects instances from everything but each other, and returns what ends that. */
+  #isolate(all: readonly number[]): () => void {
+    const links = all.flatMap((on) => this.#instances[on]?.links ?? []);
+    for (const link of links) link.cut();
+    const reconnectPeers = this.#peers?.network.isolate(all);
+    return () => {
+      for (const link of links) link.heal();
+      reconnectPeers?.();
+    };
+  }
+
+  /** Pauses an instance again and again, and returns what ends that. */
+  #slowDown({ clock }: Instance, pauseMs: number): () => void {
+    const trueClock = this.#world.clock;
+    const pause = (): void => {
+      clock.pause();
+      timer = trueClock.after(pauseMs, resume);
+    };
+    const resume = (): void => {
+      clock.resume();
+      timer = trueClock.after(TIME_SLICE_MS, pause);
+    };
+    let timer = trueClock.after(0, pause);
+    return () => {
+      timer.cancel();
+      clock.resume();
+    };
+  }
+
+  /** Kills an instance without a sign to its peers, and returns what restarts it. */
+  #failMachine(on: number, instance: Instance): () => void {
+    const reconnect = this.#isolate([on]);
+    this.#crash(instance);
+    return () => {
+      reconnect();
+      this.#restart(on, instance);
+    };
   }
 
   /** Kills an instance, which loses its requests in progress. */

@@ -1,7 +1,9 @@
 /** The kinds of histories that each seed stands for, with their checks. */
+import { checkFleet } from './check-fleet.ts';
 import { checkHistory } from './check-history.ts';
 import { checkQuota } from './check-quota.ts';
 import { checkData, drawData } from './data-scenario.ts';
+import { drawFleet } from './draw-fleet.ts';
 import type { DrawOptions } from './draw-history.ts';
 import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
@@ -35,4 +37,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'refunds', draw: drawRefunds, check: checkRefunds },
   { name: 'data', draw: drawData, check: checkData },
   { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
+  { name: 'fleets', draw: drawFleet, check: checkFleet },
 ];
