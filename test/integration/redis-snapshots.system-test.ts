@@ -1,7 +1,7 @@
 /** Counters keep their units when Redis returns with an older state. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECOVERY_MS } from '../../src/sharing/remote/repair.ts';
+import { RECOVERY_MS } from '../../src/sharing/remote/recovery-timing.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';

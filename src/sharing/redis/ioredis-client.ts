@@ -8,6 +8,8 @@ import { Command } from 'ioredis';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
+import type { Random } from '../../core/random.ts';
+import { retryPauseMs } from '../remote/recovery-timing.ts';
 import type { LuaScript } from './lua-script.ts';
 import { replyIn } from './redis-errors.ts';
 
@@ -20,6 +22,15 @@ export interface ConnectionOptions {
   readonly clientName: string;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Without a fleet, the pauses between attempts to connect have no jitter. */
+  readonly fleet?: Fleet;
+}
+
+/** What a connection needs to avoid reconnecting at the same time as all other instances. */
+export interface Fleet {
+  readonly random: Random;
+  /** Returns the last known number of instances, including this one. */
+  readonly liveInstances: () => number;
 }
 
 /** The credentials and the encryption of a connection. */
@@ -102,9 +113,14 @@ export function defined<T extends object>(
   ) as T;
 }
 
-/** Returns the milliseconds before a reconnect. They double with each attempt, counted from 1. */
-export function reconnectDelay(attempt: number): number {
-  return Math.min(FIRST_RECONNECT_MS * 2 ** (attempt - 1), MAX_RECONNECT_MS);
+/**
+ * Returns the milliseconds before a reconnect. They double with each attempt, counted from 1, and
+ * have a jitter that grows with the fleet.
+ */
+export function reconnectDelay(attempt: number, fleet?: Fleet): number {
+  const backOffMs = Math.min(FIRST_RECONNECT_MS * 2 ** (attempt - 1), MAX_RECONNECT_MS);
+  if (fleet === undefined) return backOffMs;
+  return retryPauseMs(backOffMs, fleet.liveInstances(), fleet.random);
 }
 
 /**

@@ -4,8 +4,9 @@ import type { Redis } from 'ioredis';
 import { Cluster } from 'ioredis';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
+import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
-import type { ConnectionOptions } from './ioredis-client.ts';
+import type { ConnectionOptions, Fleet } from './ioredis-client.ts';
 import {
   ignoreFurtherErrors,
   reconnectDelay,
@@ -15,7 +16,14 @@ import {
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
-import { failureOf, isClosedAfterRedirection, NOT_SENT, storeError } from './redis-errors.ts';
+import {
+  failureOf,
+  isClosedAfterRedirection,
+  isCutOff,
+  NOT_SENT,
+  RAISE_MAXCLIENTS,
+  storeError,
+} from './redis-errors.ts';
 
 interface NodeAddress {
   readonly host: string;
@@ -37,6 +45,7 @@ export class RedisClusterConnection implements ScriptRunner {
   readonly #cluster: Cluster;
   readonly #clock: Clock;
   readonly #log: OutageLog;
+  readonly #fleet: Fleet | undefined;
   /** Connected and connecting nodes, by name. */
   readonly #nodes = new Map<string, Redis>();
   /** Connection attempts in progress, by node. */
@@ -50,6 +59,10 @@ export class RedisClusterConnection implements ScriptRunner {
   #discovered: readonly NodeAddress[] = [];
   #refreshing: Promise<void> | undefined;
   #timer: Timer | undefined;
+  /** The refresh with which an instance of a large fleet looks for a node that it has lost. */
+  #retryTimer: Timer | undefined;
+  /** The number of these refreshes since a node was last connected. */
+  #retries = 0;
   #isStarted = false;
   #isClosed = false;
   /** The last failure of a connection. It explains errors of ioredis that name no cause. */
@@ -59,6 +72,7 @@ export class RedisClusterConnection implements ScriptRunner {
   constructor(options: ConnectionOptions & { readonly nodes: readonly NodeAddress[] }) {
     const { clock, logger } = options;
     this.#clock = clock;
+    this.#fleet = options.fleet;
     this.#log = new OutageLog({
       clock,
       logger,
@@ -83,7 +97,7 @@ export class RedisClusterConnection implements ScriptRunner {
       clusterRetryStrategy: (attempt) => {
         // The client reads its startup nodes at each attempt.
         Object.assign(this.#cluster, { startupNodes: [...options.nodes, ...this.#discovered] });
-        return reconnectDelay(attempt);
+        return reconnectDelay(attempt, options.fleet);
       },
       // Keeps the announced names instead of resolving them here, because clients behind NAT must
       // use these names.
@@ -100,6 +114,7 @@ export class RedisClusterConnection implements ScriptRunner {
     this.#cluster.on('-node', (node: Redis) => {
       this.#lost.add(nameOf(node));
       if (this.#nodes.get(nameOf(node)) === node) this.#nodes.delete(nameOf(node));
+      this.#scheduleRetry();
     });
     // ioredis emits no `+node` event for a promoted replica.
     this.#cluster.on('refresh', () => {
@@ -109,6 +124,22 @@ export class RedisClusterConnection implements ScriptRunner {
     this.#cluster.on('ready', () => {
       this.#failure = undefined;
       this.#log.works();
+    });
+  }
+
+  /**
+   * In a small fleet, each call for a lost node refreshes the slot map, which also reconnects. A
+   * large fleet would flood the remaining nodes that way, so its calls fail until a random moment.
+   */
+  #scheduleRetry(): void {
+    const fleet = this.#fleet;
+    if (fleet === undefined || !isLargeFleet(fleet.liveInstances())) return;
+    if (this.#retryTimer !== undefined || this.#isClosed) return;
+
+    this.#retries += 1;
+    this.#retryTimer = this.#clock.after(reconnectDelay(this.#retries, fleet), () => {
+      this.#retryTimer = undefined;
+      if (this.#cluster.status === 'ready') void this.#refresh();
     });
   }
 
@@ -211,6 +242,7 @@ export class RedisClusterConnection implements ScriptRunner {
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
+    this.#retryTimer?.cancel();
     this.#cluster.disconnect();
   }
 
@@ -235,6 +267,7 @@ export class RedisClusterConnection implements ScriptRunner {
     const settled = new Promise<void>((resolve) => {
       node.once('ready', () => {
         this.#sentScripts.clear();
+        this.#retries = 0;
         resolve();
         const wasLost = this.#lost.delete(name);
         if (wasLost) this.#onReconnect(name);
@@ -276,6 +309,7 @@ export class RedisClusterConnection implements ScriptRunner {
 
   /** Refreshes the slot map. Concurrent calls share one refresh. */
   #refresh(): Promise<void> {
+    if (this.#retryTimer !== undefined) return Promise.resolve();
     this.#refreshing ??= new Promise<unknown>((resolve) =>
       this.#cluster.refreshSlotsCache(resolve),
     ).then((error) => {
@@ -300,16 +334,27 @@ export class RedisClusterConnection implements ScriptRunner {
    * logs it.
    */
   #nodeFailed(error: unknown): void {
-    this.#failure = failureOf(error) ?? this.#failure;
+    this.#failure = nodeFailureOf(error) ?? this.#failure;
   }
 
   #failed(error: unknown): void {
     const last = (error as { lastNodeError?: unknown }).lastNodeError;
-    const failure = failureOf(last ?? error);
+    const failure = nodeFailureOf(last ?? error);
     if (failure === undefined) return;
     this.#failure = failure;
     if (this.#isStarted) this.#log.failed(failure.text);
   }
+}
+
+/** Explains the error of a connection to a node. The cause of a cut-off is uncertain. */
+function nodeFailureOf(error: unknown): RedisFailure | undefined {
+  const failure = failureOf(error);
+  if (failure === undefined || !isCutOff(failure)) return failure;
+
+  const text =
+    `node closed the connection (${failure.text}): ` +
+    `if it has reached its max number of clients, ${RAISE_MAXCLIENTS}`;
+  return { ...failure, text };
 }
 
 /** The name of a node in the slot map. */

@@ -16,7 +16,15 @@ import {
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
-import { failureOf, isReadOnlyError, isReplyError, NOT_SENT, storeError } from './redis-errors.ts';
+import {
+  failureOf,
+  isCutOff,
+  isReadOnlyError,
+  isReplyError,
+  NOT_SENT,
+  RAISE_MAXCLIENTS,
+  storeError,
+} from './redis-errors.ts';
 import type { SentinelAddress } from './sentinels.ts';
 import { SWITCH_CHANNEL, sentinelOptions, watchSentinels } from './sentinels.ts';
 
@@ -80,7 +88,7 @@ export class RedisConnection implements ScriptRunner {
       ...strict,
       ...primary,
       lazyConnect: true,
-      retryStrategy: reconnectDelay,
+      retryStrategy: (attempt) => reconnectDelay(attempt, options.fleet),
       // If the server was demoted to a replica, reconnects to find the new primary. Does not retry
       // the command.
       reconnectOnError: isReadOnlyError,
@@ -234,8 +242,8 @@ export class RedisConnection implements ScriptRunner {
     // ioredis would continue in database 0, which may contain other counters.
     if (isReplyError(error) && error.message.includes('DB index')) this.#unusable = failure;
 
-    const isCutOff = this.#isInHandshake && /EPIPE|ECONNRESET/.test(failure.text);
-    this.#report(isCutOff ? closedInHandshake(failure.text) : failure);
+    const isTurnedAway = this.#isInHandshake && isCutOff(failure);
+    this.#report(isTurnedAway ? closedInHandshake(failure.text) : failure);
   }
 
   #report(failure: RedisFailure): void {
@@ -254,7 +262,8 @@ function endpointOf({ host, port }: Address): Address | { readonly path: string 
 /** Explains an early close. Its cause is uncertain: a TCP proxy without a server does the same. */
 function closedInHandshake(symptom: string): RedisFailure {
   const text =
-    `server closed the connection after HELLO (${symptom}): if it is a proxy without this ` +
-    'command, such as twemproxy, connect to Redis directly; otherwise check the server and TLS';
+    `server closed the connection after HELLO (${symptom}): if it has reached its max number of ` +
+    `clients, ${RAISE_MAXCLIENTS}; if it is a proxy without this command, such as twemproxy, ` +
+    'connect to Redis directly; otherwise check the server and TLS';
   return { text, isPermanent: false };
 }

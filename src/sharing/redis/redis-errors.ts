@@ -51,11 +51,19 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
   ],
 ];
 
+/** The fix for a server that accepts no more connections. */
+export const RAISE_MAXCLIENTS =
+  'raise maxclients to twice the number of processes, see docs/redis-sizing.md';
+
 /** Errors that may be temporary or whose cause is uncertain. */
 const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [
   [/^ERR No such master/, 'unknown primary: check redis.sentinel.name'],
   [/^READONLY/, 'server is a read-only replica (READONLY): set redis.url to the primary'],
   [/^OOM/, 'out of memory (OOM): raise maxmemory, or set maxmemory-policy to volatile-ttl'],
+  [
+    /^ERR max number of clients/,
+    `too many connections (max number of clients reached): ${RAISE_MAXCLIENTS}`,
+  ],
   [/^LOADING/, 'loading the dataset (LOADING)'],
   [/^CLUSTERDOWN/, 'cluster down, or hash slot not served (CLUSTERDOWN)'],
   [/cluster support disabled/, 'not a Redis Cluster: use redis.url for a single server'],
@@ -114,6 +122,14 @@ export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure
     text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason,
     isPermanent: permanent !== undefined,
   };
+}
+
+/**
+ * Returns whether the server has cut the connection off. A server that accepts no more clients does
+ * so right after its error reply, which the client then usually does not receive.
+ */
+export function isCutOff({ text }: RedisFailure): boolean {
+  return /EPIPE|ECONNRESET/.test(text);
 }
 
 /** Returns whether a server has rejected a write because it is a replica. */

@@ -93,7 +93,7 @@ export class RedisSharing {
       instance,
       assumed: config.instances,
       onReset: (counters) => strategy.forget(counters),
-      onLoss: () => strategy.restore(),
+      onLoss: () => strategy.restore(runner.nodeOf(runner.slotOf(keys.instances))),
       onTopWanted: (limits) => this.fleetTop.publish(limits),
     });
   }
@@ -132,7 +132,7 @@ export type Connection = ScriptRunner & { start(): Promise<void>; close(): void 
 /** Creates the connection to a cluster, to the primary of Sentinel, or to a single address. */
 function connect(
   config: RedisConfig,
-  { clock, logger, random, instance }: RedisSharingOptions,
+  { clock, logger, random, instance, liveInstances }: RedisSharingOptions,
 ): Connection {
   const { url, cluster, username, password, tls, timeoutMs } = config;
   const common = {
@@ -141,6 +141,7 @@ function connect(
     clientName: `sluice-${instance}`,
     clock,
     logger,
+    fleet: { random, liveInstances },
   };
 
   if (cluster !== undefined) {

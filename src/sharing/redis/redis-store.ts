@@ -12,6 +12,7 @@ import type {
   Settlement,
 } from '../remote/counter-store.ts';
 import { firstNumberOn, NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
+import { RECOVERY_MS } from '../remote/recovery-timing.ts';
 import type { CounterView } from '../strategy.ts';
 import { encodeBatch } from './check-batch.ts';
 import type { ScriptRunner } from './lua-script.ts';
@@ -120,15 +121,16 @@ export class RedisStore implements CounterStore {
   /** The script leaves a key on the node. If that key is missing later, the data was lost. */
   async joinRecovery({ node, durationMs, hasPending }: RecoveryRequest): Promise<Recovery> {
     const runner = this.#runner;
-    const { recovery } = this.#keys;
+    const { recovery, recoveryDuration } = this.#keys;
     const keyNumber = firstNumberOn(node, (n) => runner.nodeOf(runner.slotOf(recovery(n))));
     if (keyNumber === undefined) return NO_RECOVERY;
 
-    const args = [durationMs, Number(hasPending)];
-    const values = await runner.run(this.#scripts.recover, [recovery(keyNumber)], args);
+    const keys = [recovery(keyNumber), recoveryDuration(keyNumber)];
+    const args = [durationMs, Number(hasPending), RECOVERY_MS];
+    const values = await runner.run(this.#scripts.recover, keys, args);
 
     const reply = new ScriptReply('recovery', values);
-    return { leftMs: reply.integer(), isLoss: reply.flag() };
+    return { leftMs: reply.integer(), isLoss: reply.flag(), durationMs: reply.integer() };
   }
 
   async reset(counter: string): Promise<boolean> {

@@ -21,7 +21,7 @@ const COMMAND_TIMEOUT_MS = 500;
 /** Returns the options with which ioredis asks the sentinels for the primary. */
 export function sentinelOptions(
   { name, nodes, username, password }: SentinelAddress,
-  { access: { tls } }: ConnectionOptions,
+  { access: { tls }, fleet }: ConnectionOptions,
 ) {
   return {
     name,
@@ -31,7 +31,7 @@ export function sentinelOptions(
     ...defined({ sentinelUsername: username, sentinelPassword: password }),
     ...(tls === undefined ? {} : { enableTLSForSentinelMode: true, sentinelTLS: tls }),
     sentinelCommandTimeout: COMMAND_TIMEOUT_MS,
-    sentinelRetryStrategy: reconnectDelay,
+    sentinelRetryStrategy: (attempt: number) => reconnectDelay(attempt, fleet),
   } as const;
 }
 
@@ -71,7 +71,7 @@ export function watchSentinels(
       host,
       port,
       lazyConnect: true,
-      retryStrategy: reconnectDelay,
+      retryStrategy: (attempt) => reconnectDelay(attempt, options.fleet),
     });
     sentinel.on('message', (_channel: unknown, message: unknown) => {
       if (String(message).startsWith(`${name} `)) onSwitch();

@@ -12,6 +12,8 @@ export interface CircuitOptions {
   /** Delay before the first probe. It doubles after each failed probe, up to `maxPauseMs`. */
   readonly pauseMs: number;
   readonly maxPauseMs: number;
+  /** Varies a delay, so that many instances do not probe at the same time. */
+  readonly jitter?: (pauseMs: number) => number;
   /**
    * Checks whether the store is available. The circuit closes if the promise resolves. The promise
    * must settle.
@@ -65,7 +67,8 @@ export class CircuitBreaker {
 
   #open(): void {
     this.#enter('open');
-    this.#timer = this.#options.clock.after(this.#pauseMs, () => {
+    const pauseMs = this.#options.jitter?.(this.#pauseMs) ?? this.#pauseMs;
+    this.#timer = this.#options.clock.after(pauseMs, () => {
       this.#enter('half_open');
       this.#options.probe().then(
         () => this.#close(),

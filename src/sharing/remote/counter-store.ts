@@ -195,7 +195,7 @@ export interface RestoreReply {
 /** Asks a node whether the instances are still sending what they have allowed in its outage. */
 export interface RecoveryRequest {
   readonly node: string;
-  /** The duration of a recovery that this request starts. */
+  /** The duration that this instance needs. A recovery in progress is extended to it. */
   readonly durationMs: number;
   /** Whether this instance has units or counters that the node lacks. */
   readonly hasPending: boolean;
@@ -207,9 +207,11 @@ export interface Recovery {
   readonly leftMs: number;
   /** Whether the node has lost its data. */
   readonly isLoss: boolean;
+  /** The duration of the whole recovery, which is the same for all instances. */
+  readonly durationMs: number;
 }
 
-export const NO_RECOVERY: Recovery = { leftMs: 0, isLoss: false };
+export const NO_RECOVERY: Recovery = { leftMs: 0, isLoss: false, durationMs: 0 };
 
 /**
  * The number of test counters that are tried to find one on a given node. With 100 nodes, the

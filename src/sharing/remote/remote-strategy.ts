@@ -13,7 +13,8 @@ import { Accounts } from './accounts.ts';
 import type { CheckGroup, GroupReply, LeaseRequest } from './counter-store.ts';
 import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import { Permits } from './permits.ts';
-import { RECOVERY_MS, Repair } from './repair.ts';
+import { isLargeFleet, reconnectedWithinMs, retryPauseMs } from './recovery-timing.ts';
+import { Repair } from './repair.ts';
 import { Resets } from './resets.ts';
 import type { Rollback } from './rollback-watch.ts';
 import { RollbackWatch } from './rollback-watch.ts';
@@ -109,6 +110,7 @@ export class RemoteStrategy implements Strategy {
 
     const isUsable = (slot: number): boolean => this.#isUsable(slot);
     const timeIn = (slot: number): number => this.#timeIn(slot);
+    const fleetSize = (): number => this.#fleetSize();
     this.#uncertain = new UncertainCharges({ ...options, section: store.section });
     this.#queue = new SettleQueue({
       clock,
@@ -147,6 +149,8 @@ export class RemoteStrategy implements Strategy {
       timeoutMs,
       telemetry,
       accounts: this.#accounts,
+      random,
+      fleetSize,
       isUsable,
       timeIn,
       checkResets: options.checkResets ?? (async () => {}),
@@ -169,13 +173,15 @@ export class RemoteStrategy implements Strategy {
       logger: options.logger,
       accounts: this.#accounts,
       watch: this.#watch,
-      isEmpty: (node) => this.#repair.join(node).then(({ isLoss, leftMs }) => isLoss && leftMs > 0),
+      fleetSize,
+      isEmpty: (node) => this.#repair.isEmpty(node),
       timeIn,
     });
 
     store.onReconnect((node) => {
       this.#reconnectedAt.set(node, clock.monotonic());
-      this.#recover(node);
+      this.#permits.renewAll();
+      void this.#repair.recoverAgain(node).then(() => this.#queue.resume());
     });
   }
 
@@ -202,8 +208,7 @@ export class RemoteStrategy implements Strategy {
       node.assumeDown();
       return;
     }
-    // Joining leaves a mark on the node. If it is missing after an outage, the data was lost.
-    await Promise.all([this.#repair.join(name), this.#watch.check(name)]);
+    await Promise.all([this.#repair.introduce(name), this.#watch.check(name)]);
   }
 
   /** Waits for pending checks, and returns leased units. Each step takes at most one timeout. */
@@ -266,8 +271,22 @@ export class RemoteStrategy implements Strategy {
     const isIncomplete =
       policy.algorithm === 'concurrency'
         ? this.#hasJustReconnected(slot)
-        : onFailure === 'local' && this.#repair.isRecovering(slot);
+        : this.#waitsForRecovery(slot, onFailure);
     return isIncomplete ? RECOVERING : slot;
+  }
+
+  /**
+   * An incomplete counter is more accurate than `allow`. It is also better than `deny`, unless the
+   * node is empty and a large fleet needs many seconds to restore it.
+   */
+  #waitsForRecovery(slot: number, onFailure: Check['onFailure']): boolean {
+    if (onFailure === 'local') return this.#repair.isRecovering(slot);
+    return onFailure === 'deny' && this.#repair.isRefilling(slot);
+  }
+
+  /** Returns how many instances return to a node after its outage. Leaders have no such herd. */
+  #fleetSize(): number {
+    return this.sharing === 'redis' ? this.#options.liveInstances() : 1;
   }
 
   /** Shortly after a reconnect, a node lacks the permits of instances that are still away. */
@@ -278,7 +297,8 @@ export class RemoteStrategy implements Strategy {
     if (node === undefined) return false;
 
     const reconnectedAt = this.#reconnectedAt.get(node);
-    return reconnectedAt !== undefined && clock.monotonic() - reconnectedAt < RECOVERY_MS;
+    if (reconnectedAt === undefined) return false;
+    return clock.monotonic() - reconnectedAt < reconnectedWithinMs(this.#fleetSize());
   }
 
   #isUsable(slot: number): boolean {
@@ -451,9 +471,23 @@ export class RemoteStrategy implements Strategy {
     this.#permits.renewAll();
   }
 
-  /** Restores the counters after the store has lost them without an outage, as by `FLUSHALL`. */
-  restore(): void {
-    this.#recover(...this.#nodes.keys());
+  /**
+   * Restores the counters after a node has lost them without an outage, as by `FLUSHALL`. The other
+   * nodes continue to decide, unless they turn out to be empty as well.
+   * @param lostNode the node that has lost data; by default, all nodes have
+   */
+  restore(lostNode?: string): void {
+    const nodes = [...this.#nodes.keys()];
+    const isLost = (node: string): boolean => lostNode === undefined || node === lostNode;
+    this.#recover(...nodes.filter(isLost));
+    for (const node of nodes) {
+      if (!isLost(node)) void this.#recoverIfEmpty(node);
+    }
+  }
+
+  async #recoverIfEmpty(node: string): Promise<void> {
+    await this.#watch.check(node);
+    if (await this.#repair.isEmpty(node)) this.#recover(node);
   }
 
   /**
@@ -514,6 +548,11 @@ export class RemoteStrategy implements Strategy {
         const probeNumber = this.#probeNumberOn(name);
         if (probeNumber === undefined) this.#removeNode(name);
         return probeNumber;
+      },
+      jitter: (pauseMs) => {
+        const instances = this.#fleetSize();
+        if (!isLargeFleet(instances)) return pauseMs;
+        return retryPauseMs(pauseMs, instances, this.#options.random);
       },
       onState: () => {
         this.#reportState();

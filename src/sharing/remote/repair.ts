@@ -3,11 +3,13 @@ import assert from 'node:assert/strict';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
+import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { Account } from './account.ts';
 import type { Accounts } from './accounts.ts';
 import type { Recovery, RestoreReply, RestoreRequest } from './counter-store.ts';
 import { NO_RECOVERY } from './counter-store.ts';
+import { isLargeFleet, RECOVERY_MS, recoveryMs } from './recovery-timing.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, MalformedReplyError, replyInTime, SlotMovingError } from './store-errors.ts';
 
@@ -15,6 +17,9 @@ import { isTimeout, MalformedReplyError, replyInTime, SlotMovingError } from './
 export interface RepairOptions extends TimedStore {
   readonly telemetry: Telemetry;
   readonly accounts: Accounts;
+  readonly random: Random;
+  /** Returns the number of instances that return to a node after its outage. */
+  readonly fleetSize: () => number;
   /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
@@ -29,13 +34,15 @@ export interface RepairOptions extends TimedStore {
   readonly onLoss: (node: string) => void;
 }
 
-/**
- * The time in which all instances reconnect after an outage: the maximum delay between two
- * attempts, plus half a second.
- */
-export const RECOVERY_MS = 1_500;
-/** The last part of a recovery, in which all instances are connected. */
+/** The last third of a recovery, in which all instances are connected, is for charges. */
+const CHARGE_FRACTION = 1 / 3;
+/** An instance starts to restore at least this long before the charges begin. */
+const RESTORE_MS = 1_000;
+/** An instance starts to charge at least this long before the recovery ends. */
 const CHARGE_MS = 500;
+/** In a large fleet, a node that has just returned may be too busy to reply in time. */
+const JOIN_ATTEMPTS = 4;
+const MAX_JOIN_PAUSE_MS = 500;
 const SEND_INTERVAL_MS = 1_000;
 /** The batches of one turn block Redis for about 6 ms, and the event loop for less. */
 const ACCOUNTS_PER_BATCH = 64;
@@ -48,6 +55,15 @@ const MARKS_PER_TURN = 5_000;
  * charge the units that they have allowed without the node. Other recoveries only charge.
  */
 type RecoveryPhase = 'restoring' | 'charging';
+
+/** The part of this instance in the recovery of one node. */
+interface Participation {
+  phase: RecoveryPhase;
+  /** Whether the instance sends nothing, because its turn in a large fleet has not come yet. */
+  isWaiting: boolean;
+  /** What the node has replied. It is undefined while the instance is joining. */
+  recovery: Recovery | undefined;
+}
 
 /** Accounts of one slot that are sent together. */
 interface Batch {
@@ -64,7 +80,8 @@ interface Batch {
  * instance knows what the other instances have allowed.
  *
  * All instances end a recovery together, because one that returned earlier would give out the units
- * of the others again.
+ * of the others again. A large fleet has a longer recovery, in which each instance restores and
+ * charges at random moments. Only the units of the last second are sent by all at the same time.
  *
  * A missing counter reveals an eviction or a loss of data, and `RollbackWatch` reveals a node whose
  * counters are merely too old. Operators reset counters through the admin API, which announces the
@@ -74,7 +91,7 @@ export class Repair {
   readonly #options: RepairOptions;
   readonly #timer: Timer;
   /** The recoveries in progress, by the name of their node. */
-  readonly #recoveries = new Map<string, RecoveryPhase>();
+  readonly #recoveries = new Map<string, Participation>();
   #currentTransfer = Promise.resolve();
   #nextTransfer: Promise<void> | undefined;
   /** The nodes that have gone back in time, and get their corrections before any restore. */
@@ -88,42 +105,94 @@ export class Repair {
   /** Sends what the store does not have yet, and stops. */
   close(): Promise<void> {
     this.#timer.cancel();
+    for (const participation of this.#recoveries.values()) participation.isWaiting = false;
     return this.send();
   }
 
   /** Returns whether the node of the slot may still lack units of other instances. */
   isRecovering(slot: number): boolean {
-    return this.#recoveries.size > 0 && this.#phaseOf(slot) !== undefined;
+    return this.#participationIn(slot) !== undefined;
+  }
+
+  /** Returns whether a large fleet is still restoring the lost counters of the slot's node. */
+  isRefilling(slot: number): boolean {
+    const participation = this.#participationIn(slot);
+    if (participation === undefined) return false;
+
+    const { phase, isWaiting, recovery } = participation;
+    if (recovery === undefined) return isWaiting;
+    return phase === 'restoring' && isLongLoss(recovery);
   }
 
   /** Takes part in the recovery of a node that is available again, or has lost its data. */
   async recover(node: string): Promise<void> {
-    if (this.#recoveries.has(node)) return;
-    const { clock } = this.#options;
-    this.#recoveries.set(node, 'charging');
+    if (!this.#recoveries.has(node)) await this.#participate(node, 'charging');
+  }
 
-    await this.#options.checkRollback(node);
-    const { leftMs, isLoss } = await this.join(node);
-    if (leftMs > 0) {
-      if (isLoss) {
-        this.#recoveries.set(node, 'restoring');
-        // The owner drops its waiting corrections, because the restored counters contain them.
-        this.#options.onLoss(node);
-        void this.#restoreAll(node, Number.NEGATIVE_INFINITY);
-      } else {
-        void this.send();
-      }
-      await sleep(clock, Math.max(0, leftMs - CHARGE_MS));
-
-      this.#recoveries.set(node, 'charging');
-      void this.send();
-      await sleep(clock, Math.min(leftMs, CHARGE_MS));
-      await this.send();
+  /**
+   * Is like {@link recover}, for a node that may have failed once more. A long recovery starts
+   * over in that case, so the instance asks the node again.
+   */
+  async recoverAgain(node: string): Promise<void> {
+    const current = this.#recoveries.get(node);
+    if (current?.recovery !== undefined && isLong(current.recovery)) {
+      await this.#participate(node, current.phase);
+    } else {
+      await this.recover(node);
     }
+  }
+
+  /** Replaces an earlier participation, which then ends without any further effect. */
+  async #participate(node: string, phase: RecoveryPhase): Promise<void> {
+    const { checkRollback, fleetSize } = this.#options;
+    const isWaiting = isLargeFleet(fleetSize());
+    const participation: Participation = { phase, isWaiting, recovery: undefined };
+    this.#recoveries.set(node, participation);
+
+    await checkRollback(node);
+    const recovery = await this.#join(node);
+    participation.recovery = recovery;
+    if (recovery.leftMs > 0) await this.#followSchedule(node, participation, recovery);
+    if (this.#recoveries.get(node) !== participation) return;
 
     this.#recoveries.delete(node);
     // More units may have been allowed during the last transfer.
     await this.send();
+  }
+
+  /** Restores, then charges, and resolves when the recovery has ended. */
+  async #followSchedule(
+    node: string,
+    participation: Participation,
+    { leftMs, isLoss, durationMs }: Recovery,
+  ): Promise<void> {
+    const { clock, onLoss } = this.#options;
+    const chargingMs = Math.min(leftMs, Math.round(durationMs * CHARGE_FRACTION));
+    const restoringMs = leftMs - chargingMs;
+    const restoreDelayMs = this.#randomDelay(restoringMs - RESTORE_MS);
+    const chargeDelayMs = this.#randomDelay(chargingMs - CHARGE_MS);
+
+    participation.isWaiting = restoreDelayMs > 0;
+    if (isLoss) {
+      participation.phase = 'restoring';
+      // The owner drops its waiting corrections, because the restored counters contain them.
+      onLoss(node);
+      void this.#restoreAll(node, Number.NEGATIVE_INFINITY);
+    }
+    if (participation.isWaiting) await sleep(clock, restoreDelayMs);
+    participation.isWaiting = false;
+    void this.send();
+    await sleep(clock, restoringMs - restoreDelayMs + chargeDelayMs);
+
+    participation.phase = 'charging';
+    void this.send();
+    await sleep(clock, chargingMs - chargeDelayMs);
+    await this.send();
+  }
+
+  /** Returns whole milliseconds below `maxMs`, or 0 if there is no time to spare. */
+  #randomDelay(maxMs: number): number {
+    return maxMs > 0 ? this.#options.random.below(maxMs) : 0;
   }
 
   /**
@@ -132,19 +201,50 @@ export class Repair {
    * refunds by other instances, which a restore would undo.
    */
   restoreSince(node: string, since: number): void {
-    void this.recover(node);
-    this.#recoveries.set(node, 'restoring');
+    void this.recoverAgain(node);
+    const participation = this.#recoveries.get(node);
+    assert(participation !== undefined, 'an instance takes part from the moment that it joins');
+    participation.phase = 'restoring';
+
     // A node without any mark of this process has none of its charges to correct.
     if (since === 0) this.#options.onLoss(node);
     else this.#awaitingCorrections.add(node);
     void this.#restoreAll(node, since);
   }
 
+  /**
+   * Leaves a mark on a node when the instance starts. If the mark is missing after an outage, the
+   * data was lost. An instance that starts while a large fleet restores the node takes part.
+   */
+  async introduce(node: string): Promise<void> {
+    // A new Redis looks like a loss, and only instances that knew the node can prolong that.
+    const recovery = await this.#ask(node, RECOVERY_MS, this.hasPending(node));
+    if (recovery !== undefined && isLongLoss(recovery)) void this.recover(node);
+  }
+
+  /** Resolves with whether a node has just lost all its data. Starts no other recovery. */
+  async isEmpty(node: string): Promise<boolean> {
+    const recovery = await this.#ask(node, recoveryMs(this.#options.fleetSize()), false);
+    return recovery?.isLoss === true && recovery.leftMs > 0;
+  }
+
   /** Starts or joins the recovery of a node. A node that does not reply has no recovery. */
-  join(node: string): Promise<Recovery> {
-    const request = { node, durationMs: RECOVERY_MS, hasPending: this.hasPending(node) };
-    const reply = this.#options.store.joinRecovery(request);
-    return replyInTime(this.#options, reply).catch(() => NO_RECOVERY);
+  async #join(node: string): Promise<Recovery> {
+    const { clock, fleetSize } = this.#options;
+    const instances = fleetSize();
+    const attempts = isLargeFleet(instances) ? JOIN_ATTEMPTS : 1;
+    for (let attempt = 0; attempt < attempts; attempt++) {
+      if (attempt > 0) await sleep(clock, this.#randomDelay(MAX_JOIN_PAUSE_MS));
+      const recovery = await this.#ask(node, recoveryMs(instances), this.hasPending(node));
+      if (recovery !== undefined) return recovery;
+    }
+    return NO_RECOVERY;
+  }
+
+  /** Resolves with undefined if the node fails or is late. */
+  #ask(node: string, durationMs: number, hasPending: boolean): Promise<Recovery | undefined> {
+    const reply = this.#options.store.joinRecovery({ node, durationMs, hasPending });
+    return replyInTime(this.#options, reply).catch(() => undefined);
   }
 
   /** Returns whether the node lacks units or counters that this instance knows. */
@@ -170,13 +270,27 @@ export class Repair {
     return this.#nextTransfer;
   }
 
-  #phaseOf(slot: number): RecoveryPhase | undefined {
+  #participationIn(slot: number): Participation | undefined {
+    if (this.#recoveries.size === 0) return undefined;
     const node = this.#options.store.nodeOf(slot);
     return node === undefined ? undefined : this.#recoveries.get(node);
   }
 
   #needsRepair(account: Account): boolean {
     return account.isLost || this.#options.accounts.unsentOf(account) > 0;
+  }
+
+  /** Returns whether the node of the slot is available, and it is the turn of this instance. */
+  #isOpen(slot: number): boolean {
+    return this.#options.isUsable(slot) && this.#participationIn(slot)?.isWaiting !== true;
+  }
+
+  /**
+   * Returns whether an account must be sent now. While a large fleet restores, accounts that only
+   * have units to charge would be sent every second without any effect.
+   */
+  #isDue(account: Account): boolean {
+    return this.isRefilling(account.slot) ? account.isLost : this.#needsRepair(account);
   }
 
   /**
@@ -198,8 +312,14 @@ export class Repair {
   }
 
   async #transfer(): Promise<void> {
-    const { accounts, clock, isUsable, checkResets } = this.#options;
-    if (!accounts.pending.keys().some(isUsable)) return;
+    const { accounts, clock, checkResets, fleetSize } = this.#options;
+    if (!accounts.pending.keys().some((slot) => this.#isOpen(slot))) return;
+    // All instances ask the same node for resets, so a large fleet asks only before it writes.
+    if (isLargeFleet(fleetSize()) && !this.#hasDueAccounts()) {
+      for (const batch of this.#batches()) this.#finish(batch);
+      return;
+    }
+
     await checkResets();
     const readyNodes = [...this.#awaitingCorrections].filter((node) => this.#canSendTo(node));
     if (readyNodes.length > 0) {
@@ -216,10 +336,20 @@ export class Repair {
     }
   }
 
+  #hasDueAccounts(): boolean {
+    for (const [slot, pending] of this.#options.accounts.pending) {
+      if (!this.#isOpen(slot)) continue;
+      if (this.#awaitsCorrections(slot)) return true;
+      if (pending.values().some((account) => this.#isDue(account))) return true;
+    }
+    return false;
+  }
+
   /** Returns whether the node is available, and has pending accounts. */
   #canSendTo(node: string): boolean {
-    const { accounts, store, isUsable } = this.#options;
-    return accounts.pending.keys().some((slot) => store.nodeOf(slot) === node && isUsable(slot));
+    const { accounts, store } = this.#options;
+    const slots = accounts.pending.keys();
+    return slots.some((slot) => store.nodeOf(slot) === node && this.#isOpen(slot));
   }
 
   #awaitsCorrections(slot: number): boolean {
@@ -229,7 +359,7 @@ export class Repair {
 
   *#batches(): Generator<Batch> {
     for (const [slot, pending] of this.#options.accounts.pending) {
-      if (!this.#options.isUsable(slot) || this.#awaitsCorrections(slot)) continue;
+      if (!this.#isOpen(slot) || this.#awaitsCorrections(slot)) continue;
       for (const accounts of chunks(pending, ACCOUNTS_PER_BATCH)) yield { slot, accounts };
     }
   }
@@ -237,23 +367,28 @@ export class Repair {
   /** Resolves with whether the store has received the batch. */
   async #sendBatch(batch: Batch): Promise<boolean> {
     const { accounts } = this.#options;
-    const phase = this.#phaseOf(batch.slot);
+    const phase = this.#participationIn(batch.slot)?.phase;
     for (const account of batch.accounts) accounts.refresh(account);
 
-    const unsent = batch.accounts.filter((account) => this.#needsRepair(account));
+    const unsent = batch.accounts.filter((account) => this.#isDue(account));
     if (unsent.length > 0) {
       const isReceived = await this.#restore(unsent, phase !== 'restoring');
       if (!isReceived) return false;
     }
 
+    if (phase === undefined) this.#finish(batch);
+    return true;
+  }
+
+  /** Ends the fallback of the accounts that the store has completely. */
+  #finish(batch: Batch): void {
     // Until the recovery ends, the instance still decides by its fallback counters.
-    if (phase !== undefined) return true;
+    if (this.isRecovering(batch.slot)) return;
     for (const account of batch.accounts) {
       if (this.#needsRepair(account)) continue;
       account.fallback = undefined;
-      accounts.markRepaired(account);
+      this.#options.accounts.markRepaired(account);
     }
-    return true;
   }
 
   /** Resolves with whether the store has received the counters, and their units if `charges`. */
@@ -308,6 +443,14 @@ export class Repair {
       account.isLost = false;
     }
   }
+}
+
+function isLong({ leftMs, durationMs }: Recovery): boolean {
+  return leftMs > 0 && durationMs > RECOVERY_MS;
+}
+
+function isLongLoss(recovery: Recovery): boolean {
+  return recovery.isLoss && isLong(recovery);
 }
 
 function endOfTurn(clock: Clock): Promise<void> {

@@ -5,7 +5,7 @@ import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Accounts } from './accounts.ts';
 import type { RestoreRequest } from './counter-store.ts';
-import { RECOVERY_MS } from './repair.ts';
+import { recoveryMs } from './recovery-timing.ts';
 import type { Rollback, RollbackWatch } from './rollback-watch.ts';
 import type { TimedStore } from './store-errors.ts';
 import { replyInTime } from './store-errors.ts';
@@ -15,6 +15,8 @@ export interface ResetsOptions extends TimedStore {
   readonly logger: Logger;
   readonly accounts: Accounts;
   readonly watch: RollbackWatch;
+  /** Returns the number of instances that return to a node after its outage. */
+  readonly fleetSize: () => number;
   /** Resolves with whether the node has just lost all its data. */
   readonly isEmpty: (node: string) => Promise<boolean>;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
@@ -63,7 +65,7 @@ export class Resets {
    * soon as the rollback is known.
    */
   async repeatAfter({ node, since, until, isCertain }: Rollback): Promise<void> {
-    const { clock, store, isEmpty } = this.#options;
+    const { clock, store, isEmpty, fleetSize } = this.#options;
     const lostFrom = Math.max(since, until - REMEMBERED_MS);
     const lost = [...this.#markBefore]
       .filter(([counter, markedAt]) => markedAt >= lostFrom && this.#nodeOf(counter) === node)
@@ -72,7 +74,7 @@ export class Resets {
 
     // An instance that learns of a reset as it reconnects discards all counters that it knows, so
     // the instances restore them first.
-    const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, RECOVERY_MS)]);
+    const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, recoveryMs(fleetSize()))]);
     // A mark that is missing altogether may have been evicted, or the node was refilled long ago.
     const hasGoneBack = isCertain && (since > 0 || wasEmpty);
     const isLossProven = hasGoneBack && store.marks?.coversAllCounters() === true;

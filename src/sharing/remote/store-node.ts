@@ -52,6 +52,8 @@ export interface StoreNodeOptions extends TimedStore {
   readonly onUnanswered: (checks: readonly Check[]) => void;
   /** Returns the number of a test counter on this node, or undefined if it serves no slot. */
   readonly probeNumber: () => number | undefined;
+  /** Varies the pause before a probe, in milliseconds. */
+  readonly jitter?: (pauseMs: number) => number;
   /** Is called when the state of the circuit breaker has changed. */
   readonly onState: () => void;
 }
@@ -127,6 +129,7 @@ export class StoreNode {
       failures: FAILURES_TO_OPEN,
       pauseMs: PROBE_PAUSE_MS,
       maxPauseMs: PROBE_PAUSE_MAX_MS,
+      jitter: (pauseMs) => options.jitter?.(pauseMs) ?? pauseMs,
       probe: () => this.probe(),
       onState: (state) => {
         onState();

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it, test } from 'node:test';
 import fc from 'fast-check';
+import { Redis } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import { strategyConformance } from '../../conformance/strategy.ts';
@@ -38,6 +39,22 @@ strategyConformance('redis over a cluster', async () => {
 test('calls to one shard keep their order', async () => {
   await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });
   await assertOrdered(gateway);
+});
+
+test('explains that a node accepts no more clients', async () => {
+  const [address] = cluster.addresses;
+  assert.ok(address !== undefined);
+  const operator = new Redis(address.port, address.host);
+  await operator.config('SET', 'maxclients', '1');
+  try {
+    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });
+    await eventually('the log names the fix', () =>
+      gateway.logs.some((line) => line.includes('raise maxclients')),
+    );
+  } finally {
+    await operator.config('SET', 'maxclients', '1000');
+    operator.disconnect();
+  }
 });
 
 describe('groups of checks on several shards', () => {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { describe, it } from 'node:test';
+import { Redis } from 'ioredis';
 import { assertOrdered, checkOf, forever, gatewayOn } from '../../integration/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -20,6 +21,23 @@ describe('the connection to Redis', () => {
       async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
     );
     await assertOrdered(gateway);
+  });
+
+  it('explains that Redis accepts no more clients, and connects when it does', async () => {
+    await using redis = await startRedis();
+    const operator = new Redis({ host: '127.0.0.1', port: redis.port });
+    using _ = { [Symbol.dispose]: () => operator.disconnect() };
+    await operator.config('SET', 'maxclients', '1');
+
+    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
+    await eventually('the log names the fix', () =>
+      gateway.logs.some((line) => line.includes('raise maxclients')),
+    );
+    await operator.config('SET', 'maxclients', '100');
+    await eventually(
+      'it counts',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
   });
 
   it('delivers replies although the event loop is blocked beyond the timeout', async () => {

@@ -149,9 +149,10 @@ describe('the redis strategy', { concurrency: false }, () => {
   it('joins the recovery of a read-only replica without reconnecting', async () => {
     await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
     await using instance = await instanceOn(replica);
+    const keys = [redisKey('recovery'), redisKey('duration')];
     const run = (): Promise<unknown> =>
-      instance.connection.run(loadScript('recover'), [redisKey('recovery')], [1_500, 1]);
-    assert.deepEqual(await eventually('it is connected', run), [1_500, 1]);
+      instance.connection.run(loadScript('recover'), keys, [4_200, 1, 1_500]);
+    assert.deepEqual(await eventually('it is connected', run), [4_200, 1, 4_200]);
   });
 
   it('limits the number of checks that wait for Redis', async () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
-import { RECOVERY_MS } from '../../../src/sharing/remote/repair.ts';
+import { RECOVERY_MS } from '../../../src/sharing/remote/recovery-timing.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
