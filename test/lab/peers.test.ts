@@ -17,8 +17,8 @@ import { staleness } from '../support/staleness.ts';
 
 const START_MS = 4_000;
 const REQUESTS_MS = 6_000;
-/** Full syncs reach all instances in this time, even if messages were lost. */
-const REST_MS = 60_000;
+/** In this time, each of up to 8 instances has synced with all others, one every 10 s. */
+const REST_MS = 75_000;
 const DELAYS = { minMs: 0.2, maxMs: 2, slowShare: 0.05, slowMs: 30 };
 const MAX_DELAY_MS = 32.125;
 
@@ -118,6 +118,32 @@ function violationsOf(
     violations.push(`instances see ${counts.join(', ')} units left`);
   return violations;
 }
+
+it('mesh spreads what an instance has counted during a short network partition', async () => {
+  const instances = 8;
+  const reads = Array.from({ length: instances }, (_, on): HistoryEvent => {
+    return { at: START_MS + REST_MS, do: 'read', on, limit: 'limit', client: 0 };
+  });
+  for (let seed = 1; seed <= 8; seed++) {
+    const played = await playHistory({
+      seed,
+      instances,
+      nodes: 0,
+      delays: DELAYS,
+      restMs: 100,
+      peers: { settings: {}, loss: 0 },
+      limits: { limit: { rate: '5/1h', algorithm: 'fixed-window', sharing: 'mesh' } },
+      events: [
+        { at: START_MS, do: 'isolate', all: [5], ms: 1_000 },
+        { at: START_MS + 100, do: 'request', on: 5, client: 0 },
+        ...reads,
+      ],
+    });
+
+    const counts = played.reads.map(({ counters }) => counters?.[0]?.remaining);
+    assert.deepEqual(counts, Array(instances).fill(4), `seed ${seed}`);
+  }
+});
 
 it('replicated strategies keep their bounds, and all instances agree in the end', async () => {
   const problems: string[] = [];

@@ -65,7 +65,7 @@ const PEER_COUNTS_SHARE = 1 / 4;
 /**
  * The base class of the replicated strategies. Every instance decides from its own replica, and
  * broadcasts its changes in each interval. To compensate for lost messages, it runs a full sync
- * (anti-entropy) at startup, when peers appear, and every 10 s with a random peer. Subclasses
+ * (anti-entropy) at startup, when peers appear, and every 10 s with one peer. Subclasses
  * determine the content and receivers of messages.
  */
 export abstract class ReplicatedStrategy implements Strategy {
@@ -76,6 +76,8 @@ export abstract class ReplicatedStrategy implements Strategy {
   #timer: Timer | undefined;
   #closed = false;
   #syncAt = 0;
+  /** The index of the peer of the last periodic sync. */
+  #syncTurn: number | undefined;
   #peers: readonly Member[] = [];
   /** The visibility and the rank are cached until the peers change. */
   #visibility: (Visibility & { readonly peers: readonly Member[] }) | undefined;
@@ -246,8 +248,19 @@ export abstract class ReplicatedStrategy implements Strategy {
     this.syncWithOneOf(peers, SYNC_ALL);
   }
 
+  /**
+   * Syncs with the peers in turn. A sync carries only the counts of the two instances, so a random
+   * choice could leave a lost count missing for any length of time.
+   */
   protected periodicSync(): void {
-    this.syncWithOneOf(this.options.membership.peers, SYNC_OWN);
+    const { membership, random } = this.options;
+    const { peers } = membership;
+    if (peers.length === 0) return;
+
+    this.#syncTurn = ((this.#syncTurn ?? random.below(peers.length)) + 1) % peers.length;
+    const peer = peers[this.#syncTurn];
+    assert(peer !== undefined, 'the turn is an index of the peers');
+    this.inBackground(this.fullSync(peer, SYNC_OWN));
   }
 
   protected syncWithOneOf(peers: readonly Member[], scope: number): void {
