@@ -13,31 +13,33 @@ const UNREACHED_MS = 1_000;
  */
 export class AnnouncedPeers implements Candidates {
   readonly mustAnswer = false;
+  isWithdrawn = false;
   readonly #membership: Membership;
   readonly #clock: Clock;
   /** The incarnation of each peer that has announced that it may lead, by address. */
   readonly #incarnations = new Map<string, number>();
   #addresses: readonly string[] = [];
-  /** The peers and the value of `mayHold` from which `#addresses` was determined. */
+  /** The peers and the value of `mayLead` from which `#addresses` was determined. */
   #peers: readonly Member[] | undefined;
-  #mayHold = false;
+  #mayLead = false;
 
   constructor(membership: Membership, clock: Clock) {
     this.#membership = membership;
     this.#clock = clock;
   }
 
-  get mayHold(): boolean {
+  get mayLead(): boolean {
+    if (this.isWithdrawn) return false;
     const { isReached, peers } = this.#membership;
     return isReached || peers.every(({ since }) => this.#clock.monotonic() - since < UNREACHED_MS);
   }
 
   get addresses(): readonly string[] {
     const { self, peers, all } = this.#membership;
-    const { mayHold } = this;
-    if (this.#peers === peers && this.#mayHold === mayHold) return this.#addresses;
+    const { mayLead } = this;
+    if (this.#peers === peers && this.#mayLead === mayLead) return this.#addresses;
     this.#peers = peers;
-    this.#mayHold = mayHold;
+    this.#mayLead = mayLead;
 
     const known = new Set(all.map(({ address }) => address));
     for (const address of this.#incarnations.keys()) {
@@ -47,17 +49,17 @@ export class AnnouncedPeers implements Candidates {
     const announced = peers.filter(
       ({ address, incarnation }) => this.#incarnations.get(address) === incarnation,
     );
-    const candidates = mayHold ? [self, ...announced] : announced;
+    const candidates = mayLead ? [self, ...announced] : announced;
     this.#addresses = candidates.map(({ address }) => address);
     return this.#addresses;
   }
 
   /** Records the announcement of a peer, which says whether it may lead. */
-  set({ address, incarnation }: Peer, mayHold: boolean): void {
+  set({ address, incarnation }: Peer, mayLead: boolean): void {
     const isCandidate = this.#incarnations.get(address) === incarnation;
-    if (isCandidate === mayHold) return;
+    if (isCandidate === mayLead) return;
 
-    if (mayHold) this.#incarnations.set(address, incarnation);
+    if (mayLead) this.#incarnations.set(address, incarnation);
     else this.#incarnations.delete(address);
     this.#peers = undefined;
   }

@@ -7,7 +7,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
-import { Holdings } from './holdings.ts';
+import { Leadership } from './leadership.ts';
 import { Ledger } from './ledger.ts';
 import { listOf, PeerLink } from './peer-link.ts';
 import { PeerStore } from './peer-store.ts';
@@ -34,23 +34,28 @@ export interface LeaderSharingOptions {
 }
 
 /**
- * The leader of a key's partition decides on that key. {@link Holdings} determines the leaders and
- * moves counters between them, the {@link PeerStore} sends operations to them, and their
+ * The leader of a key's partition decides on that key. {@link Leadership} determines the leaders
+ * and moves counters between them, the {@link PeerStore} sends operations to them, and their
  * {@link Ledger} executes the operations. The strategy in front is the client that Redis has, too.
  */
 export class LeaderSharing {
   readonly strategy: RemoteStrategy;
-  readonly holdings: Holdings;
+  readonly leadership: Leadership;
   readonly ledger: Ledger;
 
   constructor(options: LeaderSharingOptions) {
     const { channel, membership, telemetry } = options;
     const link = new PeerLink(channel);
     this.ledger = new Ledger(options);
-    this.holdings = new Holdings({ ...options, link, ledger: this.ledger });
+    this.leadership = new Leadership({
+      ...options,
+      link,
+      ledger: this.ledger,
+      onTakeover: () => this.strategy.resend(),
+    });
     this.strategy = new RemoteStrategy({
       ...options,
-      store: new PeerStore({ ...options, link, holdings: this.holdings, ledger: this.ledger }),
+      store: new PeerStore({ ...options, link, leadership: this.leadership, ledger: this.ledger }),
       instance: membership.self.address,
       // The other metrics of the strategy are about Redis.
       telemetry: {
@@ -60,7 +65,6 @@ export class LeaderSharing {
       },
     });
 
-    this.holdings.onTakeover(() => this.strategy.resend());
     link.on('reset', (_, counters) => {
       this.strategy.forget(listOf(counters).map(String));
       return null;
@@ -72,7 +76,7 @@ export class LeaderSharing {
    * membership.
    */
   async close(): Promise<void> {
-    await this.holdings.leave();
+    await this.leadership.leave();
     this.ledger.close();
   }
 }

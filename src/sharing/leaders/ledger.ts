@@ -52,6 +52,8 @@ interface StoredCounter extends CounterEntry {
   state: CounterState;
   /** The term of this instance's last decision. A counter of an earlier term is only a copy. */
   decidedInTerm: number;
+  /** The term in which this instance has last reset the counter, or refunded units. */
+  loweredInTerm: number;
 }
 
 const NEVER_DECIDED = -1;
@@ -198,6 +200,7 @@ export class Ledger {
     const { expiresAt } = stored;
     this.#store(counter, policy, algorithmOf(policy).refund(policy, state, units, chargedAt), now);
     stored.expiresAt = expiresAt;
+    stored.loweredInTerm = stored.partition.term;
   }
 
   /**
@@ -259,7 +262,13 @@ export class Ledger {
     // A token bucket that is full under its last policy would lack units under a higher burst.
     const hadUnits = this.peek(stored).present;
     this.#store(counter, stored.policy, undefined, now);
+    stored.loweredInTerm = stored.partition.term;
     return hadUnits;
+  }
+
+  /** Whether this instance has any counters or copies of a partition. */
+  hasCounters(partitionNumber: number): boolean {
+    return this.#partition(partitionNumber).counters.size > 0;
   }
 
   /** Yields all counters of a partition that have not expired. */
@@ -303,6 +312,22 @@ export class Ledger {
     }
   }
 
+  /**
+   * Adds the counters of a former leader, whose copy this instance has continued. It skips permits
+   * and the counters that it has lowered since, because the higher state would undo a release, a
+   * reset or a refund.
+   * @throws WireError like {@link merge}
+   */
+  mergeUnlessLowered(partitionNumber: number, counters: readonly SavedCounter[]): void {
+    const now = this.#clock.now();
+    const { term } = this.#partition(partitionNumber);
+    const unlowered = counters.filter((saved) => {
+      const { counter, policy } = readCounter(saved);
+      return policy.algorithm !== 'concurrency' && this.#find(counter, now)?.loweredInTerm !== term;
+    });
+    this.merge(partitionNumber, unlowered, false);
+  }
+
   /** Turns the counters of a partition into copies, because another instance leads it now. */
   release(partitionNumber: number): void {
     const partition = this.#partition(partitionNumber);
@@ -340,6 +365,7 @@ export class Ledger {
         policy,
         state,
         decidedInTerm: NEVER_DECIDED,
+        loweredInTerm: NEVER_DECIDED,
         expiresAt,
         used: false,
         pinned: false,

@@ -3,7 +3,9 @@ import type { Channel, Peer } from '../../cluster/cluster.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Json, Kind } from './types.ts';
 
-type Handler = (from: Peer, body: Json) => Json;
+/** What can be sent: lists, or the objects of `messages.ts`. */
+type Body = Json | object;
+type Handler = (from: Peer, body: Json) => Body;
 
 /** The messages of one sharing strategy: a kind and a body, as JSON. */
 export class PeerLink {
@@ -13,7 +15,7 @@ export class PeerLink {
   constructor(channel: Channel) {
     this.#channel = channel;
 
-    const handle = (from: Peer, payload: Uint8Array): Json => {
+    const handle = (from: Peer, payload: Uint8Array): Body => {
       const [kind, body = null] = listOf(parse(payload));
       const handler = this.#handlers.get(kind);
       if (handler === undefined) throw new WireError('unknown kind of message');
@@ -29,12 +31,12 @@ export class PeerLink {
    * Sends a message that may be lost. Large bodies are sent as a request, so that they do not
    * displace messages in the queue of the peer.
    */
-  send(to: string, kind: Kind, body: Json): void {
+  send(to: string, kind: Kind, body: Body): void {
     this.#transmit(to, encode(kind, body));
   }
 
   /** Sends like {@link send} and returns true, unless the message is too large for a request. */
-  sendIfFits(to: string, kind: Kind, body: Json): boolean {
+  sendIfFits(to: string, kind: Kind, body: Body): boolean {
     const payload = encode(kind, body);
     if (payload.length > this.#channel.maxRequest) return false;
 
@@ -52,7 +54,7 @@ export class PeerLink {
    * @throws PeerError if the peer does not respond
    * @throws WireError if the response is not JSON
    */
-  async request(to: string, kind: Kind, body: Json): Promise<Json> {
+  async request(to: string, kind: Kind, body: Body): Promise<Json> {
     return parse(await this.#channel.request(to, encode(kind, body)));
   }
 
@@ -65,7 +67,7 @@ export class PeerLink {
   }
 }
 
-function encode(kind: Kind, body: Json): Buffer {
+function encode(kind: Kind, body: Body): Buffer {
   return Buffer.from(JSON.stringify([kind, body]));
 }
 
@@ -81,7 +83,7 @@ function parse(payload: Uint8Array): Json {
  * Returns a value of a message as a list.
  * @throws WireError if the value is not a list
  */
-export function listOf(value: Json | undefined): readonly Json[] {
+export function listOf(value: unknown): readonly Json[] {
   if (!Array.isArray(value)) throw new WireError('expected a list');
   return value;
 }

@@ -19,7 +19,7 @@ import type {
 import { NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
 import { NoLeaderError, RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
-import type { Holdings } from './holdings.ts';
+import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import { partitionOf } from './ledger.ts';
 import { ListReader } from './list-reader.ts';
@@ -34,7 +34,7 @@ export interface PeerStoreOptions {
   readonly membership: Membership;
   readonly link: PeerLink;
   /** Knows the leader of each partition, and makes this instance the leader when it should be. */
-  readonly holdings: Pick<Holdings, 'holds' | 'claim' | 'holderOf' | 'redirected' | 'verify'>;
+  readonly leadership: Pick<Leadership, 'leads' | 'claim' | 'leaderOf' | 'redirected' | 'verify'>;
   /** The counters on this instance. */
   readonly ledger: Ledger;
   readonly clock: Clock;
@@ -67,7 +67,7 @@ export class PeerStore implements CounterStore {
   readonly #calls: PeerCalls;
 
   constructor(options: PeerStoreOptions) {
-    const { membership, link, holdings, clock, logger } = options;
+    const { membership, link, leadership, clock, logger } = options;
     this.#options = options;
     this.#errors = new ErrorLog(clock, logger);
     this.#calls = new PeerCalls({
@@ -75,7 +75,7 @@ export class PeerStore implements CounterStore {
       link,
       clock,
       answer: (call) => this.#answerPeer(call),
-      verify: (address) => holdings.verify(address),
+      verify: (address) => leadership.verify(address),
     });
   }
 
@@ -88,7 +88,7 @@ export class PeerStore implements CounterStore {
   }
 
   nodeOf(partition: number): string | undefined {
-    return this.#options.holdings.holderOf(partition);
+    return this.#options.leadership.leaderOf(partition);
   }
 
   /** Never calls the listener: leaders hand their counters over instead of losing them. */
@@ -140,7 +140,7 @@ export class PeerStore implements CounterStore {
     operation: Operation<Request, Reply>,
     request: Request,
   ): Promise<Reply> {
-    const { holdings, ledger } = this.#options;
+    const { leadership, ledger } = this.#options;
     const partition = partitionFor(operation, request);
     const execute = (): Reply => operation.execute(ledger, request);
 
@@ -154,7 +154,7 @@ export class PeerStore implements CounterStore {
       const answer = await this.#calls.ask(here.leader, call);
       if (answer.result === 'failed') throw notCharged(answer.reason);
       if (answer.result === 'moved') {
-        holdings.redirected(partition, answer.leader);
+        leadership.redirected(partition, answer.leader);
         continue;
       }
 
@@ -195,8 +195,10 @@ export class PeerStore implements CounterStore {
     execute: () => Reply,
     isAskedByPeer: boolean,
   ): Answer<Reply> | Promise<Answer<Reply>> {
-    const { holdings, clock, timeoutMs } = this.#options;
-    const claim = holdings.holds(partition) ? undefined : holdings.claim(partition, isAskedByPeer);
+    const { leadership, clock, timeoutMs } = this.#options;
+    const claim = leadership.leads(partition)
+      ? undefined
+      : leadership.claim(partition, isAskedByPeer);
     if (claim === undefined) return this.#executeOrRedirect(partition, execute);
 
     const tooSlow = (): StoreError => notCharged(NO_LEADER.reason);
@@ -210,10 +212,10 @@ export class PeerStore implements CounterStore {
   }
 
   #executeOrRedirect<Reply>(partition: number, execute: () => Reply): Answer<Reply> {
-    const { holdings, membership } = this.#options;
-    if (holdings.holds(partition)) return { result: 'done', reply: execute() };
+    const { leadership, membership } = this.#options;
+    if (leadership.leads(partition)) return { result: 'done', reply: execute() };
 
-    const leader = holdings.holderOf(partition);
+    const leader = leadership.leaderOf(partition);
     if (leader === undefined || leader === membership.self.address) return NO_LEADER;
     return { result: 'moved', leader };
   }

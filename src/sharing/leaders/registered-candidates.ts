@@ -29,6 +29,7 @@ const TIMEOUT_MS = 1_000;
  */
 export class RegisteredCandidates implements Candidates {
   readonly mustAnswer = true;
+  isWithdrawn = false;
   readonly #options: RegisteredCandidatesOptions;
   readonly #log: OutageLog;
   #addresses: readonly string[] = [];
@@ -52,8 +53,8 @@ export class RegisteredCandidates implements Candidates {
     return this.#addresses;
   }
 
-  get mayHold(): boolean {
-    return this.#options.clock.monotonic() < this.#validUntil;
+  get mayLead(): boolean {
+    return !this.isWithdrawn && this.#options.clock.monotonic() < this.#validUntil;
   }
 
   /** Resolves when this instance is registered, or etcd is unavailable. */
@@ -64,9 +65,13 @@ export class RegisteredCandidates implements Candidates {
 
   /** Stops leading, and removes the registration, so that other instances can lead at once. */
   async stop(): Promise<void> {
-    const { store, membership, clock } = this.#options;
     this.#timer?.cancel();
     await this.#renewing;
+    await this.#unregister();
+  }
+
+  async #unregister(): Promise<void> {
+    const { store, membership, clock } = this.#options;
     this.#validUntil = Number.NEGATIVE_INFINITY;
 
     // If this fails, the registration expires.
@@ -85,6 +90,10 @@ export class RegisteredCandidates implements Candidates {
     const { store, membership, clock } = this.#options;
     // An instance that no peer can reach must not lead.
     if (!membership.isReached && membership.peers.length > 0) return;
+    if (this.isWithdrawn) {
+      if (clock.monotonic() < this.#validUntil) await this.#unregister();
+      return;
+    }
 
     const sentAt = clock.monotonic();
     try {

@@ -3,7 +3,7 @@
 /** The number of partitions into which keys are divided. All instances must agree on it. */
 export const PARTITIONS = 64;
 
-/** The body of a message. Messages use lists instead of objects. */
+/** The body of a call, or a counter. These are frequent, and so use lists instead of objects. */
 export type Json = null | boolean | number | string | readonly Json[];
 
 /**
@@ -31,13 +31,24 @@ export interface Candidates {
    */
   readonly addresses: readonly string[];
   /** Whether this instance may decide now. With `leader`, it needs a valid registration in etcd. */
-  readonly mayHold: boolean;
+  readonly mayLead: boolean;
   /**
    * Whether a partition without a leader may only be claimed after all candidates have answered.
    * This is true for `leader`.
    */
   readonly mustAnswer: boolean;
+  /** Is set while peers cannot reach this instance, which is then no candidate. */
+  isWithdrawn: boolean;
 }
 
 /** The kinds of messages between leaders. */
-export type Kind = 'call' | 'copy' | 'held' | 'reset' | 'claim' | 'copies' | 'offer';
+export type Kind =
+  | 'call'
+  | 'reset'
+  | 'report'
+  | 'claim'
+  | 'copies'
+  | 'fetch'
+  | 'replicate'
+  | 'copy-broken'
+  | 'offer';

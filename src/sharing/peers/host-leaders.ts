@@ -62,7 +62,8 @@ class HostedLeaders implements HostedStrategy {
       { ...deps, directory, status, sharing, port: peers.address.port },
       {
         read: () => this.#counters(),
-        restore: (counters, savedAt) => this.#leaders.holdings.offer(savedAt, counters),
+        restore: (counters, savedAt) =>
+          this.#leaders.leadership.restore.offerFile(savedAt, counters),
       },
     );
   }
@@ -70,7 +71,7 @@ class HostedLeaders implements HostedStrategy {
   async start(): Promise<void> {
     this.#isStarted = true;
     await this.#candidates?.start();
-    await this.#leaders.holdings.start();
+    await this.#leaders.leadership.start();
     await this.#file?.start();
     await this.strategy.start();
   }
@@ -94,7 +95,7 @@ class HostedLeaders implements HostedStrategy {
 
     const counts = new Map<string, number>();
     for (let partition = 0; partition < PARTITIONS; partition++) {
-      const address = this.#leaders.holdings.holderOf(partition);
+      const address = this.#leaders.leadership.leaderOf(partition);
       if (address !== undefined) counts.set(address, (counts.get(address) ?? 0) + 1);
     }
 
@@ -103,7 +104,7 @@ class HostedLeaders implements HostedStrategy {
   }
 
   leaderStats(): LeaderStats {
-    return this.#leaders.holdings.stats();
+    return this.#leaders.leadership.stats();
   }
 
   *#counters(): Iterable<SavedCounter> {

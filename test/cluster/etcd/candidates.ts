@@ -69,6 +69,6 @@ export function loggerTo(log: Line[]): Logger {
 /** Whether each knows exactly these instances, and may lead. */
 export function agree(all: readonly Candidate[], names: readonly string[]): boolean {
   return all.every(
-    ({ candidates }) => candidates.mayHold && candidates.addresses.join() === names.join(),
+    ({ candidates }) => candidates.mayLead && candidates.addresses.join() === names.join(),
   );
 }

@@ -35,7 +35,7 @@ describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
     await etcd.kill9();
     await using a = await startCandidate(etcd, 'a');
     await using b = await startCandidate(etcd, 'b', accessTo(`http://127.0.0.1:${etcd.port}`));
-    assert.equal(a.candidates.mayHold, false);
+    assert.equal(a.candidates.mayLead, false);
     await eventually('the outage is logged', () => b.log.length > 0);
     await etcd.restart();
     await eventually('both are registered', () => agree([a, b], ['a', 'b']));

@@ -16,12 +16,12 @@ it('an instance that is cut off from etcd may not lead before the others replace
     'it is replaced',
     () => {
       const isReplaced = !a.candidates.addresses.includes('b');
-      if (isReplaced) assert.equal(b.candidates.mayHold, false);
+      if (isReplaced) assert.equal(b.candidates.mayLead, false);
       return isReplaced;
     },
     { within: 10_000 },
   );
-  assert.equal(a.candidates.mayHold, true);
+  assert.equal(a.candidates.mayLead, true);
   b.relay.restore();
   await eventually('both are registered again', () => agree([a, b], ['a', 'b']));
 });

@@ -63,7 +63,7 @@ export async function startLeader(
     membership.discovered(peers.map((peer) => peer.address));
     await membership.joined(2_000);
   }
-  await sharing.holdings.start();
+  await sharing.leadership.start();
   await sharing.strategy.start();
   return {
     address: self.address,
@@ -95,6 +95,6 @@ export function areSettled(all: readonly LeaderInstance[]): boolean {
   return Array.from({ length: PARTITIONS }, (_, partition) => partition).every((partition) => {
     const weightOf = ({ address }: LeaderInstance): number => mix(hash(address, 0), partition);
     const leader = all.reduce((best, each) => (weightOf(each) > weightOf(best) ? each : best));
-    return all.every((each) => each.sharing.holdings.holds(partition) === (each === leader));
+    return all.every((each) => each.sharing.leadership.leads(partition) === (each === leader));
   });
 }

@@ -7,8 +7,10 @@ import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Swim } from '../../../src/cluster/membership/swim.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { Holdings } from '../../../src/sharing/leaders/holdings.ts';
+import { Leadership } from '../../../src/sharing/leaders/leadership.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { listOf, PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
 import type { Candidates, Kind } from '../../../src/sharing/leaders/types.ts';
@@ -82,9 +84,9 @@ export class LeaderFleet {
   }
 
   /** The instances that hold each partition. */
-  holders(): readonly (readonly Leader[])[] {
+  leaders(): readonly (readonly Leader[])[] {
     return Array.from({ length: PARTITIONS }, (_, partition) =>
-      this.running.filter(({ holdings }) => holdings?.holds(partition)),
+      this.running.filter(({ leadership }) => leadership?.leads(partition)),
     );
   }
 
@@ -111,7 +113,7 @@ export class LeaderFleet {
 export class Leader {
   readonly #fleet: LeaderFleet;
   readonly machine: VirtualInstance;
-  holdings: Holdings | undefined;
+  leadership: Leadership | undefined;
   ledger: Ledger | undefined;
   link: PeerLink | undefined;
   takeovers = 0;
@@ -131,7 +133,7 @@ export class Leader {
   }
 
   async start(seeds: readonly string[] = this.#fleet.addresses): Promise<void> {
-    this.holdings = undefined;
+    this.leadership = undefined;
     const swim = this.machine.start(seeds);
     await swim.joined(2_000);
     await this.lead(swim);
@@ -161,51 +163,53 @@ export class Leader {
         memory: undefined,
       },
     });
-    const holdings = new Holdings({
+    const leadership = new Leadership({
       membership: swim,
       candidates: this.#fleet.candidates,
       link,
       ledger,
       clock,
+      random: seededRandom(this.#fleet.instances.indexOf(this)),
+      logger: silentLogger,
+      onTakeover: () => this.takeovers++,
     });
     link.on('call', (_from, body) => {
       const counter = String(listOf(body)[0]);
-      void holdings.claim(partitionOf(counter), true);
-      return this.#decide(counter) ?? [holdings.holderOf(partitionOf(counter)) ?? null];
+      void leadership.claim(partitionOf(counter), true);
+      return this.#decide(counter) ?? [leadership.leaderOf(partitionOf(counter)) ?? null];
     });
-    holdings.onTakeover(() => this.takeovers++);
-    Object.assign(this, { holdings, ledger, link, takeovers: 0 });
-    if (isUsed) await holdings.start();
+    Object.assign(this, { leadership, ledger, link, takeovers: 0 });
+    if (isUsed) await leadership.start();
   }
 
   /** SIGTERM. */
   async stop(): Promise<void> {
     this.machine.swim?.stop();
-    await this.holdings?.leave();
+    await this.leadership?.leave();
     this.machine.crash();
   }
 
   /** Resolves with whether the check is allowed, or with undefined if no instance has decided. */
   async check(counter: string): Promise<boolean | undefined> {
-    const { holdings, link } = this;
+    const { leadership, link } = this;
     const partition = partitionOf(counter);
     for (let tries = 0; tries < 3; tries++) {
-      await holdings?.claim(partition);
+      await leadership?.claim(partition);
       const own = this.#decide(counter);
       if (own !== undefined) return own;
-      const holder = holdings?.holderOf(partition);
-      if (holder === undefined || holder === this.address) continue;
-      const answer = await link?.request(holder, 'call', [counter]).catch(() => undefined);
+      const leader = leadership?.leaderOf(partition);
+      if (leader === undefined || leader === this.address) continue;
+      const answer = await link?.request(leader, 'call', [counter]).catch(() => undefined);
       if (typeof answer === 'boolean') return answer;
-      if (answer === undefined) return void (await holdings?.verify(holder));
+      if (answer === undefined) return void (await leadership?.verify(leader));
       const [next] = listOf(answer);
-      if (typeof next === 'string') holdings?.redirected(partition, next);
+      if (typeof next === 'string') leadership?.redirected(partition, next);
     }
     return undefined;
   }
 
   #decide(counter: string): boolean | undefined {
-    if (!this.holdings?.holds(partitionOf(counter))) return undefined;
+    if (!this.leadership?.leads(partitionOf(counter))) return undefined;
     return checkIn(this.ledger, counter);
   }
 }

@@ -30,11 +30,11 @@ const TEN_A_DAY: Policy = {
 };
 
 describe('limits that leaders decide on', () => {
-  /** A counter on which `holder` decides. */
-  function counterOn(holder: LeaderInstance, name: string): string {
+  /** A counter on which `leader` decides. */
+  function counterOn(leader: LeaderInstance, name: string): string {
     for (let n = 0; ; n++) {
       const counter = `limit:s:${name}${n}`;
-      if (holder.sharing.holdings.holds(partitionOf(counter))) return counter;
+      if (leader.sharing.leadership.leads(partitionOf(counter))) return counter;
     }
   }
   const use = async (

@@ -23,30 +23,30 @@ const TEN_A_DAY: Policy = {
   buckets: 2,
 };
 
-type Holdings = PeerStoreOptions['holdings'];
+type Leadership = PeerStoreOptions['leadership'];
 
 /**
  * Decides on the partitions that a test assigns to it, and believes what the test says about the
  * others.
  */
-class AssignedHoldings implements Holdings {
+class AssignedLeadership implements Leadership {
   /** By partition. */
   readonly held = new Set<number>();
-  readonly holders = new Map<number, string>();
+  readonly leaders = new Map<number, string>();
   readonly verified: string[] = [];
   claims: (partition: number) => Promise<void> | undefined = () => undefined;
   onVerify: (address: string) => void = () => {};
-  holds(partition: number): boolean {
+  leads(partition: number): boolean {
     return this.held.has(partition);
   }
   claim(partition: number): Promise<void> | undefined {
     return this.claims(partition);
   }
-  holderOf(partition: number): string | undefined {
-    return this.holders.get(partition);
+  leaderOf(partition: number): string | undefined {
+    return this.leaders.get(partition);
   }
   redirected(partition: number, to: string): void {
-    this.holders.set(partition, to);
+    this.leaders.set(partition, to);
   }
   async verify(address: string): Promise<void> {
     this.verified.push(address);
@@ -73,7 +73,7 @@ interface TestPeer {
   readonly instance: Instance;
   readonly address: string;
   readonly membership: TestMembership;
-  readonly holdings: AssignedHoldings;
+  readonly leadership: AssignedLeadership;
   readonly link: PeerLink;
   readonly store: PeerStore;
 }
@@ -96,7 +96,7 @@ async function startPeer(
 ): Promise<TestPeer> {
   const instance = await startInstance('tcp', options);
   const membership = new TestMembership(instance.self);
-  const holdings = new AssignedHoldings();
+  const leadership = new AssignedLeadership();
   const { maxBytes } = options;
   const channel = instance.messenger.channel('random-leaders');
   const link = new PeerLink(maxBytes === undefined ? channel : narrowed(channel, maxBytes));
@@ -111,13 +111,13 @@ async function startPeer(
     logger: silentLogger,
     membership,
     link,
-    holdings,
+    leadership,
     ledger,
     clock: systemClock,
     timeoutMs: 50,
   });
   const { address } = instance.self;
-  return { instance, address, membership, holdings, link, store };
+  return { instance, address, membership, leadership, link, store };
 }
 
 function meet(...peers: readonly TestPeer[]): void {
@@ -162,13 +162,13 @@ describe('calls of the strategy to the instance that decides', () => {
   const [key = ''] = counters('a');
   const partition = partitionOf(key);
 
-  it('are executed here, or sent to the holder, all of one turn in one message', async () => {
+  it('are executed here, or sent to the leader, all of one turn in one message', async () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
     for (const each of counters('a', 'b', 'c')) {
-      a.holdings.holders.set(partitionOf(each), b.address);
-      b.holdings.held.add(partitionOf(each));
+      a.leadership.leaders.set(partitionOf(each), b.address);
+      b.leadership.held.add(partitionOf(each));
     }
     const calls: Promise<unknown>[] = [];
     a.store.together(() => {
@@ -185,9 +185,9 @@ describe('calls of the strategy to the instance that decides', () => {
     const b = await startPeer();
     const c = await startPeer();
     meet(a, b, c);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.holders.set(partition, c.address);
-    c.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.leaders.set(partition, c.address);
+    c.leadership.held.add(partition);
     assert.deepEqual(await charge(a, [key]), [9]);
     assert.equal(a.store.nodeOf(partition), c.address);
   });
@@ -197,9 +197,9 @@ describe('calls of the strategy to the instance that decides', () => {
     const b = await startPeer();
     const c = await startPeer();
     meet(a, b, c);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.holders.set(partition, c.address);
-    c.holdings.holders.set(partition, b.address);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.leaders.set(partition, c.address);
+    c.leadership.leaders.set(partition, b.address);
     await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
     assert.equal(a.instance.sent.length, 3);
   });
@@ -208,11 +208,11 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.claims = async () => void b.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.claims = async () => void b.leadership.held.add(partition);
     assert.deepEqual(await charge(a, [key]), [9]);
-    b.holdings.held.clear();
-    b.holdings.claims = () => new Promise(() => {});
+    b.leadership.held.clear();
+    b.leadership.claims = () => new Promise(() => {});
     await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
     await assert.rejects(charge(b, [key]), isError('SLUICE_STORE_CONNECTION', true));
   });
@@ -221,9 +221,9 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.claims = async () => {};
-    b.holdings.holderOf = () => {
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.claims = async () => {};
+    b.leadership.leaderOf = () => {
       throw new TypeError('unexpected');
     };
     await assert.rejects(charge(a, [key]), /unexpected/);
@@ -234,8 +234,8 @@ describe('calls of the strategy to the instance that decides', () => {
     const b = await startPeer({ incarnation: 2 });
     meet(a, b);
     a.membership.peers = [{ address: b.address, incarnation: 1, state: 'alive', since: 0 }];
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.held.add(partition);
     await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
     const view = await b.store.peek({ counter: key, policy: TEN_A_DAY });
     assert.deepEqual(view, { present: false, remaining: 10, resetMs: 0 });
@@ -245,8 +245,8 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.held.add(partition);
     const many = Array<string>(10_000).fill(key);
     const remaining = await charge(a, many, { ...TEN_A_DAY, limit: 20_000 });
     assert.deepEqual([remaining.length, remaining.at(-1)], [10_000, 10_000]);
@@ -256,8 +256,8 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer({ maxBytes: 2_000 });
     const b = await startPeer({ maxBytes: 1_000 });
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.held.add(partition);
     const policy = { ...TEN_A_DAY, limit: 100 };
 
     const calls = Array.from({ length: policy.limit }, () => charge(a, [key], policy));
@@ -266,18 +266,18 @@ describe('calls of the strategy to the instance that decides', () => {
     assert.deepEqual(remaining, [...calls.keys()], 'each call is charged exactly once');
   });
 
-  it('fail as not charged if the holder has stopped, and otherwise after a second', async () => {
+  it('fail as not charged if the leader has stopped, and otherwise after a second', async () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
+    a.leadership.leaders.set(partition, b.address);
     b.link.on('call', () => null);
     await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_TIMEOUT', false));
-    a.holdings.onVerify = () => {
+    a.leadership.onVerify = () => {
       a.membership.peers = [];
     };
     await assert.rejects(charge(a, [key]), isError('SLUICE_STORE_CONNECTION', true));
-    assert.deepEqual(a.holdings.verified, [b.address, b.address]);
+    assert.deepEqual(a.leadership.verified, [b.address, b.address]);
   });
 
   it('announce a reset to all peers', async () => {
@@ -298,7 +298,7 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    b.holdings.held.add(partition);
+    b.leadership.held.add(partition);
     const valid: Json[] = [key, 's', 10, 86_400_000, 2, 1, false];
     const malformedChecks = [
       valid.with(0, 1),
@@ -337,8 +337,8 @@ describe('calls of the strategy to the instance that decides', () => {
     const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
-    a.holdings.holders.set(partition, b.address);
-    b.holdings.held.add(partition);
+    a.leadership.leaders.set(partition, b.address);
+    b.leadership.held.add(partition);
     const { incarnation } = b.instance.self;
     const malformed: Json[] = [
       null,

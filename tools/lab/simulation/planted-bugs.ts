@@ -167,8 +167,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: 'former-copy-trusted',
     effect: 'customers get a new quota if two of three leaders crash and return with their files',
-    file: 'src/sharing/leaders/holdings.ts',
-    original: 'this.#distrustFormerCopies();',
+    file: 'src/sharing/leaders/leadership.ts',
+    original: 'this.#replication.distrustFormerCopies();',
     replacement: '',
   },
   {

@@ -37,16 +37,16 @@ async function started(
   return { fleet, instances: fleet.instances };
 }
 
-function assertOneHolder(fleet: LeaderFleet): void {
-  const numbers = fleet.holders().map((holders) => holders.length);
+function assertOneLeader(fleet: LeaderFleet): void {
+  const numbers = fleet.leaders().map((leaders) => leaders.length);
   assert.deepEqual(
     numbers,
     Array.from({ length: PARTITIONS }, () => 1),
   );
 }
 
-function heldBy(fleet: LeaderFleet, instance: Leader): number {
-  return fleet.holders().filter((holders) => holders.includes(instance)).length;
+function ledBy(fleet: LeaderFleet, instance: Leader): number {
+  return fleet.leaders().filter((leaders) => leaders.includes(instance)).length;
 }
 
 describe('counters move with the partitions', () => {
@@ -54,16 +54,16 @@ describe('counters move with the partitions', () => {
     const fleet = new LeaderFleet(3);
     const [a, b, c] = fleet.instances as [Leader, Leader, Leader];
     await fleet.start(a);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
     await fleet.start(b, c);
-    assertOneHolder(fleet);
-    for (const instance of fleet.instances) assert.ok(heldBy(fleet, instance) >= 10);
+    assertOneLeader(fleet);
+    for (const instance of fleet.instances) assert.ok(ledBy(fleet, instance) >= 10);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
     const start = fleet.network.agenda.now;
     await fleet.wait(a.stop());
     assert.ok(fleet.network.agenda.now - start < 300);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
     assert.deepEqual([b.takeovers, c.takeovers], [0, 0]);
   });
@@ -74,7 +74,7 @@ describe('counters move with the partitions', () => {
       await fleet.wait(instance.stop());
       await fleet.start(instance);
     }
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -86,7 +86,7 @@ describe('counters move with the partitions', () => {
       await fleet.run(ms);
       await fleet.wait(last.stop());
       await fleet.run(300);
-      assertOneHolder(fleet);
+      assertOneLeader(fleet);
       assert.deepEqual(await fleet.check(COUNTERS, 2), NONE, `SIGTERM after ${ms} ms`);
     }
   });
@@ -114,7 +114,7 @@ describe('counters move with the partitions', () => {
     for (const counter of many) checkIn(a.ledger, counter);
     await fleet.wait(b.start());
     const stopped = a.stop();
-    while (!b.holdings?.holds(0)) await fleet.run(5);
+    while (!b.leadership?.leads(0)) await fleet.run(5);
     assert.equal([...(b.ledger?.read(0) ?? [])].length, many.length);
     await fleet.wait(stopped);
   });
@@ -130,8 +130,8 @@ describe('counters move with the partitions', () => {
     for (const counter of many) checkIn(a.ledger, counter);
     void b.start();
     let free = 0;
-    for (; !b.holdings?.holds(partition); await fleet.run(5))
-      if (!a.holdings?.holds(partition)) free += 5;
+    for (; !b.leadership?.leads(partition); await fleet.run(5))
+      if (!a.leadership?.leads(partition)) free += 5;
     assert.ok(free < 150, `no instance decided for ${free} ms`);
     assert.equal([...(b.ledger?.read(partition) ?? [])].length, many.length);
   });
@@ -140,9 +140,9 @@ describe('counters move with the partitions', () => {
     const { fleet, instances } = await started(2);
     for (let i = 0; i < 2; i++) await fleet.start(fleet.add());
     const chargedAt = instances[0]?.machine.clock?.now() ?? 0;
-    for (const [partition, [holder]] of fleet.holders().entries()) {
+    for (const [partition, [leader]] of fleet.leaders().entries()) {
       const counter = COUNTERS[partition] ?? '';
-      holder?.ledger?.settle([
+      leader?.ledger?.settle([
         { kind: 'refund', counter, policy: POLICY, units: LIMIT, chargedAt },
       ]);
     }
@@ -165,10 +165,10 @@ describe('counters move with the partitions', () => {
     const last = fleet.add();
     await fleet.wait(last.start());
     await fleet.run(300);
-    assert.ok(heldBy(fleet, last) > 10);
+    assert.ok(ledBy(fleet, last) > 10);
     last.machine.crash();
     await fleet.run(5_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -179,7 +179,7 @@ describe('counters move with the partitions', () => {
       void last.start();
       await fleet.run(ms);
       assert.deepEqual(await fleet.check(LATER, LIMIT, instances.slice(0, 2)), USED);
-      assert.equal(heldBy(fleet, last), 0);
+      assert.equal(ledBy(fleet, last), 0);
       last.machine.crash();
       await fleet.run(5_000);
       await fleet.wait(instances[0]?.stop() ?? Promise.resolve());
@@ -188,13 +188,13 @@ describe('counters move with the partitions', () => {
   });
 });
 
-describe('a partition has one holder', () => {
+describe('a partition has one leader', () => {
   it('after all instances have started together', async () => {
     for (let seed = 1; seed <= 4; seed++) {
       const fleet = new LeaderFleet(5, seed);
       await fleet.start(...fleet.instances);
       assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
-      assertOneHolder(fleet);
+      assertOneLeader(fleet);
     }
   });
 
@@ -202,9 +202,9 @@ describe('a partition has one holder', () => {
     const fleet = new LeaderFleet(5);
     const { instances } = fleet;
     await fleet.wait(Promise.all(instances.map((instance) => instance.start())));
-    for (const { holdings } of instances) {
+    for (const { leadership } of instances) {
       for (const partition of COUNTERS.keys())
-        assert.notEqual(holdings?.holderOf(partition), undefined);
+        assert.notEqual(leadership?.leaderOf(partition), undefined);
     }
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT), USED);
   });
@@ -215,7 +215,7 @@ describe('a partition has one holder', () => {
     void joining.start();
     for (let ms = 0; ms < 300; ms += 10) {
       await fleet.run(10);
-      if (joining.holdings === undefined) continue;
+      if (joining.leadership === undefined) continue;
       assert.deepEqual(await fleet.check(COUNTERS, 1, [joining]), NONE);
     }
   });
@@ -230,7 +230,7 @@ describe('a partition has one holder', () => {
     await fleet.start(joining);
     await fleet.wait(instances[0]?.stop() ?? Promise.resolve());
     await fleet.run(200);
-    assert.equal(heldBy(fleet, joining), PARTITIONS);
+    assert.equal(ledBy(fleet, joining), PARTITIONS);
     assert.deepEqual(await fleet.check(COUNTERS, 2, [joining]), NONE);
   });
 
@@ -248,7 +248,7 @@ describe('a partition has one holder', () => {
           void change.then(() => changing.delete(instance));
         }
         await fleet.run(5);
-        const shared = fleet.holders().filter((holders) => holders.length > 1);
+        const shared = fleet.leaders().filter((leaders) => leaders.length > 1);
         assert.equal(shared.length, 0, `seed ${seed}, after ${ms} ms`);
       }
     }
@@ -262,7 +262,7 @@ describe('a partition has one holder', () => {
     await fleet.start(x, y, z);
     fleet.network.heal();
     await fleet.run(2_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
   });
 
@@ -277,7 +277,7 @@ describe('a partition has one holder', () => {
     assert.deepEqual(await fleet.check(LATER, 1, instances.slice(2)), ONE);
     fleet.network.heal();
     await fleet.run(10_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(LATER, LIMIT), ONE);
   });
 });
@@ -287,14 +287,14 @@ describe('a leader', () => {
     const { fleet, instances } = await started(5);
     const [victim, ...others] = instances as [Leader, ...Leader[]];
     const lost = fleet
-      .holders()
-      .flatMap(([holder], partition) => (holder === victim ? [partition] : []));
+      .leaders()
+      .flatMap(([leader], partition) => (leader === victim ? [partition] : []));
     victim.machine.crash();
     const start = fleet.network.agenda.now;
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
     await fleet.run(500 - (fleet.network.agenda.now - start));
-    const holders = fleet.holders();
-    for (const partition of lost) assert.equal(holders[partition]?.length, 1);
+    const leaders = fleet.leaders();
+    for (const partition of lost) assert.equal(leaders[partition]?.length, 1);
     for (const { takeovers } of others) assert.ok(takeovers > 0);
   });
 
@@ -305,7 +305,7 @@ describe('a leader', () => {
     await fleet.run(10_000);
     assert.deepEqual(await fleet.check(LATER, LIMIT, others), USED);
     await fleet.run(5_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check([...LATER, ...COUNTERS], 2), [...NONE, ...NONE]);
   });
 
@@ -315,32 +315,33 @@ describe('a leader', () => {
     fleet.network.closed.add(last.address);
     await fleet.start(last);
     await fleet.run(2_000);
-    assert.equal(heldBy(fleet, last), 0);
+    assert.equal(ledBy(fleet, last), 0);
     assert.deepEqual(await fleet.check(COUNTERS, 2, fleet.instances.slice(0, 2)), NONE);
     fleet.network.closed.clear();
     await fleet.run(2_000);
-    assert.ok(heldBy(fleet, last) > 10);
+    assert.ok(ledBy(fleet, last) > 10);
   });
 });
 
 it('without etcd, instances do not claim partitions that they may not hold', async () => {
   const fleet = new LeaderFleet(3);
-  const etcd = { addresses: fleet.addresses, mayHold: true, mustAnswer: true };
+  const etcd = { addresses: fleet.addresses, mayLead: true, mustAnswer: true, isWithdrawn: false };
   fleet.candidates = etcd;
   await fleet.start(...fleet.instances);
   assert.deepEqual(await fleet.check(COUNTERS, LIMIT), USED);
-  etcd.mayHold = false;
+  etcd.mayLead = false;
   let claims = 0;
-  fleet.instances[0]?.link?.on('claim', () => {
-    claims++;
-    return [0];
-  });
+  for (const instance of fleet.instances) {
+    instance.beforeRequest = (_to, kind) => {
+      if (kind === 'claim') claims++;
+    };
+  }
   await fleet.run(1_000);
   assert.deepEqual(await fleet.check(LATER, 1), NONE);
   assert.equal(claims, 0);
-  etcd.mayHold = true;
+  etcd.mayLead = true;
   await fleet.run(500);
-  assertOneHolder(fleet);
+  assertOneLeader(fleet);
   assert.deepEqual(await fleet.check(COUNTERS, 1), NONE);
 });
 
@@ -349,15 +350,15 @@ it('other partitions are decided on while one instance joins and one hangs', asy
   const hanging = instances[1];
   hanging?.machine.pause(4_000);
   const others = fleet
-    .holders()
-    .flatMap(([holder], partition) => (holder === hanging ? [] : [partition]));
+    .leaders()
+    .flatMap(([leader], partition) => (leader === hanging ? [] : [partition]));
   const joining = fleet.add();
   void joining.start();
   let free: readonly number[] = [];
   for (let ms = 0; ms < 2_000; ms += 5) {
     await fleet.run(5);
-    const holders = fleet.holders();
-    const stillFree = others.filter((partition) => holders[partition]?.length === 0);
+    const leaders = fleet.leaders();
+    const stillFree = others.filter((partition) => leaders[partition]?.length === 0);
     assert.deepEqual(
       stillFree.filter((partition) => free.includes(partition)),
       [],
@@ -366,17 +367,17 @@ it('other partitions are decided on while one instance joins and one hangs', asy
     free = stillFree;
   }
   await fleet.run(4_000);
-  assertOneHolder(fleet);
-  assert.ok(heldBy(fleet, joining) >= 10);
+  assertOneLeader(fleet);
+  assert.ok(ledBy(fleet, joining) >= 10);
   assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
 });
 
 describe('a claim', () => {
-  /** Lets time pass, and asserts that no partition has two holders meanwhile. */
+  /** Lets time pass, and asserts that no partition has two leaders meanwhile. */
   async function runWithoutDispute(fleet: LeaderFleet, ms: number): Promise<void> {
     for (let passed = 0; passed < ms; passed += 10) {
       await fleet.run(10);
-      const disputed = fleet.holders().filter((holders) => holders.length > 1);
+      const disputed = fleet.leaders().filter((leaders) => leaders.length > 1);
       assert.equal(disputed.length, 0, `after ${passed} ms`);
     }
   }
@@ -391,11 +392,11 @@ describe('a claim', () => {
     joining.beforeRequest = rejectLocally;
     void joining.start();
     await runWithoutDispute(fleet, 12_000);
-    assert.equal(heldBy(fleet, joining), 0);
+    assert.equal(ledBy(fleet, joining), 0);
 
     joining.beforeRequest = undefined;
-    await runWithoutDispute(fleet, 1_000);
-    assert.ok(heldBy(fleet, joining) >= 10);
+    await runWithoutDispute(fleet, 2_000);
+    assert.ok(ledBy(fleet, joining) >= 10);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -415,7 +416,7 @@ describe('a claim', () => {
 
     joining.beforeRequest = survivor.beforeRequest = undefined;
     await fleet.run(2_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -427,14 +428,14 @@ describe('a claim', () => {
     instances[0]?.machine.pause(2_500);
     void joining.lead(swim);
     await fleet.run(2_400);
-    assert.equal(heldBy(fleet, joining), 0);
+    assert.equal(ledBy(fleet, joining), 0);
 
     await fleet.run(2_000);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
-  it('is sent again to a holder whose connection has failed', async () => {
+  it('is sent again to a leader whose connection has failed', async () => {
     const { fleet } = await started(1);
     const joining = fleet.add();
     let hasFailed = false;
@@ -446,7 +447,7 @@ describe('a claim', () => {
     void joining.start();
     await runWithoutDispute(fleet, 1_000);
     assert.ok(hasFailed);
-    assertOneHolder(fleet);
+    assertOneLeader(fleet);
   });
 
   it('does not wait forever for a live peer that it cannot reach', async () => {
@@ -464,7 +465,7 @@ describe('a claim', () => {
     await idle.lead(idle.machine.start(fleet.addresses), false);
     void starting.start();
     await fleet.run(300);
-    assert.ok(heldBy(fleet, starting) < PARTITIONS);
+    assert.ok(ledBy(fleet, starting) < PARTITIONS);
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2, [starting]), USED);
   });
 });
@@ -490,7 +491,7 @@ describe('counters of a file', () => {
     await fleet.start(x);
     await fleet.run(3_000);
     await fleet.start(y);
-    await fleet.wait(y.holdings?.offer(...saved) ?? Promise.resolve());
+    await fleet.wait(y.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -505,7 +506,7 @@ describe('counters of a file', () => {
 
       for (const { instance, saved } of files) {
         await fleet.start(instance);
-        await fleet.wait(instance.holdings?.offer(...saved) ?? Promise.resolve());
+        await fleet.wait(instance.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
       }
       assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
     });
@@ -516,15 +517,15 @@ describe('counters of a file', () => {
       const { fleet, instances } = await started(3);
       const [crashed] = instances as [Leader];
       const saved = save(crashed);
-      for (const [partition, [holder]] of fleet.holders().entries()) {
-        holder?.ledger?.reset(COUNTERS[partition] as string);
+      for (const [partition, [leader]] of fleet.leaders().entries()) {
+        leader?.ledger?.reset(COUNTERS[partition] as string);
       }
       await fleet.run(1_000);
       crashed.machine.crash();
       await fleet.run(downMs);
 
       await fleet.start(crashed);
-      await fleet.wait(crashed.holdings?.offer(...saved) ?? Promise.resolve());
+      await fleet.wait(crashed.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
       assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
     });
   }
@@ -537,7 +538,7 @@ describe('counters of a file', () => {
     for (const { ledger } of instances) for (const counter of COUNTERS) ledger?.reset(counter);
     await fleet.wait(y.stop());
     await fleet.start(y);
-    await fleet.wait(y.holdings?.offer(...saved) ?? Promise.resolve());
+    await fleet.wait(y.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
     assert.ok(x);
   });

@@ -1,0 +1,320 @@
+/** One attempt of this instance to get a partition and its counters from its peers. */
+import { sleep } from '../../core/clock.ts';
+import { WireError } from '../../core/errors.ts';
+import type { ClaimRequests, NoResponse } from './claim-requests.ts';
+import type { ClaimAnswer, Free, Given, Page, Term } from './messages.ts';
+import type { LeaderContext, Partition } from './partition.ts';
+import { isHigher } from './ranking.ts';
+
+/**
+ * `handed-over`: the leader has given its counters. `taken-over`: no instance leads, and this
+ * instance has the copies that exist. `outranked`: another instance has the better right.
+ * `unanswered`: a necessary answer is missing. `counters-missing`: the last leader and its backup
+ * are unreachable, but may still be running.
+ */
+export type ClaimOutcome =
+  | 'handed-over'
+  | 'taken-over'
+  | 'outranked'
+  | 'unanswered'
+  | 'counters-missing';
+
+/** The dependencies of a {@link Claim}. */
+export interface ClaimOptions extends LeaderContext {
+  readonly requests: ClaimRequests;
+  /** Whether a peer is a member that may lead, or may still hand over. */
+  readonly isAvailable: (peer: string | undefined) => peer is string;
+}
+
+/** A claim waits this long for the answers of all peers that it asks. */
+const ANSWER_MS = 500;
+/**
+ * A claim waits at most this long for live peers that may have counters. It then continues without
+ * those that are not known to lead, so that one unreachable peer cannot block a partition forever.
+ */
+const SLOW_PEER_MS = 5_000;
+const POLL_MS = 10;
+/** A claim sends at most this many failing requests to such a peer, with a pause between them. */
+const ATTEMPTS = 3;
+const RETRY_MS = 100;
+/** The first pause before a peer that is busy is asked again. It doubles up to `RETRY_MS`. */
+const BUSY_MS = 5;
+
+/**
+ * Asks the known leader first, which usually hands over. Otherwise asks the witnesses, the highest
+ * candidates, and every instance that one of these names as a leader, backup or claimant. Of two
+ * instances that claim at the same time, the later one thus learns of the earlier one, and asks it.
+ */
+export class Claim {
+  /** The peers that have handed the partition over. */
+  readonly predecessors = new Set<string>();
+  readonly #options: ClaimOptions;
+  readonly #partition: Partition;
+  readonly #deadline: number;
+  readonly #asked = new Set<string>();
+  /** The peers that are still being asked. */
+  readonly #awaited = new Set<string>();
+  /** The peers that have answered, or are known to have stopped. */
+  readonly #answered = new Set<string>();
+  readonly #free = new Map<string, Free>();
+  /** The transfers of counters from leaders, which a claim never abandons. */
+  readonly #transfers: Promise<void>[] = [];
+  readonly #handedOver = Promise.withResolvers<void>();
+  #term: Term | undefined;
+  #hasUnsentRequests = false;
+  #isOver = false;
+
+  constructor(options: ClaimOptions, partition: Partition) {
+    this.#options = options;
+    this.#partition = partition;
+    this.#term = partition.term;
+    this.#deadline = options.clock.monotonic() + SLOW_PEER_MS;
+  }
+
+  /** The latest term that this instance or an asked peer knows. */
+  get term(): Term | undefined {
+    return this.#term;
+  }
+
+  /** Gets the counters of a partition that this instance does not lead. */
+  async run(): Promise<ClaimOutcome> {
+    await this.#askAll(this.#likelyLeader());
+    while (this.#isUndecided()) {
+      const peers = this.#peersToAsk();
+      if (peers.length === 0) break;
+      await this.#askAll(peers);
+    }
+    await this.#end();
+
+    if (this.predecessors.size > 0) return 'handed-over';
+    if (this.#isOutranked()) return 'outranked';
+    if (this.#transfers.length > 0 || this.#lacksAnswer()) return 'unanswered';
+    if (this.#areCountersMissing()) return 'counters-missing';
+    if (!(await this.#fetchCopies())) return 'unanswered';
+    return this.#isOutranked() ? 'outranked' : 'taken-over';
+  }
+
+  /** Makes other leaders of a partition that this instance leads give it up. */
+  async displace(rivals: readonly string[]): Promise<void> {
+    await this.#askAll(rivals);
+    await this.#end();
+  }
+
+  async #end(): Promise<void> {
+    this.#isOver = true;
+    await Promise.all(this.#transfers);
+  }
+
+  #isOutranked(): boolean {
+    const { state } = this.#partition;
+    return state.name === 'claiming' && state.isOutranked;
+  }
+
+  #isUndecided(): boolean {
+    return this.#transfers.length === 0 && !this.#isOutranked();
+  }
+
+  /** Returns the leader, or for a new partition the member that is about to lead it, if any. */
+  #likelyLeader(): readonly string[] {
+    const { self, membership, isAvailable } = this.#options;
+    const { number, leader, term } = this.#partition;
+    if (isAvailable(leader)) return [leader];
+    if (term !== undefined) return [];
+
+    let highest = self;
+    for (const { address } of membership.peers) {
+      if (isHigher(address, highest, number)) highest = address;
+    }
+    return highest === self ? [] : [highest];
+  }
+
+  /** Returns the peers that may know something about the partition, and were not asked yet. */
+  #peersToAsk(): readonly string[] {
+    const { ranking } = this.#options;
+    const { number, leader, claimant, term } = this.#partition;
+    const named = [leader, claimant, term?.leader, term?.backup, ...ranking.of(number)];
+    for (const free of this.#free.values()) {
+      named.push(free.claimant, free.term?.leader, free.term?.backup);
+    }
+
+    const { askable, witnesses } = ranking.audience();
+    const peers = new Set([...named.filter((peer) => peer !== undefined), ...witnesses]);
+    return [...peers].filter((peer) => askable.has(peer) && !this.#asked.has(peer));
+  }
+
+  /** Resolves when a leader has given all its counters, or no further answer is expected. */
+  async #askAll(peers: readonly string[]): Promise<void> {
+    if (peers.length === 0) return;
+    const { clock } = this.#options;
+    const answered = Promise.all(peers.map((peer) => this.#ask(peer)));
+    await Promise.race([answered, this.#handedOver.promise, sleep(clock, ANSWER_MS)]);
+
+    const hasSlowPeer = (): boolean => [...this.#awaited].some((peer) => this.#waitsFor(peer));
+    while (this.#isUndecided() && hasSlowPeer() && clock.monotonic() < this.#deadline) {
+      await sleep(clock, POLL_MS);
+    }
+  }
+
+  /**
+   * Whether the claim waits longer for this peer: it is alive, and is the leader or may have
+   * counters of which this instance has no copy. Ignoring a slow peer would reset quotas.
+   */
+  #waitsFor(peer: string): boolean {
+    const { leader, copy } = this.#partition;
+    return this.#options.isAvailable(peer) && (peer === leader || copy?.isComplete !== true);
+  }
+
+  /** Asks one peer until it has answered, or its answer is not worth another attempt. */
+  async #ask(peer: string): Promise<void> {
+    const { requests, clock } = this.#options;
+    const { number, copy, unreturnedAt } = this.#partition;
+    const wanted = {
+      partition: number,
+      nextSequence: copy?.from === peer ? copy.nextSequence : undefined,
+      hasCountersToReturn: unreturnedAt !== undefined,
+    };
+    this.#asked.add(peer);
+    this.#awaited.add(peer);
+
+    let failures = 0;
+    let busyMs = BUSY_MS;
+    while (!this.#isOver) {
+      const answer = await requests.claim(peer, wanted);
+      if (answer.result === 'busy') {
+        await sleep(clock, busyMs);
+        busyMs = Math.min(2 * busyMs, RETRY_MS);
+      } else if (answer.result === 'silent' || answer.result === 'unsent') {
+        if (answer.result === 'unsent') this.#hasUnsentRequests = true;
+        failures++;
+        if (failures === ATTEMPTS || !this.#waitsFor(peer)) break;
+        await sleep(clock, RETRY_MS);
+      } else {
+        await this.#note(peer, answer);
+        break;
+      }
+    }
+    this.#awaited.delete(peer);
+  }
+
+  /** Acts on the final answer of a peer. */
+  async #note(peer: string, answer: ClaimAnswer | NoResponse): Promise<void> {
+    this.#answered.add(peer);
+    if (answer.result === 'free') {
+      this.#free.set(peer, answer);
+      this.#noteTerm(answer.term);
+    } else if (answer.result === 'refused') {
+      this.#noteRefusal(answer.leader);
+    } else if (answer.result === 'given') {
+      await this.#receive(peer, answer);
+    }
+  }
+
+  #noteTerm(term: Term | undefined): void {
+    if (term === undefined) return;
+    if (this.#term === undefined || term.number > this.#term.number) this.#term = term;
+  }
+
+  #noteRefusal(leader: string): void {
+    const { state } = this.#partition;
+    if (state.name !== 'claiming' || this.#isOver) return;
+    state.isOutranked = true;
+    this.#partition.leader = leader;
+  }
+
+  /** Merges the counters that a leader hands over. */
+  #receive(leader: string, { term, createdAt, page }: Given): Promise<void> {
+    const partition = this.#partition;
+    // Of two leaders, the first replaces copies. Then the higher count remains.
+    const isFirst = this.#transfers.length === 0 && !this.#isOver;
+    const replacesCopies = isFirst && partition.unreturnedAt === undefined;
+    this.#noteTerm(term);
+
+    const transfer = this.#mergePages(leader, page, replacesCopies).then((isComplete) => {
+      if (!isComplete) return;
+      partition.createdAt ||= createdAt;
+      this.predecessors.add(leader);
+      this.#handedOver.resolve();
+    });
+    this.#transfers.push(transfer);
+    return transfer;
+  }
+
+  /** Merges a page and fetches those that follow. Returns whether all have arrived. */
+  async #mergePages(peer: string, first: Page, replacesCopies: boolean): Promise<boolean> {
+    const { ledger, requests } = this.#options;
+    const partition = this.#partition.number;
+    for (let page = first; ; ) {
+      try {
+        ledger.merge(partition, page.counters, replacesCopies);
+      } catch (error) {
+        if (error instanceof WireError) return false;
+        throw error;
+      }
+      if (page.nextOffset === undefined) return true;
+
+      const outcome = await requests.send(peer, 'fetch', { partition, offset: page.nextOffset });
+      if (outcome.result === 'unsent') this.#hasUnsentRequests = true;
+      if (outcome.result !== 'responded') return false;
+      page = outcome.response;
+    }
+  }
+
+  /** Whether a peer that has not answered may be deciding on the partition. */
+  #lacksAnswer(): boolean {
+    const { candidates, isAvailable } = this.#options;
+    const silent = [...this.#asked].filter((peer) => !this.#answered.has(peer));
+    return silent.some((peer) => {
+      // A peer that was asked late, or not at all, is not silent.
+      if (this.#hasUnsentRequests) return true;
+      if (candidates.mustAnswer && candidates.addresses.includes(peer)) return true;
+      return peer === this.#partition.leader && isAvailable(peer);
+    });
+  }
+
+  /** Whether, with `leader`, the counters exist only on instances behind a network partition. */
+  #areCountersMissing(): boolean {
+    const term = this.#term;
+    if (!this.#options.candidates.mustAnswer || term === undefined) return false;
+    if (!this.#isMissing(term.leader)) return false;
+
+    if (term.backup === undefined) return !this.#partition.hasCopyFrom(term.leader);
+    return this.#isMissing(term.backup);
+  }
+
+  /** Whether a peer has not answered, but is neither known to have stopped nor forgotten. */
+  #isMissing(peer: string): boolean {
+    if (this.#answered.has(peer)) return false;
+    const { all } = this.#options.membership;
+    return all.some(({ address, state }) => address === peer && state !== 'gone');
+  }
+
+  /**
+   * Merges the copies of peers. If this instance has a current copy, it ignores older copies, which
+   * would undo refunds. Returns false if copies are missing because requests were not sent.
+   */
+  async #fetchCopies(): Promise<boolean> {
+    const partition = this.#partition;
+    const term = this.#term;
+    const hasCurrentCopy = partition.hasCopyFrom(term?.leader) && partition.createdAt !== 0;
+    const isUseful = (peer: string): boolean =>
+      !hasCurrentCopy || peer === term?.leader || peer === term?.backup;
+
+    const sources = [...this.#free].filter(([peer]) => isUseful(peer));
+    const fetched = await Promise.all(sources.map(([peer, free]) => this.#fetchCopy(peer, free)));
+    return !(this.#hasUnsentRequests && fetched.includes(false));
+  }
+
+  /** Returns whether this instance has got all copies of the peer. */
+  async #fetchCopy(peer: string, { hasCounters, createdAt }: Free): Promise<boolean> {
+    const partition = this.#partition;
+    if (hasCounters) {
+      const message = { partition: partition.number };
+      const outcome = await this.#options.requests.send(peer, 'copies', message);
+      if (outcome.result === 'unsent') this.#hasUnsentRequests = true;
+      if (outcome.result !== 'responded') return false;
+      if (!(await this.#mergePages(peer, outcome.response, false))) return false;
+    }
+    partition.createdAt ||= createdAt;
+    return true;
+  }
+}

@@ -1,0 +1,169 @@
+/** Answers the claims of peers, and sends them counters page by page. */
+import type { Peer } from '../../cluster/cluster.ts';
+import { WireError } from '../../core/errors.ts';
+import type { ClaimAnswer, Page, WantedPartition } from './messages.ts';
+import { PAGE_SIZE } from './messages.ts';
+import type { LeaderContext, Partition } from './partition.ts';
+import { FOLLOWING } from './partition.ts';
+import { isHigher } from './ranking.ts';
+import type { SavedCounter } from './types.ts';
+
+/** The dependencies of {@link HandOver}. */
+export interface HandOverOptions extends LeaderContext {
+  /** Called before the claim of a peer is answered. */
+  readonly onClaim: (from: Peer) => void;
+  /** Claims a partition if it is up to this instance, so that a lower claimant is refused. */
+  readonly claimIfWanted: (partition: Partition) => void;
+  /** Called when this instance has stopped leading a partition. */
+  readonly onHandedOver: () => void;
+}
+
+/** A hand-over ends if the successor neither asks for counters nor reports for this long. */
+const HAND_OVER_MS = 1_000;
+/** The pages of a transfer are dropped if the peer does not ask for the next one for this long. */
+const TRANSFER_MS = 10_000;
+
+interface Transfer {
+  readonly counters: readonly SavedCounter[];
+  /** In monotonic milliseconds. */
+  readonly askedAt: number;
+}
+
+/**
+ * Of two instances that want a partition, the one with the higher weight gets it. A leader stops
+ * deciding and takes its last changes in one step. The claimant usually has a copy of the other
+ * counters, so a hand-over takes milliseconds with any number of them.
+ */
+export class HandOver {
+  readonly #options: HandOverOptions;
+  /** The counters that peers are fetching, by {@link transferKey}. */
+  readonly #transfers = new Map<string, Transfer>();
+
+  constructor(options: HandOverOptions) {
+    const { protocol, ledger } = options;
+    this.#options = options;
+    protocol.on('claim', (from, { wanted }) => this.#answerAll(from, wanted));
+    protocol.on('fetch', (from, { partition, offset }) =>
+      this.#nextPage(from.address, partition, offset),
+    );
+    protocol.on('copies', (from, { partition }) =>
+      this.#page(from.address, partition, [...ledger.read(partition)], 0, PAGE_SIZE),
+    );
+  }
+
+  /** Whether a peer has not fetched all its pages yet. */
+  get isTransferring(): boolean {
+    return this.#transfers.size > 0;
+  }
+
+  /** Ends the hand-overs and transfers that their receivers have abandoned. */
+  expire(): void {
+    const { partitions, clock } = this.#options;
+    const now = clock.monotonic();
+    for (const partition of partitions.all) {
+      const { state } = partition;
+      if (state.name === 'handing-over' && now - state.askedAt >= HAND_OVER_MS) {
+        partition.state = FOLLOWING;
+      }
+    }
+    for (const [key, { askedAt }] of this.#transfers) {
+      if (now - askedAt >= TRANSFER_MS) this.#transfers.delete(key);
+    }
+  }
+
+  /** All answers together have at most one page of counters. */
+  #answerAll(from: Peer, wanted: readonly WantedPartition[]): ClaimAnswer[] {
+    this.#options.onClaim(from);
+    let room = PAGE_SIZE;
+    return wanted.map((each) => {
+      const answer = this.#answer(from.address, each, room);
+      if (answer.result === 'given') room -= answer.page.counters.length;
+      return answer;
+    });
+  }
+
+  #answer(claimant: string, wanted: WantedPartition, room: number): ClaimAnswer {
+    const { self, partitions, ranking, ledger, claimIfWanted } = this.#options;
+    const partition = partitions.at(wanted.partition);
+    const outranksClaimant = !ranking.isLeaving && isHigher(self, claimant, partition.number);
+    if (outranksClaimant) claimIfWanted(partition);
+
+    const { number, state, term, createdAt } = partition;
+    if (state.name === 'leading') {
+      // A former leader returns its counters first, because the leader knows which were reset.
+      const mustReturnFirst = wanted.hasCountersToReturn && !ranking.isLeaving;
+      if (outranksClaimant || mustReturnFirst) return { result: 'refused', leader: self };
+
+      const { backup } = state;
+      const hasCopy = backup?.address === claimant && backup.nextSequence === wanted.nextSequence;
+      const counters = hasCopy ? ledger.takeChanged(number) : [...ledger.read(number)];
+      return this.#give(partition, claimant, counters, room);
+    }
+
+    if (state.name === 'claiming') {
+      if (outranksClaimant) return { result: 'refused', leader: self };
+      state.isOutranked = true;
+      partition.leader = claimant;
+      return { result: 'busy' };
+    }
+
+    if (state.name === 'handing-over' && state.to !== claimant && ranking.isPresent(state.to)) {
+      return { result: 'refused', leader: state.to };
+    }
+
+    const previous = partition.claimant;
+    partition.leader = claimant;
+    partition.claimant = claimant;
+    const hasCounters = ledger.hasCounters(number);
+    return { result: 'free', term, createdAt, claimant: previous, hasCounters };
+  }
+
+  /** Stops deciding on a partition. This instance keeps its counters as a copy. */
+  #give(
+    partition: Partition,
+    to: string,
+    counters: readonly SavedCounter[],
+    room: number,
+  ): ClaimAnswer {
+    const { self, ledger, clock, onHandedOver } = this.#options;
+    const { number, term, createdAt } = partition;
+    ledger.release(number);
+    partition.state = { name: 'handing-over', to, askedAt: clock.monotonic() };
+    partition.leader = to;
+    partition.claimant = to;
+    partition.term = term && { number: term.number, leader: to, backup: self };
+    onHandedOver();
+    return { result: 'given', term, createdAt, page: this.#page(to, number, counters, 0, room) };
+  }
+
+  /** @throws WireError if the peer has no transfer */
+  #nextPage(peer: string, number: number, offset: number): Page {
+    const { partitions, clock } = this.#options;
+    const transfer = this.#transfers.get(transferKey(peer, number));
+    if (transfer === undefined) throw new WireError('asks for counters that are not kept');
+
+    const { state } = partitions.at(number);
+    if (state.name === 'handing-over' && state.to === peer) state.askedAt = clock.monotonic();
+    return this.#page(peer, number, transfer.counters, offset, PAGE_SIZE);
+  }
+
+  /** Returns up to `size` counters from `offset` on, and keeps the counters if more follow. */
+  #page(
+    peer: string,
+    number: number,
+    counters: readonly SavedCounter[],
+    offset: number,
+    size: number,
+  ): Page {
+    const key = transferKey(peer, number);
+    const end = offset + size;
+    const isLast = end >= counters.length;
+    if (isLast) this.#transfers.delete(key);
+    else this.#transfers.set(key, { counters, askedAt: this.#options.clock.monotonic() });
+    return { counters: counters.slice(offset, end), nextOffset: isLast ? undefined : end };
+  }
+}
+
+function transferKey(peer: string, partition: number): string {
+  return `${partition} ${peer}`;
+}

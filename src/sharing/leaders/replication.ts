@@ -1,0 +1,145 @@
+/** Keeps a copy of the counters of each partition on a second instance, the backup. */
+import type { Replicate, Responses } from './messages.ts';
+import { PAGE_SIZE } from './messages.ts';
+import type { LeaderContext, Leading, Partition } from './partition.ts';
+
+/** The dependencies of {@link Replication}. */
+export interface ReplicationOptions extends LeaderContext {
+  /** Called when a partition that this instance leads has got a new backup. */
+  readonly onNewBackup: () => void;
+  /** Called when this instance has received all counters of a partition. */
+  readonly onCopyComplete: () => void;
+  /** Whether messages between this instance and a peer are known to get lost. */
+  readonly isCutOffFrom: (peer: string) => boolean;
+}
+
+/**
+ * A leader sends all counters to a new backup, which confirms each page, and then the changes of
+ * each tick, unconfirmed. A backup that misses a sequence number asks for everything again. Checks
+ * never wait for the backup, so a crash loses the changes since the last tick.
+ */
+export class Replication {
+  readonly #options: ReplicationOptions;
+  /** The peers to which all counters of some partition are being sent. */
+  readonly #copyingTo = new Set<string>();
+
+  constructor(options: ReplicationOptions) {
+    const { protocol, partitions } = options;
+    this.#options = options;
+    protocol.on('replicate', (from, message) => this.#store(from.address, message));
+    protocol.on('copy-broken', (from, { partition }) => {
+      dropBackup(partitions.at(partition), from.address);
+      return 'noted';
+    });
+  }
+
+  /** Sends the changes since the last call to the backups, and all counters to new backups. */
+  sendChanges(): void {
+    const { partitions, ledger, protocol } = this.#options;
+    for (const { number, state, createdAt } of partitions.all) {
+      if (state.name !== 'leading') continue;
+      const to = this.#wantedBackup(number);
+      if (to === undefined) continue;
+      if (state.backup?.address !== to) {
+        void this.#copyAllTo(to);
+        continue;
+      }
+
+      const counters = ledger.takeChanged(number);
+      if (counters.length === 0) continue;
+      const sequence = state.backup.nextSequence++;
+      const message = { partition: number, sequence, createdAt, isComplete: true, counters };
+      protocol.send(to, 'replicate', message);
+    }
+  }
+
+  /** Notes that a peer has started again, and so has lost its copies. */
+  restarted(peer: string): void {
+    for (const partition of this.#options.partitions.all) dropBackup(partition, peer);
+  }
+
+  /**
+   * Notes the partitions whose changes go to other instances. If those instances crash, the
+   * partition begins anew here, and so accepts the counters of their files when they return.
+   */
+  distrustFormerCopies(): void {
+    const { self, partitions, ranking } = this.#options;
+    for (const partition of partitions.all) {
+      const { number, state, term, unreturnedAt } = partition;
+      if (state.name !== 'following' || unreturnedAt !== undefined) continue;
+      if (term?.backup !== self && !ranking.of(number).includes(self)) partition.createdAt = 0;
+    }
+  }
+
+  /** Returns the highest other candidate that this instance can reach. */
+  #wantedBackup(number: number): string | undefined {
+    const { self, ranking, isCutOffFrom } = this.#options;
+    const next = ranking.of(number).find((address) => address !== self);
+    if (next === undefined || !isCutOffFrom(next)) return next;
+    return ranking.highestOf(number, (address) => address !== self && !isCutOffFrom(address));
+  }
+
+  /** Copies the partitions whose backup the peer should be, with one page on its way at a time. */
+  async #copyAllTo(peer: string): Promise<void> {
+    if (this.#copyingTo.has(peer)) return;
+    this.#copyingTo.add(peer);
+    for (const partition of this.#options.partitions.all) {
+      const { number, state } = partition;
+      if (state.name !== 'leading' || state.backup?.address === peer) continue;
+      if (this.#wantedBackup(number) !== peer) continue;
+
+      const hasResponded = await this.#copy(partition, state, peer);
+      if (!hasResponded) break;
+    }
+    this.#copyingTo.delete(peer);
+  }
+
+  /** Sends all counters of one partition. Returns whether the peer has responded. */
+  async #copy({ number, createdAt }: Partition, state: Leading, peer: string): Promise<boolean> {
+    const { ledger, protocol, onNewBackup } = this.#options;
+    // From now on, changes are collected for the new backup, so the previous backup misses them.
+    state.backup = undefined;
+    ledger.takeChanged(number);
+    const all = [...ledger.read(number)];
+
+    for (let sequence = 0; ; sequence++) {
+      const end = (sequence + 1) * PAGE_SIZE;
+      const counters = all.slice(end - PAGE_SIZE, end);
+      const isComplete = end >= all.length;
+      const message = { partition: number, sequence, createdAt, isComplete, counters };
+      const response = await protocol.tryRequest(peer, 'replicate', message);
+      if (response !== 'stored') return response !== undefined;
+
+      if (isComplete) {
+        state.backup = { address: peer, nextSequence: sequence + 1 };
+        onNewBackup();
+        return true;
+      }
+    }
+  }
+
+  /** Stores the counters of a leader, unless they would replace counters that it lacks. */
+  #store(leader: string, message: Replicate): Responses['replicate'] {
+    const { partitions, ledger, protocol, onCopyComplete } = this.#options;
+    const { sequence, createdAt, isComplete, counters } = message;
+    const partition = partitions.at(message.partition);
+    const { number, state, copy } = partition;
+    if (state.name === 'leading' || state.name === 'claiming') return 'declined';
+    partition.noteCreation(createdAt);
+    if (partition.unreturnedAt !== undefined) return 'declined';
+
+    ledger.merge(number, counters, true);
+    ledger.release(number);
+
+    const isNext = sequence === 0 || (copy?.from === leader && copy.nextSequence === sequence);
+    partition.copy = isNext ? { from: leader, nextSequence: sequence + 1, isComplete } : undefined;
+    partition.createdAt = isNext && isComplete ? createdAt : 0;
+    if (!isNext) protocol.send(leader, 'copy-broken', { partition: number });
+    else if (isComplete) onCopyComplete();
+    return 'stored';
+  }
+}
+
+function dropBackup({ state }: Partition, peer: string): void {
+  if (state.name === 'leading' && state.backup?.address === peer) state.backup = undefined;
+}
