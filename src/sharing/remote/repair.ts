@@ -9,9 +9,15 @@ import type { Account } from './account.ts';
 import type { Accounts } from './accounts.ts';
 import type { Recovery, RestoreReply, RestoreRequest } from './counter-store.ts';
 import { NO_RECOVERY } from './counter-store.ts';
-import { isLargeFleet, RECOVERY_MS, recoveryMs } from './recovery-timing.ts';
+import { isLargeFleet, RECOVERY_MS, recoveryMs, retryPauseMs } from './recovery-timing.ts';
 import type { TimedStore } from './store-errors.ts';
-import { isTimeout, MalformedReplyError, replyInTime, SlotMovingError } from './store-errors.ts';
+import {
+  isRejection,
+  isTimeout,
+  MalformedReplyError,
+  replyInTime,
+  SlotMovingError,
+} from './store-errors.ts';
 
 /** The settings and dependencies of {@link Repair}. */
 export interface RepairOptions extends TimedStore {
@@ -96,6 +102,7 @@ export class Repair {
   #nextTransfer: Promise<void> | undefined;
   /** The nodes that have gone back in time, and get their corrections before any restore. */
   readonly #awaitingCorrections = new Set<string>();
+  #isClosed = false;
 
   constructor(options: RepairOptions) {
     this.#options = options;
@@ -104,6 +111,7 @@ export class Repair {
 
   /** Sends what the store does not have yet, and stops. */
   close(): Promise<void> {
+    this.#isClosed = true;
     this.#timer.cancel();
     for (const participation of this.#recoveries.values()) participation.isWaiting = false;
     return this.send();
@@ -144,13 +152,11 @@ export class Repair {
 
   /** Replaces an earlier participation, which then ends without any further effect. */
   async #participate(node: string, phase: RecoveryPhase): Promise<void> {
-    const { checkRollback, fleetSize } = this.#options;
-    const isWaiting = isLargeFleet(fleetSize());
+    const isWaiting = isLargeFleet(this.#options.fleetSize());
     const participation: Participation = { phase, isWaiting, recovery: undefined };
     this.#recoveries.set(node, participation);
 
-    await checkRollback(node);
-    const recovery = await this.#join(node);
+    const recovery = await this.#join(node, participation);
     participation.recovery = recovery;
     if (recovery.leftMs > 0) await this.#followSchedule(node, participation, recovery);
     if (this.#recoveries.get(node) !== participation) return;
@@ -228,23 +234,45 @@ export class Repair {
     return recovery?.isLoss === true && recovery.leftMs > 0;
   }
 
-  /** Starts or joins the recovery of a node. A node that does not reply has no recovery. */
-  async #join(node: string): Promise<Recovery> {
-    const { clock, fleetSize } = this.#options;
+  /**
+   * Starts or joins the recovery of a node. A node that does not reply has no recovery.
+   *
+   * A node that rejects calls is asked until it serves them: it accepts connections while it loads
+   * its data, and in a cluster for two seconds before it serves its slots. An instance that gave up
+   * would send its next check to the empty node, and believe the reply.
+   */
+  async #join(node: string, participation: Participation): Promise<Recovery> {
+    const { clock, random, checkRollback, fleetSize } = this.#options;
     const instances = fleetSize();
-    const attempts = isLargeFleet(instances) ? JOIN_ATTEMPTS : 1;
-    for (let attempt = 0; attempt < attempts; attempt++) {
-      if (attempt > 0) await sleep(clock, this.#randomDelay(MAX_JOIN_PAUSE_MS));
-      const recovery = await this.#ask(node, recoveryMs(instances), this.hasPending(node));
-      if (recovery !== undefined) return recovery;
-    }
+    let attemptsLeft = isLargeFleet(instances) ? JOIN_ATTEMPTS : 1;
+
+    do {
+      await checkRollback(node);
+      try {
+        return await this.#request(node, recoveryMs(instances), this.hasPending(node));
+      } catch (error) {
+        if (isRejection(error)) {
+          participation.isWaiting = true;
+          await sleep(clock, retryPauseMs(MAX_JOIN_PAUSE_MS, instances, random));
+        } else {
+          attemptsLeft -= 1;
+          if (attemptsLeft === 0) break;
+          await sleep(clock, this.#randomDelay(MAX_JOIN_PAUSE_MS));
+        }
+      }
+    } while (!this.#isClosed && this.#recoveries.get(node) === participation);
     return NO_RECOVERY;
   }
 
   /** Resolves with undefined if the node fails or is late. */
   #ask(node: string, durationMs: number, hasPending: boolean): Promise<Recovery | undefined> {
+    return this.#request(node, durationMs, hasPending).catch(() => undefined);
+  }
+
+  /** @throws StoreError if the node fails or is late */
+  #request(node: string, durationMs: number, hasPending: boolean): Promise<Recovery> {
     const reply = this.#options.store.joinRecovery({ node, durationMs, hasPending });
-    return replyInTime(this.#options, reply).catch(() => undefined);
+    return replyInTime(this.#options, reply);
   }
 
   /** Returns whether the node lacks units or counters that this instance knows. */
