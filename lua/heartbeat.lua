@@ -1,47 +1,80 @@
 --[[
-Registers an instance as live, or removes it. Returns the number of live instances, the counters
-that operators have reset, and the limits whose busiest keys are requested.
+Registers an instance as live, or removes it, and returns all news for it. This is the only call
+that an idle instance makes regularly. It takes O(log n) steps for n instances, and removes each
+expired registration once.
 
 KEYS[1]  sorted set of instances by the end of their lease, in Unix ms
 KEYS[2]  time of the last reset, in Unix ms (see announce_reset.lua)
 KEYS[3]  sorted set of the requested limits by the expiry of the request (see top_request.lua)
 KEYS[4]  sorted set of the counters that were reset, by the time of the reset
 KEYS[5]  the instances that publish their busiest keys (see include/top_sample.lua)
+KEYS[6]  time at which a node was last found to have gone back in time, in Unix ms
+then for each reading, its sorted set
+then the KEYS of usage_watch.lua, if the instance counts usage
 
 ARGV[1]  name of the instance
 ARGV[2]  lease in ms; 0 removes the instance
 ARGV[3]  time of the last reset that the instance knows
+ARGV[4]  [6] of the last reply to the instance, or 0
+ARGV[5]  1 if the instance has found a node that has gone back in time, otherwise 0
+ARGV[6]  number of readings
+then for each reading, the member whose score is read, or COUNT_MEMBERS
+then the ARGV of usage_watch.lua, if the instance counts usage
 
 Reply    [1] the number of live instances
          [2] time of the last reset, or 0
          [3] 1 if the instance was not registered before, otherwise 0
          [4] the requested limits, if the instance is to publish their busiest keys
          [5] the counters that were reset after ARGV[3]
+         [6] the end of the lease in Unix ms, which never decreases; 0 without a lease
+         [7] the value of KEYS[6], or 0
+         [8] the value of each reading; 0 if it does not exist
+         [9] the reply of usage_watch.lua, if the instance counts usage
 ]]
 --- @include "server_time"
 --- @include "top_sample"
+--- @include "watch_usage"
+
+local COUNT_MEMBERS = ''
+local FIXED_KEYS = 6
+local FIXED_ARGUMENTS = 6
+local REPORT_LIFETIME_MS = 60 * 60 * 1000
 
 local instances_key = KEYS[1]
 local reset_time_key = KEYS[2]
 local requests_key = KEYS[3]
 local reset_counters_key = KEYS[4]
 local sample_key = KEYS[5]
+local rollback_time_key = KEYS[6]
 local instance = ARGV[1]
 local lease_ms = tonumber(ARGV[2])
 local known_reset_time = tonumber(ARGV[3])
+local known_lease_end = tonumber(ARGV[4])
+local has_found_rollback = ARGV[5] == '1'
+local reading_count = tonumber(ARGV[6])
 
 local now = server_time()
+-- A full Redis accepts this write, and then all other writes of the script.
+redis.call('ZREMRANGEBYSCORE', requests_key, '-inf', now)
+local requested_limits = redis.call('ZRANGE', requests_key, 0, -1)
+
 local joined = 0
+local lease_end = 0
+local has_lost_heartbeat = false
 if lease_ms > 0 then
-  joined = redis.call('ZADD', instances_key, now + lease_ms, instance)
-  redis.call('PEXPIRE', instances_key, lease_ms * 2)
+  local found_lease_end = tonumber(redis.call('ZSCORE', instances_key, instance) or 0)
+  local has_expired = found_lease_end == 0 and known_lease_end <= now
+  has_lost_heartbeat = found_lease_end < known_lease_end and not has_expired
+  lease_end = math.max(now + lease_ms, found_lease_end)
+  joined = redis.call('ZADD', instances_key, lease_end, instance)
+  -- A new instance has a short lease, which must not end the registrations of a large fleet.
+  if redis.call('PTTL', instances_key) < lease_ms * 2 then
+    redis.call('PEXPIRE', instances_key, lease_ms * 2)
+  end
 else
   redis.call('ZREM', instances_key, instance)
 end
 redis.call('ZREMRANGEBYSCORE', instances_key, '-inf', now)
-
-redis.call('ZREMRANGEBYSCORE', requests_key, '-inf', now)
-local requested_limits = redis.call('ZRANGE', requests_key, 0, -1)
 
 local last_reset_time = tonumber(redis.call('GET', reset_time_key) or 0)
 local reset_counters = {}
@@ -62,4 +95,33 @@ if #requested_limits > 0 then
     requested_limits = {}
   end
 end
-return { live_instances, last_reset_time, joined, requested_limits, reset_counters }
+
+if has_found_rollback or has_lost_heartbeat then
+  redis.call('SET', rollback_time_key, string.format('%d', now), 'PX', REPORT_LIFETIME_MS)
+end
+
+local values = {}
+for reading = 1, reading_count do
+  local key = KEYS[FIXED_KEYS + reading]
+  local member = ARGV[FIXED_ARGUMENTS + reading]
+  if member == COUNT_MEMBERS then
+    values[reading] = redis.call('ZCARD', key)
+  else
+    values[reading] = redis.call('ZSCORE', key, member) or 0
+  end
+end
+
+local reply = {
+  live_instances,
+  last_reset_time,
+  joined,
+  requested_limits,
+  reset_counters,
+  lease_end,
+  tonumber(redis.call('GET', rollback_time_key) or 0),
+  values,
+}
+if #KEYS > FIXED_KEYS + reading_count then
+  reply[#reply + 1] = watch_usage(FIXED_KEYS + reading_count, FIXED_ARGUMENTS + reading_count)
+end
+return reply

@@ -115,7 +115,14 @@ export class InstanceLimiter {
 
     const { redis } = this.sharing;
     const { jwt } = modules;
-    this.usage = redis && new RedisUsage({ ...options, runner: redis.runner, keys: redis.keys });
+    this.usage =
+      redis &&
+      new RedisUsage({
+        ...options,
+        runner: redis.runner,
+        keys: redis.keys,
+        heartbeat: redis.heartbeat,
+      });
     this.tokens = jwt && new jwt.JwtVerifier(jwt.config, clock, logger);
 
     this.#limiter = createLimiter({

@@ -88,7 +88,10 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     const recoveredAt = Date.now() + RECOVERY_MS;
     await eventually(
       'both instances have renewed their marks',
-      async () => Number((await marks()).split('\n')[1]) > recoveredAt,
+      async () => {
+        for (const { strategy } of [a, b]) strategy.checkForRollbacks();
+        return Number((await marks()).split('\n')[1]) > recoveredAt;
+      },
       WAIT,
     );
 

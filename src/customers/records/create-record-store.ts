@@ -14,7 +14,8 @@ export function createRecordStore(
   random: Random,
 ): RecordStore {
   if (redis !== undefined) {
-    return new RedisRecordStore({ clock, random, runner: redis.runner, keys: redis.keys });
+    const { runner, keys, heartbeat } = redis;
+    return new RedisRecordStore({ clock, random, runner, keys, heartbeat });
   }
   if (peers !== undefined) {
     const channel = peers.channel('records');

@@ -15,6 +15,10 @@ export interface RecordStore {
   put(changes: readonly StoredChange[]): Promise<void>;
   /** Fetches the changes of other instances. Rejects if the store is unavailable. */
   sync(): Promise<void>;
+  /** Returns whether a regular sync is needed. Without this method, it always is. */
+  needsSync?(): boolean;
+  /** Calls `listener` when the store has heard that the replica may be outdated. */
+  onOutdated?(listener: () => void): void;
 }
 
 /** The store of a single instance, and of a worker, whose supervisor sends it all changes. */

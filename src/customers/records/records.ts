@@ -34,8 +34,8 @@ export interface ClientRecord extends ClientRecordId {
 /**
  * What operators change at run time. Each instance has all records in memory, because a lookup in
  * Redis for each request would cost as much as a check. Instances compare a digest of their
- * records twice a second, and only transfer records if it differs, so any loss is found and
- * repaired in the same way.
+ * records regularly, and only transfer records if it differs, so any loss is found and repaired in
+ * the same way.
  *
  * Reads return the same object until the record changes, and undefined once it has expired.
  */
@@ -78,8 +78,8 @@ export class Records {
   }
 
   /**
-   * Syncs now, and then twice a second. Resolves after the first sync that succeeds, or after two
-   * seconds with a warning.
+   * Syncs now, and then whenever the store needs it. Resolves after the first sync that succeeds,
+   * or after two seconds with a warning.
    */
   async start(logger: Logger): Promise<void> {
     const clock = this.#clock;
@@ -93,8 +93,13 @@ export class Records {
         reason = reasonOf(error);
       });
 
+    const syncIfNeeded = (): void => {
+      if (this.#store.needsSync?.() !== false) void sync();
+    };
+
+    this.#store.onOutdated?.(() => void sync());
     this.#timers = [
-      clock.every(SYNC_EVERY_MS, () => void sync()),
+      clock.every(SYNC_EVERY_MS, syncIfNeeded),
       clock.every(CLEAN_EVERY_MS, () => void this.replica.removeObsolete()),
     ];
     void sync();

@@ -2,9 +2,11 @@
 import type { Clock } from '../../core/clock.ts';
 import { pagesOf } from '../../core/pages.ts';
 import type { Random } from '../../core/random.ts';
+import type { QuestionCarrier } from '../../sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../sharing/redis/lua-script.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisKeys } from '../../sharing/redis/redis-keys.ts';
+import { heartbeatIntervalMs } from '../../sharing/remote/fleet-timing.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { addToDigest } from './record-order.ts';
 import { RecordReplica } from './record-replica.ts';
@@ -16,6 +18,8 @@ export interface RedisRecordStoreOptions {
   readonly random: Random;
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
+  /** While heartbeats report the digest, the store does not ask for it. */
+  readonly heartbeat?: QuestionCarrier;
 }
 
 /** The arguments with which the script writes one record. */
@@ -35,9 +39,11 @@ const NEXT_VERSION = 0;
 const REMOVE = '';
 /**
  * If Redis has lost records, an instance writes its own records back at a random moment within
- * this time, so that not all instances do so at once.
+ * this many heartbeat intervals, so that not all instances do so at once.
  */
-const RESTORE_WITHIN_MS = 5_000;
+const RESTORE_WITHIN_INTERVALS = 5;
+/** The digest, and two sums that differ if the digest is outdated. `records.lua` explains them. */
+const SUMMARY_MEMBERS = ['fingerprints', 'digest', 'digested'];
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
@@ -65,8 +71,31 @@ export class RedisRecordStore implements RecordStore {
     return this.#write(changes.map(({ storedId, value }) => [storedId, NEXT_VERSION, value]));
   }
 
+  needsSync(): boolean {
+    const { clock, heartbeat } = this.#options;
+    return heartbeat?.isRunning !== true || clock.monotonic() >= this.#restoreAt;
+  }
+
+  onOutdated(listener: () => void): void {
+    const { heartbeat, keys } = this.#options;
+    const summary = SUMMARY_MEMBERS.map((member) => ({ key: keys.recordIds, member }));
+    const readings = [{ key: keys.records }, ...summary];
+    const onValues = (values: readonly number[] | undefined): void => {
+      // A Redis that refuses heartbeats, such as a replica, may still return records.
+      if (values === undefined || !this.#isCurrent(values)) listener();
+    };
+    heartbeat?.carry(() => ({ readings, onValues }));
+  }
+
+  /** Compares the replica with the number of records in Redis, and with their summary. */
+  #isCurrent([count, digest, versionSum, digestedSum]: readonly number[]): boolean {
+    const areEvicted = count === 0 && this.replica.size > 0;
+    return digest === this.replica.digest && versionSum === digestedSum && !areEvicted;
+  }
+
   async sync(): Promise<void> {
-    const { clock, random } = this.#options;
+    const { clock, random, heartbeat } = this.#options;
+    const restoreWithinMs = RESTORE_WITHIN_INTERVALS * heartbeatIntervalMs(heartbeat?.live ?? 1);
     const redisDigest = await this.#exchange([]);
     const previousDifference = this.#difference;
     this.#difference = addToDigest(redisDigest, -this.replica.digest);
@@ -77,11 +106,11 @@ export class RedisRecordStore implements RecordStore {
     } else if (this.#difference !== previousDifference) {
       // The difference keeps changing while another instance restores records, which postpones
       // this. Changes of other records alter the two digests equally.
-      this.#restoreAt = now + random.next() * RESTORE_WITHIN_MS;
+      this.#restoreAt = now + random.next() * restoreWithinMs;
     }
     if (now < this.#restoreAt) return;
 
-    this.#restoreAt = now + RESTORE_WITHIN_MS;
+    this.#restoreAt = now + restoreWithinMs;
     this.#lastRead = BEFORE_FIRST;
     await this.#write(this.replica.versions());
   }

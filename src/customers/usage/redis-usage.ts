@@ -4,6 +4,7 @@ import type { Period } from '../../core/calendar.ts';
 import type { Timer } from '../../core/clock.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import { DAY_MS } from '../../core/units.ts';
+import type { Question } from '../../sharing/redis/heartbeat.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { UsageOptions } from './usage-losses.ts';
 import { UsageLosses } from './usage-losses.ts';
@@ -66,6 +67,8 @@ export class RedisUsage {
   readonly #recent = new Set<Batch>();
   #recentEntries = 0;
   #createdBatches = 0;
+  /** Whether a heartbeat has found that Redis lacks a batch. */
+  #isBatchMissing = false;
   #timer: Timer | undefined;
   #sending: Promise<void> | undefined;
 
@@ -78,8 +81,41 @@ export class RedisUsage {
   /** Starts to watch Redis for lost usage, even without requests. Can be called repeatedly. */
   start(): void {
     if (this.#timer !== undefined) return;
-    this.#timer = this.#options.clock.every(SEND_MS, () => void this.#send());
+    this.#timer = this.#options.clock.every(SEND_MS, () => {
+      this.#forgetOldPeriods();
+      if (this.#needsCall()) void this.#send();
+    });
+    this.#options.heartbeat?.carry(() => this.#question());
     void this.#send();
+  }
+
+  #needsCall(): boolean {
+    if (this.#options.heartbeat?.isRunning !== true) return true;
+    const hasNews = this.#losses.hasUnsaved || this.#periods.values().some(hasUnsentUnits);
+    return hasNews || this.#isBatchMissing;
+  }
+
+  /** Lets a heartbeat look for losses, and for the last batch of this process in each period. */
+  #question(): Question {
+    const { keys, instance } = this.#options;
+    const member = PROCESS_PREFIX + instance;
+    const lastBatches = Array.from(this.#periods.values(), ({ stored }) => stored);
+    return {
+      usageWatch: this.#losses.nextCall(),
+      readings: Array.from(this.#periods.keys(), (name) => ({ key: keys.usage(name), member })),
+      onValues: (found) => {
+        if (found === undefined) return;
+        this.#isBatchMissing = lastBatches.some((batch, index) => Number(found[index]) < batch);
+        if (this.#isBatchMissing) void this.#send();
+      },
+    };
+  }
+
+  #forgetOldPeriods(): void {
+    if (this.#sending !== undefined || this.#isBatchMissing) return;
+    for (const [name, usage] of this.#periods) {
+      if (this.#isOld(usage.period) && !hasUnsentUnits(usage)) this.#periods.delete(name);
+    }
   }
 
   /**
@@ -167,10 +203,8 @@ export class RedisUsage {
   #send(): Promise<void> {
     const send = async (): Promise<void> => {
       await this.#losses.check();
-      for (const [name, usage] of this.#periods) {
-        await this.#sendUsage(name, usage);
-        if (this.#isOld(usage.period) && !hasUnsentUnits(usage)) this.#periods.delete(name);
-      }
+      for (const [name, usage] of this.#periods) await this.#sendUsage(name, usage);
+      this.#isBatchMissing = false;
     };
     // After an error, the next call retries.
     this.#sending ??= send()

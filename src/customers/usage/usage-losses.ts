@@ -3,6 +3,7 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
+import type { QuestionCarrier, ScriptCall } from '../../sharing/redis/heartbeat.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 
@@ -10,6 +11,8 @@ import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts'
 export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
   readonly logger: Logger;
   readonly telemetry: Pick<Telemetry, 'usageLost'>;
+  /** While heartbeats look for losses, a process without new units makes no calls. */
+  readonly heartbeat?: QuestionCarrier;
 };
 
 /** The reply of `usage_watch.lua`. */
@@ -53,6 +56,11 @@ export class UsageLosses {
     this.#options = options;
   }
 
+  /** Whether Redis may lack a loss that this process knows. */
+  get hasUnsaved(): boolean {
+    return this.#unsaved.size > 0;
+  }
+
   /** Marks the named period as incomplete. The next {@link check} stores the mark. */
   add(name: string, reason: string): void {
     const member = `period ${name}`;
@@ -86,19 +94,29 @@ export class UsageLosses {
   }
 
   async #exchange(): Promise<void> {
-    const { runner, keys, instance, clock } = this.#options;
-    const now = Math.floor(clock.now());
-    const sent = [...this.#unsaved];
-    const reply = await runner.run(
-      this.#script,
-      [keys.usageProcesses, keys.usageLosses, keys.usageSince, keys.usageServer],
-      [instance, now, this.#calledAt, this.countedSince ?? now, this.#losses.size, ...sent.flat()],
-    );
-    const [calledAt, countedSince, finding, aof, stored] = reply as WatchReply;
+    const { keys, args, onReply } = this.nextCall();
+    onReply(await this.#options.runner.run(this.#script, keys, args));
+  }
 
+  /** Returns one exchange with `usage_watch.lua`, which the caller sends at once. */
+  nextCall(): ScriptCall {
+    const { keys, instance, clock } = this.#options;
+    const now = Math.floor(clock.now());
+    const since = this.countedSince ?? now;
+    const sent = [...this.#unsaved];
+    return {
+      keys: [keys.usageProcesses, keys.usageLosses, keys.usageSince, keys.usageServer],
+      args: [instance, now, this.#calledAt, since, this.#losses.size, ...sent.flat()],
+      onReply: (reply) => {
+        for (const [member] of sent) this.#unsaved.delete(member);
+        this.#replied(reply as WatchReply, now);
+      },
+    };
+  }
+
+  #replied([calledAt, countedSince, finding, aof, stored]: WatchReply, now: number): void {
     this.#calledAt = calledAt;
     this.countedSince = countedSince;
-    for (const [member] of sent) this.#unsaved.delete(member);
     if (stored !== undefined) this.#merge(stored, now);
 
     if (finding === 'new') this.#reportFirstUse();

@@ -1,6 +1,7 @@
-/** Tells Redis once a second that this instance runs, and hears what concerns all instances. */
+/** Tells Redis regularly that this instance runs, and hears what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
-import { heartbeatIntervalMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
+import type { Random } from '../../core/random.ts';
+import { heartbeatWaitMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -8,6 +9,7 @@ import type { RedisKeys } from './redis-keys.ts';
 /** The settings and dependencies of {@link Heartbeat}. */
 export interface HeartbeatOptions {
   readonly clock: Clock;
+  readonly random: Random;
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
   /** Unique name of this instance. */
@@ -18,21 +20,50 @@ export interface HeartbeatOptions {
   readonly onReset: (counters: readonly string[] | undefined) => void;
   /** Called after Redis has lost its data, or this instance was disconnected. */
   readonly onLoss: () => void;
+  /** Called if a node may have gone back in time, as this or another instance has noticed. */
+  readonly onRollbackSuspected?: () => void;
   /** Called when an instance requests the busiest keys of these limits. Must not throw. */
   readonly onTopWanted?: (limits: readonly string[]) => void;
 }
 
-const INTERVAL_MS = heartbeatIntervalMs(1);
+/** A number in a sorted set whose key has the hash tag of the fleet. */
+export interface Reading {
+  readonly key: string;
+  /** The member whose score is read. Without a member, the members are counted. */
+  readonly member?: string;
+}
+
+/** What one heartbeat asks Redis on behalf of another component, which thus needs no call. */
+export interface Question {
+  readonly readings: readonly Reading[];
+  /** Gets a value for each reading, 0 for a missing one, or no list if the heartbeat has failed. */
+  readonly onValues: (values: readonly number[] | undefined) => void;
+  /** A call of `lua/usage_watch.lua`. Only one question of a heartbeat can have such a call. */
+  readonly usageWatch?: ScriptCall;
+}
+
+/** The KEYS and ARGV for a script, and the receiver of its reply. */
+export interface ScriptCall {
+  readonly keys: readonly string[];
+  readonly args: readonly (string | number)[];
+  readonly onReply: (reply: unknown) => void;
+}
+
+/** What the components that ask questions need of a {@link Heartbeat}. */
+export type QuestionCarrier = Pick<Heartbeat, 'carry' | 'isRunning' | 'live'>;
+
+/** In `lua/heartbeat.lua`, this name stands for the number of members. */
+const COUNT_MEMBERS = '';
 /** Redis keeps the names of counters that were reset for this long. */
 const RESETS_MS = 60_000;
-/** An instance without a heartbeat for this long does not count as live. */
-const LEASE_MS = registrationLeaseMs(1);
 /** After many resets, `lua/announce_reset.lua` replaces their names with this name. */
 const ALL_COUNTERS = '';
 
 /** The reply of `lua/heartbeat.lua`. */
 interface HeartbeatReply {
   readonly liveInstances: number;
+  /** The last reset that this instance knew when it sent the heartbeat, if it knew any. */
+  readonly knownReset: number | undefined;
   /** The time of the last reset by an operator. It grows with each reset. */
   readonly lastReset: number;
   /** Whether this instance was not registered. */
@@ -41,6 +72,13 @@ interface HeartbeatReply {
   readonly topWanted: readonly string[];
   /** The counters that were reset since the reset that this instance knew. */
   readonly resetCounters: readonly string[];
+  /** The end of the lease by the clock of Redis, in Unix milliseconds. */
+  readonly leaseEnd: number;
+  /** The time at which an instance last reported a rollback or missed its heartbeat, or 0. */
+  readonly lastRollback: number;
+  /** The values of the readings of all questions. */
+  readonly values: readonly number[];
+  readonly usageWatch: unknown;
 }
 
 /**
@@ -50,13 +88,23 @@ interface HeartbeatReply {
  *
  * The reply also reports the resets of operators, so that all instances discard what they know
  * about these counters, and none restores them.
+ *
+ * The heartbeat is the only regular call of an idle instance: records and usage add a
+ * {@link Question} to it, and only make calls of their own if the answer shows a change. Its
+ * interval grows with the fleet. The lease and the next wait follow from the same number of
+ * instances, so the lease lasts for several heartbeats however the fleet changes.
  */
 export class Heartbeat {
   readonly #options: HeartbeatOptions;
   readonly #script = loadScript('heartbeat');
+  readonly #askers: (() => Question)[] = [];
   #timer: Timer | undefined;
   #live: number;
-  #leaseMs = 0;
+  #isCounted = false;
+  #leaseEnd = 0;
+  #lastRollback = 0;
+  /** Whether the next heartbeat tells the other instances of a rollback. */
+  #hasFoundRollback = false;
   /** Until the monotonic time `#doubtedUntil`, a number below `#liveBeforeLoss` is ignored. */
   #liveBeforeLoss = 1;
   #doubtedUntil = Number.NEGATIVE_INFINITY;
@@ -77,22 +125,49 @@ export class Heartbeat {
     return isDoubted ? this.#liveBeforeLoss : this.#live;
   }
 
+  /** Whether heartbeats are sent regularly, so that questions are answered. */
+  get isRunning(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  /** Adds a question to each regular heartbeat. Its listeners must not throw. */
+  carry(ask: () => Question): void {
+    this.#askers.push(ask);
+  }
+
+  /** Lets all instances check their marks, because idle instances may not notice a rollback. */
+  reportRollback(): void {
+    this.#hasFoundRollback = true;
+  }
+
   /**
-   * Sends the first heartbeat, and then one each second. A process that is not an instance of its
-   * own passes `isCounted: false`, and only reads the number of instances.
+   * Sends the first heartbeat, and then one in each interval. A process that is not an instance of
+   * its own passes `isCounted: false`, and only reads the number of instances.
    */
   async start({ isCounted = true } = {}): Promise<void> {
-    this.#leaseMs = isCounted ? LEASE_MS : 0;
-    this.#timer = this.#options.clock.every(INTERVAL_MS, () => void this.check());
-    await this.check();
+    this.#isCounted = isCounted;
+    await this.#beat();
+  }
+
+  async #beat(): Promise<void> {
+    const { clock, random } = this.#options;
+    this.#timer = clock.after(heartbeatWaitMs(this.live, random), () => void this.#beat());
+
+    const questions = this.#askers.map((ask) => ask());
+    const reply = await this.#send(questions);
+    if (reply !== undefined) this.#replied(reply);
+    if (this.isRunning) answer(questions, reply);
   }
 
   /** Sends a heartbeat now, and calls the listeners for what has happened. */
   async check(): Promise<void> {
-    const { clock, onReset, onLoss, onTopWanted } = this.#options;
-    const knownReset = this.#lastReset;
-    const reply = await this.#send();
-    if (reply === undefined) return;
+    const reply = await this.#send([]);
+    if (reply !== undefined) this.#replied(reply);
+  }
+
+  #replied(reply: HeartbeatReply): void {
+    const { clock, onReset, onLoss, onRollbackSuspected, onTopWanted } = this.#options;
+    const { knownReset } = reply;
 
     // If the registration was missing, Redis has lost its data, or this instance was disconnected
     // for longer than its lease.
@@ -100,13 +175,14 @@ export class Heartbeat {
     const wasForgotten = !isFirstReply && reply.hasJoined;
     if (wasForgotten) {
       this.#liveBeforeLoss = this.live;
-      this.#doubtedUntil = clock.monotonic() + LEASE_MS;
+      this.#doubtedUntil = clock.monotonic() + registrationLeaseMs(this.#liveBeforeLoss);
     }
 
     const silentMs = clock.monotonic() - this.#heardAt;
     this.#heardAt = clock.monotonic();
     this.#live = Math.max(1, reply.liveInstances);
     this.#lastReset = reply.lastReset;
+    this.#leaseEnd = reply.leaseEnd;
 
     if (!isFirstReply && reply.lastReset > knownReset) {
       const names = reply.resetCounters;
@@ -117,42 +193,85 @@ export class Heartbeat {
     } else if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) {
       onLoss();
     }
+
+    const isReported = reply.lastRollback > 0 && reply.lastRollback !== this.#lastRollback;
+    this.#lastRollback = reply.lastRollback;
+    if (!isFirstReply && isReported) onRollbackSuspected?.();
     if (reply.topWanted.length > 0) onTopWanted?.(reply.topWanted);
   }
 
   /** Resolves with undefined after an error. The checks of requests report such errors. */
-  #send(): Promise<HeartbeatReply | undefined> {
+  #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
     const { runner, keys, instance } = this.#options;
+    const readings = questions.flatMap((question) => question.readings);
+    const knownReset = this.#lastReset;
+    const reportsRollback = this.#hasFoundRollback;
+    this.#hasFoundRollback = false;
+
     const scriptKeys = [
       keys.instances,
       keys.resets,
       keys.topWanted,
       keys.resetCounters,
       keys.topSample,
+      keys.lastRollback,
+      ...readings.map(({ key }) => key),
+      ...questions.flatMap(({ usageWatch }) => usageWatch?.keys ?? []),
     ];
-    const args = [instance, this.#leaseMs, this.#lastReset ?? 0];
-    return runner.run(this.#script, scriptKeys, args).then(decodeReply, () => undefined);
+    const args = [
+      instance,
+      this.#isCounted ? registrationLeaseMs(this.live) : 0,
+      knownReset ?? 0,
+      this.#leaseEnd,
+      Number(reportsRollback),
+      readings.length,
+      ...readings.map(({ member }) => member ?? COUNT_MEMBERS),
+      ...questions.flatMap(({ usageWatch }) => usageWatch?.args ?? []),
+    ];
+
+    const onError = (): undefined => {
+      this.#hasFoundRollback ||= reportsRollback;
+    };
+    const call = runner.run(this.#script, scriptKeys, args);
+    return call.then((reply) => decodeReply(reply, knownReset), onError);
   }
 
   /** Removes this instance, so that the shares of the others grow immediately. */
   async stop(): Promise<void> {
     this.#timer?.cancel();
-    this.#leaseMs = 0;
+    this.#timer = undefined;
+    this.#isCounted = false;
     await this.check();
   }
 }
 
-function decodeReply(reply: unknown): HeartbeatReply | undefined {
+/** Gives each question its part of the reply. */
+function answer(questions: readonly Question[], reply: HeartbeatReply | undefined): void {
+  let first = 0;
+  for (const { readings, onValues, usageWatch } of questions) {
+    if (reply !== undefined) usageWatch?.onReply(reply.usageWatch);
+    onValues(reply?.values.slice(first, first + readings.length));
+    first += readings.length;
+  }
+}
+
+function decodeReply(reply: unknown, knownReset: number | undefined): HeartbeatReply | undefined {
   if (!Array.isArray(reply)) return undefined;
-  const [liveInstances, lastReset, joined, topWanted, resetCounters]: unknown[] = reply;
+  const [liveInstances, lastReset, joined, topWanted, resetCounters, ...rest]: unknown[] = reply;
+  const [leaseEnd, lastRollback, values, usageWatch] = rest;
   if (typeof liveInstances !== 'number' || typeof lastReset !== 'number') return undefined;
 
   return {
     liveInstances,
+    knownReset,
     lastReset,
     hasJoined: joined === 1,
     topWanted: textsIn(topWanted),
     resetCounters: textsIn(resetCounters),
+    leaseEnd: Number(leaseEnd),
+    lastRollback: Number(lastRollback),
+    values: textsIn(values).map(Number),
+    usageWatch,
   };
 }
 

@@ -30,8 +30,13 @@ interface NodeAddress {
   readonly port: number;
 }
 
-/** Interval for refreshing the slot map. Redirections update it as well. */
+/** The shortest interval for refreshing the slot map. Redirections update it as well. */
 const REFRESH_MS = 1_000;
+/**
+ * While all nodes work, the slot map is refreshed after this many calls. The refreshes of an idle
+ * fleet are thus a small part of its heartbeats, at any size.
+ */
+const CALLS_PER_REFRESH = 60;
 /** A node that does not send its slot map in this time is skipped, and the next node is asked. */
 const REFRESH_TIMEOUT_MS = 500;
 /** The states of a client of ioredis before its first connection is ready. */
@@ -58,6 +63,8 @@ export class RedisClusterConnection implements ScriptRunner {
   /** Other nodes of the cluster, for reconnecting if all configured ones are unreachable. */
   #discovered: readonly NodeAddress[] = [];
   #refreshing: Promise<void> | undefined;
+  #callsSinceRefresh = 0;
+  #hasFailedSinceRefresh = false;
   #timer: Timer | undefined;
   /** The refresh with which an instance of a large fleet looks for a node that it has lost. */
   #retryTimer: Timer | undefined;
@@ -176,7 +183,7 @@ export class RedisClusterConnection implements ScriptRunner {
     // Replaces the refresh timer of ioredis, which keeps the process alive after a disconnect
     // during a refresh.
     this.#timer = this.#clock.every(REFRESH_MS, () => {
-      if (this.#cluster.status === 'ready') void this.#refresh();
+      if (this.#cluster.status === 'ready' && this.#needsRefresh()) void this.#refresh();
     });
     await startClient(this.#cluster, this.#clock, (error) => this.#failed(error));
     this.#connectAll();
@@ -216,6 +223,7 @@ export class RedisClusterConnection implements ScriptRunner {
     const [firstKey] = keys;
     assert(firstKey !== undefined, 'a script call has at least one key');
     const slot = hashSlot(firstKey);
+    this.#callsSinceRefresh += 1;
 
     try {
       if (this.#isGone(slot)) await this.#refresh();
@@ -234,6 +242,7 @@ export class RedisClusterConnection implements ScriptRunner {
         return run();
       });
     } catch (error) {
+      this.#hasFailedSinceRefresh = true;
       throw storeError(error, this.#failure);
     }
   }
@@ -307,9 +316,21 @@ export class RedisClusterConnection implements ScriptRunner {
     return this.#connecting.has(nameOf(node));
   }
 
+  /** A refresh finds the successor of a primary that fails or hangs, and reconnects to nodes. */
+  #needsRefresh(): boolean {
+    if (this.#hasFailedSinceRefresh || this.#callsSinceRefresh >= CALLS_PER_REFRESH) return true;
+
+    const isInDoubt = (node: Redis): boolean =>
+      node.status !== 'ready' || node.commandQueue.length > 0;
+    if (this.#cluster.nodes('master').some(isInDoubt)) return true;
+    return this.#lost.size > 0 && this.#cluster.slots.some((_, slot) => this.#isGone(slot));
+  }
+
   /** Refreshes the slot map. Concurrent calls share one refresh. */
   #refresh(): Promise<void> {
     if (this.#retryTimer !== undefined) return Promise.resolve();
+    this.#callsSinceRefresh = 0;
+    this.#hasFailedSinceRefresh = false;
     this.#refreshing ??= new Promise<unknown>((resolve) =>
       this.#cluster.refreshSlotsCache(resolve),
     ).then((error) => {

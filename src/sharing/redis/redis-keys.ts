@@ -23,6 +23,8 @@ export function redisKeys(prefix: string) {
     resets: `${prefix}:{fleet}:resets`,
     /** Sorted set of the counters that were reset recently, by the time of the reset. */
     resetCounters: `${prefix}:{fleet}:reset-counters`,
+    /** Time at which a node was last found to have gone back in time. */
+    lastRollback: `${prefix}:{fleet}:last-rollback`,
     /** Sorted set of the limits whose busiest keys were requested, by the expiry of the request. */
     topWanted: `${prefix}:{fleet}:top-wanted`,
     /** Sorted set of the instances of a large fleet that publish their busiest keys. */

@@ -11,6 +11,7 @@ export class RedisMarks implements MarkStore {
   readonly #runner: ScriptRunner;
   readonly #keys: RedisKeys;
   readonly #script = loadScript('mark');
+  #beforeWrite: (node: string) => void = () => {};
 
   constructor(runner: ScriptRunner, keys: RedisKeys) {
     this.#runner = runner;
@@ -27,6 +28,16 @@ export class RedisMarks implements MarkStore {
 
   coversAllCounters(): boolean {
     return this.#runner.mayHaveShards?.() !== true;
+  }
+
+  beforeWrite(listener: (node: string) => void): void {
+    this.#beforeWrite = listener;
+  }
+
+  /** Must be called before a script changes the counters with these keys, which share a slot. */
+  announceWrite([key]: readonly string[]): void {
+    const node = key === undefined ? undefined : this.#runner.nodeOf(this.#runner.slotOf(key));
+    if (node !== undefined) this.#beforeWrite(node);
   }
 
   renew({ place, process, confirmed }: MarkRequest): Promise<MarkReply> {

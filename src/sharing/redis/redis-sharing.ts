@@ -68,6 +68,7 @@ export class RedisSharing {
       store: new RedisStore(runner, keys),
       timeoutMs,
       checkResets: () => this.heartbeat.check(),
+      reportRollback: () => this.heartbeat.reportRollback(),
     });
 
     this.#connection = runner;
@@ -88,12 +89,14 @@ export class RedisSharing {
     });
     this.heartbeat = new Heartbeat({
       clock,
+      random: options.random,
       runner,
       keys,
       instance,
       assumed: config.instances,
       onReset: (counters) => strategy.forget(counters),
       onLoss: () => strategy.restore(runner.nodeOf(runner.slotOf(keys.instances))),
+      onRollbackSuspected: () => strategy.checkForRollbacks(),
       onTopWanted: (limits) => this.fleetTop.publish(limits),
     });
   }

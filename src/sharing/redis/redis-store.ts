@@ -72,6 +72,7 @@ export class RedisStore implements CounterStore {
 
   check(groups: readonly CheckGroup[]): Promise<readonly GroupReply[]> {
     const { script, keys, args, decode } = encodeBatch(groups, this.#keys.counters);
+    this.marks.announceWrite(keys);
     return this.#runner.run(this.#scripts[script], keys, args).then(decode);
   }
 
@@ -99,6 +100,7 @@ export class RedisStore implements CounterStore {
     for (const settlement of settlements) args.push(...encodeSettlement(settlement, policies));
 
     const keys = settlements.map(({ counter }) => this.#keyOf(counter));
+    this.marks.announceWrite(keys);
     await this.#runner.run(this.#scripts.settle, keys, policies.arguments.concat(args));
   }
 
@@ -110,6 +112,7 @@ export class RedisStore implements CounterStore {
     });
     const keys = requests.map(({ counter }) => this.#keyOf(counter));
     const args = policies.arguments.concat(operands);
+    this.marks.announceWrite(keys);
     const values = await this.#runner.run(this.#scripts.restore, keys, args);
 
     const reply = new ScriptReply('restore', values);

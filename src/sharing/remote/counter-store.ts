@@ -73,6 +73,9 @@ export interface MarkStore {
   /** Returns whether each node is known to be one server, which has its marks and its counters. */
   coversAllCounters(): boolean;
 
+  /** Calls `listener` just before this process changes counters on a node. */
+  beforeWrite(listener: (node: string) => void): void;
+
   /** Renews a mark, unless the node has an older mark or another run than it has confirmed. */
   renew(request: MarkRequest): Promise<MarkReply>;
 }

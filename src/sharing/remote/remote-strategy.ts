@@ -42,6 +42,8 @@ export interface RemoteStrategyOptions extends TimedStore {
    * Checks whether an operator has reset counters, and calls {@link RemoteStrategy.forget} if so.
    */
   readonly checkResets?: () => Promise<void>;
+  /** Lets the other instances call {@link RemoteStrategy.checkForRollbacks}. */
+  readonly reportRollback?: () => void;
 }
 
 /** The checks of a request that are in one slot, and their decisions. */
@@ -163,6 +165,7 @@ export class RemoteStrategy implements Strategy {
       store,
       timeoutMs,
       process,
+      liveInstances,
       nodes: () => this.#nodes.keys(),
       onRollback: (rollback) => this.#onRollback(rollback),
     });
@@ -490,6 +493,12 @@ export class RemoteStrategy implements Strategy {
     if (await this.#repair.isEmpty(node)) this.#recover(node);
   }
 
+  /** Asks all nodes whether they have gone back in time, and restores their counters if so. */
+  checkForRollbacks(): void {
+    if (this.#isClosed) return;
+    for (const node of this.#nodes.keys()) void this.#watch.check(node);
+  }
+
   /**
    * Sends what the successor of a leader may not have: the units that were allowed without a
    * leader, and the permits in use.
@@ -510,6 +519,7 @@ export class RemoteStrategy implements Strategy {
     telemetry.storeRollback();
     if (this.#isClosed) return;
 
+    if (isCertain) this.#options.reportRollback?.();
     void this.#resets.repeatAfter(rollback);
     this.#permits.renewAll();
     this.#repair.restoreSince(node, since);

@@ -5,6 +5,7 @@ import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Accounts } from './accounts.ts';
 import type { RestoreRequest } from './counter-store.ts';
+import { heartbeatIntervalMs } from './fleet-timing.ts';
 import { recoveryMs } from './recovery-timing.ts';
 import type { Rollback, RollbackWatch } from './rollback-watch.ts';
 import type { TimedStore } from './store-errors.ts';
@@ -27,8 +28,8 @@ export interface ResetsOptions extends TimedStore {
 const MAX_REMEMBERED = 1_000;
 /** Older resets are not repeated. By default, Redis saves a change within an hour. */
 const REMEMBERED_MS = 24 * 60 * 60 * 1_000;
-/** Instances hear of a reset with their next heartbeat, which they send once a second. */
-const ANNOUNCED_WITHIN_MS = 2_000;
+/** Instances hear of a reset with their next heartbeat, or with the second if that one fails. */
+const HEARTBEATS_TO_ANNOUNCE = 2;
 
 /**
  * A snapshot from before a reset brings the old counter back, which a restore cannot lower. The
@@ -51,6 +52,8 @@ export class Resets {
    * @throws StoreError if the store is unavailable
    */
   async reset(counter: string): Promise<boolean> {
+    await this.#renewMark(counter);
+
     // The first announcement keeps instances from restoring the counter. The second one removes
     // the denials that they have received in the meantime.
     await this.#announce(counter);
@@ -82,7 +85,7 @@ export class Resets {
     for (const { counter, markedAt, known } of lost) {
       if (this.#isClosed) return;
       // An empty node only gets the old counter from an instance that has missed the announcement.
-      const mayBeUndone = !wasEmpty || markedAt >= until - ANNOUNCED_WITHIN_MS;
+      const mayBeUndone = !wasEmpty || markedAt >= until - this.#announcementMs();
       if (!mayBeUndone) continue;
 
       if (isLossProven) await this.#repeat(counter, known);
@@ -114,6 +117,20 @@ export class Resets {
       this.#markBefore.delete(oldest);
     }
     await watch.check(node);
+
+    // A later mark shows that the node has worked until all instances had heard of the reset.
+    const { clock, timeoutMs } = this.#options;
+    clock.after(this.#announcementMs() + timeoutMs, () => void this.#renewMark(counter));
+  }
+
+  /** The last mark on an unused node is old, so it would not tell when the reset was made. */
+  async #renewMark(counter: string): Promise<void> {
+    const node = this.#nodeOf(counter);
+    if (node !== undefined && !this.#isClosed) await this.#options.watch.check(node);
+  }
+
+  #announcementMs(): number {
+    return HEARTBEATS_TO_ANNOUNCE * heartbeatIntervalMs(this.#options.fleetSize());
   }
 
   /** Must be called before the account takes over the old counter from the node. */

@@ -1,6 +1,7 @@
 /** The number of live instances, as each instance sees it. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
@@ -29,6 +30,7 @@ async function start(assumed: number, first: Reply | undefined) {
   };
   const heartbeat = new Heartbeat({
     clock,
+    random: seededRandom(1),
     runner,
     keys: redisKeys('team'),
     instance: 'a',
@@ -119,7 +121,12 @@ describe('heartbeats in Redis', () => {
     const join = async (instance: string): Promise<Heartbeat> => {
       const ownClock = instance === 'a' ? clock : new VirtualClock();
       const options = { clock: ownClock, runner: gateway.connection, keys, instance, assumed: 1 };
-      const heartbeat = new Heartbeat({ ...options, onReset: () => {}, onLoss: () => {} });
+      const heartbeat = new Heartbeat({
+        ...options,
+        random: seededRandom(1),
+        onReset: () => {},
+        onLoss: () => {},
+      });
       await heartbeat.start();
       return heartbeat;
     };

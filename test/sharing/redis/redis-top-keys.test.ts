@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
+import { systemRandom } from '../../../src/core/random.ts';
 import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { RedisClusterConnection } from '../../../src/sharing/redis/redis-cluster-connection.ts';
@@ -48,6 +49,7 @@ async function join(
   });
   const heartbeat: Heartbeat = new Heartbeat({
     clock: systemClock,
+    random: systemRandom,
     runner,
     keys,
     instance,

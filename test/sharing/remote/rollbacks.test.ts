@@ -138,6 +138,7 @@ describe('a reset', () => {
     const scene = new Scene();
     const { strategy, beforeReset } = await resetAndUse(scene, FIRST);
     scene.firstSlot.undoSince(beforeReset);
+    strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
 
     assert.equal(await used(strategy, FIRST), 0);
@@ -148,6 +149,7 @@ describe('a reset', () => {
     const scene = new Scene();
     const { strategy } = await resetAndUse(scene, FIRST);
     scene.firstSlot.delete(':marks:');
+    strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
 
     assert.equal(await used(strategy, FIRST), 30);
@@ -160,6 +162,7 @@ describe('a reset', () => {
     scene.hasShards = true;
     const { strategy, beforeReset } = await resetAndUse(scene, SECOND);
     scene.firstSlot.undoSince(beforeReset);
+    strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
 
     assert.equal(await used(strategy, SECOND), 30);
@@ -198,8 +201,9 @@ describe('a refund that waits for a node which has gone back in time', () => {
 describe('a mark that is redirected to another node', () => {
   it('is no rollback if that node has all writes', async () => {
     const scene = new Scene();
-    await scene.start();
+    const strategy = await scene.start();
     scene.firstServer = 'c';
+    strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
 
     assert.deepEqual(scene.warnings, []);
@@ -213,6 +217,7 @@ describe('a mark that is redirected to another node', () => {
     await scene.pass(SETTLED_MS);
     scene.firstSlot.undoSince(snapshotAt);
     scene.firstServer = 'c';
+    strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
 
     assert.equal(await used(strategy, FIRST), 10);
