@@ -64,6 +64,8 @@ export interface GatewayOptions {
   /** Default 50, as in production. */
   readonly timeoutMs?: number;
   readonly access?: RedisAccess;
+  /** The size of the fleet that the gateway believes in. Default 1. */
+  readonly instances?: number;
   readonly scripts?: Partial<CounterScripts> | undefined;
 }
 
@@ -84,7 +86,8 @@ export async function gatewayOn(
   const log = (fields: object, text: string): void =>
     void logs.push(`${text} ${JSON.stringify(fields)}`);
   const logger: Logger = { debug: () => {}, info: log, warn: log, error: log };
-  const common = { access, timeoutMs, clientName: 'test', clock: systemClock, logger };
+  const fleet = { random: systemRandom, liveInstances: () => options.instances ?? 1 };
+  const common = { access, timeoutMs, clientName: 'test', clock: systemClock, logger, fleet };
   const connection =
     'length' in where
       ? new RedisClusterConnection({ nodes: where, ...common })
@@ -98,7 +101,7 @@ export async function gatewayOn(
     timeoutMs,
     random: systemRandom,
     instance: 'test',
-    liveInstances: () => 1,
+    liveInstances: fleet.liveInstances,
     telemetry: {
       ...silentTelemetry,
       storeError: (kind) => void errors.set(kind, (errors.get(kind) ?? 0) + 1),

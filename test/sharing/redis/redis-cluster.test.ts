@@ -41,6 +41,18 @@ test('calls to one shard keep their order', async () => {
   await assertOrdered(gateway);
 });
 
+test('an idle instance of a large fleet reconnects to a node that it has lost', async () => {
+  const options = { timeoutMs: TIMEOUT_MS, instances: 1_000 };
+  await using gateway = await gatewayOn(cluster.addresses, options);
+  const reconnected = new Set<string>();
+  gateway.connection.onReconnect((node) => reconnected.add(node));
+  const [node] = cluster.nodes;
+  assert.ok(node !== undefined);
+
+  await node.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+  await eventually('it has reconnected', () => reconnected.size > 0);
+});
+
 test('explains that a node accepts no more clients', async () => {
   const [address] = cluster.addresses;
   assert.ok(address !== undefined);
