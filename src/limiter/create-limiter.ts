@@ -122,6 +122,7 @@ export class InstanceLimiter {
         runner: redis.runner,
         keys: redis.keys,
         heartbeat: redis.heartbeat,
+        fleet: { random, liveInstances: () => this.sharing.liveInstances },
       });
     this.tokens = jwt && new jwt.JwtVerifier(jwt.config, clock, logger);
 

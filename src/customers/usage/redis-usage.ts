@@ -6,6 +6,7 @@ import { ErrorLog } from '../../core/logger.ts';
 import { DAY_MS } from '../../core/units.ts';
 import type { Question } from '../../sharing/redis/heartbeat.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
+import { isLargeFleet } from '../../sharing/remote/recovery-timing.ts';
 import type { UsageOptions } from './usage-losses.ts';
 import { UsageLosses } from './usage-losses.ts';
 
@@ -27,6 +28,8 @@ interface PeriodUsage {
   unconfirmed: Batch[];
   /** The number of the last batch that Redis had in its latest reply. */
   stored: number;
+  /** While a large fleet repeats lost batches: the monotonic time of this process's next turn. */
+  repeatAt: number | undefined;
 }
 
 /** What is known about the completeness of usage. Times are Unix milliseconds. */
@@ -47,6 +50,8 @@ const MAX_KEYS = 200_000;
 const MAX_RECENT_ENTRIES = 50_000;
 /** A stopping process sends this many times, because a call may time out and none follows later. */
 const FINAL_ATTEMPTS = 3;
+/** With random pauses of up to this much per instance, a fleet makes 500 calls per second. */
+const REPEAT_PAUSE_MS_PER_INSTANCE = 4;
 
 /**
  * Counts units for invoices in Redis. Each process adds its own once a second, in numbered batches.
@@ -71,6 +76,7 @@ export class RedisUsage {
   #isBatchMissing = false;
   #timer: Timer | undefined;
   #sending: Promise<void> | undefined;
+  #isStopping = false;
 
   constructor(options: UsageOptions) {
     this.#options = options;
@@ -178,6 +184,7 @@ export class RedisUsage {
   async stop(): Promise<void> {
     if (this.#timer === undefined) return;
     this.#timer.cancel();
+    this.#isStopping = true;
     await this.#sending;
     for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt++) {
       await this.#send();
@@ -193,7 +200,8 @@ export class RedisUsage {
   #usageOf(name: string): PeriodUsage {
     let usage = this.#periods.get(name);
     if (usage === undefined) {
-      usage = { period: periodOf(name), added: new Map(), unconfirmed: [], stored: 0 };
+      const period = periodOf(name);
+      usage = { period, added: new Map(), unconfirmed: [], stored: 0, repeatAt: undefined };
       this.#periods.set(name, usage);
     }
     return usage;
@@ -218,16 +226,35 @@ export class RedisUsage {
   /** Sends all units of one period. Without units, it asks whether Redis still has all batches. */
   async #sendUsage(name: string, usage: PeriodUsage): Promise<void> {
     do {
+      if (this.#mustWait(usage)) return;
       if (usage.unconfirmed.length === 0 && usage.added.size > 0) this.#createBatch(name, usage);
       const stored = await this.#sendNextBatch(name, usage);
 
-      if (stored < usage.stored) {
+      const isLoss = stored < usage.stored;
+      if (isLoss) {
         this.#losses.add(name, 'Redis has lost units that it had confirmed');
         usage.unconfirmed = [...this.#recent].filter((batch) => batch.name === name);
       }
       usage.stored = stored;
       usage.unconfirmed = usage.unconfirmed.filter(({ number }) => number > stored);
+      if (isLoss || usage.repeatAt !== undefined) usage.repeatAt = this.#nextTurn(usage);
     } while (hasUnsentUnits(usage));
+  }
+
+  #mustWait({ repeatAt }: PeriodUsage): boolean {
+    if (repeatAt === undefined || this.#isStopping) return false;
+    return this.#options.clock.monotonic() < repeatAt;
+  }
+
+  /** Returns when to repeat further lost batches, or undefined if no pause is needed. */
+  #nextTurn({ unconfirmed }: PeriodUsage): number | undefined {
+    const { clock, fleet } = this.#options;
+    if (fleet === undefined || unconfirmed.length === 0) return undefined;
+    const instances = fleet.liveInstances();
+    if (!isLargeFleet(instances)) return undefined;
+
+    const pauseMs = fleet.random.below(instances * REPEAT_PAUSE_MS_PER_INSTANCE);
+    return clock.monotonic() + pauseMs;
   }
 
   /** Moves the keys for one call to Redis from the added units to a new batch. */
@@ -254,7 +281,7 @@ export class RedisUsage {
    */
   async #sendNextBatch(name: string, usage: PeriodUsage): Promise<number> {
     const { runner, keys, instance, clock } = this.#options;
-    const { number, entries } = usage.unconfirmed[0] ?? { number: usage.stored, entries: [] };
+    const { number, entries } = nextCall(usage);
     const now = Math.floor(clock.now());
     const lifetimeMs = Math.max(0, usage.period.end - now) + USAGE_LIFETIME_MS;
     const reply = await runner.run(
@@ -269,6 +296,23 @@ export class RedisUsage {
   #isOld({ start, end }: Period): boolean {
     return this.#options.clock.now() > end + (end - start);
   }
+}
+
+/**
+ * Adds up as many unconfirmed batches as fit into one call, because a process with little traffic
+ * has thousands of small batches to repeat after a loss. The call has the number of the last one.
+ */
+function nextCall({ unconfirmed, stored }: PeriodUsage): Omit<Batch, 'name'> {
+  const sums = new Map<string, number>();
+  let number = stored;
+  for (const batch of unconfirmed) {
+    const newKeys = batch.entries.filter(([key]) => !sums.has(key));
+    if (sums.size + newKeys.length > WRITE_PAGE) break;
+
+    for (const [key, units] of batch.entries) sums.set(key, (sums.get(key) ?? 0) + units);
+    number = batch.number;
+  }
+  return { number, entries: [...sums] };
 }
 
 function hasUnsentUnits({ added, unconfirmed }: PeriodUsage): boolean {

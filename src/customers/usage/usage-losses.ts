@@ -4,6 +4,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
 import type { QuestionCarrier, ScriptCall } from '../../sharing/redis/heartbeat.ts';
+import type { Fleet } from '../../sharing/redis/ioredis-client.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 
@@ -13,6 +14,8 @@ export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys'
   readonly telemetry: Pick<Telemetry, 'usageLost'>;
   /** While heartbeats look for losses, a process without new units makes no calls. */
   readonly heartbeat?: QuestionCarrier;
+  /** Lets the processes of a large fleet take turns in repeating lost batches. */
+  readonly fleet?: Fleet;
 };
 
 /** The reply of `usage_watch.lua`. */

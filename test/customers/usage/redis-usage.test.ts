@@ -174,3 +174,40 @@ test('a million invented keys neither fill the memory nor hide the usage of othe
   });
   assert.equal((await usage.read(TOTAL)).size, 200_000);
 });
+
+test('a large fleet repeats lost usage in turns, with one call for many small batches', async () => {
+  const processes = 20;
+  const batches = 30;
+  const clock = new VirtualClock(1_700_000_000_000);
+  const data = new RedisData(() => clock.now());
+  const writtenAt: number[] = [];
+  const runner: Pick<ScriptRunner, 'run'> = {
+    async run(script, keys, args) {
+      if (script.name === 'usage_add' && args.includes('key')) writtenAt.push(clock.monotonic());
+      return data.run(script, keys, args);
+    },
+  };
+  const common = { logger: silentLogger, telemetry: silentTelemetry, keys: redisKeys('team') };
+  const fleet = { random: seededRandom(1), liveInstances: () => 5_000 };
+  const usages = Array.from({ length: processes }, (_, index) => {
+    const options = { ...common, clock, runner: runner as ScriptRunner, instance: `p${index}` };
+    return new RedisUsage({ ...options, fleet });
+  });
+  const passSecond = async (): Promise<void> => {
+    await new Promise(setImmediate);
+    clock.advance(1_000);
+    await new Promise(setImmediate);
+  };
+
+  for (let batch = 0; batch < batches; batch++) {
+    for (const usage of usages) usage.add(TOTAL, 'key', 1);
+    await passSecond();
+  }
+  data.delete();
+  writtenAt.length = 0;
+  for (let second = 0; second < 25; second++) await passSecond();
+
+  assert.equal(writtenAt.length, processes);
+  assert.ok(new Set(writtenAt).size >= processes / 3, 'the calls are spread');
+  assert.equal((await usages[0]?.read(TOTAL))?.get('key'), processes * batches);
+});
