@@ -117,4 +117,25 @@ describe('an idle instance', () => {
     assert.ok(counters.length > 0);
     await eventually('the counters are restored', areRestored, PATIENCE);
   });
+
+  it('restores its counters on a replica that replaces a primary of a cluster', async () => {
+    await using cluster = await startRedisCluster();
+    await using app = await start({ cluster: cluster.nodes.map(({ url }) => url) });
+    await spend(app);
+    await untilOnlyHeartbeats(cluster.nodes.slice(0, 3));
+
+    const nodeOfHeartbeats = await cluster.primaryOf('{fleet}');
+    const primary = cluster.nodes.find((each) => each !== nodeOfHeartbeats) ?? assert.fail();
+    const replication = await primary.cli('INFO', 'replication');
+    const replica = cluster.nodes.find(({ port }) => replication.includes(`port=${port},`));
+    const counters = await keysIn(primary, '*:c:*');
+    assert.ok(replica !== undefined && counters.length > 0);
+
+    const countOnReplica = async () => (await keysIn(replica, '*:c:*')).length;
+    await primary.cli('FLUSHALL');
+    await eventually('the replica is empty', async () => (await countOnReplica()) === 0);
+    await primary.kill9();
+    const areRestored = async () => (await countOnReplica()) === counters.length;
+    await eventually('the counters are restored', areRestored, PATIENCE);
+  });
 });

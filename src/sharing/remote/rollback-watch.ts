@@ -61,12 +61,23 @@ export class RollbackWatch {
 
   /** Starts to mark the nodes that are used, if the store keeps marks. */
   start(): void {
-    const { clock, store, nodes } = this.#options;
+    const { clock, store } = this.#options;
     if (store.marks === undefined) return;
     store.marks.beforeWrite((node) => this.#beforeWrite(node));
     this.#timer = clock.every(TICK_MS, () => {
-      for (const node of nodes()) if (this.#isDue(node)) void this.check(node);
+      for (const node of this.#watchedNodes()) if (this.#isDue(node)) void this.check(node);
     });
+  }
+
+  /** Includes the successors of nodes, of which an idle process learns from no check. */
+  #watchedNodes(): ReadonlySet<string> {
+    const { store, nodes } = this.#options;
+    const watched = new Set(nodes());
+    for (const place of this.#marks.keys()) {
+      const node = store.marks?.nodeOf(place);
+      if (node !== undefined) watched.add(node);
+    }
+    return watched;
   }
 
   /** After a pause, a mark goes first, so that no reply of an outdated node lowers an account. */
