@@ -31,6 +31,11 @@ export interface Fallback {
   state: WindowedState | undefined;
   /** The `state` when the store last had all units. The difference is still to be sent. */
   sent: WindowedState | undefined;
+  /**
+   * When units last counted as sent without a reply, in monotonic milliseconds. The outage may
+   * last until the node has replied to something after this time.
+   */
+  unansweredAt: number | undefined;
 }
 
 /**

@@ -472,6 +472,7 @@ export class Accounts {
       fallback.state = decision.next;
       if (isLate) {
         fallback.sent = algorithm.decide(policy, fallback.sent, units, now, now).next;
+        fallback.unansweredAt = this.#clock.monotonic();
         account.state = algorithm.decide(policy, account.state, cost, now, now).next;
         account.learnedAt = now;
       }
@@ -495,7 +496,7 @@ export class Accounts {
     if (account.fallback === undefined) {
       const { state, policy } = account;
       const instances = Math.min(this.#instanceCount(), algorithmOf(policy).capacity(policy));
-      account.fallback = { instances, state, sent: state };
+      account.fallback = { instances, state, sent: state, unansweredAt: undefined };
       // Repair removes the fallback after the outage, so it must also find one without units.
       this.#addPending(account);
     }

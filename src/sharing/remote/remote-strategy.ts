@@ -154,6 +154,10 @@ export class RemoteStrategy implements Strategy {
       random,
       fleetSize,
       isUsable,
+      hasRepliedSince: (slot, time) => {
+        const node = this.#nodeOf(slot);
+        return node !== undefined && node.repliedAt >= time;
+      },
       timeIn,
       checkResets: options.checkResets ?? (async () => {}),
       checkRollback: (node) => this.#watch.check(node),

@@ -28,6 +28,8 @@ export interface RepairOptions extends TimedStore {
   readonly fleetSize: () => number;
   /** Returns whether the node of the slot is available. */
   readonly isUsable: (slot: number) => boolean;
+  /** Returns whether the node of the slot has replied to a check since a monotonic time. */
+  readonly hasRepliedSince: (slot: number, time: number) => boolean;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
   readonly timeIn: (slot: number) => number;
   /** Checks whether an operator has reset counters, and discards them from the accounts. */
@@ -413,10 +415,19 @@ export class Repair {
     // Until the recovery ends, the instance still decides by its fallback counters.
     if (this.isRecovering(batch.slot)) return;
     for (const account of batch.accounts) {
-      if (this.#needsRepair(account)) continue;
+      if (this.#needsRepair(account) || this.#isStillSilent(account)) continue;
       account.fallback = undefined;
       this.#options.accounts.markRepaired(account);
     }
+  }
+
+  /**
+   * Returns whether the node has not replied since units of the account timed out. A fallback that
+   * ended now would be followed by another in the same outage, with a new share.
+   */
+  #isStillSilent({ fallback, slot }: Account): boolean {
+    const unansweredAt = fallback?.unansweredAt;
+    return unansweredAt !== undefined && !this.#options.hasRepliedSince(slot, unansweredAt);
   }
 
   /** Resolves with whether the store has received the counters, and their units if `charges`. */
@@ -425,7 +436,9 @@ export class Repair {
     const sentBefore = accounts.map(({ fallback }) => fallback?.sent);
     // From now on, the store has these units, unless the operation fails.
     for (const { fallback } of accounts) {
-      if (charges && fallback !== undefined) fallback.sent = fallback.state;
+      if (!charges || fallback === undefined) continue;
+      fallback.sent = fallback.state;
+      fallback.unansweredAt = this.#options.clock.monotonic();
     }
 
     let reply: RestoreReply;
@@ -469,6 +482,7 @@ export class Repair {
       account.learnedAt = at;
       if (account.isLost) this.#options.telemetry.counterRestored();
       account.isLost = false;
+      if (account.fallback !== undefined) account.fallback.unansweredAt = undefined;
     }
   }
 }

@@ -100,6 +100,7 @@ export class StoreNode {
   #lastFailure = '';
   /** How far the clock of the node is ahead of the monotonic clock of this instance. */
   #aheadMs: number | undefined;
+  #repliedAt = Number.NEGATIVE_INFINITY;
 
   /** @param name the name of the node in logs */
   constructor(name: string, options: StoreNodeOptions) {
@@ -142,6 +143,11 @@ export class StoreNode {
   /** The state of the circuit breaker. Checks are only sent while it is closed. */
   get state(): CircuitState {
     return this.#circuit.state;
+  }
+
+  /** The monotonic time of the last reply to a check or a probe. */
+  get repliedAt(): number {
+    return this.#repliedAt;
   }
 
   /** The estimated time of the node in whole milliseconds, or undefined before its first reply. */
@@ -230,6 +236,7 @@ export class StoreNode {
       return;
     }
 
+    this.#repliedAt = clock.monotonic();
     const isInTime = this.#deadlines.remove(onTimeout);
     if (isInTime) this.#replied(batch, replies, sentAt, sentWall);
     else this.#repliedLate(batch, replies);
@@ -325,6 +332,7 @@ export class StoreNode {
 
     try {
       await replyInTime(this.#options, this.#options.store.probe(probeNumber));
+      this.#repliedAt = this.#options.clock.monotonic();
     } catch (error) {
       // A node that redirects has replied.
       if (error instanceof RedirectedError) return;
