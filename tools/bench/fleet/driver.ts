@@ -20,6 +20,8 @@ import type {
 
 /** Starts take at least this long, so that the timers of the instances do not fire together. */
 const START_SPREAD_MS = 1_000;
+/** Preparations overlap their round trips, but must not keep the process busy for a timeout. */
+const PARALLEL_TASKS = 8;
 const REQUESTS_PER_CUSTOMER_AND_SECOND = 5;
 const TRAFFIC_TICK_MS = 10;
 const LAG_RESOLUTION_MS = 10;
@@ -35,11 +37,27 @@ let stopCustomers = async (): Promise<void> => {};
 
 async function startInstances(): Promise<void> {
   const config = fleetConfig(settings);
-  while (instances.length < settings.instances) {
-    const pause = sleep(START_SPREAD_MS / settings.instances);
+  const delaysMs = Array.from({ length: settings.instances }, (_, n) => {
+    return (n * START_SPREAD_MS) / settings.instances;
+  });
+  const startedAt = performance.now();
+
+  await forEachInParallel(delaysMs, async (delayMs) => {
+    await sleep(Math.max(0, startedAt + delayMs - performance.now()));
     instances.push(await Instance.start(config));
-    await pause;
-  }
+  });
+}
+
+/** Runs `task` for all items, for {@link PARALLEL_TASKS} of them at a time. */
+async function forEachInParallel<Item>(
+  items: readonly Item[],
+  task: (item: Item) => Promise<unknown>,
+): Promise<void> {
+  const remaining = items.values();
+  const work = async (): Promise<void> => {
+    for (const item of remaining) await task(item);
+  };
+  await Promise.all(Array.from({ length: PARALLEL_TASKS }, work));
 }
 
 /** Lets each instance use all of its keys once, and then sends requests for random keys. */
@@ -48,9 +66,9 @@ async function startTraffic(): Promise<void> {
   const request = (instance: Instance, keyNumber: number): Promise<Answer> =>
     instance.request('traffic', `${instance.name}-${keyNumber}`);
 
-  for (const instance of instances) {
-    await Promise.all(Array.from({ length: keysPerInstance }, (_, n) => request(instance, n)));
-  }
+  await forEachInParallel(instances, (instance) =>
+    Promise.all(Array.from({ length: keysPerInstance }, (_, n) => request(instance, n))),
+  );
   sendInTurn(instances, requestsPerSecond, (instance) =>
     request(instance, systemRandom.below(keysPerInstance)),
   );
@@ -62,10 +80,9 @@ async function prepareCustomers(): Promise<void> {
     const rotated = [...instances.slice(first), ...instances.slice(0, first)];
     const history = n % 2 === 0 ? 'used-up' : 'half-used';
     const own = rotated.slice(0, INSTANCES_PER_CUSTOMER + 1);
-    const customer = new Customer(`customer-${process.pid}-${n}`, history, own);
-    await customer.prepare();
-    customers.push(customer);
+    customers.push(new Customer(`customer-${process.pid}-${n}`, history, own));
   }
+  await forEachInParallel(customers, (customer) => customer.prepare());
 }
 
 /** Lets each instance decide on a key of this node. Light traffic leaves some instances out. */
@@ -77,7 +94,7 @@ async function checkEveryInstance(node: string): Promise<void> {
     const answer = await instances[0]?.request('traffic', candidate);
     return answer?.node === node && candidate;
   });
-  for (const instance of instances) count(await instance.request('traffic', key));
+  await forEachInParallel(instances, (instance) => instance.request('traffic', key).then(count));
 }
 
 /**

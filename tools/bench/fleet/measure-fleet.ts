@@ -22,7 +22,7 @@ const CUSTOMERS = 60;
 const MIN_DRIVERS = 2;
 const MAX_INSTANCES_PER_DRIVER = 2_500;
 /** All drivers together may use this much heap, which keeps a run below 12 GB. */
-const HEAP_MEGABYTES = 8_192;
+const HEAP_MEGABYTES = 10_240;
 /** The longest wait until all instances know each other, and until they have recovered. */
 const PATIENCE_MS = 90_000;
 const POLL_MS = 500;
