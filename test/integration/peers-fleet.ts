@@ -33,6 +33,8 @@ export interface PeerFleetOptions {
   readonly moreOf?: (instance: number) => object;
   /** Each instance runs in its own network namespace. */
   readonly network?: Network;
+  /** Milliseconds to wait until an instance listens. Default 30,000. */
+  readonly readyWithin?: number;
 }
 
 export interface PeerInstance {
@@ -112,7 +114,7 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
     const launch = (): Promise<Gateway> =>
       startGateway({
         config,
-        readyWithin: 30_000,
+        readyWithin: options.readyWithin ?? 30_000,
         ...(place === undefined ? {} : { netns: place.netns }),
       });
     let gateway = await launch();
