@@ -54,6 +54,11 @@ export class AnnouncedPeers implements Candidates {
     return this.#addresses;
   }
 
+  /** There is no registration that could end. */
+  async renew(): Promise<boolean> {
+    return true;
+  }
+
   /** Records the announcement of a peer, which says whether it may lead. */
   set({ address, incarnation }: Peer, mayLead: boolean): void {
     const isCandidate = this.#incarnations.get(address) === incarnation;

@@ -80,7 +80,7 @@ export class ClaimRequests {
 }
 
 /** Classifies the error of a request, and throws it again if it is a bug. */
-function failureOf(error: unknown): NoResponse {
+export function failureOf(error: unknown): NoResponse {
   if (error instanceof UnsentRequestError) return { result: 'unsent' };
   if (error instanceof PeerError) return { result: error.refused ? 'stopped' : 'silent' };
   if (error instanceof WireError) return { result: 'silent' };

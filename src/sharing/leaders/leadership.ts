@@ -10,6 +10,7 @@ import type { ClaimOptions, ClaimOutcome } from './claim.ts';
 import { Claim } from './claim.ts';
 import { ClaimBackoff } from './claim-backoff.ts';
 import { ClaimRequests } from './claim-requests.ts';
+import { Confirmation } from './confirmation.ts';
 import { HandOver } from './hand-over.ts';
 import type { Ledger } from './ledger.ts';
 import type { Report } from './messages.ts';
@@ -80,6 +81,7 @@ export class Leadership {
   readonly #handOver: HandOver;
   readonly #replication: Replication;
   readonly #reachability: Reachability;
+  readonly #confirmation: Confirmation;
   readonly #backoff: ClaimBackoff;
   readonly #verifying = new Map<string, Promise<void>>();
   /** The partitions that this instance is taking from rivals. */
@@ -116,6 +118,7 @@ export class Leadership {
 
     this.#backoff = new ClaimBackoff(clock, random);
     this.#reachability = new Reachability(context, TICK_MS);
+    this.#confirmation = new Confirmation(context);
     this.#claimOptions = {
       ...context,
       requests: new ClaimRequests(context),
@@ -144,6 +147,7 @@ export class Leadership {
     this.#replication = new Replication({
       ...context,
       onNewBackup: () => this.#reports.changed(),
+      isConfirmed: (state) => this.#confirmation.isConfirmed(state),
       onCopyComplete: () => this.#claimAllWanted(),
       isCutOffFrom: (peer) => this.#reachability.isCutOffFrom(peer),
     });
@@ -198,7 +202,8 @@ export class Leadership {
   /** Whether this instance decides on the partition now. */
   leads(number: number): boolean {
     this.#checkInterruption();
-    return this.#context.partitions.at(number).state.name === 'leading';
+    const { state } = this.#context.partitions.at(number);
+    return state.name === 'leading' && this.#confirmation.isConfirmed(state);
   }
 
   /** Returns the instance to ask, which may be this instance, or `undefined` if none may decide. */
@@ -212,15 +217,19 @@ export class Leadership {
 
   /**
    * Claims a partition for a call, if it has no leader and that is up to this instance. Resolves at
-   * the end of the claim. Returns `undefined` if there is no claim to wait for.
+   * the end of the claim, or when this instance has been confirmed as the leader. Returns
+   * `undefined` if there is nothing to wait for.
    *
    * @param isAsked a peer has sent the call, perhaps because the leader has crashed
    */
   claim(number: number, isAsked = false): Promise<void> | undefined {
     const { self, partitions, ranking, candidates } = this.#context;
     const partition = partitions.at(number);
-    if (partition.state.name === 'claiming') return partition.state.ended;
-    if (partition.state.name === 'leading') return undefined;
+    const { state } = partition;
+    if (state.name === 'claiming') return state.ended;
+    if (state.name === 'leading') {
+      return this.#confirmation.isConfirmed(state) ? undefined : this.#confirmation.next(state);
+    }
 
     const leader = this.leaderOf(number);
     if (leader === self) {
@@ -264,6 +273,7 @@ export class Leadership {
 
     if (this.#tick % REACHABILITY_TICKS === 0) this.#withdrawIfUnreachable();
     this.#retryAfterChanges();
+    this.#confirmation.renew();
     this.#handOver.expire();
     this.#replication.distrustFormerCopies();
     this.#claimAllWanted();
@@ -417,7 +427,13 @@ export class Leadership {
     if (!isSuccess(outcome) || this.#interruptions !== interruptions) return;
 
     const termNumber = claim.term === undefined ? 1 : claim.term.number + 1;
-    partition.state = { name: 'leading', termNumber, backup: undefined, rivals: new Set() };
+    partition.state = {
+      name: 'leading',
+      termNumber,
+      confirmedAt: clock.monotonic(),
+      backup: undefined,
+      rivals: new Set(),
+    };
     partition.term = { number: termNumber, leader: self, backup: undefined };
     partition.leader = undefined;
     partition.copy = undefined;

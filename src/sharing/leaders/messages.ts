@@ -40,7 +40,7 @@ export interface Report {
   readonly hasTakenOver: boolean;
   readonly leading: readonly LedPartition[];
   readonly claiming: readonly number[];
-  /** The candidates whose reports do not reach the sender. */
+  /** The peers whose reports do not reach the sender. */
   readonly unheard: readonly string[];
 }
 
@@ -114,6 +114,8 @@ export type OfferResult = 'merged' | 'has-newer' | 'not-leader';
 /** The body of each kind of message. */
 export interface Messages {
   readonly report: Report;
+  /** Asks for a sign that the link to the receiver works in both directions. */
+  readonly ping: object;
   /** Asks for all partitions that the sender wants from the receiver at this moment. */
   readonly claim: { readonly wanted: readonly WantedPartition[] };
   /** Asks for the copies that the receiver has, because the leader has not handed over. */
@@ -129,6 +131,7 @@ export interface Messages {
 /** The response to each kind of message, if it is sent as a request. */
 export interface Responses {
   readonly report: Report;
+  readonly ping: 'pong';
   /** The answers are in the order of `wanted`. */
   readonly claim: readonly ClaimAnswer[];
   readonly copies: Page;
@@ -178,6 +181,7 @@ const claimAnswer = variants<ClaimAnswer>({
 
 const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
   report,
+  ping: object({}),
   claim: object({ wanted: list(wantedPartition) }),
   copies: object({ partition }),
   fetch: object({ partition, offset: count }),
@@ -188,6 +192,7 @@ const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
 
 const READ_RESPONSE: { readonly [K in keyof Messages]: Read<Responses[K]> } = {
   report,
+  ping: oneOf('pong'),
   claim: list(claimAnswer),
   copies: page,
   fetch: page,

@@ -26,6 +26,8 @@ export interface Claiming {
 export interface Leading {
   readonly name: 'leading';
   readonly termNumber: number;
+  /** When the backup or a majority was last known to be reachable, in monotonic milliseconds. */
+  confirmedAt: number;
   /** The peer that has all counters, and the sequence number of the next changes for it. */
   backup: { readonly address: string; nextSequence: number } | undefined;
   /** Peers that lead the partition, too, as after a network partition with `random-leaders`. */

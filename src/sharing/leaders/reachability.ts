@@ -37,7 +37,7 @@ export class Reachability {
     this.#tickMs = tickMs;
   }
 
-  /** The candidates whose messages did not arrive at the last {@link update}. */
+  /** The peers whose messages did not arrive at the last {@link update}. */
   get unheard(): readonly string[] {
     return this.#unheard;
   }
@@ -76,11 +76,14 @@ export class Reachability {
     for (const peer of this.#links.keys()) {
       if (!known.has(peer) && (states.get(peer) ?? 'gone') === 'gone') this.#links.delete(peer);
     }
-    const unheard: string[] = [];
     for (const peer of peers) {
-      const link = this.#links.get(peer) ?? { heardAt: now, unheardSince: undefined };
-      this.#links.set(peer, link);
-      if (now - link.heardAt >= this.#limitMs()) unheard.push(peer);
+      if (!this.#links.has(peer)) this.#links.set(peer, { heardAt: now, unheardSince: undefined });
+    }
+
+    // A peer that has withdrawn stays in this list, or it would take its links for repaired.
+    const unheard: string[] = [];
+    for (const [peer, { heardAt }] of this.#links) {
+      if (now - heardAt >= this.#limitMs()) unheard.push(peer);
     }
     this.#unheard = unheard;
 

@@ -66,6 +66,7 @@ export class RegisteredCandidates implements Candidates {
   /** Stops leading, and removes the registration, so that other instances can lead at once. */
   async stop(): Promise<void> {
     this.#timer?.cancel();
+    this.#timer = undefined;
     await this.#renewing;
     await this.#unregister();
   }
@@ -77,6 +78,12 @@ export class RegisteredCandidates implements Candidates {
     // If this fails, the registration expires.
     const left = store.leave(membership.self.address);
     await withDeadline(clock, TIMEOUT_MS, left, noReply).catch(() => {});
+  }
+
+  async renew(): Promise<boolean> {
+    const validBefore = this.#validUntil;
+    if (this.#timer !== undefined) await this.#renew();
+    return this.#validUntil > validBefore;
   }
 
   #renew(): Promise<void> {

@@ -11,6 +11,8 @@ export interface ReplicationOptions extends LeaderContext {
   readonly onCopyComplete: () => void;
   /** Whether messages between this instance and a peer are known to get lost. */
   readonly isCutOffFrom: (peer: string) => boolean;
+  /** Whether a leader is known not to be cut off. Otherwise it must not choose a new backup. */
+  readonly isConfirmed: (state: Leading) => boolean;
 }
 
 /**
@@ -86,7 +88,7 @@ export class Replication {
     for (const partition of this.#options.partitions.all) {
       const { number, state } = partition;
       if (state.name !== 'leading' || state.backup?.address === peer) continue;
-      if (this.#wantedBackup(number) !== peer) continue;
+      if (this.#wantedBackup(number) !== peer || !this.#options.isConfirmed(state)) continue;
 
       const hasResponded = await this.#copy(partition, state, peer);
       if (!hasResponded) break;

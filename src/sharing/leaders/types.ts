@@ -39,6 +39,8 @@ export interface Candidates {
   readonly mustAnswer: boolean;
   /** Is set while peers cannot reach this instance, which is then no candidate. */
   isWithdrawn: boolean;
+  /** Renews the registration of this instance now, and resolves with whether that has worked. */
+  renew(): Promise<boolean>;
 }
 
 /** The kinds of messages between leaders. */
@@ -46,6 +48,7 @@ export type Kind =
   | 'call'
   | 'reset'
   | 'report'
+  | 'ping'
   | 'claim'
   | 'copies'
   | 'fetch'

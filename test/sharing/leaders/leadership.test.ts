@@ -325,7 +325,13 @@ describe('a leader', () => {
 
 it('without etcd, instances do not claim partitions that they may not hold', async () => {
   const fleet = new LeaderFleet(3);
-  const etcd = { addresses: fleet.addresses, mayLead: true, mustAnswer: true, isWithdrawn: false };
+  const etcd = {
+    addresses: fleet.addresses,
+    mayLead: true,
+    mustAnswer: true,
+    isWithdrawn: false,
+    renew: async () => true,
+  };
   fleet.candidates = etcd;
   await fleet.start(...fleet.instances);
   assert.deepEqual(await fleet.check(COUNTERS, LIMIT), USED);

@@ -30,6 +30,8 @@ const CLAIMS_PER_INSTANCE = 100;
 const REPLACEMENT_MS = 15_000;
 /** The published 100 ms until a leader copies a charge, and the time in the network. */
 const UNCOPIED_MS = 105;
+/** The published time for which a leader that is cut off still decides. */
+const CONFIRMED_MS = 400;
 /** Without a failure, `onFailure` may decide for this long after instances have started. */
 const STARTING_MS = 3_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -203,10 +205,11 @@ function losesCopies({ failures }: Setting): boolean {
   return failures.some((failure) => failure.do === 'isolate' && failure.all.length > 1);
 }
 
-/** Whether the leader may have become unreachable for the copy just after it charged a request. */
+/** Whether the leader may have become unreachable for the copy about when it charged a request. */
 function mayBeLost({ sentAt, decidedAt }: PlayedRequest, { failures }: Setting): boolean {
   return failures.some(
-    ({ at, do: kind }) => kind !== 'slow' && sentAt <= at && decidedAt > at - UNCOPIED_MS,
+    ({ at, do: kind }) =>
+      kind !== 'slow' && sentAt <= at + CONFIRMED_MS && decidedAt > at - UNCOPIED_MS,
   );
 }
 

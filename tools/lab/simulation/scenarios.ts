@@ -3,7 +3,7 @@ import { checkFleet } from './check-fleet.ts';
 import { checkHistory } from './check-history.ts';
 import { checkQuota } from './check-quota.ts';
 import { checkData, drawData } from './data-scenario.ts';
-import { drawFleet } from './draw-fleet.ts';
+import { drawFleet, drawPartition } from './draw-fleet.ts';
 import type { DrawOptions } from './draw-history.ts';
 import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
@@ -38,4 +38,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'data', draw: drawData, check: checkData },
   { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
   { name: 'fleets', draw: drawFleet, check: checkFleet },
+  { name: 'partitions', draw: drawPartition, check: checkFleet },
 ];
