@@ -185,6 +185,41 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     original: 'if (wasNotExecuted(error)) {',
     replacement: 'if (false) {',
   },
+  {
+    name: 'share-of-visible-peers',
+    effect: 'an instance that is cut off from its peers allows the whole limit',
+    file: 'src/sharing/peers/host-leaders.ts',
+    original: 'Math.max(peers.fleetSize, candidates?.addresses.length ?? 0)',
+    replacement: 'peers.instances',
+  },
+  {
+    name: 'missing-counters-ignored',
+    effect: 'customers get a new quota if their leader and its backup are cut off',
+    file: 'src/sharing/leaders/claim.ts',
+    original: 'if (this.#areCountersMissing())',
+    replacement: 'if (false)',
+  },
+  {
+    name: 'unreachable-leader-stays',
+    effect: 'an instance that peers cannot reach keeps its partitions',
+    file: 'src/sharing/leaders/leadership.ts',
+    original: 'this.#withdrawIfUnreachable();',
+    replacement: 'void 0;',
+  },
+  {
+    name: 'unconfirmed-leader-decides',
+    effect: 'a leader that is cut off allows units that its successor allows again',
+    file: 'src/sharing/leaders/confirmation.ts',
+    original: 'clock.monotonic() - confirmedAt < CONFIRMED_MS',
+    replacement: 'true',
+  },
+  {
+    name: 'hand-over-drops-counters',
+    effect: 'the last charges are lost when a partition moves to a new instance',
+    file: 'src/sharing/leaders/claim.ts',
+    original: 'ledger.merge(partition, page.counters, replacesCopies);',
+    replacement: '',
+  },
 ];
 
 /**
