@@ -296,8 +296,12 @@ export class Claim {
     const partition = this.#partition;
     const term = this.#term;
     const hasCurrentCopy = partition.hasCopyFrom(term?.leader) && partition.createdAt !== 0;
+    // A leader that could not reach this instance may have chosen another backup in the same term.
+    const namedTerms = [term, ...Array.from(this.#free.values(), (free) => free.term)];
+    const isBackup = (peer: string): boolean =>
+      namedTerms.some((named) => named?.backup === peer && named.number === term?.number);
     const isUseful = (peer: string): boolean =>
-      !hasCurrentCopy || peer === term?.leader || peer === term?.backup;
+      !hasCurrentCopy || peer === term?.leader || isBackup(peer);
 
     const sources = [...this.#free].filter(([peer]) => isUseful(peer));
     const fetched = await Promise.all(sources.map(([peer, free]) => this.#fetchCopy(peer, free)));

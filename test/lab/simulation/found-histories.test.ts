@@ -1,7 +1,9 @@
 /** Histories that random seeds have found, as plain data that does not depend on the drawing. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { checkFleet } from '../../../tools/lab/simulation/check-fleet.ts';
 import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
+import { drawPartition } from '../../../tools/lab/simulation/draw-fleet.ts';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
 import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
@@ -121,6 +123,17 @@ describe('a check for a permit that times out in a short network partition', () 
 
     assert.equal(played.requests[0]?.fallbacks.size, 1);
     assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
+describe('a leader whose link to its backup breaks, and which chooses another backup', () => {
+  it('is followed by a leader that has the counts of the new backup', async () => {
+    const history = drawPartition(1052);
+    assert.ok(history);
+    const failures = history.events.filter((event) => event.do === 'one-way partition');
+    assert.equal(failures.length, 2, 'the seed still draws a link that breaks in both directions');
+
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
   });
 });
 
