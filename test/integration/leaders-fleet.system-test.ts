@@ -59,6 +59,10 @@ async function statusOf({ gateway }: PeerInstance, { sharing, key }: Client): Pr
   return (await request({ port: gateway.port, path: `/${sharing}`, headers })).status;
 }
 
+function statusesOf(instance: PeerInstance, clients: readonly Client[]): Promise<number[]> {
+  return Promise.all(clients.map((client) => statusOf(instance, client)));
+}
+
 /** Returns how many partitions each instance leads by its own metric, if it leads any. */
 async function partitionsByAddress({ instances }: PeerFleet, sharing: string) {
   const pattern = new RegExp(`^sluice_leader_partitions\\{sharing="${sharing}"\\}`);
@@ -92,6 +96,19 @@ async function untilEachPartitionHasOneLeader(fleet: PeerFleet): Promise<void> {
   }
 }
 
+/** Waits until the instance has denied each client. Fails if it allows a request. */
+async function assertThrottled(instance: PeerInstance, clients: readonly Client[]): Promise<void> {
+  const allowed: Client[] = [];
+  const areAllDecided = async (): Promise<boolean> => {
+    const statuses = await statusesOf(instance, clients);
+    allowed.push(...clients.filter((_, i) => statuses[i] === 200));
+    // While a partition moves, `onFailure: deny` answers with 503.
+    return statuses.every((status) => status === 429);
+  };
+  await eventually('all keys are throttled', areAllDecided, { within: PATIENCE_MS, every: 200 });
+  assert.deepEqual(allowed, []);
+}
+
 describe('16 instances with leaders', { concurrency: false, timeout: 600_000 }, () => {
   it('that start together have one leader for each partition, and keep the limit', async () => {
     await using etcd = await startEtcd();
@@ -103,5 +120,30 @@ describe('16 instances with leaders', { concurrency: false, timeout: 600_000 }, 
       const allowed = statuses.filter((status) => status === 200);
       assert.equal(allowed.length, QUOTA, `${client.sharing}: ${statuses}`);
     }
+  });
+
+  it('never allow keys without quota while they grow from 4', async () => {
+    await using etcd = await startEtcd();
+    await using fleet = await startFleet(SMALL, etcd.endpoint);
+    await fleet.together();
+
+    // Instances cache denials, so only clients that they have not seen reach the leaders.
+    const during = clientsNamed('during', 32);
+    const after = clientsNamed('after', 32);
+    const [first] = fleet.instances;
+    assert.ok(first);
+    for (const client of [...during, ...after]) {
+      await eventually('the quota is used up', async () => (await statusOf(first, client)) === 429);
+    }
+
+    const joining = Array.from({ length: LARGE - SMALL }, async () => {
+      await assertThrottled(await fleet.add(), during);
+    });
+    // All processes must belong to the fleet before a failure disposes of it.
+    await Promise.allSettled(joining);
+    await Promise.all(joining);
+
+    await untilEachPartitionHasOneLeader(fleet);
+    for (const instance of fleet.instances) await assertThrottled(instance, after);
   });
 });

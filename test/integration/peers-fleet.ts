@@ -49,6 +49,8 @@ export interface PeerFleet extends AsyncDisposable {
   readonly instances: readonly PeerInstance[];
   /** The peer list that all instances watch. */
   readonly list: string;
+  /** Starts one more instance, and adds it to `instances` when it listens. */
+  add(): Promise<PeerInstance>;
   /** Waits until each of `of` sees all others of them, and no peer is unreachable. */
   together(of?: readonly PeerInstance[]): Promise<void>;
 }
@@ -132,6 +134,12 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
   return {
     instances,
     list,
+    add: async () => {
+      ports.push(await freePort(), await freePort(), await freePort());
+      const instance = await start(ports.length / 3 - 1);
+      instances.push(instance);
+      return instance;
+    },
     together: async (of = instances) => {
       for (const instance of of) {
         await eventually(
