@@ -111,11 +111,10 @@ export class Repair {
     this.#timer = options.clock.every(SEND_INTERVAL_MS, () => void this.send());
   }
 
-  /** Sends what the store does not have yet, and stops. */
+  /** Sends what the store does not have yet, without waiting for a turn or a phase, and stops. */
   close(): Promise<void> {
     this.#isClosed = true;
     this.#timer.cancel();
-    for (const participation of this.#recoveries.values()) participation.isWaiting = false;
     return this.send();
   }
 
@@ -312,7 +311,8 @@ export class Repair {
 
   /** Returns whether the node of the slot is available, and it is the turn of this instance. */
   #isOpen(slot: number): boolean {
-    return this.#options.isUsable(slot) && this.#participationIn(slot)?.isWaiting !== true;
+    if (!this.#options.isUsable(slot)) return false;
+    return this.#isClosed || this.#participationIn(slot)?.isWaiting !== true;
   }
 
   /**
@@ -320,7 +320,8 @@ export class Repair {
    * have units to charge would be sent every second without any effect.
    */
   #isDue(account: Account): boolean {
-    return this.isRefilling(account.slot) ? account.isLost : this.#needsRepair(account);
+    const onlyRestores = !this.#isClosed && this.isRefilling(account.slot);
+    return onlyRestores ? account.isLost : this.#needsRepair(account);
   }
 
   /**
@@ -407,7 +408,8 @@ export class Repair {
       (account) => this.#isDue(account) || (needsReply && account.fallback !== undefined),
     );
     if (unsent.length > 0) {
-      const isReceived = await this.#restore(unsent, phase !== 'restoring');
+      const charges = this.#isClosed || phase !== 'restoring';
+      const isReceived = await this.#restore(unsent, charges);
       if (!isReceived) return false;
     }
 

@@ -221,6 +221,26 @@ describe('a large fleet whose node restarts empty', () => {
     assert.ok(reservations.every(({ allowed, failure }) => !allowed && failure === undefined));
   });
 
+  it('gets the units of instances that stop while the fleet restores', async () => {
+    const fleet = await Fleet.start();
+    const limit = 10 * INSTANCES;
+    const own = (index: number): Check => quota(`own-${index}-key`, limit);
+    await fleet.request(own);
+    fleet.crash();
+    await fleet.request(own);
+    fleet.restart();
+    await fleet.pass(reconnectedWithinMs(INSTANCES));
+
+    const closed = fleet.instances.splice(0).map((instance) => instance.close());
+    await fleet.pass(2 * STEP_MS);
+    await Promise.all(closed);
+
+    const observer = await fleet.add(1);
+    for (let index = 0; index < INSTANCES; index++) {
+      assert.equal((await observer.peek(own(index))).remaining, limit - 2);
+    }
+  });
+
   it('lets the other node decide all the time', async () => {
     const fleet = await Fleet.start();
     fleet.failing.delete();
