@@ -186,13 +186,13 @@ export class Heartbeat {
 
     if (!isFirstReply && reply.lastReset > knownReset) {
       const names = reply.resetCounters;
-      const mayHaveMissedNames = wasForgotten || silentMs >= RESETS_MS;
+      const mayHaveMissedNames = silentMs >= RESETS_MS;
       // Older versions announce a reset without a name.
       const isNamed = names.length > 0 && !names.includes(ALL_COUNTERS);
       onReset(isNamed && !mayHaveMissedNames ? names : undefined);
-    } else if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) {
-      onLoss();
     }
+    // The resets come first, so that their counters are not restored.
+    if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) onLoss();
 
     const isReported = reply.lastRollback > 0 && reply.lastRollback !== this.#lastRollback;
     this.#lastRollback = reply.lastRollback;

@@ -75,8 +75,8 @@ export class Resets {
       .map(([counter, markedAt]) => ({ counter, markedAt, known: this.#unitsSinceReset(counter) }));
     if (lost.length === 0) return;
 
-    // An instance that learns of a reset as it reconnects discards all counters that it knows, so
-    // the instances restore them first.
+    // An instance that learns of a reset after a long outage discards all counters that it knows,
+    // so the instances restore them first.
     const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, recoveryMs(fleetSize()))]);
     // A mark that is missing altogether may have been evicted, or the node was refilled long ago.
     const hasGoneBack = isCertain && (since > 0 || wasEmpty);

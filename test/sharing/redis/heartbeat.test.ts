@@ -98,14 +98,20 @@ describe('resets by operators', () => {
     await beat([1, 86_401_000, 0]);
     await beat([1, 86_402_000, 0, ['d', '']]);
     // This instance was disconnected, for longer than Redis keeps the names.
-    await beat([1, 86_403_000, 1, ['e']]);
     await beat(undefined);
     clock.advance(60_000);
     await beat([1, 86_404_000, 0, ['f']]);
-    assert.deepEqual(resets, [undefined, undefined, undefined, undefined]);
+    assert.deepEqual(resets, [undefined, undefined, undefined]);
     assert.equal(losses(), 0);
     await beat([1, 500, 0]);
     assert.equal(losses(), 1, 'a lower time means that Redis has lost its data');
+  });
+
+  it('leave the other counters to be restored after a loss of data', async () => {
+    const { beat, resets, losses } = await start(1, [1, 0, 1]);
+    await beat([1, 1_000, 1, ['a']]);
+    assert.deepEqual(resets, [['a']]);
+    assert.equal(losses(), 1);
   });
 });
 
