@@ -97,8 +97,8 @@ export class RedisUsage {
 
   #needsCall(): boolean {
     if (this.#options.heartbeat?.isRunning !== true) return true;
-    const hasNews = this.#losses.hasUnsaved || this.#periods.values().some(hasUnsentUnits);
-    return hasNews || this.#isBatchMissing;
+    if (this.#losses.hasUnsaved || this.#isBatchMissing) return true;
+    return this.#periods.values().some((usage) => hasUnsentUnits(usage) && !this.#mustWait(usage));
   }
 
   /** Lets a heartbeat look for losses, and for the last batch of this process in each period. */

@@ -211,3 +211,43 @@ test('a large fleet repeats lost usage in turns, with one call for many small ba
   assert.ok(new Set(writtenAt).size >= processes / 3, 'the calls are spread');
   assert.equal((await usages[0]?.read(TOTAL))?.get('key'), processes * batches);
 });
+
+test('a process makes no calls while it waits for its turn to repeat lost usage', async () => {
+  const clock = new VirtualClock(1_700_000_000_000);
+  const data = new RedisData(() => clock.now());
+  const calls: string[] = [];
+  const runner: Pick<ScriptRunner, 'run'> = {
+    async run(script, keys, args) {
+      calls.push(script.name);
+      return data.run(script, keys, args);
+    },
+  };
+  const usage = new RedisUsage({
+    clock,
+    runner: runner as ScriptRunner,
+    logger: silentLogger,
+    telemetry: silentTelemetry,
+    keys: redisKeys('team'),
+    instance: 'a',
+    heartbeat: { isRunning: true, live: 10_000, carry: () => {} },
+    fleet: { random: { ...seededRandom(1), below: (max) => max - 1 }, liveInstances: () => 10_000 },
+  });
+  const pass = async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second++) {
+      clock.advance(1_000);
+      await new Promise(setImmediate);
+    }
+  };
+
+  usage.add(TOTAL, 'key', 1);
+  await pass(2);
+  data.delete();
+  usage.add(TOTAL, 'key', 1);
+  await pass(5);
+  calls.length = 0;
+  await pass(30);
+  assert.deepEqual(calls, []);
+
+  await pass(10);
+  assert.equal((await usage.read(TOTAL)).get('key'), 2);
+});
