@@ -181,7 +181,7 @@ export class RemoteStrategy implements Strategy {
       accounts: this.#accounts,
       watch: this.#watch,
       fleetSize,
-      isEmpty: (node) => this.#repair.isEmpty(node),
+      startRecoveryIfEmpty: (node) => this.#repair.startRecoveryIfEmpty(node),
       timeIn,
     });
 
@@ -494,7 +494,7 @@ export class RemoteStrategy implements Strategy {
 
   async #recoverIfEmpty(node: string): Promise<void> {
     await this.#watch.check(node);
-    if (await this.#repair.isEmpty(node)) this.#recover(node);
+    if (await this.#repair.startRecoveryIfEmpty(node)) this.#recover(node);
   }
 
   /** Asks all nodes whether they have gone back in time, and restores their counters if so. */

@@ -64,11 +64,20 @@ const MARKS_PER_TURN = 5_000;
  */
 type RecoveryPhase = 'restoring' | 'charging';
 
+/** Why an instance sends nothing to a node that is available. */
+type Pause =
+  /** In a large fleet, the node has not replied yet with the times of the recovery. */
+  | 'joining'
+  /** The node accepts connections, but rejects calls, as while it loads its data. */
+  | 'rejected'
+  /** In a large fleet, the random moment of this instance has not come yet. */
+  | 'awaiting-turn';
+
 /** The part of this instance in the recovery of one node. */
 interface Participation {
   phase: RecoveryPhase;
-  /** Whether the instance sends nothing, because its turn in a large fleet has not come yet. */
-  isWaiting: boolean;
+  /** It is undefined while the instance may send. */
+  pause: Pause | undefined;
   /** What the node has replied. It is undefined while the instance is joining. */
   recovery: Recovery | undefined;
 }
@@ -123,13 +132,16 @@ export class Repair {
     return this.#participationIn(slot) !== undefined;
   }
 
-  /** Returns whether a large fleet is still restoring the lost counters of the slot's node. */
+  /**
+   * Returns whether a large fleet is still restoring the lost counters of the slot's node, or the
+   * node has yet to tell whether it is empty.
+   */
   isRefilling(slot: number): boolean {
     const participation = this.#participationIn(slot);
     if (participation === undefined) return false;
 
-    const { phase, isWaiting, recovery } = participation;
-    if (recovery === undefined) return isWaiting;
+    const { phase, pause, recovery } = participation;
+    if (recovery === undefined) return pause !== undefined;
     return phase === 'restoring' && isLongLoss(recovery);
   }
 
@@ -153,8 +165,8 @@ export class Repair {
 
   /** Replaces an earlier participation, which then ends without any further effect. */
   async #participate(node: string, phase: RecoveryPhase): Promise<void> {
-    const isWaiting = isLargeFleet(this.#options.fleetSize());
-    const participation: Participation = { phase, isWaiting, recovery: undefined };
+    const pause = isLargeFleet(this.#options.fleetSize()) ? 'joining' : undefined;
+    const participation: Participation = { phase, pause, recovery: undefined };
     this.#recoveries.set(node, participation);
 
     const recovery = await this.#join(node, participation);
@@ -179,15 +191,15 @@ export class Repair {
     const restoreDelayMs = this.#randomDelay(restoringMs - RESTORE_MS);
     const chargeDelayMs = this.#randomDelay(chargingMs - CHARGE_MS);
 
-    participation.isWaiting = restoreDelayMs > 0;
+    participation.pause = restoreDelayMs > 0 ? 'awaiting-turn' : undefined;
     if (isLoss) {
       participation.phase = 'restoring';
       // The owner drops its waiting corrections, because the restored counters contain them.
       onLoss(node);
       void this.#restoreAll(node, Number.NEGATIVE_INFINITY);
     }
-    if (participation.isWaiting) await sleep(clock, restoreDelayMs);
-    participation.isWaiting = false;
+    if (restoreDelayMs > 0) await sleep(clock, restoreDelayMs);
+    participation.pause = undefined;
     void this.send();
     await sleep(clock, restoringMs - restoreDelayMs + chargeDelayMs);
 
@@ -229,8 +241,11 @@ export class Repair {
     if (recovery !== undefined && isLongLoss(recovery)) void this.recover(node);
   }
 
-  /** Resolves with whether a node has just lost all its data. Starts no other recovery. */
-  async isEmpty(node: string): Promise<boolean> {
+  /**
+   * Starts the recovery on a node that has lost all its data, but no other recovery. Resolves with
+   * whether the node is recovering from such a loss. The instance does not take part yet.
+   */
+  async startRecoveryIfEmpty(node: string): Promise<boolean> {
     const recovery = await this.#ask(node, recoveryMs(this.#options.fleetSize()), false);
     return recovery?.isLoss === true && recovery.leftMs > 0;
   }
@@ -253,7 +268,7 @@ export class Repair {
         return await this.#request(node, recoveryMs(instances), this.hasPending(node));
       } catch (error) {
         if (isRejection(error)) {
-          participation.isWaiting = true;
+          participation.pause = 'rejected';
           await sleep(clock, retryPauseMs(MAX_JOIN_PAUSE_MS, instances, random));
         } else {
           attemptsLeft -= 1;
@@ -312,7 +327,7 @@ export class Repair {
   /** Returns whether the node of the slot is available, and it is the turn of this instance. */
   #isOpen(slot: number): boolean {
     if (!this.#options.isUsable(slot)) return false;
-    return this.#isClosed || this.#participationIn(slot)?.isWaiting !== true;
+    return this.#isClosed || this.#participationIn(slot)?.pause === undefined;
   }
 
   /**

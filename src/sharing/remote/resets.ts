@@ -18,8 +18,8 @@ export interface ResetsOptions extends TimedStore {
   readonly watch: RollbackWatch;
   /** Returns the number of instances that return to a node after its outage. */
   readonly fleetSize: () => number;
-  /** Resolves with whether the node has just lost all its data. */
-  readonly isEmpty: (node: string) => Promise<boolean>;
+  /** Starts the recovery of a node that has just lost all its data, and resolves with true then. */
+  readonly startRecoveryIfEmpty: (node: string) => Promise<boolean>;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
   readonly timeIn: (slot: number) => number;
 }
@@ -68,7 +68,7 @@ export class Resets {
    * soon as the rollback is known.
    */
   async repeatAfter({ node, since, until, isCertain }: Rollback): Promise<void> {
-    const { clock, store, isEmpty, fleetSize } = this.#options;
+    const { clock, store, startRecoveryIfEmpty, fleetSize } = this.#options;
     const lostFrom = Math.max(since, until - REMEMBERED_MS);
     const lost = [...this.#markBefore]
       .filter(([counter, markedAt]) => markedAt >= lostFrom && this.#nodeOf(counter) === node)
@@ -77,7 +77,10 @@ export class Resets {
 
     // An instance that learns of a reset after a long outage discards all counters that it knows,
     // so the instances restore them first.
-    const [wasEmpty] = await Promise.all([isEmpty(node), sleep(clock, recoveryMs(fleetSize()))]);
+    const [wasEmpty] = await Promise.all([
+      startRecoveryIfEmpty(node),
+      sleep(clock, recoveryMs(fleetSize())),
+    ]);
     // A mark that is missing altogether may have been evicted, or the node was refilled long ago.
     const hasGoneBack = isCertain && (since > 0 || wasEmpty);
     const isLossProven = hasGoneBack && store.marks?.coversAllCounters() === true;

@@ -150,7 +150,8 @@ export class RollbackWatch {
 
     // In a large fleet, a node can fail and be replaced between two marks.
     const hadUnmarkedWrites = this.#unmarked.delete(previousNode);
-    return !hadUnmarkedWrites || this.#intervalMs() === TICK_MS;
+    const marksAtEveryTick = this.#intervalMs() === TICK_MS;
+    return !hadUnmarkedWrites || marksAtEveryTick;
   }
 
   #replied(node: string, place: number, confirmed: Mark, { foundAt, mark }: MarkReply): void {
