@@ -416,12 +416,7 @@ export class Repair {
     const phase = this.#participationIn(batch.slot)?.phase;
     for (const account of batch.accounts) accounts.refresh(account);
 
-    // The circuit of a leader can be closed although it is unreachable. Only its reply may end a
-    // fallback, because the next fallback would begin with a new share.
-    const needsReply = this.#options.store.section === 'peers';
-    const unsent = batch.accounts.filter(
-      (account) => this.#isDue(account) || (needsReply && account.fallback !== undefined),
-    );
+    const unsent = batch.accounts.filter((account) => this.#isDue(account));
     if (unsent.length > 0) {
       const charges = this.#isClosed || phase !== 'restoring';
       const isReceived = await this.#restore(unsent, charges);
