@@ -223,6 +223,9 @@ export class TcpConnection {
       if (rejection !== undefined) this.#rejectPeer(rejection);
     });
 
+    // Newer messages may precede older requests, because the peer's `ReplayGuard` has separate
+    // windows for messages and requests. A request is sent again with its original sequence number,
+    // which the guard accepts only once, so the same process never runs it twice.
     this.#enter('open');
     this.#flush();
     this.#requests.connected(stream);

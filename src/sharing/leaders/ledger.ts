@@ -41,8 +41,8 @@ interface Partition {
   readonly counters: Set<StoredCounter>;
   /** The counters that have changed since {@link Ledger.takeChanged}. */
   changed: Set<StoredCounter>;
-  /** Increases whenever this instance releases the partition. */
-  term: number;
+  /** Increases whenever this instance releases the partition. Peers never see it. */
+  epoch: number;
 }
 
 interface StoredCounter extends CounterEntry {
@@ -50,10 +50,10 @@ interface StoredCounter extends CounterEntry {
   readonly partition: Partition;
   policy: Policy;
   state: CounterState;
-  /** The term of this instance's last decision. A counter of an earlier term is only a copy. */
-  decidedInTerm: number;
-  /** The term in which this instance has last reset the counter, or refunded units. */
-  loweredInTerm: number;
+  /** The epoch of this instance's last decision. A counter of an earlier epoch is only a copy. */
+  decidedInEpoch: number;
+  /** The epoch in which this instance has last reset the counter, or refunded units. */
+  loweredInEpoch: number;
 }
 
 const NEVER_DECIDED = -1;
@@ -89,7 +89,7 @@ export class Ledger {
     this.#partitions = Array.from({ length: PARTITIONS }, () => ({
       counters: new Set(),
       changed: new Set(),
-      term: 0,
+      epoch: 0,
     }));
 
     const onEvict = (stored: StoredCounter): void => {
@@ -200,7 +200,7 @@ export class Ledger {
     const { expiresAt } = stored;
     this.#store(counter, policy, algorithmOf(policy).refund(policy, state, units, chargedAt), now);
     stored.expiresAt = expiresAt;
-    stored.loweredInTerm = stored.partition.term;
+    stored.loweredInEpoch = stored.partition.epoch;
   }
 
   /**
@@ -262,7 +262,7 @@ export class Ledger {
     // A token bucket that is full under its last policy would lack units under a higher burst.
     const hadUnits = this.peek(stored).present;
     this.#store(counter, stored.policy, undefined, now);
-    stored.loweredInTerm = stored.partition.term;
+    stored.loweredInEpoch = stored.partition.epoch;
     return hadUnits;
   }
 
@@ -320,10 +320,12 @@ export class Ledger {
    */
   mergeUnlessLowered(partitionNumber: number, counters: readonly SavedCounter[]): void {
     const now = this.#clock.now();
-    const { term } = this.#partition(partitionNumber);
+    const { epoch } = this.#partition(partitionNumber);
     const unlowered = counters.filter((saved) => {
       const { counter, policy } = readCounter(saved);
-      return policy.algorithm !== 'concurrency' && this.#find(counter, now)?.loweredInTerm !== term;
+      return (
+        policy.algorithm !== 'concurrency' && this.#find(counter, now)?.loweredInEpoch !== epoch
+      );
     });
     this.merge(partitionNumber, unlowered, false);
   }
@@ -331,7 +333,7 @@ export class Ledger {
   /** Turns the counters of a partition into copies, because another instance leads it now. */
   release(partitionNumber: number): void {
     const partition = this.#partition(partitionNumber);
-    partition.term += 1;
+    partition.epoch += 1;
     partition.changed = new Set();
   }
 
@@ -349,7 +351,7 @@ export class Ledger {
   /** Stores what this instance has decided. */
   #store(counter: string, policy: Policy, state: CounterState, now: number): void {
     const stored = this.#put(counter, policy, state, now);
-    stored.decidedInTerm = stored.partition.term;
+    stored.decidedInEpoch = stored.partition.epoch;
   }
 
   /** Stores a state, whoever has decided it. */
@@ -364,8 +366,8 @@ export class Ledger {
         partition: this.#partition(partitionOf(counter)),
         policy,
         state,
-        decidedInTerm: NEVER_DECIDED,
-        loweredInTerm: NEVER_DECIDED,
+        decidedInEpoch: NEVER_DECIDED,
+        loweredInEpoch: NEVER_DECIDED,
         expiresAt,
         used: false,
         pinned: false,
@@ -385,8 +387,8 @@ export class Ledger {
   }
 }
 
-function isDecidedHere({ decidedInTerm, partition }: StoredCounter): boolean {
-  return decidedInTerm === partition.term;
+function isDecidedHere({ decidedInEpoch, partition }: StoredCounter): boolean {
+  return decidedInEpoch === partition.epoch;
 }
 
 function expiryOf(policy: Policy, state: CounterState, now: number): number {

@@ -56,7 +56,10 @@ export const FOLLOWING: Following = { name: 'following' };
 export class Partition {
   readonly number: number;
   state: Following | Claiming | Leading | HandingOver = FOLLOWING;
-  /** The peer to which calls go, because it leads or claims the partition. */
+  /**
+   * The peer to which calls go. This is only a hint: the peer has reported that it leads, has
+   * claimed the partition, or was named in a refusal or a redirect. It is never proof of leading.
+   */
   leader: string | undefined;
   /** The peer whose claim this instance has answered last. */
   claimant: string | undefined;
@@ -65,7 +68,12 @@ export class Partition {
   copy: Copy | undefined;
   /**
    * When the partition began without current counters, in Unix milliseconds. Files that were saved
-   * earlier have counters that it lacks. It is 0 while this instance has no current counters.
+   * earlier have counters that it lacks.
+   *
+   * The time travels with the counters, through hand-overs and complete copies, so it also says
+   * whether the counters here are current. It is 0 if they are not: before the first complete copy,
+   * after a gap in the copy, and once the changes go to another backup. `createdAt ||= …` thus
+   * keeps the time of current counters, and a leader that has found none begins with its own time.
    */
   createdAt = 0;
   /**
