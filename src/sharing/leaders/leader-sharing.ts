@@ -7,9 +7,10 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
+import { list, text } from './fields.ts';
 import { Leadership } from './leadership.ts';
 import { Ledger } from './ledger.ts';
-import { listOf, PeerLink } from './peer-link.ts';
+import { PeerLink } from './peer-link.ts';
 import { PeerStore } from './peer-store.ts';
 import type { Candidates } from './types.ts';
 
@@ -66,7 +67,7 @@ export class LeaderSharing {
     });
 
     link.on('reset', (_, counters) => {
-      this.strategy.forget(listOf(counters).map(String));
+      this.strategy.forget(list(text)(counters));
       return null;
     });
   }

@@ -16,6 +16,8 @@ import { eventually } from '../../support/eventually.ts';
 export interface LeaderInstance {
   readonly address: string;
   readonly sharing: LeaderSharing;
+  /** Sends any text to a peer, as a message between leaders. */
+  send(to: string, text: string): void;
   /** From now on, the instance is alive, but does not reply to calls. */
   hang(): void;
   /** Ends like a process that gets SIGTERM. */
@@ -68,6 +70,7 @@ export async function startLeader(
   return {
     address: self.address,
     sharing,
+    send: (to, text) => channel.send(to, Buffer.from(text)),
     hang: () => channel.receive({ message() {}, request: () => Buffer.alloc(0) }),
     stop: async () => {
       await sharing.strategy.close();

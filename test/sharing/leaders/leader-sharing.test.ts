@@ -108,6 +108,17 @@ describe('limits that leaders decide on', () => {
     assert.equal((await use(a, counterOn(c, 'c'))).failure, undefined);
   });
 
+  it('reject a reset whose counters are not texts', async (t) => {
+    const reasons: string[] = [];
+    const peerRejected = (reason: string): void => void reasons.push(reason);
+    const all = await startLeaders(2, { telemetry: { ...silentTelemetry, peerRejected } });
+    t.after(() => Promise.all(all.map((each) => each.crash())));
+    const [a, b] = all as [LeaderInstance, LeaderInstance];
+
+    a.send(b.address, '["reset",[{"toString":1}]]');
+    await eventually('the message is rejected', () => reasons.includes('malformed'));
+  });
+
   it('do not report failures of Redis', async (t) => {
     const events: string[] = [];
     const note = (name: string) => () => void events.push(name);
