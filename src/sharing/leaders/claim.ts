@@ -51,6 +51,8 @@ export class Claim {
   readonly #options: ClaimOptions;
   readonly #partition: Partition;
   readonly #deadline: number;
+  /** The leader when the claim began. Its report can arrive before the counters that it gives. */
+  readonly #firstLeader: string | undefined;
   readonly #asked = new Set<string>();
   /** The peers that are still being asked. */
   readonly #awaited = new Set<string>();
@@ -68,6 +70,7 @@ export class Claim {
     this.#options = options;
     this.#partition = partition;
     this.#term = partition.term;
+    this.#firstLeader = partition.leader;
     this.#deadline = options.clock.monotonic() + SLOW_PEER_MS;
   }
 
@@ -161,7 +164,8 @@ export class Claim {
    */
   #waitsFor(peer: string): boolean {
     const { leader, copy } = this.#partition;
-    return this.#options.isAvailable(peer) && (peer === leader || copy?.isComplete !== true);
+    const hasLed = peer === leader || peer === this.#firstLeader;
+    return this.#options.isAvailable(peer) && (hasLed || copy?.isComplete !== true);
   }
 
   /** Asks one peer until it has answered, or its answer is not worth another attempt. */
@@ -224,9 +228,12 @@ export class Claim {
   /** Merges the counters that a leader hands over. */
   #receive(leader: string, { term, createdAt, page }: Given): Promise<void> {
     const partition = this.#partition;
-    // Of two leaders, the first replaces copies. Then the higher count remains.
+    // Only the first leader replaces copies, and never the counters of an instance that leads or
+    // has led. Otherwise the higher count remains.
     const isFirst = this.#transfers.length === 0 && !this.#isOver;
-    const replacesCopies = isFirst && partition.unreturnedAt === undefined;
+    const hasOwnCounters =
+      partition.state.name === 'leading' || partition.unreturnedAt !== undefined;
+    const replacesCopies = isFirst && !hasOwnCounters;
     this.#noteTerm(term);
 
     const transfer = this.#mergePages(leader, page, replacesCopies).then((isComplete) => {
@@ -303,9 +310,36 @@ export class Claim {
     const isUseful = (peer: string): boolean =>
       !hasCurrentCopy || peer === term?.leader || isBackup(peer);
 
-    const sources = [...this.#free].filter(([peer]) => isUseful(peer));
-    const fetched = await Promise.all(sources.map(([peer, free]) => this.#fetchCopy(peer, free)));
+    const sources = [...this.#free].filter(
+      ([peer, free]) => isUseful(peer) && !this.#hasLedSince(free.term),
+    );
+    const fetched = await Promise.all(sources.map(([peer, free]) => this.#insist(peer, free)));
     return !(this.#hasUnsentRequests && fetched.includes(false));
+  }
+
+  /**
+   * Whether this instance was the last leader until it was interrupted, as by a pause, and so has
+   * newer counters than a peer that knows the term `known`.
+   */
+  #hasLedSince(known: Term | undefined): boolean {
+    const { self } = this.#options;
+    const { term, unreturnedAt } = this.#partition;
+    if (term?.leader !== self || term !== this.#term || unreturnedAt === undefined) return false;
+    return known === undefined || known.leader === self || known.number < term.number;
+  }
+
+  /**
+   * Fetches the copies of a live peer until they have arrived, or `SLOW_PEER_MS` has passed. They
+   * may be the only counters, as when the response with which the peer has handed over was lost.
+   */
+  async #insist(peer: string, free: Free): Promise<boolean> {
+    const { clock, isAvailable } = this.#options;
+    while (!(await this.#fetchCopy(peer, free))) {
+      const isLate = clock.monotonic() >= this.#deadline;
+      if (isLate || this.#hasUnsentRequests || !isAvailable(peer)) return false;
+      await sleep(clock, RETRY_MS);
+    }
+    return true;
   }
 
   /** Returns whether this instance has got all copies of the peer. */

@@ -2,7 +2,7 @@
 import type { Peer } from '../../cluster/cluster.ts';
 import { WireError } from '../../core/errors.ts';
 import type { ClaimAnswer, Page, WantedPartition } from './messages.ts';
-import { PAGE_SIZE } from './messages.ts';
+import { PAGE_BYTES, pageAt, roomFor } from './pages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
 import { isHigher } from './ranking.ts';
@@ -47,7 +47,7 @@ export class HandOver {
       this.#nextPage(from.address, partition, offset),
     );
     protocol.on('copies', (from, { partition }) =>
-      this.#page(from.address, partition, [...ledger.read(partition)], 0, PAGE_SIZE),
+      this.#page(from.address, partition, [...ledger.read(partition)], 0, PAGE_BYTES),
     );
   }
 
@@ -74,16 +74,18 @@ export class HandOver {
   /** All answers together have at most one page of counters. */
   #answerAll(from: Peer, wanted: readonly WantedPartition[]): ClaimAnswer[] {
     this.#options.onClaim(from);
-    let room = PAGE_SIZE;
+    let room = PAGE_BYTES;
     return wanted.map((each) => {
       const answer = this.#answer(from.address, each, room);
-      if (answer.result === 'given') room -= answer.page.counters.length;
+      if (answer.result === 'given') {
+        for (const counter of answer.page.counters) room -= roomFor(counter);
+      }
       return answer;
     });
   }
 
   #answer(claimant: string, wanted: WantedPartition, room: number): ClaimAnswer {
-    const { self, partitions, ranking, ledger, claimIfWanted } = this.#options;
+    const { self, partitions, ranking, ledger, clock, claimIfWanted } = this.#options;
     const partition = partitions.at(wanted.partition);
     const outranksClaimant = !ranking.isLeaving && isHigher(self, claimant, partition.number);
     if (outranksClaimant) claimIfWanted(partition);
@@ -93,6 +95,9 @@ export class HandOver {
       // A former leader returns its counters first, because the leader knows which were reset.
       const mustReturnFirst = wanted.hasCountersToReturn && !ranking.isLeaving;
       if (outranksClaimant || mustReturnFirst) return { result: 'refused', leader: self };
+
+      // A rival keeps leading if this answer is lost, so the counters are also returned later.
+      if (state.rivals.has(claimant)) partition.unreturnedAt = Math.floor(clock.now());
 
       const { backup } = state;
       const hasCopy = backup?.address === claimant && backup.nextSequence === wanted.nextSequence;
@@ -144,23 +149,24 @@ export class HandOver {
 
     const { state } = partitions.at(number);
     if (state.name === 'handing-over' && state.to === peer) state.askedAt = clock.monotonic();
-    return this.#page(peer, number, transfer.counters, offset, PAGE_SIZE);
+    return this.#page(peer, number, transfer.counters, offset, PAGE_BYTES);
   }
 
-  /** Returns up to `size` counters from `offset` on, and keeps the counters if more follow. */
+  /** Returns what fits into `room` from `offset` on, and keeps the counters if more follow. */
   #page(
     peer: string,
     number: number,
     counters: readonly SavedCounter[],
     offset: number,
-    size: number,
+    room: number,
   ): Page {
     const key = transferKey(peer, number);
-    const end = offset + size;
+    const page = pageAt(counters, offset, room);
+    const end = offset + page.length;
     const isLast = end >= counters.length;
     if (isLast) this.#transfers.delete(key);
     else this.#transfers.set(key, { counters, askedAt: this.#options.clock.monotonic() });
-    return { counters: counters.slice(offset, end), nextOffset: isLast ? undefined : end };
+    return { counters: page, nextOffset: isLast ? undefined : end };
   }
 }
 

@@ -11,9 +11,6 @@ import { listOf } from './peer-link.ts';
 import type { SavedCounter } from './types.ts';
 import { PARTITIONS } from './types.ts';
 
-/** The maximum number of counters in a message that is part of a transfer. */
-export const PAGE_SIZE = 1_000;
-
 /** The instances that have the current counters of a partition. */
 export interface Term {
   /** Each new leader chooses a higher number than all that it has heard of. */

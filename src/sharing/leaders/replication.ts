@@ -1,6 +1,6 @@
 /** Keeps a copy of the counters of each partition on a second instance, the backup. */
 import type { Replicate, Responses } from './messages.ts';
-import { PAGE_SIZE } from './messages.ts';
+import { pageAt } from './pages.ts';
 import type { LeaderContext, Leading, Partition } from './partition.ts';
 
 /** The dependencies of {@link Replication}. */
@@ -24,6 +24,8 @@ export class Replication {
   readonly #options: ReplicationOptions;
   /** The peers to which all counters of some partition are being sent. */
   readonly #copyingTo = new Set<string>();
+  /** For each partition, the peer whose copy has begun last. Changes are collected only for it. */
+  readonly #latestReceivers = new Map<number, string>();
 
   constructor(options: ReplicationOptions) {
     const { protocol, partitions } = options;
@@ -101,16 +103,19 @@ export class Replication {
     const { ledger, protocol, onNewBackup } = this.#options;
     // From now on, changes are collected for the new backup, so the previous backup misses them.
     state.backup = undefined;
+    this.#latestReceivers.set(number, peer);
     ledger.takeChanged(number);
     const all = [...ledger.read(number)];
 
+    let offset = 0;
     for (let sequence = 0; ; sequence++) {
-      const end = (sequence + 1) * PAGE_SIZE;
-      const counters = all.slice(end - PAGE_SIZE, end);
-      const isComplete = end >= all.length;
+      const counters = pageAt(all, offset);
+      offset += counters.length;
+      const isComplete = offset === all.length;
       const message = { partition: number, sequence, createdAt, isComplete, counters };
       const response = await protocol.tryRequest(peer, 'replicate', message);
       if (response !== 'stored') return response !== undefined;
+      if (this.#latestReceivers.get(number) !== peer) return true;
 
       if (isComplete) {
         state.backup = { address: peer, nextSequence: sequence + 1 };

@@ -2,7 +2,7 @@
 import { sleep } from '../../core/clock.ts';
 import { partitionOf } from './ledger.ts';
 import type { Offer, OfferResult } from './messages.ts';
-import { PAGE_SIZE } from './messages.ts';
+import { pagesOf } from './pages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { SavedCounter } from './types.ts';
 
@@ -104,11 +104,5 @@ export class Restore {
     else if (source === 'memory') ledger.mergeUnlessLowered(partition, counters);
     else return 'has-newer';
     return 'merged';
-  }
-}
-
-function* pagesOf(counters: readonly SavedCounter[]): Iterable<readonly SavedCounter[]> {
-  for (let offset = 0; offset < counters.length; offset += PAGE_SIZE) {
-    yield counters.slice(offset, offset + PAGE_SIZE);
   }
 }

@@ -119,6 +119,8 @@ export class Leader {
   takeovers = 0;
   /** Is called before each request, which fails if it throws. */
   beforeRequest: ((to: string, kind: Kind) => void) | undefined;
+  /** Is called with each response, which is lost if it throws, and waits if it returns a promise. */
+  afterRequest: ((to: string, kind: Kind) => Promise<void> | undefined) | undefined;
 
   constructor(fleet: LeaderFleet, machine: VirtualInstance) {
     this.#fleet = fleet;
@@ -151,7 +153,11 @@ export class Leader {
       request: async (to, payload) => {
         const [kind] = JSON.parse(Buffer.from(payload).toString());
         this.beforeRequest?.(to, kind);
-        return channel.request(to, payload);
+        if (this.afterRequest === undefined) return channel.request(to, payload);
+
+        const response = await channel.request(to, payload);
+        await this.afterRequest?.(to, kind);
+        return response;
       },
     });
     const ledger = new Ledger({
