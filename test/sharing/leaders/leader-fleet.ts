@@ -119,7 +119,7 @@ export class Leader {
   takeovers = 0;
   /** Is called before each request, which fails if it throws. */
   beforeRequest: ((to: string, kind: Kind) => void) | undefined;
-  /** Is called with each response, which is lost if it throws, and waits if it returns a promise. */
+  /** Is called with each response. It can lose the response by throwing, or delay it. */
   afterRequest: ((to: string, kind: Kind) => Promise<void> | undefined) | undefined;
 
   constructor(fleet: LeaderFleet, machine: VirtualInstance) {

@@ -110,8 +110,8 @@ describe('limits that leaders decide on', () => {
 
   it('reject a reset whose counters are not texts', async (t) => {
     const reasons: string[] = [];
-    const peerRejected = (reason: string): void => void reasons.push(reason);
-    const all = await startLeaders(2, { telemetry: { ...silentTelemetry, peerRejected } });
+    const peerMessageRejected = (reason: string): void => void reasons.push(reason);
+    const all = await startLeaders(2, { telemetry: { ...silentTelemetry, peerMessageRejected } });
     t.after(() => Promise.all(all.map((each) => each.crash())));
     const [a, b] = all as [LeaderInstance, LeaderInstance];
 
