@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
 import { Cluster } from 'ioredis';
 import type { Clock, Timer } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
@@ -24,6 +25,7 @@ import {
   RAISE_MAXCLIENTS,
   storeError,
 } from './redis-errors.ts';
+import { nodesIfUnchanged, resetNodes } from './slot-map.ts';
 
 interface NodeAddress {
   readonly host: string;
@@ -331,13 +333,43 @@ export class RedisClusterConnection implements ScriptRunner {
     if (this.#retryTimer !== undefined) return Promise.resolve();
     this.#callsSinceRefresh = 0;
     this.#hasFailedSinceRefresh = false;
-    this.#refreshing ??= new Promise<unknown>((resolve) =>
-      this.#cluster.refreshSlotsCache(resolve),
-    ).then((error) => {
+    this.#refreshing ??= this.#readSlotMap().then((error) => {
       this.#refreshing = undefined;
       if (error) this.#startOver();
     });
     return this.#refreshing;
+  }
+
+  /** Updates the slot map and reconnects to lost nodes. Resolves with the error, if any. */
+  async #readSlotMap(): Promise<unknown> {
+    const fleet = this.#fleet;
+    if (fleet !== undefined && isLargeFleet(fleet.liveInstances())) {
+      const isConfirmed = await this.#confirmSlotMap(fleet);
+      if (isConfirmed || this.#isClosed) return undefined;
+    }
+    return new Promise((resolve) => this.#cluster.refreshSlotsCache(resolve));
+  }
+
+  /** Resolves with whether a connected node confirms the slot map, and reconnects if so. */
+  async #confirmSlotMap({ random }: Fleet): Promise<boolean> {
+    // A node with pending calls may hang, so it is only asked if all nodes have some.
+    const ready = this.#cluster.nodes('master').filter(({ status }) => status === 'ready');
+    const idle = ready.filter(({ commandQueue }) => commandQueue.length === 0);
+    const candidates = idle.length > 0 ? idle : ready;
+    const asked = candidates[random.below(candidates.length)];
+    if (asked === undefined) return false;
+
+    const reply = nodesIfUnchanged(this.#cluster, asked);
+    const timeoutError = (): Error => new Error('no slot map in time');
+    // After a failure, the refresh by ioredis asks all nodes, and reports their errors.
+    const nodes = await withDeadline(this.#clock, REFRESH_TIMEOUT_MS, reply, timeoutError).catch(
+      () => undefined,
+    );
+    if (nodes === undefined || this.#isClosed || this.#cluster.status !== 'ready') return false;
+
+    resetNodes(this.#cluster, nodes);
+    this.#connectAll();
+    return true;
   }
 
   /**

@@ -20,7 +20,7 @@ export function heartbeatIntervalMs(instances: number): number {
 }
 
 /** Returns the milliseconds until the next heartbeat. Jitter spreads those of a large fleet. */
-export function heartbeatWaitMs(instances: number, random: Random): number {
+export function heartbeatWaitMs(instances: number, random: Pick<Random, 'next'>): number {
   const intervalMs = heartbeatIntervalMs(instances);
   if (intervalMs === SHORTEST_INTERVAL_MS) return intervalMs;
   return Math.max(SHORTEST_INTERVAL_MS, Math.round(intervalMs * (1 - JITTER * random.next())));
