@@ -49,7 +49,8 @@ test('invalid and missing sizes are extrapolated from the largest valid size', (
 
   const table = formatResults(fleets, SETTINGS, 'a machine');
 
-  assert.equal(cellsOfCalls(table), '30 | 100 | 1,000 (extrapolated) | 10,000 (extrapolated)');
+  assert.equal(cellsOfCalls(table), '30 | 100 | 741 (extrapolated) | 1,058 (extrapolated)');
+  assert.match(table, /recovery time .* 4.2 s \(by design\) \| 31 s \(by design\) \|/);
   assert.match(table, /With 1,000 instances, the phase "idle" is invalid/);
 });
 

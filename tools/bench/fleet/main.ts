@@ -18,6 +18,7 @@ const MIN_INSTANCES = 4;
 
 const OPTIONS = {
   sizes: { type: 'string', default: '100,1000,10000' },
+  'idle-sizes': { type: 'string', default: '' },
   extrapolate: { type: 'string', default: '10000' },
   seconds: { type: 'string', default: '10' },
   rate: { type: 'string', default: '0.2' },
@@ -51,10 +52,17 @@ function readOptions() {
       throw new Error(`--rate: expected a number above 0, got ${values.rate}`);
     }
 
-    const sizesOf = (name: 'sizes' | 'extrapolate'): Set<number> =>
-      new Set(values[name].split(',').map((size) => wholeNumber(name, size, MIN_INSTANCES)));
-    const { json } = values;
-    return { settings, measured: sizesOf('sizes'), extrapolated: sizesOf('extrapolate'), json };
+    const sizesOf = (name: 'sizes' | 'idle-sizes' | 'extrapolate'): Set<number> => {
+      const texts = values[name] === '' ? [] : values[name].split(',');
+      return new Set(texts.map((size) => wholeNumber(name, size, MIN_INSTANCES)));
+    };
+    return {
+      settings,
+      measured: sizesOf('sizes'),
+      measuredIdle: sizesOf('idle-sizes'),
+      extrapolated: sizesOf('extrapolate'),
+      json: values.json,
+    };
   } catch (error) {
     process.stderr.write(`${reasonOf(error)} (see tools/bench/README.md)\n`);
     return process.exit(2);
@@ -67,13 +75,18 @@ function wholeNumber(option: string, text: string, min: number): number {
   throw new Error(`--${option}: expected a whole number of at least ${min}, got ${text}`);
 }
 
-function hasPassed({ idle, traffic, restart, busiestKeys }: FleetResult): boolean {
+function hasPassed(
+  { idle, traffic, restart, busiestKeys }: FleetResult,
+  isIdleOnly: boolean,
+): boolean {
+  if (isIdleOnly) return idle?.isValid === true;
+
   const isValid = [idle, traffic, restart, busiestKeys].every((phase) => phase?.isValid);
   if (!isValid || restart === undefined) return false;
   return Math.max(...Object.values(restart.excess)) <= restart.excessBound;
 }
 
-const { settings, measured, extrapolated, json } = readOptions();
+const { settings, measured, measuredIdle, extrapolated, json } = readOptions();
 const machine = describeMachine();
 
 // An interrupted run still removes the folders of Redis, and prints what it has measured.
@@ -81,15 +94,16 @@ const interruption = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interruption.abort());
 
 const fleets: FleetResult[] = [];
-const sizes = [...new Set([...measured, ...extrapolated])].sort((a, b) => a - b);
+const sizes = [...new Set([...measured, ...measuredIdle, ...extrapolated])].sort((a, b) => a - b);
 for (const instances of sizes) {
-  if (!measured.has(instances) || interruption.signal.aborted) {
+  const isIdleOnly = !measured.has(instances);
+  if ((isIdleOnly && !measuredIdle.has(instances)) || interruption.signal.aborted) {
     fleets.push({ instances, drivers: 0 });
     continue;
   }
-  const fleet = await measureFleet(instances, settings, interruption.signal);
+  const fleet = await measureFleet({ instances, isIdleOnly }, settings, interruption.signal);
   fleets.push(fleet);
-  if (!hasPassed(fleet)) process.exitCode = 1;
+  if (!hasPassed(fleet, isIdleOnly)) process.exitCode = 1;
 }
 
 process.stdout.write(`${formatResults(fleets, settings, machine)}\n`);

@@ -44,6 +44,12 @@ export interface FleetSettings
   readonly hasSnapshot: boolean;
 }
 
+/** A fleet to measure. An idle fleet needs little CPU time, so a machine carries a larger one. */
+export interface FleetPlan {
+  readonly instances: number;
+  readonly isIdleOnly: boolean;
+}
+
 /** What was measured during one phase. */
 export interface Phase {
   /** The load of each node. The first node has the heartbeats. */
@@ -103,7 +109,7 @@ export interface FleetResult {
  * and also when `signal` aborts.
  */
 export async function measureFleet(
-  instances: number,
+  { instances, isIdleOnly }: FleetPlan,
   settings: FleetSettings,
   signal: AbortSignal,
 ): Promise<FleetResult> {
@@ -126,6 +132,8 @@ export async function measureFleet(
     await fleet.start();
     announce('idle');
     result.idle = await fleet.measureIdle();
+    if (isIdleOnly) return result;
+
     announce('light traffic');
     result.traffic = await fleet.measureTraffic();
     announce('restart of a node');

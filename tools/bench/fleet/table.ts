@@ -1,4 +1,6 @@
 /** Formats the results of the benchmark as a Markdown table, with one column for each size. */
+import { heartbeatWaitMs } from '../../../src/sharing/remote/fleet-timing.ts';
+import { recoveryMs } from '../../../src/sharing/remote/recovery-timing.ts';
 import { QUOTA } from './instance.ts';
 import type { FleetResult, FleetSettings, Phase, RestartPhase } from './measure-fleet.ts';
 import { NODES, OUTAGE_MS } from './measure-fleet.ts';
@@ -31,7 +33,7 @@ const ROWS: readonly Row[] = [
   ]),
   loadRow('with busiest keys: CPU of each node, %', 'busiestKeys', cpuOfEach),
   restartRow('restart: CPU of each node, %', ({ nodes }) => formatAll(cpuOfEach(nodes))),
-  restartRow('restart: recovery time', ({ recoveryMs }) => `${format(recoveryMs / 1_000)} s`),
+  { title: 'restart: recovery time', cellOf: recoveryOf },
   restartRow(
     'restart: excess, quota used up',
     ({ excess, excessBound }) => `${excess['used-up']} (≤ ${excessBound})`,
@@ -69,8 +71,7 @@ export function formatResults(
 
 /**
  * A row with the load of Redis. Without a valid measurement, the load of the largest smaller fleet
- * is multiplied by the ratio of the sizes. That is too high for whatever a larger fleet does less
- * often, such as heartbeats.
+ * is extrapolated.
  */
 function loadRow(
   title: string,
@@ -82,7 +83,9 @@ function loadRow(
     const nodes = basis?.[name]?.nodes;
     if (basis === undefined || nodes === undefined) return reasonForGap(fleet[name]);
 
-    const scaled = nodes.map((node) => scale(node, fleet.instances / basis.instances));
+    const scaled = nodes.map((node, index) =>
+      scale(node, basis.idle?.nodes[index], basis.instances, fleet.instances),
+    );
     const text = formatAll(numbersOf(scaled, fleet.instances));
     return basis === fleet ? text : `${text} (extrapolated)`;
   };
@@ -97,19 +100,41 @@ function restartRow(title: string, textOf: (restart: RestartPhase) => string): R
   };
 }
 
+/** Without a valid measurement, shows the time for which the node holds the fleet back. */
+function recoveryOf({ instances, restart }: FleetResult): string {
+  if (restart?.isValid) return `${format(restart.recoveryMs / 1_000)} s`;
+  return `${format(recoveryMs(instances) / 1_000)} s (by design)`;
+}
+
 function reasonForGap(phase: Phase | undefined): string {
   return phase === undefined ? 'not measured' : 'invalid';
 }
 
-function scale(node: NodeLoad, factor: number): NodeLoad {
-  return {
-    cpuPercent: node.cpuPercent * factor,
-    callsPerSecond: node.callsPerSecond * factor,
-    newConnectionsPerSecond: node.newConnectionsPerSecond * factor,
-    connections: node.connections * factor,
-    rejectedConnections: node.rejectedConnections * factor,
-    memoryBytes: node.memoryBytes * factor,
+/**
+ * Extrapolates the load of a node from one size to another. The part that the node also has in the
+ * `idle` phase grows with the heartbeats of the fleet, and the rest with its size.
+ */
+function scale(node: NodeLoad, idle: NodeLoad | undefined, from: number, to: number): NodeLoad {
+  const sizeFactor = to / from;
+  const heartbeatFactor = heartbeatsPerMs(to) / heartbeatsPerMs(from);
+  const scaleRate = (property: keyof NodeLoad): number => {
+    const idlePart = idle === undefined ? 0 : Math.min(idle[property], node[property]);
+    return idlePart * heartbeatFactor + (node[property] - idlePart) * sizeFactor;
   };
+
+  return {
+    cpuPercent: scaleRate('cpuPercent'),
+    callsPerSecond: scaleRate('callsPerSecond'),
+    newConnectionsPerSecond: scaleRate('newConnectionsPerSecond'),
+    connections: node.connections * sizeFactor,
+    rejectedConnections: node.rejectedConnections * sizeFactor,
+    memoryBytes: node.memoryBytes * sizeFactor,
+  };
+}
+
+/** Returns the heartbeats of a whole fleet, with the average jitter. */
+function heartbeatsPerMs(instances: number): number {
+  return instances / heartbeatWaitMs(instances, { next: () => 0.5 });
 }
 
 function lagOf({ idle, traffic, restart, busiestKeys }: FleetResult): string {
@@ -134,8 +159,8 @@ function conditionsOf(settings: FleetSettings, machine: string): string {
     `The ${restarted} node is down for`,
     `${OUTAGE_MS / 1_000} seconds, and returns ${data}. The excess is that of the worst customer`,
     `with a quota of ${QUOTA}, with the maximum by design in parentheses. Extrapolated numbers`,
-    'grow in proportion to the fleet, from the largest size that was measured. That overestimates',
-    'calls and CPU time, because larger fleets send heartbeats less often.',
+    'start from the largest size at which their phase was measured: the idle load grows with the',
+    'heartbeats of the fleet, and the rest in proportion to its size.',
   ].join(' ');
 }
 
