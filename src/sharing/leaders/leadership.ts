@@ -130,8 +130,9 @@ export class Leadership {
         isStarting: this.#timer === undefined,
         mayLead: this.#timer !== undefined && candidates.mayLead,
         unheard: this.#reachability.unheard,
+        reachesAll: this.#reachability.reachesAll,
       }),
-      onHeard: (from, { unheard }) => this.#reachability.heard(from.address, unheard),
+      onHeard: (from, report) => this.#reachability.heard(from.address, report),
       onLearned: (from, report) => this.#learned(from, report),
       onTakeover,
     });
@@ -313,9 +314,10 @@ export class Leadership {
   #withdrawIfUnreachable(): void {
     const { candidates } = this.#context;
     const unheardBefore = this.#reachability.unheard.length;
+    const reachedAll = this.#reachability.reachesAll;
     const isUnreachable = this.#reachability.update();
-    const { unheard } = this.#reachability;
-    if (unheard.length !== unheardBefore) this.#reports.changed();
+    const { unheard, reachesAll } = this.#reachability;
+    if (unheard.length !== unheardBefore || reachesAll !== reachedAll) this.#reports.changed();
     if (isUnreachable === candidates.isWithdrawn) return;
 
     // The backups that are still reachable get the last changes.

@@ -39,6 +39,8 @@ export interface Report {
   readonly claiming: readonly number[];
   /** The peers whose reports do not reach the sender. */
   readonly unheard: readonly string[];
+  /** The links between the sender and all its peers work in both directions. */
+  readonly reachesAll: boolean;
 }
 
 /** One of the partitions that a claim asks for. */
@@ -155,6 +157,7 @@ const report = object<Report>({
   leading: list(object<LedPartition>({ partition, term, createdAt: count })),
   claiming: list(partition),
   unheard: list(text),
+  reachesAll: flag,
 });
 
 const wantedPartition = object<WantedPartition>({

@@ -1,4 +1,5 @@
 /** Finds out whether this instance should stop leading, because peers cannot reach it. */
+import type { Report } from './messages.ts';
 import type { LeaderContext } from './partition.ts';
 
 /**
@@ -8,6 +9,8 @@ import type { LeaderContext } from './partition.ts';
 const SILENCE_MS = 7_000;
 /** Each peer reports to one instance in each tick. Large fleets wait for this many rounds. */
 const SILENT_ROUNDS = 3;
+/** Several broken links count this much later, when all peers have reported their own links. */
+const SEVERAL_LINKS_FACTOR = 1.2;
 /** A single broken link counts this much later, after instances with many have withdrawn. */
 const SINGLE_LINK_FACTOR = 1.7;
 
@@ -17,6 +20,8 @@ interface Link {
   heardAt: number;
   /** Since when the peer says that it does not hear this instance. */
   unheardSince: number | undefined;
+  /** Whether the peer has said that it may lead, and that all its links work. */
+  canLeadForAll: boolean;
 }
 
 /**
@@ -31,6 +36,7 @@ export class Reachability {
   readonly #tickMs: number;
   readonly #links = new Map<string, Link>();
   #unheard: readonly string[] = [];
+  #reachesAll = true;
 
   constructor(context: LeaderContext, tickMs: number) {
     this.#context = context;
@@ -42,14 +48,20 @@ export class Reachability {
     return this.#unheard;
   }
 
-  /** Records a report that a peer has sent on its own, with the instances that it does not hear. */
-  heard(peer: string, unheard: readonly string[]): void {
+  /** Whether the links to all peers worked in both directions at the last {@link update}. */
+  get reachesAll(): boolean {
+    return this.#reachesAll;
+  }
+
+  /** Records a report that a peer has sent on its own. */
+  heard(peer: string, { unheard, mayLead, reachesAll }: Report): void {
     const { self, clock } = this.#context;
     const now = clock.monotonic();
     const since = this.#links.get(peer)?.unheardSince ?? now;
     this.#links.set(peer, {
       heardAt: now,
       unheardSince: unheard.includes(self) ? since : undefined,
+      canLeadForAll: mayLead && reachesAll,
     });
   }
 
@@ -77,7 +89,8 @@ export class Reachability {
       if (!known.has(peer) && (states.get(peer) ?? 'gone') === 'gone') this.#links.delete(peer);
     }
     for (const peer of peers) {
-      if (!this.#links.has(peer)) this.#links.set(peer, { heardAt: now, unheardSince: undefined });
+      if (this.#links.has(peer)) continue;
+      this.#links.set(peer, { heardAt: now, unheardSince: undefined, canLeadForAll: false });
     }
 
     // A peer that has withdrawn stays in this list, or it would take its links for repaired.
@@ -86,9 +99,12 @@ export class Reachability {
       if (now - heardAt >= this.#limitMs()) unheard.push(peer);
     }
     this.#unheard = unheard;
+    this.#reachesAll = !membership.peers.some(({ address }) => this.isCutOffFrom(address));
 
     const alive = peers.filter((peer) => states.get(peer) === 'alive');
-    if (candidates.mustAnswer) return this.#isInMinority(peers) || this.#losesSingleLink(alive);
+    if (candidates.mustAnswer) {
+      return this.#isInMinority(peers) || this.#losesSeveralLinks() || this.#losesSingleLink(alive);
+    }
     // Without etcd, each side of a network partition leads, so only live peers count.
     return 2 * alive.filter((peer) => unheard.includes(peer)).length > alive.length;
   }
@@ -99,6 +115,26 @@ export class Reachability {
     const reached = [this.#context.self, ...peers.filter((peer) => !this.isCutOffFrom(peer))];
     if (cutOff.length !== reached.length) return cutOff.length > reached.length;
     return cutOff.some((peer) => reached.every((other) => peer < other));
+  }
+
+  /**
+   * An instance with several broken links leaves leading to peers that all instances reach. Links
+   * to withdrawn peers count, because these peers still ask leaders. At least half of the peers
+   * that it reaches must have no broken link. Such peers never withdraw, so some leader remains,
+   * and two faulty instances cannot move all load of a large fleet to the few that they reach.
+   */
+  #losesSeveralLinks(): boolean {
+    const { membership, candidates } = this.#context;
+    const limitMs = SEVERAL_LINKS_FACTOR * this.#limitMs();
+    // A suspected peer may have crashed, so it neither begins a withdrawal nor ends one.
+    const lost = membership.peers
+      .filter(({ state }) => state === 'alive' || candidates.isWithdrawn)
+      .filter(({ address }) => this.#silenceMs(address) >= limitMs);
+    if (lost.length < 2) return false;
+
+    const reached = membership.peers.filter(({ address }) => !this.isCutOffFrom(address));
+    const successors = reached.filter(({ address }) => this.#links.get(address)?.canLeadForAll);
+    return successors.length > 0 && 2 * successors.length >= reached.length;
   }
 
   /** Of two candidates that cannot reach each other, the one with the lower address continues. */

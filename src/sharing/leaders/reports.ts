@@ -7,7 +7,7 @@ import { FOLLOWING } from './partition.ts';
 /** The dependencies of {@link Reports}. */
 export interface ReportsOptions extends LeaderContext {
   /** Returns the fields of a report that describe this instance, not its partitions. */
-  readonly status: () => Pick<Report, 'isStarting' | 'mayLead' | 'unheard'>;
+  readonly status: () => Pick<Report, 'isStarting' | 'mayLead' | 'unheard' | 'reachesAll'>;
   /** Called for a report that a peer has sent on its own, which shows that the link works. */
   readonly onHeard: (from: Peer, report: Report) => void;
   /** Called after the partitions have been updated from any report. */

@@ -18,7 +18,11 @@ function requestsOf(at: number, count: number, to: readonly number[]): HistoryEv
   });
 }
 
-async function assertExactQuota(instances: number, events: readonly HistoryEvent[]): Promise<void> {
+/** Returns how many requests were allowed, for each client that had any allowed. */
+async function allowedCounts(
+  instances: number,
+  events: readonly HistoryEvent[],
+): Promise<readonly number[]> {
   const { requests, problems } = await playHistory({
     seed: 1,
     instances,
@@ -32,8 +36,11 @@ async function assertExactQuota(instances: number, events: readonly HistoryEvent
 
   assert.deepEqual([...problems], []);
   const allowed = Map.groupBy(requests.filter(isAllowed), ({ client }) => client);
-  const counts = Array.from(allowed.values(), ({ length }) => length);
-  assert.deepEqual(counts, new Array(CLIENTS).fill(QUOTA));
+  return Array.from(allowed.values(), ({ length }) => length);
+}
+
+async function assertExactQuota(instances: number, events: readonly HistoryEvent[]): Promise<void> {
+  assert.deepEqual(await allowedCounts(instances, events), new Array(CLIENTS).fill(QUOTA));
 }
 
 describe('leader allows exactly the quota', () => {
@@ -68,6 +75,31 @@ describe('leader allows exactly the quota', () => {
     });
   }
 
+  // Instance 0 has the lowest address, and is not in a minority in any of these fleets.
+  const partlyReachable = {
+    'two of three peers cannot send to one instance': { instances: 4, from: [1, 2], to: [0] },
+    'two of five peers cannot send to one instance': { instances: 6, from: [1, 2], to: [0] },
+    'one instance cannot send to two of four peers': { instances: 5, from: [0], to: [1, 2] },
+  };
+  for (const [name, { instances, ...links }] of Object.entries(partlyReachable)) {
+    it(`on all keys after 15 seconds, if ${name}`, async () => {
+      await assertExactQuota(instances, [
+        ...requestsOf(3_000, QUOTA / 2, [0]),
+        { ...SPLIT, ...links, do: 'one-way partition' },
+        ...requestsOf(SPLIT.at + 15_000, QUOTA, [1, 2]),
+      ]);
+    });
+  }
+
+  it('on all keys, if the links of one instance break one after the other', async () => {
+    await assertExactQuota(5, [
+      ...requestsOf(3_000, QUOTA / 2, [0]),
+      { at: 5_000, ms: 40_000, do: 'one-way partition', from: [1], to: [0] },
+      { at: 20_000, ms: 25_000, do: 'one-way partition', from: [2], to: [0] },
+      ...requestsOf(35_000, QUOTA, [1, 2]),
+    ]);
+  });
+
   it('on all keys, if the link between two instances is broken', async () => {
     await assertExactQuota(3, [
       ...requestsOf(3_000, QUOTA / 2, [0]),
@@ -76,4 +108,13 @@ describe('leader allows exactly the quota', () => {
       ...requestsOf(25_000, QUOTA, [0, 2]),
     ]);
   });
+});
+
+it('leader keeps deciding within the quota if each instance has two broken links', async () => {
+  const ring = [0, 1, 2, 3, 4].map((on): HistoryEvent => {
+    return { ...SPLIT, do: 'one-way partition', from: [on], to: [(on + 1) % 5] };
+  });
+  const counts = await allowedCounts(5, [...ring, ...requestsOf(25_000, QUOTA + 2, [0])]);
+
+  assert.equal(Math.max(...counts), QUOTA);
 });

@@ -8,6 +8,7 @@ import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
 import { isAllowed, isUnanswered } from './check-quota.ts';
 import { HEALING_MS } from './draw-fleet.ts';
 import type { Disturbance, History } from './history.ts';
+import { peerAddressOf } from './peer-network.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
 
 /** A disturbance that lasts for some time. */
@@ -133,9 +134,14 @@ function onlyInstanceOf(failure: Failure): number | undefined {
   if (failure.do === 'isolate' && failure.all.length === 1) return failure.all[0];
   if (failure.do !== 'one-way partition') return undefined;
 
-  // If one instance cannot reach one other, either of them may hand its partitions over.
   const { from, to } = failure;
-  return to.length === 1 && from.length > 1 ? to[0] : undefined;
+  if (from.length > 1) return to.length === 1 ? to[0] : undefined;
+  if (to.length > 1) return from[0];
+
+  // Of the two ends of a single link, the instance with the higher address stops leading.
+  const ends = [...from, ...to];
+  const hostOf = (on: number): string => peerAddressOf(on).host;
+  return ends.find((on) => ends.every((other) => hostOf(on) >= hostOf(other)));
 }
 
 /** All leaders together allow the quota once, until they have forgotten each other. */
