@@ -46,7 +46,7 @@ test('a fleet gets through the restart of the node with its heartbeats', () => {
 
   assert.match(stdout, /^\| instances \| 20 \| 10,000 \|$/m);
   assert.match(stdout, /^\| connections of a node \| \d+ \| [\d,]+ \(extrapolated\) \|$/m);
-  assert.match(stdout, /^\| restart: recovery time \| [\d.]+ s \| not measured \|$/m);
+  assert.match(stdout, /^\| restart: recovery time \| [\d.]+ s \| 31 s \(by design\) \|$/m);
   const folders = readdirSync(folder.path).filter((name) => name.startsWith('sluice-redis-'));
   assert.deepEqual(folders, []);
 });
