@@ -37,6 +37,16 @@ export interface RouteContext extends EvaluationContext {
   readonly strictLimits: readonly string[];
 }
 
+/** What a meter knows about a charge, beyond its units. */
+export interface UsageDetails {
+  /** The part of the charge that nobody has reported: a whole number from 0 to all its units. */
+  readonly estimatedUnits: number;
+  /** The name of the language model. It may be any text that a client has sent. */
+  readonly model?: string | undefined;
+}
+
+const KNOWN_EXACTLY: UsageDetails = { estimatedUnits: 0 };
+
 /**
  * The outcome of an evaluation.
  *
@@ -318,9 +328,10 @@ export class Evaluation {
   }
 
   /** Counts the final cost of a limit, for invoices and the list of the busiest keys. */
-  countUsage({ demand, units }: AppliedLimit): void {
+  countUsage({ demand, units: charge }: AppliedLimit, details = KNOWN_EXACTLY): void {
     const { limit, plan, keyId } = demand;
-    this.#context.top.used(limit.name, keyId, units);
+    this.#context.top.used(limit.name, keyId, charge);
+    const units = charge - details.estimatedUnits;
     if (plan.total === undefined || units <= 0) return;
 
     this.#context.usage?.add(plan.total, keyId, units);
