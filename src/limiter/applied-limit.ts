@@ -1,6 +1,7 @@
 /** A demand during its evaluation: one check for each rate, and what the decisions on them mean. */
 import type { FailurePolicy } from '../core/types.ts';
 import type { Check, Decision, Strategy } from '../sharing/strategy.ts';
+import { needsOf } from '../sharing/strategy.ts';
 import type { Demand } from './demands.ts';
 import type { PlannedRate } from './plan.ts';
 
@@ -39,7 +40,7 @@ export interface AppliedRate extends Check {
 
 /** Creates the checks for a demand. */
 export function applyDemand(demand: Demand): AppliedLimit {
-  const { limit, keyId, cost } = demand;
+  const { limit, keyId, cost, needs } = demand;
   const rates: AppliedRate[] = [];
   for (const planned of demand.rates) {
     rates.push({
@@ -47,6 +48,7 @@ export function applyDemand(demand: Demand): AppliedLimit {
       counter: planned.counterPrefix + keyId,
       policy: planned.policy,
       cost,
+      needs,
       shadow: limit.shadow,
       onFailure: limit.onFailure,
       lease: limit.lease,
@@ -91,19 +93,19 @@ export function isCounted(decision: Decision): boolean {
   return decision.remaining !== Number.POSITIVE_INFINITY;
 }
 
-/** Whether a rate denies the request because its cost is more than the rate can ever allow. */
-export function exceedsCapacity({ decision, cost, planned }: AppliedRate): boolean {
-  return decision?.allowed === false && cost > planned.capacity;
+/** Whether a rate denies the request because it needs more than the rate can ever allow. */
+export function exceedsCapacity(rate: AppliedRate): boolean {
+  return rate.decision?.allowed === false && needsOf(rate) > rate.planned.capacity;
 }
 
 /** Returns the milliseconds after which a client should retry a request that a rate has denied. */
-export function waitOf(denial: Decision, { policy, cost }: AppliedRate, demand: Demand): number {
+export function waitOf(denial: Decision, rate: AppliedRate, demand: Demand): number {
   // The denial has the time until lost permits expire. Most requests end much earlier.
-  if (policy.algorithm === 'concurrency') return RETRY_SOON_MS;
+  if (rate.policy.algorithm === 'concurrency') return RETRY_SOON_MS;
   if (demand.reservedByOthers === undefined) return denial.retryAfterMs;
 
   const couldRemain = denial.remaining + demand.reservedByOthers();
-  return couldRemain >= Math.max(1, cost) ? RETRY_SOON_MS : denial.retryAfterMs;
+  return couldRemain >= needsOf(rate) ? RETRY_SOON_MS : denial.retryAfterMs;
 }
 
 /** Returns the failure policy that has decided on a limit, or `undefined` if its counters have. */
@@ -120,11 +122,11 @@ export function failurePolicyOf({ rates }: AppliedLimit): FailurePolicy | undefi
  */
 export function usedRatio({ rates }: AppliedLimit): number | undefined {
   let highest: number | undefined;
-  for (const { planned, cost, decision } of rates) {
+  for (const { planned, cost, needs = cost, decision } of rates) {
     if (decision === undefined || !isCounted(decision)) continue;
 
     // The cost of a denied request has not been subtracted from `remaining`.
-    const left = decision.allowed ? decision.remaining : decision.remaining - cost;
+    const left = decision.allowed ? decision.remaining : decision.remaining - needs;
     const used = (planned.capacity - left) / planned.capacity;
     if (highest === undefined || used > highest) highest = used;
   }

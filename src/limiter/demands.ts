@@ -20,6 +20,8 @@ export interface Demand {
   readonly rates: readonly PlannedRate[];
   /** The units to charge to each rate. */
   readonly cost: number;
+  /** The units that each rate must have left, if they differ from the cost. See `Check.needs`. */
+  readonly needs?: number | undefined;
   /** Who counts the units for invoices: the evaluation when it is settled, a meter, or nobody. */
   readonly billedBy: 'evaluation' | 'meter' | 'nobody';
   /** Returns the units that other requests of the key have reserved, and may soon give back. */

@@ -1,4 +1,5 @@
 /** Predicts a denial from what this instance knows, without I/O and without a charge. */
+import { needsOf } from '../sharing/strategy.ts';
 import type { AppliedRate } from './applied-limit.ts';
 import { applyDemand } from './applied-limit.ts';
 import type { Demands } from './demands.ts';
@@ -15,10 +16,10 @@ export async function expectsDenial(demands: Demands): Promise<boolean> {
 }
 
 async function isUsedUp(rate: AppliedRate): Promise<boolean> {
-  const { strategy, cost, policy } = rate;
+  const { strategy, needs, policy } = rate;
   if (isRemote(strategy)) return strategy.knownDenial?.(rate) !== undefined;
 
   const { remaining } = await strategy.peek(rate);
-  const needed = policy.algorithm === 'concurrency' ? 1 : Math.max(1, cost);
+  const needed = policy.algorithm === 'concurrency' ? (needs ?? 1) : needsOf(rate);
   return remaining < needed;
 }

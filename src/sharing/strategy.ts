@@ -19,6 +19,12 @@ export interface Check {
    */
   readonly cost: number;
   /**
+   * The units or permits that must be left for the check to be allowed: at least 1, and by default
+   * the cost. Below the cost, an allowed check is charged its whole cost, even above the limit, so
+   * it takes all that is left in one atomic step. Above the cost, the difference stays spare.
+   */
+  readonly needs?: number | undefined;
+  /**
    * A shadow check never denies its request. It is charged only if it and all enforced checks are
    * allowed.
    */
@@ -27,6 +33,11 @@ export interface Check {
   readonly onFailure: FailurePolicy;
   /** Whether units of the counter may be leased, if the strategy supports it. */
   readonly lease: boolean;
+}
+
+/** Returns the units or permits that must be left for a check to be allowed. */
+export function needsOf({ cost, needs }: Pick<Check, 'cost' | 'needs'>): number {
+  return needs ?? Math.max(1, cost);
 }
 
 /** The decision on one check: plain data, so that workers can send it to their supervisor. */
