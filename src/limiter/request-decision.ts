@@ -101,6 +101,11 @@ export interface Meter {
   /** The request body to send, if it differs from the original body. */
   readonly body: Buffer | undefined;
   /**
+   * Whether an enforced limit still lacks the final usage of an LLM call. The response is then
+   * worth reading even if its client has left.
+   */
+  readonly awaitsUsage: boolean;
+  /**
    * Reports that the server has rejected `body` with 400 or 422.
    *
    * @returns whether to send the request again, with the new `body`

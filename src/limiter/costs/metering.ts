@@ -164,6 +164,10 @@ export class Metering implements Meter, Charges {
     return this.#editor?.body;
   }
 
+  get awaitsUsage(): boolean {
+    return this.#editor !== undefined && this.#open.size > 0;
+  }
+
   rejected(): boolean {
     return this.#editor?.rejected() ?? false;
   }

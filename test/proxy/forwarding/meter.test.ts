@@ -30,6 +30,7 @@ function metered(bodies: (string | undefined)[] = [undefined]): {
     get body() {
       return left[0] === undefined ? undefined : Buffer.from(left[0]);
     },
+    awaitsUsage: false,
     rejected() {
       left.shift();
       return left.length > 0;

@@ -321,6 +321,7 @@ async function respond(response: OutgoingResponse, sent: SentResponse): Promise<
 /** A meter that edits responses can have nothing left to send at their end. */
 const METER_WITH_EMPTY_REST: Meter = {
   body: undefined,
+  awaitsUsage: false,
   rejected: () => false,
   begin: () => {},
   data: (chunk) => chunk,
