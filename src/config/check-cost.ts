@@ -1,6 +1,7 @@
 /** Checks what requests cost, by the limits and by the routes that charge them differently. */
 import { ALGORITHMS } from '../algorithms/registry.ts';
 import { formatRate } from '../core/units.ts';
+import { checkMoney } from './check-money.ts';
 import type { LimitShape } from './schema.ts';
 import type { Subject } from './subject.ts';
 import { reporter, warner } from './subject.ts';
@@ -37,10 +38,12 @@ export function checkCosts(subject: Subject): void {
       warnIfForwardAuthIgnores(`${path}/key`, subject);
     }
   }
+
+  checkMoney(subject);
 }
 
-function dependsOnResponse({ response, llmTokens }: Cost): boolean {
-  return response !== undefined || llmTokens !== undefined;
+function dependsOnResponse({ response, llmTokens, llmPrice }: Cost): boolean {
+  return (response ?? llmTokens ?? llmPrice) !== undefined;
 }
 
 /** Reports the first problem of a cost. `limit` is undefined if a route names an unknown limit. */
@@ -50,7 +53,7 @@ function checkCost(
   path: string,
   subject: Subject,
 ): void {
-  const { request, response, llmTokens } = cost;
+  const { request, response, llmTokens, llmPrice } = cost;
   const header = typeof request === 'object' && 'header' in request ? request.header : undefined;
 
   if (limit?.algorithm === 'concurrency' && request !== undefined && request !== 1) {
@@ -59,6 +62,9 @@ function checkCost(
     reporter(subject, 'concurrency-cost').atValue(path, message, hint);
   } else if (llmTokens !== undefined && (request !== undefined || response !== undefined)) {
     const message = 'llm-tokens cannot be combined with other costs';
+    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+  } else if (llmPrice !== undefined && (request ?? response ?? llmTokens) !== undefined) {
+    const message = 'llm-price cannot be combined with other costs';
     reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
   } else if (limit?.reserve === 'max' && response !== undefined) {
     const hint = 'remove reserve: max; only llm-tokens have a maximum';

@@ -120,11 +120,17 @@ export interface ClientPattern {
 /** Where a part of a cost is read from. `body`: a path such as `usage.total_tokens`. */
 export type Amount = number | { readonly header: string } | { readonly body: string } | 'bytes';
 
-/** The sum of `request` and `response`, or else `llmTokens`. */
+/**
+ * The sum of `request` and `response`, or else the cost of an LLM call. Every LLM call has
+ * `llmTokens`. If it also has `llmPrice`, those prices replace the weights of the tokens.
+ */
 export type CostConfig = Partial<LimitShape['cost']> & {
   readonly request: Amount;
   readonly llmTokens?: { readonly cachedInput: number } | undefined;
 };
+
+/** The settings of `cost: llm-price`. */
+export type LlmPriceConfig = NonNullable<CostConfig['llmPrice']>;
 
 /** The custom 429 response of a limit. */
 export type ResponseConfig = NonNullable<LimitShape['response']>;
@@ -227,7 +233,12 @@ function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
 }
 
 /** Applies the defaults that depend on other settings. */
-function costOf({ request, response, llmTokens }: LimitShape['cost']): CostConfig {
+function costOf({ request, response, llmTokens, llmPrice }: LimitShape['cost']): CostConfig {
+  if (llmPrice !== undefined) {
+    const unweighted = { input: 1, cachedInput: 1, output: 1, maxOutput: llmPrice.maxOutput };
+    return { request: 0, response: undefined, llmTokens: unweighted, llmPrice };
+  }
+
   const dependsOnResponse = response !== undefined || llmTokens !== undefined;
   const defaultRequest = dependsOnResponse ? 0 : 1;
   return {
@@ -315,6 +326,11 @@ export function sharingOf(
 /** A rate of the limit. Days and weeks follow its calendar. */
 export function datedRate(rate: Rate, { calendar }: Pick<LimitShape, 'calendar'>): Rate {
   return (calendar && withCalendar(rate)) ?? rate;
+}
+
+/** Whether the units of a limit are millionths of a US dollar. Its first rate decides that. */
+export function countsMoney({ rates }: Pick<LimitShape, 'rates'>): boolean {
+  return rates?.[0]?.isMoney === true;
 }
 
 type Limits = Pick<FileShape, 'limits'>;

@@ -564,6 +564,73 @@ const jwtSettings = section(
   },
 );
 
+const maxOutputSetting = integer(
+  { min: 1, default: 4096 },
+  'reserve: max: maximum output tokens of requests that set none.',
+);
+
+const tokenPriceSettings = {
+  input: value('dollars', { examples: ['$2.50'] }, 'US dollars per million input tokens.'),
+  cachedInput: value('dollars', { unset: 'as input' }, 'Price of input from the cache.'),
+  cacheWrite: value(
+    'dollars',
+    { unset: 'as input' },
+    'Price of input that is written to the cache.',
+  ),
+  cacheWrite1h: value(
+    'dollars',
+    { unset: 'as cacheWrite' },
+    'Price of input that is cached for an hour.',
+  ),
+  output: value('dollars', { examples: ['$10'] }, 'US dollars per million output tokens.'),
+};
+
+/** The providers of the price catalog whose prices a limit can choose. */
+export const PRICE_PROVIDERS = [
+  'anthropic',
+  'aws',
+  'azure',
+  'cerebras',
+  'cohere',
+  'deepseek',
+  'fireworks',
+  'google',
+  'groq',
+  'mistral',
+  'moonshotai',
+  'openai',
+  'openrouter',
+  'perplexity',
+  'together',
+  'x-ai',
+] as const;
+
+const llmPriceSettings = section(
+  { unset: 'none' },
+  'What the tokens of an LLM API cost, by model. Requires rates in dollars, such as $50/1mo.',
+  {
+    provider: word(
+      PRICE_PROVIDERS,
+      { unset: 'by model' },
+      'Provider whose list prices apply. If unset: the maker of each model.',
+    ),
+    prices: list(
+      section({}, 'The prices of one model.', {
+        model: value('sentence', { examples: ['gpt-4o'] }, 'Name of the model.'),
+        ...tokenPriceSettings,
+      }),
+      { default: [] },
+      'Prices that add to the list prices, or replace them.',
+    ),
+    defaultPrice: section(
+      { unset: 'none' },
+      'Prices of all other models. If unset: requests for them are refused.',
+      tokenPriceSettings,
+    ),
+    maxOutput: maxOutputSetting,
+  },
+);
+
 const costSettings = <U extends string = never>(options: Options<U>, description: string) =>
   section({ ...options, short: 'request' }, description, {
     request: value(
@@ -581,12 +648,10 @@ const costSettings = <U extends string = never>(options: Options<U>, description
           'The same, if the token is from the cache.',
         ),
         output: decimal({ min: 0, max: 1000, default: 1 }, 'Units per output token.'),
-        maxOutput: integer(
-          { min: 1, default: 4096 },
-          'reserve: max: maximum output tokens of requests that set none.',
-        ),
+        maxOutput: maxOutputSetting,
       }),
     ),
+    'llm-price': readAs('llmPrice', llmPriceSettings),
   });
 
 const routeSettings = section(
@@ -855,8 +920,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   cost: costSettings(
     { default: 1 },
-    'Units that a request uses: ' +
-      'a number, llm-tokens, bytes, header:<name>, body:<field>, or { request: …, response: … }.',
+    'Units that a request uses: a number, llm-tokens, llm-price, ' +
+      'bytes, header:<name>, body:<field>, or { request: …, response: … }.',
   ),
   reserve: word(
     ['auto', 'max', 0],

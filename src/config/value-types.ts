@@ -107,6 +107,8 @@ export function formatValue(type: ValueType, value: unknown): string {
   return (definitionOf(type).format ?? String)(value);
 }
 
+const PRICE_HINT = 'use US dollars per million tokens, such as $2.50';
+
 /** Booleans in YAML 1.1, but not in YAML 1.2. */
 const YES_NO: Readonly<Record<string, string>> = {
   yes: 'write true',
@@ -198,17 +200,21 @@ const TYPES = {
   } satisfies TypeDefinition<number>,
   rate: text('a rate', {
     hint: RATE_HINT,
-    pattern: '[0-9]*[1-9][0-9]*/(?:\\d*(?:ms|s|m|h|d|w)|1?mo)',
+    pattern: '(?:[0-9]*[1-9][0-9]*|\\$\\d+(?:\\.\\d{1,6})?)/(?:\\d*(?:ms|s|m|h|d|w)|1?mo)',
     read: (value, shown) => {
       const rate = parseRate(value);
       if (rate !== undefined) return { value: rate };
-      const hint = /^0+\//.test(value)
-        ? 'the minimum count is 1; to block all requests, use an override with deny: true'
-        : RATE_HINT;
-      return invalid('bad-rate', `${shown} is not a rate`, hint);
+      return invalid('bad-rate', `${shown} is not a rate`, hintForRate(value));
     },
     format: formatRate,
   }),
+  /** An amount of US dollars, with or without its sign. */
+  dollars: {
+    noun: 'a price',
+    hint: PRICE_HINT,
+    schema: () => ({ anyOf: [{ type: 'number', minimum: 0 }, written('\\$?\\d+(?:\\.\\d+)?')] }),
+    read: readDollars,
+  } satisfies TypeDefinition<number>,
   address: text('an address', {
     hint: 'use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 for all interfaces',
     pattern: '(?:\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9_.-]+):\\d{1,5}',
@@ -382,7 +388,10 @@ const TYPES = {
   amount: {
     noun: 'a cost',
     schema: () => ({
-      anyOf: [{ type: 'integer', minimum: 1 }, written('bytes|llm-tokens|header:[^|\\s]+|body:.+')],
+      anyOf: [
+        { type: 'integer', minimum: 1 },
+        written('bytes|llm-tokens|llm-price|header:[^|\\s]+|body:.+'),
+      ],
     }),
     read: readAmount,
     format: (cost) =>
@@ -648,10 +657,27 @@ function readAmount({ value, shown, fromEnv }: Given): Reading<Amount> {
   }
 
   const hint =
-    given === 'llm-tokens'
-      ? 'write cost: llm-tokens, without request and response'
+    given === 'llm-tokens' || given === 'llm-price'
+      ? `write cost: ${given}, without request and response`
       : 'use a positive integer, bytes, header:<name>, body:<field>, or cost: llm-tokens';
   return invalid('bad-cost', `${shown} is not a cost`, hint);
+}
+
+function hintForRate(rate: string): string {
+  if (/^\$?[0.]+\//.test(rate)) {
+    return 'the minimum count is 1; to block all requests, use an override with deny: true';
+  }
+
+  const isMeantAsMoney = /[$€£]|usd/i.test(rate);
+  return isMeantAsMoney
+    ? 'use US dollars with up to six decimal places, such as $50/1mo or $0.50/1d'
+    : RATE_HINT;
+}
+
+function readDollars({ value, shown }: Given): Reading<number> {
+  const [, digits] = /^\$?(\d{1,6}(?:\.\d+)?)$/.exec(String(value)) ?? [];
+  if (digits !== undefined) return { value: Number(digits) };
+  return invalid('bad-cost', `${shown} is not a price`, PRICE_HINT);
 }
 
 function readStatusRange({ value, shown }: Given): Reading<StatusRange> {

@@ -17,4 +17,6 @@ export interface Rate {
   readonly windowMs: number;
   /** The rate counts in these periods, and `windowMs` is their nominal length: 1, 7 or 31 days. */
   readonly calendar?: CalendarUnit;
+  /** The rate is a budget, and `count` is in millionths of a US dollar. */
+  readonly isMoney?: boolean;
 }

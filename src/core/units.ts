@@ -1,4 +1,5 @@
 /** Parses and formats the durations, rates and sizes of the configuration. */
+import { formatMoney, parseMoney } from './money.ts';
 import type { CalendarUnit, Rate } from './types.ts';
 
 /** The milliseconds of a day without a clock change. */
@@ -38,27 +39,34 @@ export function formatDuration(ms: number): string {
 
 /** Describes the format of rates, for messages. */
 export const RATE_HINT = 'use count/window, such as 100/1m, 10/1s or 1000/1mo';
-const RATE_PATTERN = /^(\d+)\/(\d*)(ms|s|m|h|d|w|mo)$/;
+const RATE_PATTERN = /^(\d+|\$[\d.]+)\/(\d*)(ms|s|m|h|d|w|mo)$/;
 
 /**
- * Parses a rate such as `100/1m` or `100/m`. Returns `undefined` if it is invalid or zero. Only
- * months follow the calendar; see {@link withCalendar} for days and weeks.
+ * Parses a rate such as `100/1m`, `100/m` or `$0.50/1d`. Returns `undefined` if it is invalid or
+ * zero. Only months follow the calendar; see {@link withCalendar} for days and weeks.
  */
 export function parseRate(text: string): Rate | undefined {
-  const [, digits, length = '', unit = ''] = RATE_PATTERN.exec(text) ?? [];
-  const count = Number(digits);
+  const [, amount = '', length = '', unit = ''] = RATE_PATTERN.exec(text) ?? [];
+  const money = parseMoney(amount);
+  const count = money ?? Number(amount);
   if (!(count > 0 && Number.isSafeInteger(count))) return undefined;
 
-  const units = length === '' ? 1 : Number(length);
-  if (unit === 'mo') return units === 1 ? { count, windowMs: MONTH_MS, calendar: 'mo' } : undefined;
-
-  const windowMs = units * (unit === 'w' ? WEEK_MS : sizeOf(unit, UNIT_MS));
-  return windowMs > 0 && Number.isSafeInteger(windowMs) ? { count, windowMs } : undefined;
+  const window = windowOf(length === '' ? 1 : Number(length), unit);
+  if (window === undefined) return undefined;
+  return money === undefined ? { count, ...window } : { count, ...window, isMoney: true };
 }
 
-/** Formats a rate in its canonical form, such as `100/1m`. */
-export function formatRate({ count, windowMs, calendar }: Rate): string {
-  return `${count}/${calendar === undefined ? formatDuration(windowMs) : `1${calendar}`}`;
+function windowOf(length: number, unit: string): Omit<Rate, 'count'> | undefined {
+  if (unit === 'mo') return length === 1 ? { windowMs: MONTH_MS, calendar: 'mo' } : undefined;
+
+  const windowMs = length * (unit === 'w' ? WEEK_MS : sizeOf(unit, UNIT_MS));
+  return windowMs > 0 && Number.isSafeInteger(windowMs) ? { windowMs } : undefined;
+}
+
+/** Formats a rate in its canonical form, such as `100/1m` or `$50/1mo`. */
+export function formatRate({ count, windowMs, calendar, isMoney }: Rate): string {
+  const window = calendar === undefined ? formatDuration(windowMs) : `1${calendar}`;
+  return `${isMoney ? formatMoney(count) : count}/${window}`;
 }
 
 /** Returns the unit of a period from its length, which a clock change can extend by an hour. */

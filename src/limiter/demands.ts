@@ -41,7 +41,7 @@ export type DenialByRule =
 export interface InvalidRequest {
   readonly kind: 'invalid';
   /** The stable error code, for clients and the access log. */
-  readonly code: 'ambiguous_credential' | 'bad_cost' | 'cost_above_limit';
+  readonly code: 'ambiguous_credential' | 'bad_cost' | 'cost_above_limit' | 'model_without_price';
   /** Tells the client what to change. */
   readonly detail: string;
 }

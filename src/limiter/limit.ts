@@ -1,10 +1,13 @@
 /** Compiles the configuration of a limit into the form that decisions use. */
 import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
+import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
+import type { Pricing } from './costs/pricing.ts';
+import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';
 import { Plans } from './plans.ts';
 import type { ThrottledResponse } from './problem.ts';
@@ -25,6 +28,10 @@ export interface Limit {
   readonly requiresKey: boolean;
   readonly response: ThrottledResponse;
   readonly cost: CostConfig;
+  /** Converts tokens into units, if the cost is that of LLM calls. */
+  readonly pricing: Pricing | undefined;
+  /** Whether the units are millionths of a US dollar. */
+  readonly isMoney: boolean;
   /** Whether `cost` and `charge` need the response, or the whole request. */
   readonly isMetered: boolean;
   readonly reserve: LimitConfig['reserve'];
@@ -58,6 +65,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     key,
     requiresKey,
     response: throttledResponse(config.response),
+    isMoney: countsMoney(config),
     reserve: config.reserve,
     charge: config.charge,
     credentials: { headers: namesIn(config, 'header'), cookies: namesIn(config, 'cookie') },
@@ -71,10 +79,14 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
 }
 
 /** Returns the limit with the cost that a route gives it. It keeps its counters. */
-export function withCost(limit: Omit<Limit, 'cost' | 'isMetered'>, cost: CostConfig): Limit {
+export function withCost(
+  limit: Omit<Limit, 'cost' | 'pricing' | 'isMetered'>,
+  cost: CostConfig,
+): Limit {
   const { request, response, llmTokens } = cost;
   const isKnown = response === undefined && llmTokens === undefined && request !== 'bytes';
-  return { ...limit, cost, isMetered: !isKnown || limit.charge !== undefined };
+  const pricing = pricingOf(limit.name, cost);
+  return { ...limit, cost, pricing, isMetered: !isKnown || limit.charge !== undefined };
 }
 
 function namesIn({ key }: LimitConfig, kind: KeySource['kind']): string[] {

@@ -23,6 +23,7 @@ import {
   MAX_CHECK_HEADER_BYTES,
 } from '../forward-auth/forward-auth.ts';
 import type { AccessRules } from '../http/access-rules.ts';
+import { loadPriceCatalog } from '../limiter/costs/price-catalog.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { Gateway } from '../proxy/gateway.ts';
@@ -200,6 +201,7 @@ export class DataPlane {
   /** Applies a configuration in steps, so that requests are not delayed for long. */
   async apply(config: Config): Promise<void> {
     const { limiter } = this;
+    await loadPriceCatalog(config);
     const limits = limiter.compile(config);
     this.#declare(config);
     const parts = await mapInSteps(this.#clock, partsOf(config), (part) => {
