@@ -8,7 +8,8 @@ KEYS   the counter of each check, in order
 
 ARGV   the policies (see `read_policies` in include/algorithms.lua), then for each check:
          its head, which is the number of its policy * POLICY_FACTOR + its flags
-         with FLAG_HAS_COST: its cost, which is otherwise 1
+         with FLAG_HAS_COST: its cost, which is otherwise 1.
+           A check that names the units that it needs has -1 - its cost instead, and then its needs.
          if its algorithm has permits: the permit
          with FLAG_ASKS_FOR_LEASE: wanted units, parts, share.
            A lease takes units ahead of demand. It gets
@@ -40,9 +41,9 @@ local NEW_COUNTER = 4503599627370496 -- 2^52
 local now = server_time()
 
 --[[
-The short path decides a single check without a lease, if its counter exists and has the units. It
-decides and writes as include/fixed_window.lua and include/token_bucket.lua do, because creating
-their functions would take longer than the check. All other cases continue below.
+The short path decides a single check without a lease or needs, if its counter exists and has the
+units. It decides and writes as include/fixed_window.lua and include/token_bucket.lua do, because
+creating their functions would take longer than the check. All other cases continue below.
 
 With one policy, ARGV is: 1, code, limit, window, extra, head, cost. Arithmetic such as `+ 0`
 converts strings to numbers faster than tonumber.
@@ -134,10 +135,16 @@ for i = 1, #KEYS do
     flags = flags - FLAG_ASKS_FOR_LEASE
   end
   local cost = 1
+  local needs
   if flags >= FLAG_HAS_COST then
     flags = flags - FLAG_HAS_COST
     cost = tonumber(ARGV[at])
     at = at + 1
+    if cost < 0 then
+      cost = -1 - cost
+      needs = tonumber(ARGV[at])
+      at = at + 1
+    end
   end
   local ends_group = flags >= FLAG_LAST_OF_GROUP
   local permit
@@ -148,7 +155,7 @@ for i = 1, #KEYS do
 
   -- Decide the check, and add the decision to the reply.
   local allowed, remaining, retry_after, reset, next_state, found =
-    algorithm.decide(i, policy, cost, permit)
+    algorithm.decide(i, policy, cost, permit, false, needs)
   if allowed then
     reply[reply_length + 1] = found and remaining or remaining + NEW_COUNTER
     reply[reply_length + 2] = reset

@@ -6,10 +6,12 @@ creating them takes longer than checking a counter.
 `i` is the position of a counter in KEYS, and `policy` is { limit, window (ms), extra }. Each
 algorithm says what `extra` means to it.
 
-  decide(i, policy, cost, permit, is_forced)
+  decide(i, policy, cost, permit, is_forced, needs)
     Returns allowed, remaining, retry_after (ms), reset (ms), next_state, and found, which tells
     whether the counter exists. It charges nothing. A cost of 0 is allowed if a unit is left.
     `is_forced` allows the units in any case, except in algorithms with permits.
+    `needs` is optional: the units that must be left instead of the cost. If they are left, the
+    whole cost is allowed, even above the limit.
 
   charge(i, policy, next_state, cost)
     Applies an allowed decision.

@@ -14,7 +14,7 @@ if code == 'm' then
   local GRACE_MS = 60000
 
   return number_pair('m', {
-    decide = function(policy, state, cost, is_forced)
+    decide = function(policy, state, cost, is_forced, needs)
       local limit = policy.limit
       local window = policy.window
       local ends_at = policy.extra
@@ -30,7 +30,7 @@ if code == 'm' then
       end
 
       local free = limit - count
-      local needed = cost > 0 and cost or 1
+      local needed = needs or (cost > 0 and cost or 1)
       local allowed = is_forced or needed <= free
       if allowed then
         count = math.min(count + cost, MAX_COUNT)
@@ -41,7 +41,7 @@ if code == 'm' then
       if allowed then
         return true, math.max(0, free - cost), 0, reset, { ends_at, count }
       end
-      local retry_after = cost > limit and window or ends_in
+      local retry_after = needed > limit and window or ends_in
       return false, math.max(0, free), retry_after, reset
     end,
 

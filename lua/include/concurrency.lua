@@ -36,7 +36,7 @@ if code == 'c' then
 
   -- A request that already holds its permit is allowed. The reset is the length of a lease, because
   -- nobody knows when a request ends.
-  local function decide(i, policy, cost, permit)
+  local function decide(i, policy, cost, permit, _, needs)
     local key = KEYS[i]
     local limit = policy.limit
     local lease_ms = policy.window
@@ -46,24 +46,25 @@ if code == 'c' then
       return true, math.max(0, limit - held), 0, lease_ms, permit, found
     end
 
-    if held >= limit then
+    local needed = needs or 1
+    if held + needed > limit then
       -- The parenthesis makes the bound exclusive.
       local too_late = string.format('(%d', now + lease_ms + WRONG_CLOCK_MS)
       held = held - redis.call('ZREMRANGEBYSCORE', key, too_late, '+inf')
     end
-    if held + cost <= limit then
+    if held + needed <= limit then
       return true, limit - held - cost, 0, lease_ms, permit, found
     end
 
     local retry_after = lease_ms
-    if limit ~= 0 then
+    if needed <= limit then
       -- A retry succeeds when enough leases have ended. After the limit was lowered, that may take
       -- several leases.
-      local rank = held - limit
+      local rank = held + needed - 1 - limit
       local lease_end = redis.call('ZRANGE', key, rank, rank, 'WITHSCORES')[2]
       retry_after = lease_end - now
     end
-    return false, 0, retry_after, lease_ms, permit, found
+    return false, math.max(0, limit - held), retry_after, lease_ms, permit, found
   end
 
   local function charge(i, policy, permit)

@@ -9,7 +9,7 @@ if code == 'f' then
   local MAX_COUNT = 9007199254740991 -- 2^53 - 1
 
   return number_pair('f', {
-    decide = function(policy, state, cost, is_forced)
+    decide = function(policy, state, cost, is_forced, needs)
       local limit = policy.limit
       local window = policy.window
       local index = math.floor(now / window)
@@ -25,7 +25,7 @@ if code == 'f' then
       end
 
       local free = limit - count
-      local needed = cost > 0 and cost or 1
+      local needed = needs or (cost > 0 and cost or 1)
       local allowed = is_forced or needed <= free
       if allowed then
         count = math.min(count + cost, MAX_COUNT)
@@ -36,7 +36,7 @@ if code == 'f' then
       if allowed then
         return true, math.max(0, free - cost), 0, reset, { index, count }
       end
-      local retry_after = cost > limit and window or ends_in
+      local retry_after = needed > limit and window or ends_in
       return false, math.max(0, free), retry_after, reset
     end,
 

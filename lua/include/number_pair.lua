@@ -5,7 +5,7 @@ has changed. A value in another format counts as missing and is overwritten.
 
 A state is a list { first, second }, and is never modified in place. `rules` has three functions:
 
-  decide(policy, state, cost, is_forced)
+  decide(policy, state, cost, is_forced, needs)
     Returns allowed, remaining, retry_after, reset and next_state, as `decide` in algorithms.lua
     does. `state` is nil for a missing counter.
 
@@ -58,10 +58,10 @@ local function number_pair(code, rules)
     return state or nil
   end
 
-  local function decide(i, policy, cost, _, is_forced)
+  local function decide(i, policy, cost, _, is_forced, needs)
     local state = state_of(KEYS[i])
     local allowed, remaining, retry_after, reset, next_state =
-      rules.decide(policy, state, cost, is_forced)
+      rules.decide(policy, state, cost, is_forced, needs)
     local found = state
     return allowed, remaining, retry_after, reset, next_state, found
   end

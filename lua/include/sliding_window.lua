@@ -158,7 +158,7 @@ if code == 's' then
     end
   end
 
-  local function decide(i, policy, cost, _, is_forced)
+  local function decide(i, policy, cost, _, is_forced, needs)
     if not policy.bucket_now then
       policy.bucket_ms = math.ceil(policy.window / (policy.extra - 1))
       policy.bucket_now = math.floor(now / policy.bucket_ms)
@@ -176,14 +176,14 @@ if code == 's' then
     -- The counter may exist only since an earlier check of this call.
     local found = counter.stored_index or counter.charged_policy
     local free = policy.limit - counter.older - counter.current
-    local needed = cost > 0 and cost or 1
+    local needed = needs or (cost > 0 and cost or 1)
     if is_forced or needed <= free then
       local reset = cost > 0 and policy.window or reset_of(counter, policy)
       return true, math.max(0, free - cost), 0, reset, counter, found
     end
 
     local retry_after = policy.window
-    if cost <= policy.limit then
+    if needed <= policy.limit then
       retry_after = retry_after_of(counter, policy, needed - free)
     end
     local remaining = free > 0 and free or 0

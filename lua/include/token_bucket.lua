@@ -11,7 +11,7 @@ if code == 't' then
   local MAX_DEFICIT = 4503599627370496 -- 2^52
 
   return number_pair('t', {
-    decide = function(policy, state, cost, is_forced)
+    decide = function(policy, state, cost, is_forced, needs)
       local limit = policy.limit
       local window = policy.window
       local burst = policy.extra
@@ -34,8 +34,8 @@ if code == 't' then
         end
       end
 
-      local needed = (cost > 0 and cost or 1) * window
-      local allowed = is_forced or needed <= level
+      local needed = needs or (cost > 0 and cost or 1)
+      local allowed = is_forced or needed * window <= level
       if allowed then
         level = level - cost * window
       end
@@ -51,8 +51,8 @@ if code == 't' then
       end
 
       local retry_after = window
-      if cost <= burst then
-        retry_after = math.ceil((needed - level) / limit) + level_at - now
+      if needed <= burst then
+        retry_after = math.ceil((needed * window - level) / limit) + level_at - now
       end
       return false, remaining, retry_after, reset
     end,

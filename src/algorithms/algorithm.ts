@@ -66,6 +66,8 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
    * @param forcedAt allows the units in any case, because a request that was charged at this time
    *   has already used them. A sliding window counts them in the bucket of that charge while it
    *   counts, so that {@link refund} finds them.
+   * @param needs the units that must be left; by default the cost, and at least 1. If they are
+   *   left, the whole cost is charged, even above the limit.
    */
   decide(
     policy: P,
@@ -73,6 +75,7 @@ export interface CounterAlgorithm<P, State> extends Algorithm<P> {
     cost: number,
     now: number,
     forcedAt?: number,
+    needs?: number,
   ): CounterDecision<State>;
   /**
    * Refunds `cost` units that were charged at `chargedAt`, see {@link CounterDecision.at}. If the
@@ -145,7 +148,7 @@ export interface CounterDecision<State> {
   readonly remaining: number;
   /**
    * If denied, milliseconds until the same check would be allowed if nothing else is charged; the
-   * window if the cost exceeds the policy's capacity. 0 if allowed.
+   * window if the check needs more than the policy's capacity. 0 if allowed.
    */
   readonly retryAfterMs: number;
   /**

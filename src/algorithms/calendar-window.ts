@@ -53,7 +53,7 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
   luaArguments: ({ limit, windowMs, end }) => ['m', limit, windowMs, end],
   policyOf: ([code, limit, windowMs, end]) =>
     code === 'm' ? { algorithm: 'calendar-window', limit, windowMs, end } : undefined,
-  decide(policy, state, cost, now, forcedAt) {
+  decide(policy, state, cost, now, forcedAt, needs) {
     const { limit, windowMs } = policy;
     let end = policy.end;
     let count = 0;
@@ -70,7 +70,7 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     // Decides like the fixed window 0, with as much time left.
     const window = { algorithm: 'fixed-window', limit, windowMs } as const;
     const time = windowMs - Math.max(1, end - now);
-    const decision = fixedWindow.decide(window, { index: 0, count }, cost, time, forcedAt);
+    const decision = fixedWindow.decide(window, { index: 0, count }, cost, time, forcedAt, needs);
     return { ...decision, at: now, next: { end, count: decision.next.count } };
   },
   refund({ windowMs, end }, state, cost, chargedAt) {

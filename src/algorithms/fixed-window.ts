@@ -63,6 +63,7 @@ function decide(
   cost: number,
   now: number,
   forcedAt?: number,
+  needs = Math.max(1, cost),
 ): CounterDecision<FixedWindowState> {
   const { limit, windowMs } = policy;
   let index = Math.floor(now / windowMs);
@@ -79,10 +80,10 @@ function decide(
 
   const left = (index + 1) * windowMs - now;
   const free = limit - count;
-  const allowed = forcedAt !== undefined || Math.max(1, cost) <= free;
+  const allowed = forcedAt !== undefined || needs <= free;
   if (allowed) count = Math.min(count + cost, Number.MAX_SAFE_INTEGER);
 
-  const waitMs = cost > limit ? windowMs : left;
+  const waitMs = needs > limit ? windowMs : left;
   return {
     allowed,
     remaining: Math.max(0, allowed ? free - cost : free),

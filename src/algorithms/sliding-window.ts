@@ -154,6 +154,7 @@ function decide(
   cost: number,
   now: number,
   forcedAt?: number,
+  needs = Math.max(1, cost),
 ): CounterDecision<SlidingWindowState> {
   const { limit, windowMs, buckets } = policy;
   const length = bucketLength(policy);
@@ -161,7 +162,7 @@ function decide(
   const behind = state === undefined ? buckets : here - state.index;
   if (state === undefined || behind >= buckets || behind <= -buckets) {
     // The counter is new, all its units have expired, or its state is from a wrong clock.
-    return decideOnEmpty(policy, cost, now, here, forcedAt !== undefined);
+    return decideOnEmpty(policy, cost, now, here, forcedAt !== undefined || needs <= limit);
   }
 
   const { entries, end } = state;
@@ -177,8 +178,7 @@ function decide(
 
   const free = limit - used;
   const at = behind < 0 ? state.index * length : now;
-  const need = Math.max(1, cost);
-  if (forcedAt !== undefined || need <= free) {
+  if (forcedAt !== undefined || needs <= free) {
     const bucket = forcedAt === undefined ? here : Math.floor(forcedAt / length);
     const isEarlier =
       bucket < here && bucket <= state.index && bucket > Math.max(here, state.index) - buckets;
@@ -198,9 +198,9 @@ function decide(
     allowed: false,
     remaining: Math.max(0, free),
     retryAfterMs:
-      cost > limit
+      needs > limit
         ? windowMs
-        : (releasingBucket(state, first, need - free) + buckets) * length - now,
+        : (releasingBucket(state, first, needs - free) + buckets) * length - now,
     resetMs: resetAfter(state, first, policy, length, now),
     at,
     next: state,
@@ -213,9 +213,8 @@ function decideOnEmpty(
   cost: number,
   now: number,
   here: number,
-  isForced: boolean,
+  allowed: boolean,
 ): CounterDecision<SlidingWindowState> {
-  const allowed = isForced || cost <= limit;
   const current = allowed ? Math.min(cost, MAX_UNITS) : 0;
   return {
     allowed,

@@ -102,6 +102,7 @@ function decide(
   cost: number,
   now: number,
   forcedAt?: number,
+  needs = Math.max(1, cost),
 ): CounterDecision<TokenBucketState> {
   const { limit, windowMs, burst } = policy;
   const full = burst * windowMs;
@@ -118,14 +119,14 @@ function decide(
     }
   }
 
-  const need = Math.max(1, cost) * windowMs;
-  const allowed = forcedAt !== undefined || need <= level;
+  const neededLevel = needs * windowMs;
+  const allowed = forcedAt !== undefined || neededLevel <= level;
   if (allowed) level -= cost * windowMs;
   level = Math.max(level, Math.min(0, full - MAX_DEFICIT));
 
   let retryAfterMs = 0;
   if (!allowed) {
-    retryAfterMs = cost > burst ? windowMs : Math.ceil((need - level) / limit) + at - now;
+    retryAfterMs = needs > burst ? windowMs : Math.ceil((neededLevel - level) / limit) + at - now;
   }
   return {
     allowed,

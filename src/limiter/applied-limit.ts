@@ -98,6 +98,14 @@ export function exceedsCapacity(rate: AppliedRate): boolean {
   return rate.decision?.allowed === false && needsOf(rate) > rate.planned.capacity;
 }
 
+/**
+ * Returns the units that were left before a rate allowed a request. If the request may have been
+ * charged more than was left, only the units that it needed are certain.
+ */
+export function remainingBefore({ remaining }: Decision, { cost, needs = cost }: Check): number {
+  return remaining > 0 ? remaining + cost : Math.min(needs, cost);
+}
+
 /** Returns the milliseconds after which a client should retry a request that a rate has denied. */
 export function waitOf(denial: Decision, rate: AppliedRate, demand: Demand): number {
   // The denial has the time until lost permits expire. Most requests end much earlier.

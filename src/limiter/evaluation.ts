@@ -11,7 +11,14 @@ import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters } from '../sharing/strategy.ts';
 import type { TopKeys } from '../telemetry/top-keys.ts';
 import type { AppliedLimit, AppliedRate } from './applied-limit.ts';
-import { applyDemand, denies, exceedsCapacity, resultOf, waitOf } from './applied-limit.ts';
+import {
+  applyDemand,
+  denies,
+  exceedsCapacity,
+  remainingBefore,
+  resultOf,
+  waitOf,
+} from './applied-limit.ts';
 import type { Demands } from './demands.ts';
 
 /** The state that all evaluations of a limiter share. */
@@ -296,7 +303,7 @@ export class Evaluation {
 
       if (!decision.allowed) rate.retryAfterMs = waitOf(decision, rate, demand);
       const isRefunded = decision.allowed && !this.isAllowed;
-      rate.remaining = isRefunded ? decision.remaining + rate.cost : decision.remaining;
+      rate.remaining = isRefunded ? remainingBefore(decision, rate) : decision.remaining;
 
       this.remaining = Math.min(this.remaining, rate.remaining);
       this.retryAfterMs = Math.max(this.retryAfterMs, rate.retryAfterMs);

@@ -47,6 +47,8 @@ export function check(policy: Policy, extra: Partial<Check> = {}): Check {
 
 export interface Harness {
   readonly strategy: Strategy;
+  /** Another instance that shares the counters exactly. The harness starts and closes it. */
+  readonly other?: Strategy;
   readonly close?: () => Promise<void>;
   /** Whether refunds are asynchronous, because the counters are in another process. */
   readonly settlesLater?: boolean;
@@ -170,6 +172,70 @@ export function strategyConformance(
         assert.ok((denied.decisions[0]?.retryAfterMs ?? 0) > 0);
       });
 
+      it(`${label}: a check that needs less than its cost takes all that is left`, async () => {
+        const c = check(policy, { cost: 3 });
+        const guess = { ...c, cost: 4, needs: 1 };
+        assert.equal((await send(c)).allowed, true);
+        // This denial must not be repeated for a check that needs less.
+        assert.equal((await send(c)).allowed, false);
+
+        const all = await Promise.all([send(guess), send(guess), send({ ...c, cost: 1 })]);
+        const [taken, ...denials] = all.map(({ decisions }) => decisions[0]);
+        assert.ok(taken);
+        assert.deepEqual([taken.allowed, taken.remaining], [true, 0]);
+        for (const denial of denials) {
+          assert.deepEqual([denial?.allowed, denial?.remaining], [false, 0]);
+        }
+
+        // The whole cost was charged, so the correction leaves exactly one unit.
+        strategy.settle(guess, taken, 1);
+        await assertRemaining(c, 1);
+        await eventuallyAllowed(strategy, guess);
+      });
+
+      it(`${label}: all instances deny while one holds the rest, until its refund`, async (t) => {
+        const { other } = harness;
+        if (other === undefined) return t.skip('the harness has only one instance');
+
+        const c = check(policy, { cost: 2 });
+        const guess = { ...c, cost: 4, needs: 1 };
+        assert.equal((await other.reserve([c])).allowed, true);
+        const [taken] = (await send(guess)).decisions;
+        assert.ok(taken?.allowed);
+        assert.equal((await other.reserve([guess])).allowed, false);
+        assert.equal((await send(guess)).allowed, false);
+
+        strategy.settle(guess, taken, 1);
+        await eventuallyAllowed(other, { ...guess, cost: 1 });
+        await eventuallyAllowed(strategy, guess);
+        assert.equal((await other.reserve([guess])).allowed, false);
+      });
+
+      it(`${label}: a cost above the limit is allowed if the check needs less`, async () => {
+        const c = check(policy, { cost: 9, needs: 5 });
+        const [decision] = (await send(c)).decisions;
+        assert.ok(decision);
+        assert.deepEqual([decision.allowed, decision.remaining], [true, 0]);
+        strategy.settle(c, decision, 2);
+        await assertRemaining(c, 3);
+      });
+
+      it(`${label}: a check that needs more than its cost leaves the rest spare`, async () => {
+        const c = check(policy);
+        const modest = { ...c, needs: 4 };
+        assert.equal((await send({ ...c, needs: 6 })).allowed, false);
+        assert.equal((await send(modest)).decisions[0]?.remaining, 4);
+        assert.equal((await send(modest)).decisions[0]?.remaining, 3);
+
+        const [denial] = (await send(modest)).decisions;
+        assert.ok(denial);
+        assert.deepEqual([denial.allowed, denial.remaining], [false, 3]);
+        assert.ok(denial.retryAfterMs > 0);
+        assert.equal((await send({ ...c, cost: 0, needs: 4 })).allowed, false);
+        assert.equal((await send({ ...c, needs: 3 })).decisions[0]?.remaining, 2);
+        assert.equal((await send(c)).decisions[0]?.remaining, 1);
+      });
+
       it(`${label}: refunds no units from before a reset`, async () => {
         const c = check(policy);
         const large = { ...c, cost: 4 };
@@ -263,6 +329,23 @@ export function strategyConformance(
         assert.equal(third.decisions[0]?.remaining, 0);
         for (const held of [second, third]) release(strategy, c, held);
         await assertRemaining(c, 2);
+      });
+
+      it('keeps permits spare for a check that needs several, and takes only one', async () => {
+        const c = check(CONCURRENCY);
+        const modest = { ...c, needs: 2 };
+        assert.equal((await send({ ...c, needs: 3 })).allowed, false);
+        const first = await send(modest);
+        assert.deepEqual([first.allowed, first.decisions[0]?.remaining], [true, 1]);
+
+        const [denial] = (await send(modest)).decisions;
+        assert.ok(denial);
+        assert.deepEqual([denial.allowed, denial.remaining], [false, 1]);
+        assert.ok(denial.retryAfterMs > 0);
+
+        const second = await send(c);
+        for (const held of [first, second]) release(strategy, c, held);
+        release(strategy, c, await eventuallyAllowed(strategy, modest));
       });
 
       it('acquires no permit for a denied group', async () => {

@@ -18,7 +18,8 @@ type SentCheck = readonly [
   cost: number,
   shadow: boolean,
   onFailure: FailurePolicy,
-  limit?: string,
+  limit?: string | null,
+  needs?: number,
 ];
 
 /**
@@ -114,8 +115,11 @@ export class SupervisorStrategy implements Strategy {
     return this.#calls.call('reset', [this.sharing, this.#sent(check)]);
   }
 
-  #sent({ limit, counter, policy, cost, shadow, onFailure, lease }: Check): SentCheck {
+  #sent({ limit, counter, policy, cost, needs, shadow, onFailure, lease }: Check): SentCheck {
     const number = this.#numberOf(policy);
+    if (needs !== undefined) {
+      return [counter, number, cost, shadow, onFailure, lease ? limit : null, needs];
+    }
     return lease
       ? [counter, number, cost, shadow, onFailure, limit]
       : [counter, number, cost, shadow, onFailure];
@@ -213,7 +217,7 @@ export class StrategyServer {
 }
 
 function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
-  const [counter, number, cost, shadow, onFailure, limit] = sent;
+  const [counter, number, cost, shadow, onFailure, limit, needs] = sent;
   const policy = policies[number];
   if (policy === undefined) throw new Error(`policy ${number} is unknown`);
   return {
@@ -221,9 +225,10 @@ function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
     counter,
     policy,
     cost,
+    needs,
     shadow,
     onFailure,
-    lease: limit !== undefined,
+    lease: typeof limit === 'string',
   };
 }
 

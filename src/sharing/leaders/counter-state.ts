@@ -10,6 +10,7 @@ import type {
 } from '../../algorithms/algorithm.ts';
 import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
+import type { Check } from '../strategy.ts';
 import { ListReader } from './list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './policy-codec.ts';
 import type { SavedCounter } from './types.ts';
@@ -39,26 +40,29 @@ const WRONG_CLOCK_MS = 3_600_000;
 /** Decides a check without charging it. A `permit` that is already held is always allowed. */
 export function decide(
   stored: CounterSnapshot | undefined,
-  policy: Policy,
-  cost: number,
+  { policy, cost, needs }: Pick<Check, 'policy' | 'cost' | 'needs'>,
   permit: string | undefined,
   now: number,
 ): Verdict {
   if (policy.algorithm !== 'concurrency') {
-    return algorithmOf(policy).decide(policy, unitsIn(stored, policy), cost, now);
+    return algorithmOf(policy).decide(policy, unitsIn(stored, policy), cost, now, undefined, needs);
   }
 
   const { limit, leaseMs: resetMs } = policy;
   const permits = permitsIn(stored, policy, now);
   const isHeld = permit !== undefined && permits.has(permit);
-  const remaining = Math.max(0, limit - permits.size - (isHeld ? 0 : cost));
-  if (isHeld || permits.size + cost <= limit) {
+  const free = limit - permits.size;
+  const missing = (needs ?? cost) - free;
+  if (isHeld || missing <= 0) {
+    const remaining = Math.max(0, isHeld ? free : free - cost);
     return { allowed: true, remaining, retryAfterMs: 0, resetMs, next: undefined };
   }
 
   // After the limit was lowered, more than one lease has to end before a permit is free.
-  const freeAt = [...permits.values()].at(permits.size - limit) ?? now;
-  return { allowed: false, remaining: 0, retryAfterMs: freeAt - now, resetMs, next: undefined };
+  // A check that needs more than the limit is told to wait for a whole lease.
+  const freeAt = [...permits.values()].at(missing - 1) ?? now + resetMs;
+  const remaining = Math.max(0, free);
+  return { allowed: false, remaining, retryAfterMs: freeAt - now, resetMs, next: undefined };
 }
 
 /** Returns the state of a window, or undefined if it has none or belongs to another algorithm. */

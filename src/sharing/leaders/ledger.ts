@@ -124,7 +124,7 @@ export class Ledger {
   #checkGroup({ checks, permits, leases }: CheckGroup, now: number): GroupReply {
     const decided = checks.map((check, index) => {
       const stored = this.#find(check.counter, now);
-      const verdict = decide(stored, check.policy, check.cost, permits?.[index], now);
+      const verdict = decide(stored, check, permits?.[index], now);
       return { check, verdict, isNew: stored === undefined };
     });
     const allowed = decided.every(({ check, verdict }) => verdict.allowed || check.shadow);
@@ -149,13 +149,13 @@ export class Ledger {
   /** Charges units ahead of demand, and returns their number. */
   #lease({ counter, policy }: CounterWithPolicy, request: LeaseRequest, now: number): number {
     const stored = this.#find(counter, now);
-    const { remaining } = decide(stored, policy, 0, undefined, now);
+    const { remaining } = decide(stored, { policy, cost: 0 }, undefined, now);
     const guaranteed = Math.min(remaining, request.share);
     const available = Math.max(guaranteed, Math.floor(remaining / request.parts));
     const units = Math.min(request.units, available);
 
     if (units > 0) {
-      const { next } = decide(stored, policy, units, undefined, now);
+      const { next } = decide(stored, { policy, cost: units }, undefined, now);
       this.#store(counter, policy, next, now);
     }
     return units;
@@ -245,7 +245,8 @@ export class Ledger {
   /** Reads a counter without charging it. A counter without units counts as absent. */
   peek({ counter, policy }: CounterWithPolicy): CounterView {
     const now = this.#clock.now();
-    const { remaining, resetMs } = decide(this.#find(counter, now), policy, 0, undefined, now);
+    const stored = this.#find(counter, now);
+    const { remaining, resetMs } = decide(stored, { policy, cost: 0 }, undefined, now);
     const present = remaining < algorithmOf(policy).capacity(policy);
     return { present, remaining, resetMs: present ? resetMs : 0 };
   }

@@ -20,6 +20,11 @@ export class ListReader {
     return this.#position < this.#values.length;
   }
 
+  /** Whether the next value is a nested list. */
+  get isAtList(): boolean {
+    return Array.isArray(this.#values[this.#position]);
+  }
+
   /** Reads a value of any type, which the caller has to validate. */
   value(): Json {
     const value = this.#values[this.#position];

@@ -113,10 +113,14 @@ export function operationNamed(name: string): Operation<unknown, unknown> {
   return operation;
 }
 
-/** A check ends with its permit if it has one, or with its lease. No policy supports both. */
+/**
+ * A check ends with its permit if it has one, or with its lease. No policy supports both. If it has
+ * needs, a list of its cost and its needs replaces the cost.
+ */
 function writeGroup({ checks, permits, leases }: CheckGroup): Json {
-  return checks.map(({ counter, policy, cost, shadow }, index) => {
-    const fields: Json[] = [counter, ...policyFields(policy), cost, shadow];
+  return checks.map(({ counter, policy, cost, needs, shadow }, index) => {
+    const units = needs === undefined ? cost : [cost, needs];
+    const fields: Json[] = [counter, ...policyFields(policy), units, shadow];
     const permit = permits?.[index];
     const lease = leases?.[index];
     if (permit !== undefined) fields.push(permit);
@@ -131,13 +135,16 @@ function readGroup(input: ListReader): CheckGroup {
   const checks = input.lists((fields): StoreCheck => {
     const counter = fields.text();
     const policy = readPolicy(fields);
-    const cost = fields.count();
+    const costAndNeeds = fields.isAtList ? fields.list() : undefined;
+    const cost = (costAndNeeds ?? fields).count();
+    const needs = costAndNeeds?.count();
     const shadow = fields.flag();
 
     const hasPermit = policy.algorithm === 'concurrency';
     permits.push(hasPermit ? fields.text() : undefined);
     leases.push(!hasPermit && fields.hasMore ? readLease(fields) : undefined);
-    return { counter, policy, cost, shadow };
+    const check = { counter, policy, cost, shadow };
+    return needs === undefined ? check : { ...check, needs };
   });
   return { checks, permits, leases };
 }

@@ -145,14 +145,14 @@ export class LocalStrategy implements Strategy {
 
   /** Decides on one check without charging it. */
   #decide(check: Check, now: number): LocalDecision {
-    const { policy } = check;
+    const { policy, cost, needs } = check;
     const entry = this.#counters.get(check.counter);
     if (policy.algorithm !== 'concurrency') {
-      return algorithmOf(policy).decide(policy, entry?.state, check.cost, now);
+      return algorithmOf(policy).decide(policy, entry?.state, cost, now, undefined, needs);
     }
 
     const held = entry?.permits?.size ?? 0;
-    const allowed = held < policy.limit;
+    const allowed = held + (needs ?? 1) <= policy.limit;
     if (allowed) this.#permits++;
     return {
       allowed,

@@ -19,7 +19,10 @@ import { ScriptReply } from './script-reply.ts';
 // The first argument of a check is the index of its policy times POLICY_FACTOR, plus its flags.
 const FLAG_SHADOW = 1;
 const FLAG_LAST_OF_GROUP = 2;
-/** The cost follows. Without this flag, the cost is 1. */
+/**
+ * The cost follows. Without this flag, the cost is 1. A check with `needs` sends `-1 - cost`, and
+ * then its needs. Another flag would make the first argument of other checks longer.
+ */
 const FLAG_HAS_COST = 4;
 /** The units, parts and share of a lease follow. */
 const FLAG_ASKS_FOR_LEASE = 8;
@@ -56,14 +59,14 @@ export function encodeBatch(groups: readonly CheckGroup[], keyPrefix: string): B
 
 /**
  * Returns the checks if `check_single.lua` supports the batch: each group is one check of one unit,
- * with this policy and without a lease.
+ * with this policy and without a lease or needs.
  */
 function singleChecks(groups: readonly CheckGroup[], policy: Policy): StoreCheck[] | undefined {
   const singles: StoreCheck[] = [];
   for (const { checks, leases } of groups) {
     const check = checks[0];
     if (check === undefined || checks.length > 1) return undefined;
-    if (check.policy !== policy || check.cost !== 1 || leases?.[0] !== undefined) return undefined;
+    if (check.policy !== policy || hasCost(check) || leases?.[0] !== undefined) return undefined;
     singles.push(check);
   }
   return singles;
@@ -118,7 +121,8 @@ function encodeGroups(groups: readonly CheckGroup[], keyPrefix: string): BatchCa
 
       keys.push(keyPrefix + check.counter);
       args.push(policies.indexOf(check.policy) * POLICY_FACTOR + flags);
-      if (check.cost !== 1) args.push(check.cost);
+      if (check.needs !== undefined) args.push(-1 - check.cost, check.needs);
+      else if (check.cost !== 1) args.push(check.cost);
       if (check.policy.algorithm === 'concurrency') args.push(permit ?? '');
       if (lease !== undefined) args.push(lease.units, lease.parts, lease.share);
     }
@@ -132,11 +136,16 @@ function encodeGroups(groups: readonly CheckGroup[], keyPrefix: string): BatchCa
   };
 }
 
+/** Whether a check differs from the usual one, which needs and costs one unit. */
+function hasCost({ cost, needs }: StoreCheck): boolean {
+  return cost !== 1 || needs !== undefined;
+}
+
 function flagsOf(check: StoreCheck, lease: LeaseRequest | undefined, isLast: boolean): number {
   let flags = 0;
   if (check.shadow) flags += FLAG_SHADOW;
   if (isLast) flags += FLAG_LAST_OF_GROUP;
-  if (check.cost !== 1) flags += FLAG_HAS_COST;
+  if (hasCost(check)) flags += FLAG_HAS_COST;
   if (lease !== undefined) flags += FLAG_ASKS_FOR_LEASE;
   return flags;
 }

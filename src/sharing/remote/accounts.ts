@@ -8,6 +8,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { Check, Decision, Reservation } from '../strategy.ts';
+import { needsOf } from '../strategy.ts';
 import type { Fallback, Reset } from './account.ts';
 import { ACCOUNT_BYTES, Account, NEVER_RESET } from './account.ts';
 import type { CheckReply, GroupReply, LeaseRequest } from './counter-store.ts';
@@ -104,9 +105,10 @@ export class Accounts {
       const account = this.#find(check.counter);
       // Leases and denials only hold for the policy under which the store has decided.
       const isKnown = account?.policy === check.policy;
-      if (isKnown && this.#covers(account.lease, check.cost, now)) continue;
+      if (isKnown && this.#covers(account.lease, check, now)) continue;
+      if (isKnown && needsUnitsOf(account.lease, check)) this.#returnLease(account, account.lease);
 
-      const decision = isKnown ? repeatDenial(account.denial, check.cost, now) : undefined;
+      const decision = isKnown ? repeatDenial(account.denial, needsOf(check), now) : undefined;
       if (decision === undefined) {
         isCovered = false;
         continue;
@@ -126,19 +128,28 @@ export class Accounts {
   }
 
   /** Returns the denial that a check would get from memory, if there is one. */
-  knownDenial({ counter, policy, cost }: Check): Decision | undefined {
-    const account = this.#find(counter);
+  knownDenial(check: Check): Decision | undefined {
+    const account = this.#find(check.counter);
     const now = this.#clock.monotonic();
-    if (account?.policy !== policy || this.#covers(account.lease, cost, now)) return undefined;
-    return repeatDenial(account.denial, cost, now);
+    if (account?.policy !== check.policy) return undefined;
+
+    const { lease, denial } = account;
+    if (this.#covers(lease, check, now) || needsUnitsOf(lease, check)) return undefined;
+    return repeatDenial(denial, needsOf(check), now);
   }
 
-  #covers(lease: Lease | undefined, cost: number, now: number): boolean {
+  #covers(lease: Lease | undefined, check: Check, now: number): boolean {
     return (
       lease !== undefined &&
-      lease.units >= Math.max(1, cost) &&
+      lease.units >= Math.max(needsOf(check), check.cost) &&
       lease.isUsable(now, this.#clock.now())
     );
+  }
+
+  /** Returns leased units for the next check. The store receives them before that check. */
+  #returnLease(account: Account, lease: Lease): void {
+    this.#endLease(account, lease);
+    account.denial = undefined;
   }
 
   #useLease(check: Check, now: number): Decision | undefined {
@@ -294,6 +305,7 @@ export class Accounts {
     sentWall: number,
   ): Decision | undefined {
     const { counter, cost } = check;
+    const needs = needsOf(check);
     const now = this.#clock.monotonic();
     const known = this.#find(counter);
     const wasResetSince = (known?.reset.at ?? this.#resetAt) >= sentAt;
@@ -302,7 +314,8 @@ export class Accounts {
     let state: WindowedState | undefined;
     // A reload may have changed the capacity, so only replies for the same policy can be compared.
     if (reply.allowed && known?.state !== undefined && known.policy === policy) {
-      const expected = algorithmOf(policy).decide(policy, known.state, cost, reply.at);
+      const algorithm = algorithmOf(policy);
+      const expected = algorithm.decide(policy, known.state, cost, reply.at, undefined, needs);
       const lacksUnits = !expected.allowed || reply.remaining > expected.remaining;
       if (!lacksUnits) state = withUnitsOfOthers(policy, expected, reply);
       else if (reply.isNew || known.isLost) return this.#observeLoss(known, reply, expected);
@@ -311,8 +324,8 @@ export class Accounts {
 
     const account = known ?? this.#add(counter, policy);
     this.#updateState(account, policy, state, reply, now);
-    if (!reply.allowed) account.denial = denialAfter(account.denial, reply, cost, sentAt, now);
-    else if (account.denial !== undefined && cost >= account.denial.cost) {
+    if (!reply.allowed) account.denial = denialAfter(account.denial, reply, needs, sentAt, now);
+    else if (account.denial !== undefined && needs >= account.denial.needs) {
       account.denial = undefined;
     }
     if (check.lease) this.#lease(account, check, reply, sentAt, sentWall, now);
@@ -451,7 +464,8 @@ export class Accounts {
    * Decides while the store is unavailable, with `onFailure: local`.
    * @param isLate whether the store has probably charged the check, but not replied in time
    */
-  decideFallback({ counter, cost }: Check, policy: WindowedPolicy, isLate: boolean): Decision {
+  decideFallback(check: Check, policy: WindowedPolicy, isLate: boolean): Decision {
+    const { counter, cost, needs } = check;
     const account = this.#find(counter) ?? this.#add(counter, policy);
     const algorithm = algorithmOf(policy);
     const now = this.#options.timeIn(account.slot);
@@ -459,11 +473,12 @@ export class Accounts {
     const fallback = this.#startFallback(account);
 
     const units = cost * fallback.instances;
-    let decision = algorithm.decide(policy, fallback.state, units, now);
+    const needsOfAll = needs === undefined ? Math.max(1, units) : needs * fallback.instances;
+    let decision = algorithm.decide(policy, fallback.state, units, now, undefined, needsOfAll);
     // What is left cannot be divided evenly: as many instances as possible allow one more request.
-    if (!decision.allowed && decision.remaining >= cost) {
+    if (!decision.allowed && decision.remaining >= needsOf(check)) {
       const lot = hash(counter, this.#options.seed) / HASH_RANGE;
-      if (lot * units < decision.remaining)
+      if (lot * needsOfAll < decision.remaining)
         decision = algorithm.decide(policy, fallback.state, units, now, now);
     }
 
@@ -553,7 +568,9 @@ export class Accounts {
     }
 
     const { lease } = account;
+    // If nothing was left, the charge may be above the limit, and its refund frees no units.
     const fitsLease =
+      decision.remaining > 0 &&
       lease?.hasRoom(units, now, this.#clock.now()) === true &&
       isSameBucket(policy, lease.chargedAt, decision.at);
     if (fitsLease) lease.units += units;
@@ -736,6 +753,14 @@ function replyAt({ decisions }: GroupReply, index: number): CheckReply {
   return reply;
 }
 
+/**
+ * Whether a check that its lease does not cover may depend on the rest of that lease. These units
+ * may be the last ones, and only the store can take all that is left in one atomic step.
+ */
+function needsUnitsOf(lease: Lease | undefined, { cost, needs }: Check): lease is Lease {
+  return needs !== undefined && lease !== undefined && lease.units > 0 && needs < cost;
+}
+
 /** Adds what other instances have charged since the last reply. It avoids copying the state. */
 function withUnitsOfOthers(
   policy: WindowedPolicy,
@@ -754,8 +779,15 @@ function stateSeenIn(
   { allowed, remaining, resetMs, at }: CheckReply,
   cost: number,
 ): WindowedState {
+  // A reply does not tell how far a counter is above its limit. Forgetting a known excess would
+  // make the state too low as soon as that excess is refunded.
+  const algorithm = algorithmOf(policy);
+  if (!allowed && remaining === 0 && lastKnown !== undefined) {
+    if (algorithm.used(policy, lastKnown, at) > algorithm.capacity(policy)) return lastKnown;
+  }
+
   const isCharged = allowed && cost > 0;
-  return algorithmOf(policy).observe(policy, lastKnown, remaining, resetMs, at, isCharged);
+  return algorithm.observe(policy, lastKnown, remaining, resetMs, at, isCharged);
 }
 
 function usedIn(policy: WindowedPolicy, state: WindowedState | undefined, now: number): number {

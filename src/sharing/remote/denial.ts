@@ -9,9 +9,10 @@ import type { Decision } from '../strategy.ts';
 const FIRST_HOLD_MS = 500;
 const MAX_HOLD_MS = 2_000;
 
-/** The last denial of a counter by the store. It also applies to higher costs. */
+/** The last denial of a counter by the store. It also applies to checks that need more units. */
 export interface Denial {
-  readonly cost: number;
+  /** The units that the denied check needed. */
+  readonly needs: number;
   readonly remaining: number;
   /** For how long the denial is repeated. */
   readonly holdMs: number;
@@ -22,13 +23,13 @@ export interface Denial {
   readonly resetAt: number;
 }
 
-/** Returns the decision on a check of this cost, or undefined if the denial does not apply. */
+/** Returns the decision on a check with these needs, or undefined if the denial does not apply. */
 export function repeatDenial(
   denial: Denial | undefined,
-  cost: number,
+  needs: number,
   now: number,
 ): Decision | undefined {
-  if (denial === undefined || cost < denial.cost || now >= denial.until) return undefined;
+  if (denial === undefined || needs < denial.needs || now >= denial.until) return undefined;
   return {
     allowed: false,
     remaining: denial.remaining,
@@ -44,15 +45,15 @@ export function repeatDenial(
 export function denialAfter(
   last: Denial | undefined,
   { remaining, retryAfterMs, resetMs }: Decision,
-  cost: number,
+  needs: number,
   sentAt: number,
   now: number,
 ): Denial {
   let holdMs = FIRST_HOLD_MS;
   // After its retry time, the last denial is unrelated: requests may have been allowed since.
   if (last !== undefined && sentAt < last.retryAt) {
-    // The denial of a lower cost also applies to this cost.
-    if (last.cost < cost && last.until > now) return last;
+    // The denial of a check that needed less also applies to this check.
+    if (last.needs < needs && last.until > now) return last;
 
     // Replies to checks that were sent at the same time do not confirm each other.
     const isConfirmed = sentAt >= last.until;
@@ -60,7 +61,7 @@ export function denialAfter(
   }
 
   return {
-    cost,
+    needs,
     remaining,
     holdMs,
     until: sentAt + Math.min(retryAfterMs, holdMs),

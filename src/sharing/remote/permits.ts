@@ -90,12 +90,13 @@ export class Permits {
    * when it is available.
    */
   decideFallback(check: Check): Decision {
-    const { policy, onFailure, counter } = check;
+    const { policy, onFailure, counter, needs = 1 } = check;
     const held = this.#countOf(counter);
     const instances = Math.max(1, this.#options.liveInstances());
     const share = Math.max(1, Math.floor(policy.limit / instances));
     const isCounted = onFailure === 'local';
-    const allowed = !isCounted || held < share;
+    // The needs refer to the whole limit, so they must not put a small share out of reach.
+    const allowed = !isCounted || held + Math.min(needs, share) <= share;
 
     const permit = allowed ? this.#nextName() : undefined;
     if (permit !== undefined) {
@@ -105,7 +106,9 @@ export class Permits {
 
     return {
       allowed,
-      remaining: isCounted ? Math.max(0, share - held - 1) : Number.POSITIVE_INFINITY,
+      remaining: isCounted
+        ? Math.max(0, share - held - (allowed ? 1 : 0))
+        : Number.POSITIVE_INFINITY,
       retryAfterMs: allowed ? 0 : RETRY_AFTER_MS,
       resetMs: policy.algorithm === 'concurrency' ? policy.leaseMs : 0,
       at: 0,

@@ -320,7 +320,7 @@ export class RemoteStrategy implements Strategy {
 
   /** Asks for more leased units, by a check that costs nothing and that no request waits for. */
   #refill(check: Check, request: LeaseRequest): void {
-    const refill: Check = { ...check, cost: 0, shadow: true, onFailure: 'allow' };
+    const refill: Check = { ...check, cost: 0, needs: undefined, shadow: true, onFailure: 'allow' };
     void this.#send(this.#slotOf(check), {
       checks: [refill],
       permits: undefined,

@@ -5,6 +5,7 @@ import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token
 import { tokenBucket } from '../../algorithms/token-bucket.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
+import { needsOf } from '../strategy.ts';
 import type { Propagation, Rank, TokenLevel } from './fair-share.ts';
 import { demandPeriod, FairShare, isSelected, untilNextSelection } from './fair-share.ts';
 import type { Replica } from './replica.ts';
@@ -25,6 +26,9 @@ export interface ReplicaDecisionsOptions {
 
 /** Keeps a product that should be whole, such as 0.29 × 100, from being rounded down by 1. */
 const ROUNDING_ERROR = 1e-9;
+
+/** A check that only reads its counter. */
+const READ_ONLY = { cost: 0 };
 
 /** Where to record a check. */
 interface Charge {
@@ -170,7 +174,7 @@ export class ReplicaDecisions {
       policy,
       counter,
       currentBucket(counter, now),
-      0,
+      READ_ONLY,
       now,
     );
 
@@ -191,7 +195,7 @@ export class ReplicaDecisions {
 
   /** Decides one check by its algorithm and by the fair share, without charging it. */
   #decide(check: Check, now: number, visibleShare: number): Outcome {
-    const { policy, cost, onFailure } = check;
+    const { policy, cost, needs, onFailure } = check;
     const share = onFailure === 'local' ? visibleShare : 1;
     requireCounter(policy);
     const counter = this.#counterOf(check.counter, policy);
@@ -201,13 +205,13 @@ export class ReplicaDecisions {
 
     if (policy.algorithm !== 'token-bucket') {
       const current = currentBucket(counter, now);
-      const known = decideWindow(policy, counter, current, cost, now);
+      const known = decideWindow(policy, counter, current, check, now);
       if (share >= 1) return this.#share(check, known, counter, fairShare, current, now);
       const visible = decideWindow(
         scaled(policy, share),
         counter,
         current,
-        cost,
+        check,
         now,
         this.#options.visible(),
       );
@@ -215,7 +219,7 @@ export class ReplicaDecisions {
     }
 
     fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
-    const known = tokenBucket.decide(policy, fairShare.level.state, cost, now);
+    const known = tokenBucket.decide(policy, fairShare.level.state, cost, now, undefined, needs);
     if (share >= 1) {
       fairShare.visibleLevel = undefined;
       return this.#share(check, known, counter, fairShare, index, now, known.next);
@@ -229,7 +233,8 @@ export class ReplicaDecisions {
       now,
       elapsedMs,
     );
-    const visible = tokenBucket.decide(part, fairShare.visibleLevel.state, cost, now);
+    const visibleState = fairShare.visibleLevel.state;
+    const visible = tokenBucket.decide(part, visibleState, cost, now, undefined, needs);
     return this.#share(
       check,
       stricter(known, visible),
@@ -244,7 +249,7 @@ export class ReplicaDecisions {
 
   /** Denies a check that the algorithm allows if it exceeds this instance's fair share. */
   #share(
-    { counter: name, cost }: Check,
+    { counter: name, cost, needs = cost }: Check,
     known: Numbers,
     counter: ReplicaCounter,
     fairShare: FairShare,
@@ -255,8 +260,12 @@ export class ReplicaDecisions {
   ): Outcome {
     let { allowed, remaining, retryAfterMs } = known;
     if (allowed) {
-      const own = this.#ownUnits(name, cost, fairShare, remaining + cost, now);
-      if (own < cost) {
+      // Spare units belong to no share. A check that needs less than its cost counts as if the cost
+      // had been left, and only its needs must fit into the share.
+      const spare = Math.max(0, needs - cost);
+      const wanted = Math.min(needs, cost);
+      const own = this.#ownUnits(name, cost, wanted, fairShare, remaining + cost - spare, now);
+      if (own < wanted) {
         allowed = false;
         remaining = Math.max(0, Math.floor(own));
         retryAfterMs = untilNextSelection(now, this.propagation.horizonMs);
@@ -278,15 +287,22 @@ export class ReplicaDecisions {
     };
   }
 
-  /** Number of the `left` units that this instance may charge now. */
-  #ownUnits(name: string, cost: number, fairShare: FairShare, left: number, now: number): number {
+  /** Number of the `left` units that this instance may charge now, for a check that wants some. */
+  #ownUnits(
+    name: string,
+    cost: number,
+    wanted: number,
+    fairShare: FairShare,
+    left: number,
+    now: number,
+  ): number {
     const { horizonMs, unseenMs } = this.propagation;
     const weight = fairShare.weight(cost);
-    if (weight === 1 || cost <= left - fairShare.peersUnseen(unseenMs)) return left;
+    if (weight === 1 || wanted <= left - fairShare.peersUnseen(unseenMs)) return left;
     const { unseen, seen } = fairShare;
     const own = weight * (left + unseen + seen) - unseen;
-    if (own >= cost || own <= 0) return own;
-    return isSelected(name, now, horizonMs, own / cost, this.#options.rank()) ? cost : own;
+    if (own >= wanted || own <= 0) return own;
+    return isSelected(name, now, horizonMs, own / wanted, this.#options.rank()) ? wanted : own;
   }
 
   /** Records the demand of a check, and also its charge if `isCharged` is true. */
@@ -394,14 +410,14 @@ function currentBucket({ bucketMs, bucketCount, ownIndex }: ReplicaCounter, now:
  * time of a decision.
  *
  * @param index the current bucket, see {@link currentBucket}
- * @param cost 0 only reads the counter
+ * @param check a cost of 0 only reads the counter
  * @param visibility if set, only units of these instances count
  */
 function decideWindow(
   { limit, windowMs }: Pick<WindowedPolicy, 'limit' | 'windowMs'>,
   counter: ReplicaCounter,
   index: number,
-  cost: number,
+  check: Pick<Check, 'cost' | 'needs'>,
   now: number,
   visibility?: Visibility,
 ): Numbers {
@@ -409,10 +425,11 @@ function decideWindow(
   const free =
     limit -
     (visibility === undefined ? counter.netUntil(index) : visibleUntil(counter, index, visibility));
-  const need = Math.max(1, cost);
-  if (cost > 0 && cost <= free) {
+  const { cost } = check;
+  const need = needsOf(check);
+  if (cost > 0 && need <= free) {
     const resetMs = Math.min(windowMs, (index + bucketCount) * bucketMs - now);
-    return { allowed: true, remaining: free - cost, retryAfterMs: 0, resetMs };
+    return { allowed: true, remaining: Math.max(0, free - cost), retryAfterMs: 0, resetMs };
   }
 
   // Finds the buckets after whose expiry enough units, and all units, are available.
@@ -430,8 +447,8 @@ function decideWindow(
     last = bucket.index;
   }
 
-  // A cost above the limit never fits, so its client is told to wait for a whole window.
-  const waitMs = cost > limit ? windowMs : (enough + bucketCount) * bucketMs - now;
+  // More than the limit is never left, so the client is told to wait for a whole window.
+  const waitMs = need > limit ? windowMs : (enough + bucketCount) * bucketMs - now;
   return {
     allowed: need <= free,
     remaining: Math.max(0, free),

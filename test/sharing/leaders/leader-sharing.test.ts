@@ -13,10 +13,11 @@ import { areSettled, startLeader, startLeaders } from './instances.ts';
 
 strategyConformance('random-leaders with three instances', async () => {
   const all = await startLeaders(3);
-  const [first] = all;
-  assert.ok(first);
+  const [first, second] = all;
+  assert.ok(first && second);
   return {
     strategy: first.sharing.strategy,
+    other: second.sharing.strategy,
     settlesLater: true,
     close: async () => void (await Promise.all(all.map((each) => each.crash()))),
   };

@@ -5,6 +5,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/algorithm.ts';
+import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { encodeBatch } from '../../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
@@ -15,6 +17,12 @@ import { checkOf } from '../../integration/redis-gateways.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 const SCRIPTS = { check: loadScript('check'), checkSingle: loadScript('check_single') };
+const PER_SECOND: readonly WindowedPolicy[] = [
+  { algorithm: 'fixed-window', limit: 5, windowMs: 1_000 },
+  { algorithm: 'sliding-window', limit: 5, windowMs: 1_000, buckets: 5 },
+  { algorithm: 'token-bucket', limit: 5, windowMs: 1_000, burst: 6 },
+  { algorithm: 'calendar-window', limit: 5, windowMs: 60_000, end: 60_000 },
+];
 
 /** The decisions of a history. Each check is made in one call for all of `counters`. */
 function decisionsOf(steps: readonly Step[], counters: readonly string[]): string[] {
@@ -50,6 +58,33 @@ describe('the scripts of checks', () => {
         assert.deepEqual(decisionsOf(checks, each), expected);
       }),
       { numRuns: randomRuns(2_000) },
+    );
+  });
+
+  it('decide like the algorithms if checks need more or less than their cost', () => {
+    const units = fc.integer({ min: 1, max: 7 });
+    const step = fc.record({ cost: fc.nat(7), needs: units, waitMs: fc.nat(400) });
+    fc.assert(
+      fc.property(fc.constantFrom(...PER_SECOND), fc.array(step), (policy, steps) => {
+        let now = 0;
+        let state: WindowedState | undefined;
+        const data = new RedisData(() => now);
+        for (const { cost, needs, waitMs } of steps) {
+          now += waitMs;
+          const expected = algorithmOf(policy).decide(policy, state, cost, now, undefined, needs);
+          if (expected.allowed) state = expected.next;
+
+          const checks = [{ ...checkOf('a', policy), cost, needs }];
+          const group = { checks, permits: undefined, leases: undefined };
+          const { script, keys, args, decode } = encodeBatch([group], 'c:');
+          const decision = decode(data.run(SCRIPTS[script], keys, args))[0]?.decisions[0];
+          assert.deepEqual(
+            [decision?.allowed, decision?.remaining, decision?.retryAfterMs],
+            [expected.allowed, expected.remaining, expected.retryAfterMs],
+          );
+        }
+      }),
+      { numRuns: randomRuns(500) },
     );
   });
 });

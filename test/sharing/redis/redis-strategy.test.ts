@@ -22,10 +22,15 @@ function instanceOn({ port }: Redis, options: GatewayOptions = {}): Promise<Test
 strategyConformance('redis', async () => {
   const redis = await startRedis();
   const { strategy, connection } = await instanceOn(redis);
+  const other = await instanceOn(redis);
+  await other.strategy.start();
   return {
     strategy,
+    other: other.strategy,
     settlesLater: true,
     close: async () => {
+      await other.strategy.close();
+      other.connection.close();
       connection.close();
       await redis.stop();
     },

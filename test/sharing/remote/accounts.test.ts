@@ -239,6 +239,70 @@ describe('a busy key in a month of the calendar', () => {
   });
 });
 
+describe('a check that needs only a part of its cost', () => {
+  const TOKENS: Policy = { ...WINDOW, limit: 1_000 };
+  const GUESS = { cost: 500, needs: 1 };
+
+  it('is denied in memory whatever it costs, after a denial for the same needs', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(TOKENS);
+    await scene.reserve(strategy, { ...c, cost: 1_000 });
+    assert.equal((await scene.reserve(strategy, { ...c, ...GUESS })).allowed, false);
+    for (const cost of [0, 1]) assert.equal(strategy.knownDenial({ ...c, cost })?.by, 'memory');
+  });
+
+  it('can use the last units although a lease of this instance holds them', async () => {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const c = check(TOKENS, { lease: true });
+    const requests = 20;
+    for (let i = 0; i < requests; i++) await scene.reserve(strategy, c);
+    const { remaining } = await other.peek(c);
+    assert.ok(remaining < 1_000 - requests, 'units are leased');
+    await scene.reserve(other, { ...c, cost: remaining, lease: false });
+
+    const guess = { ...c, ...GUESS };
+    assert.equal((await scene.reserve(strategy, guess)).allowed, true);
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  });
+
+  it('takes the rest while Redis is down, and Redis gets the corrected charge', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    const c = check(TOKENS);
+    const guess = { ...c, ...GUESS };
+    await scene.reserve(strategy, { ...c, cost: 900 });
+
+    scene.isDown = true;
+    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    assert.ok(decision?.allowed);
+    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    strategy.settle(guess, decision, 10);
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 39);
+
+    scene.isDown = false;
+    await scene.pass(10_000);
+    assert.equal((await strategy.peek(c)).remaining, 89);
+  });
+
+  it('leaves no additional units for an outage after its refund', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(TOKENS);
+    const guess = { ...c, ...GUESS };
+    await scene.reserve(strategy, { ...c, cost: 900 });
+    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    assert.ok(decision?.allowed);
+    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    strategy.settle(guess, decision, 10);
+    await scene.pass(10);
+
+    scene.isDown = true;
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 89);
+  });
+});
+
 describe('a new instance', () => {
   it('lets Redis decide, even if the first reply was late', async () => {
     const scene = new Scene();
@@ -356,6 +420,15 @@ describe('while Redis is down', () => {
     strategy.settle(c, decision, 10);
     await scene.pass(10);
     assert.equal((await strategy.peek(c)).remaining, 90);
+  });
+
+  it('keeps permits spare within the share of an instance', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    scene.isDown = true;
+    const c = check({ algorithm: 'concurrency', limit: 6, leaseMs: 3_000 });
+    assert.equal(await allowed(scene, strategy, { ...c, needs: 2 }), 2);
+    assert.equal(await allowed(scene, strategy, c), 1);
   });
 
   it('deny and allow decide without counting', async () => {

@@ -1,9 +1,11 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { strategyConformance } from '../../conformance/strategy.ts';
+import { check, strategyConformance } from '../../conformance/strategy.ts';
 import { CODEC, PeerNet } from '../../support/peer-net.ts';
-import { gossip, mesh } from './virtual-cluster.ts';
+import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';
 
 for (const [name, make] of Object.entries({ mesh, gossip })) {
   strategyConformance(
@@ -24,4 +26,25 @@ for (const [name, make] of Object.entries({ mesh, gossip })) {
     },
     { concurrency: false },
   );
+
+  it(`${name}: a peer denies while an instance holds the rest, until its refund`, async () => {
+    const fleet = new Fleet(make);
+    await fleet.start(2);
+    const c = check({ algorithm: 'fixed-window', limit: 1_000, windowMs: 86_400_000 });
+    const guess = { ...c, cost: 500, needs: 1 };
+    assert.equal(fleet.check(1, { ...c, cost: 900 }), true);
+    await fleet.net.advance(5 * INTERVAL);
+
+    const { strategy } = fleet.at(0);
+    const [taken] = strategy.reserve([guess]).decisions;
+    assert.ok(taken?.allowed);
+    await fleet.net.advance(5 * INTERVAL);
+    assert.deepEqual([fleet.check(0, guess), fleet.check(1, guess)], [false, false]);
+
+    strategy.settle(guess, taken, 10);
+    await fleet.net.advance(5 * INTERVAL);
+    assert.equal(await fleet.remaining(1, c), 90);
+    assert.equal(fleet.check(1, guess), true);
+    await fleet.close();
+  });
 }

@@ -91,7 +91,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     name: 'one-permit-more',
     effect: 'a concurrency limit allows one request too many',
     file: 'lua/include/concurrency.lua',
-    original: 'if held + cost <= limit then',
+    original: 'if held + needed <= limit then',
     replacement: 'if held <= limit then',
   },
   {
