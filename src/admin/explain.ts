@@ -2,6 +2,8 @@
  * Tells which route, limits and keys apply to a request, for the command line and the admin API.
  */
 import { SluiceError } from '../core/errors.ts';
+import type { Caller } from '../customers/callers.ts';
+import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
 import { HTTP_ERRORS } from '../http/http-errors.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import { responseToCaller } from '../limiter/response.ts';
@@ -47,9 +49,10 @@ export function explainRequest(
   const { error } = request;
   if (error !== undefined && error !== HTTP_ERRORS.noRoute)
     throw new SluiceError('SLUICE_USAGE', error.detail);
-  const identified = route?.limits.identify(request);
-  const caller = identified instanceof Promise ? undefined : identified;
+  const caller = route && callerOf(request, route);
   const denied = caller?.refusal && responseToCaller(caller.refusal).response;
+  // The limits show the key, for which an operator can add the record of a customer.
+  const hidesLimits = denied !== undefined && caller?.refusal?.kind !== 'unknown-customer';
   return {
     method,
     host: request.host,
@@ -58,8 +61,15 @@ export function explainRequest(
     route: route?.name,
     upstream: route?.upstream,
     response: denied ? `${denied.status} ${denied.detail}` : route && ownResponseOf(request, route),
-    limits: route === undefined || denied ? [] : route.limits.explain(request, caller),
+    limits: route === undefined || hidesLimits ? [] : route.limits.explain(request, caller),
   };
+}
+
+/** Identifies the caller without waiting. A token that is not known to be valid proves nothing. */
+function callerOf(request: NormalizedRequest, route: Route): Caller {
+  const caller = route.limits.identify(request);
+  if (!(caller instanceof Promise)) return caller;
+  return route.requireCustomer ? refusedCaller({ kind: 'unknown-customer' }) : ANONYMOUS;
 }
 
 function ownResponseOf(request: NormalizedRequest, route: Route): string | undefined {

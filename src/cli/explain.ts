@@ -64,7 +64,10 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
     'none',
     callers,
   );
-  const routes = config.routes.map((route) => ({ ...route, limits: limits.set(route.limits) }));
+  const routes = config.routes.map((route) => ({
+    ...route,
+    limits: limits.set(route.limits, route.usage, route.requireCustomer),
+  }));
   return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);
 }
 
@@ -111,6 +114,11 @@ function describe(explanation: Explanation): string {
   ];
   if (upstream !== undefined) lines.push(`upstream  ${upstream}`);
   if (response !== undefined) lines.push(`response  ${response}`);
+  if (response?.startsWith('401 ')) {
+    lines.push(
+      '          unless it has a record, which only POST /v1/explain of an instance reads',
+    );
+  }
   if (route !== undefined && limits.length === 0) lines.push('limits    none');
   for (const limit of limits) lines.push('', ...limitLines(limit));
   return `${lines.join('\n')}\n`;

@@ -7,6 +7,7 @@ import { checkDurability } from './check-durability.ts';
 import { checkFleetSize } from './check-fleet-size.ts';
 import { checkLimit } from './check-limit.ts';
 import { checkListeners } from './check-listeners.ts';
+import { checkRequiredCustomers } from './check-required-customers.ts';
 import { checkRoute } from './check-route.ts';
 import { checkRouteOrder } from './check-route-order.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
@@ -48,6 +49,7 @@ export function checkSemantics(subject: Subject): void {
   checkInventedKeys(subject);
   checkCosts(subject);
   checkCustomers(subject);
+  checkRequiredCustomers(subject);
   checkLowerLimits(subject);
 
   for (const [i, route] of file.routes.entries()) checkRoute(route, `routes/${i}`, subject);
@@ -170,6 +172,8 @@ function checkNames(
 function checkInventedKeys(subject: Subject): void {
   const { routes, limits } = subject.file;
   for (const route of routes) {
+    if (route.requireCustomer) continue;
+
     const enforced = route.limits
       .flatMap(({ name }) => limits.get(name) ?? [])
       .filter(({ mode }) => mode === 'enforce');

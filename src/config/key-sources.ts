@@ -68,7 +68,8 @@ export function readClient(text: string): Reading<ClientPattern> {
   return { error: { code: 'bad-client', message: 'this is not a client', hint } };
 }
 
-function identifiesClient(source: KeySource): boolean {
+/** Whether a record can name a client by this source. Addresses have their own notation. */
+export function identifiesClient(source: KeySource): boolean {
   if (!CLIENT_KINDS.has(source.kind)) return false;
   return !('name' in source) || NAME_IN_RECORD_ID.test(source.name);
 }

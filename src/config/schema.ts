@@ -716,6 +716,10 @@ const routeSettings = section(
       value('fieldValue', { examples: ['nosniff'] }, 'Value of the header.'),
       'all responses of the route, including errors',
     ),
+    requireCustomer: flag(
+      { default: false },
+      'Responds with 401 unless the client has the record of a customer.',
+    ),
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', {
         limit: readAs('name', value('reference', {}, 'Name of a limit.')),

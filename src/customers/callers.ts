@@ -1,7 +1,14 @@
 /** Finds out who sends a request: a customer, an exempt client, or a client to turn away. */
-import type { Config, LimitConfig } from '../config/config.ts';
+import type { Config, KeySource, LimitConfig } from '../config/config.ts';
 import { formatPart } from '../config/key-sources.ts';
-import { checkCredential, isAuthorization } from '../request/credential-sources.ts';
+import { parseAuthorization } from '../request/authorization.ts';
+import {
+  checkCredential,
+  isAuthorization,
+  isCredential,
+  withoutBearer,
+} from '../request/credential-sources.ts';
+import { readerOf } from '../request/key-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
@@ -30,6 +37,10 @@ export interface Caller extends Identity {
 export type CallerRefusal =
   | { readonly kind: 'blocked' }
   | { readonly kind: 'invalid-token'; readonly problem: string }
+  // The route requires a customer, and the caller has no record.
+  | { readonly kind: 'unknown-customer' }
+  // The route requires a customer, but records or signing keys have not been loaded yet.
+  | { readonly kind: 'customers-unavailable' }
   // Too many new tokens are waiting for the check of their signature.
   | { readonly kind: 'too-many-tokens' }
   // Servers could read the credential differently.
@@ -59,6 +70,8 @@ export interface CallerNeeds {
   readonly enforcesToken: boolean;
   /** An enforced limit depends on the record of the customer. */
   readonly enforcesCustomer: boolean;
+  /** Callers without the record of a customer are turned away. */
+  readonly requiresCustomer: boolean;
 }
 
 export interface CallersDeps {
@@ -76,6 +89,8 @@ export class Callers {
    * credential for its plan.
    */
   readonly #customer: ClientReader;
+  /** Whether limits would count the credential of a request apart from its customer. */
+  readonly #hasOtherSpelling: (request: LimitedRequest) => boolean;
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
   /** Whether a claim of the token can identify a customer. */
@@ -104,6 +119,7 @@ export class Callers {
       }
       return [];
     };
+    this.#hasOtherSpelling = otherSpellingDetector(customers);
     this.#listedIds = {
       block: new Set(block.map(clientId)),
       exemption: new Set(exempt.map(clientId)),
@@ -127,6 +143,8 @@ export class Callers {
 
   /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
   isNeeded(needs: CallerNeeds): boolean {
+    if (needs.requiresCustomer) return true;
+
     const { records, tokens } = this.#deps;
     const listed = records.size + this.#listed.length;
     return tokens !== undefined || listed > 0 || this.#dependsOnAuthorization(needs);
@@ -188,7 +206,23 @@ export class Callers {
     }
 
     const isExempt = this.#isListed('exemption', exempt, request, identity);
-    return { claims, customer, isUnverified, isExempt, refusal: this.#refusalOf(token, needs) };
+    const isStranger =
+      needs.requiresCustomer && (customer === undefined || this.#hasOtherSpelling(request));
+    const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
+    return { claims, customer, isUnverified, isExempt, refusal };
+  }
+
+  /** Explains why a caller is not a known customer. A 401 would make a real customer give up. */
+  #refusalOfStranger(token: JwtResult): CallerRefusal {
+    if (this.#hasCustomersInToken) {
+      if (token === 'unavailable') return { kind: 'customers-unavailable' };
+      if (token === 'busy') return { kind: 'too-many-tokens' };
+      if (typeof token === 'object' && 'problem' in token) {
+        return { kind: 'invalid-token', problem: token.problem };
+      }
+    }
+    const { awaitsFirstSync } = this.#deps.records;
+    return { kind: awaitsFirstSync ? 'customers-unavailable' : 'unknown-customer' };
   }
 
   /** Refuses a JWT that is not known to be valid, if an enforced limit or a block depends on it. */
@@ -238,6 +272,25 @@ export function customerWith(
   if (records.size === 0) return undefined;
   const client = parseClient(`${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
   return 'value' in client ? records.ofClient('customer', client.value) : undefined;
+}
+
+/**
+ * Creates a test for `X-Api-Key: Bearer abc` and `Authorization: abc`. Both find the record of
+ * `abc`, but a limit with only one credential counts each spelling as a key with its own quota.
+ */
+function otherSpellingDetector(
+  sources: readonly KeySource[],
+): (request: LimitedRequest) => boolean {
+  const [only, ...others] = sources.filter(isCredential);
+  if (only === undefined || others.length > 0) return () => false;
+
+  const read = readerOf(only, 0);
+  return (request) => {
+    const value = read(request);
+    if (value === undefined) return false;
+    if (isAuthorization(only)) return parseAuthorization(value).scheme === '';
+    return withoutBearer(value) !== value;
+  };
 }
 
 function refuseAmbiguous(error: unknown): Caller {

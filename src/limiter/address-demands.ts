@@ -1,4 +1,4 @@
-/** Finds what limits demand of a request with an invalid token. */
+/** Finds what limits demand of a request with an invalid token or of an unknown customer. */
 import { AmbiguousField } from '../request/limited-request.ts';
 import { Demands } from './demands.ts';
 import type { Limit } from './limit.ts';

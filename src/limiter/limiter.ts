@@ -44,9 +44,14 @@ export interface CompiledLimits {
    * route, not per request.
    *
    * @param usage the names of the limits whose remaining quota the route reports
+   * @param requiresCustomer whether callers without the record of a customer get a 401
    * @throws SluiceError SLUICE_CONFIG_INVALID for an unknown name
    */
-  set(limits: readonly RouteLimit[], usage?: readonly string[]): LimitSet;
+  set(
+    limits: readonly RouteLimit[],
+    usage?: readonly string[],
+    requiresCustomer?: boolean,
+  ): LimitSet;
   /**
    * Returns the named limits for an application that gives keys and costs itself.
    *
@@ -150,8 +155,8 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
 
   return {
     keys: new LimitKeys(limits),
-    set(used, usage = []) {
-      return new RouteLimits(choose(used), deps, usage.map(limitNamed));
+    set(used, usage = [], requiresCustomer = false) {
+      return new RouteLimits(choose(used), deps, usage.map(limitNamed), requiresCustomer);
     },
     forKeys(names) {
       const used = names.map((name) => ({ name, cost: undefined }));

@@ -127,6 +127,22 @@ export function invalidToken(reason: string): Pick<RequestDecision, 'response' |
   return { response: problem(401, type, reason, {}), headers: ['WWW-Authenticate', challenge] };
 }
 
+/** Creates the 401 for a client without a record, on a route that requires a customer. */
+export function unknownCustomer(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Unauthorized' };
+  const detail = 'The request has no credential of a known customer.';
+  const response = problem(401, type, detail, { code: 'unknown_customer' });
+  return { response, headers: ['WWW-Authenticate', 'Bearer'] };
+}
+
+/** Creates the 503 for a client that may be a customer, which this instance cannot tell yet. */
+export function customersUnavailable(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Service Unavailable' };
+  const detail = 'Customers cannot be identified yet. Retry in 1 second.';
+  const response = problem(503, type, detail, { code: 'customers_unavailable' });
+  return { response, headers: ['Retry-After', '1'] };
+}
+
 /** Creates the 429 for a request whose token cannot even wait for its signature check. */
 export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
   const type = { type: 'about:blank', title: 'Too Many Requests' };

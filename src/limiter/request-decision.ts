@@ -47,7 +47,8 @@ export interface LimitSet {
    */
   deniesWithoutBody(request: LimitedRequest, caller: Caller): Promise<RequestDecision | undefined>;
   /**
-   * Returns a set with these limits and the limits of another route, each limit once.
+   * Returns a set with these limits and the limits of another route, each limit once. It requires a
+   * known customer if either route does.
    *
    * @param skipsMissing whether the added limits ignore `whenMissing: deny`
    */

@@ -11,6 +11,7 @@ import type { Evaluation } from './evaluation.ts';
 import {
   badRequest,
   costTooHigh,
+  customersUnavailable,
   INTERNAL_ERROR,
   invalidToken,
   keyBlocked,
@@ -18,6 +19,7 @@ import {
   quotaExceeded,
   reducedCapacity,
   tooManyTokens,
+  unknownCustomer,
 } from './problem.ts';
 import { RateLimitFields, retrySeconds, withCostField } from './rate-limit-headers.ts';
 import type { Charges, RequestDecision } from './request-decision.ts';
@@ -59,6 +61,10 @@ export function responseToCaller(refusal: CallerRefusal): RequestDecision {
       return { ...UNLIMITED, response: keyBlocked() };
     case 'invalid-token':
       return { ...UNLIMITED, ...invalidToken(refusal.problem) };
+    case 'unknown-customer':
+      return { ...UNLIMITED, ...unknownCustomer() };
+    case 'customers-unavailable':
+      return { ...UNLIMITED, ...customersUnavailable() };
     case 'too-many-tokens':
       return { ...UNLIMITED, ...tooManyTokens() };
     case 'ambiguous':

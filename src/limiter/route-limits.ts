@@ -74,7 +74,12 @@ export class RouteLimits implements LimitSet {
   readonly #credentials: CredentialNames | undefined;
   readonly #credentialsWithApiKeys: CredentialNames | undefined;
 
-  constructor(limits: readonly Limit[], deps: RouteLimitsDeps, usageLimits: readonly Limit[] = []) {
+  constructor(
+    limits: readonly Limit[],
+    deps: RouteLimitsDeps,
+    usageLimits: readonly Limit[] = [],
+    requiresCustomer = false,
+  ) {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
     this.#limits = limits;
@@ -88,7 +93,7 @@ export class RouteLimits implements LimitSet {
     this.#demandContext = { errors, telemetry, estimates, maxOutput: maxOutputOf(limits) };
 
     const allLimits = [...limits, ...usageLimits];
-    this.#callerNeeds = callerNeedsOf(allLimits);
+    this.#callerNeeds = callerNeedsOf(allLimits, requiresCustomer);
     this.#credentials = credentialsOf(allLimits, NO_CREDENTIALS);
     this.#credentialsWithApiKeys = credentialsOf(allLimits, API_KEYS);
   }
@@ -104,7 +109,8 @@ export class RouteLimits implements LimitSet {
     const added = other.#limits
       .filter(({ name }) => !this.names.includes(name))
       .map((limit) => (skipsMissing ? { ...limit, requiresKey: false } : limit));
-    return new RouteLimits([...this.#limits, ...added], this.#deps);
+    const requiresCustomer = [this, other].some((set) => set.#callerNeeds.requiresCustomer);
+    return new RouteLimits([...this.#limits, ...added], this.#deps, [], requiresCustomer);
   }
 
   identify(request: LimitedRequest): Caller | Promise<Caller> {
@@ -112,12 +118,19 @@ export class RouteLimits implements LimitSet {
     if (callers === undefined || !callers.isNeeded(this.#callerNeeds)) return ANONYMOUS;
 
     try {
-      const caller = callers.find(request, this.#callerNeeds);
+      const caller = callers.find(request, this.#needsOf(request));
       if (!(caller instanceof Promise)) return caller;
       return caller.catch((error: unknown) => this.#refuseUnidentified(error));
     } catch (error) {
       return this.#refuseUnidentified(error);
     }
+  }
+
+  /** Browsers send preflights without credentials, so a preflight needs no customer. */
+  #needsOf(request: LimitedRequest): CallerNeeds {
+    const needs = this.#callerNeeds;
+    if (!needs.requiresCustomer || !isPreflight(request)) return needs;
+    return { ...needs, requiresCustomer: false };
   }
 
   /** After an unexpected error in the search for the caller, the client may be a blocked one. */
@@ -152,8 +165,10 @@ export class RouteLimits implements LimitSet {
     const { request, caller } = subject;
     if (caller.refusal !== undefined) {
       const refused = responseToCaller(caller.refusal);
-      const isCharged = caller.refusal.kind === 'invalid-token' && !caller.isExempt;
-      return isCharged ? this.#chargeInvalidToken(refused, subject, trace) : refused;
+      const { kind } = caller.refusal;
+      const isUnauthorized = kind === 'invalid-token' || kind === 'unknown-customer';
+      const isCharged = isUnauthorized && !caller.isExempt;
+      return isCharged ? this.#chargeUnauthorized(refused, subject, trace) : refused;
     }
 
     try {
@@ -192,7 +207,7 @@ export class RouteLimits implements LimitSet {
   }
 
   /** Charges the client address. The 401 becomes a 429 when one of its limits is used up. */
-  async #chargeInvalidToken(
+  async #chargeUnauthorized(
     unauthorized: RequestDecision,
     subject: Subject,
     trace: DecisionTrace | undefined,

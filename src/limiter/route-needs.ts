@@ -17,13 +17,14 @@ export function routeContextOf(limits: readonly Limit[], shared: EvaluationConte
   return { ...shared, strategies, strictLimits };
 }
 
-/** Returns what the limits need to know about the sender of a request. */
-export function callerNeedsOf(limits: readonly Limit[]): CallerNeeds {
+/** Returns what a route with these limits needs to know about the sender of a request. */
+export function callerNeedsOf(limits: readonly Limit[], requiresCustomer: boolean): CallerNeeds {
   const enforced = limits.filter(isEnforced);
   return {
     readsToken: limits.some(({ needsToken }) => needsToken),
     enforcesToken: enforced.some(({ needsToken }) => needsToken),
-    enforcesCustomer: enforced.some(({ needsCustomer }) => needsCustomer),
+    enforcesCustomer: requiresCustomer || enforced.some(({ needsCustomer }) => needsCustomer),
+    requiresCustomer,
   };
 }
 

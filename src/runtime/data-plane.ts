@@ -227,7 +227,10 @@ export class DataPlane {
 }
 
 function routesOf({ routes = [] }: Partial<Config>, limits: CompiledLimits): readonly Route[] {
-  return routes.map((route) => ({ ...route, limits: limits.set(route.limits, route.usage) }));
+  return routes.map((route) => ({
+    ...route,
+    limits: limits.set(route.limits, route.usage, route.requireCustomer),
+  }));
 }
 
 function snapshotOf(config: Config, routes: readonly Route[], isSupervisor = false): ProxySnapshot {

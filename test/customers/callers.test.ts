@@ -53,7 +53,12 @@ function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) 
   );
   const find = async (parts: FactParts | LimitedRequest, needsToken = false): Promise<Caller> => {
     const request = 'method' in parts && 'header' in parts ? parts : facts(parts);
-    const needs = { readsToken: needsToken, enforcesToken: needsToken, enforcesCustomer: false };
+    const needs = {
+      readsToken: needsToken,
+      enforcesToken: needsToken,
+      enforcesCustomer: false,
+      requiresCustomer: false,
+    };
     return callers.find(request, needs);
   };
   const status = async (parts: FactParts, needsToken = false): Promise<number | undefined> =>

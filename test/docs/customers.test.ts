@@ -42,6 +42,17 @@ describe(PAGE, () => {
   const get = (app: RunningApp, headers: Record<string, string>, path = '/'): Promise<Reply> =>
     request({ port: app.port, path, headers });
 
+  it('Known customers: only clients with a record pass', async () => {
+    await using app = await start('Known customers', (text) => text.replace(/^data:.*/, ''));
+    assert.equal((await get(app, { 'X-Api-Key': 'abc' })).status, 401);
+
+    const path = '/v1/customers/header:x-api-key=abc';
+    const headers = { 'Content-Type': 'application/json' };
+    await request({ port: app.adminPort, method: 'PUT', path, headers, body: '{}' });
+    assert.equal((await get(app, { Authorization: 'Bearer abc' })).status, 200);
+    assert.equal((await get(app, { Authorization: 'Bearer x', 'X-Api-Key': 'abc' })).status, 401);
+  });
+
   it('Plans: apply at once, and keep what has been used', async () => {
     const change = (text: string): string =>
       text.replace('rate: 100/1m', 'rate: 1/1m').replaceAll('1000/1m', '3/1m');

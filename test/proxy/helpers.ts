@@ -80,6 +80,7 @@ export function route(
     redirect: undefined,
     respond: undefined,
     usage: undefined,
+    requireCustomer: false,
     replacePrefix: undefined,
     requestHeaders: undefined,
     responseHeaders: undefined,

@@ -29,7 +29,12 @@ import { PeerNet } from '../../test/support/peer-net.ts';
 import { quantile } from './quantile.ts';
 
 /** What a route without limits needs to know about callers. */
-const NO_LIMITS = { readsToken: false, enforcesToken: false, enforcesCustomer: false };
+const NO_LIMITS = {
+  readsToken: false,
+  enforcesToken: false,
+  enforcesCustomer: false,
+  requiresCustomer: false,
+};
 
 const KEYS = 2_000;
 const ROUNDS = 60;

@@ -54,6 +54,7 @@ export class Records {
   readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
+  #awaitsFirstSync = false;
 
   constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
@@ -72,6 +73,11 @@ export class Records {
     return this.replica.size;
   }
 
+  /** Whether no sync has succeeded since the start, so that any record may be missing. */
+  get awaitsFirstSync(): boolean {
+    return this.#awaitsFirstSync;
+  }
+
   /** Two instances with the same records have the same digest. */
   get digest(): number {
     return this.replica.digest;
@@ -84,6 +90,11 @@ export class Records {
   async start(logger: Logger): Promise<void> {
     const clock = this.#clock;
     const synced = Promise.withResolvers<void>();
+    this.#awaitsFirstSync = true;
+    void synced.promise.then(() => {
+      this.#awaitsFirstSync = false;
+    });
+
     const errors = new ErrorLog(clock, logger);
     let reason = 'no reply';
     // Failed syncs are not logged, because the checks of limits report an unreachable store.
