@@ -20,3 +20,7 @@ export interface Rate {
   /** The rate is a budget, and `count` is in millionths of a US dollar. */
   readonly isMoney?: boolean;
 }
+
+/** The kinds of requests to LLM APIs whose tokens no response reports in a readable form. */
+export const UNMETERED = ['background', 'batches', 'binary-streams', 'websockets'] as const;
+export type Unmetered = (typeof UNMETERED)[number];

@@ -9,7 +9,7 @@ import type { Buffer } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import { HTTP_ERRORS } from '../http/http-errors.ts';
-import { usesTokens } from '../limiter/costs/llm-tokens.ts';
+import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
 import type { BodyFormat, NeededBody } from '../request/request-fields.ts';
 import { failedFields, readFields } from '../request/request-fields.ts';
 import type { Exchange, ExchangeContext } from './exchange.ts';
@@ -109,7 +109,8 @@ export class AwaitedBody implements BodyReader {
     const { request } = this.#exchange;
     const isEmpty = content.length === 0;
     // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-    const needed = usesTokens(request) ? { ...this.#needed, keyPaths: [] } : this.#needed;
+    const hasPrompt = this.#needed.keyPaths.length > 0 && isKnownLlmCall(request);
+    const needed = hasPrompt ? { ...this.#needed, keyPaths: [] } : this.#needed;
     try {
       request.body = isEmpty ? undefined : yield* readFields(this.#format, content, needed);
     } catch (error) {

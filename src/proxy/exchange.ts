@@ -53,7 +53,7 @@ import type { Route } from './router.ts';
 import type { Snapshot } from './snapshot.ts';
 import { HTTPS_PORT } from './snapshot.ts';
 import type { StepQueue } from './step-queue.ts';
-import { redirectLocation } from './target-path.ts';
+import { redirectLocation, targetPath } from './target-path.ts';
 
 /** Heap bytes of a request in progress, without header and body. */
 const EXCHANGE_BYTES = 4_000;
@@ -185,10 +185,19 @@ export class Exchange implements CarrierUser {
 
     const route = this.#snapshot.router.find(request);
     this.#route = route;
+    if (route?.limits.body !== undefined) this.#describeForwarding(route);
+
     if (route === undefined) this.respondWithError(request.error ?? HTTP_ERRORS.noRoute);
     else if (this.#announcesMoreThan(this.#context.server.maxBodyBytes)) {
       this.respondWithError(HTTP_ERRORS.bodyTooLarge);
     } else this.#identifyCaller(route);
+  }
+
+  /** Tells limits what the upstream will get, because the cost of an LLM call depends on it. */
+  #describeForwarding(route: Route): void {
+    const changedNames = route.requestHeaders?.names ?? NOTHING;
+    this.request.upstreamPath = targetPath(this.request, route);
+    this.request.losesAuthorization = changedNames.some((name) => /^authorization$/i.test(name));
   }
 
   /** Returns what is wrong with the message or its connection, whatever the route is. */

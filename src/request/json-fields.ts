@@ -6,7 +6,10 @@ import { Buffer } from 'node:buffer';
 
 /** Longer texts are not kept. */
 export const MAX_TEXT = 1_024;
-/** A text with more names where fields are wanted is invalid, because comparing them takes time. */
+/**
+ * A single object with more names where fields are wanted is invalid, because comparing them takes
+ * time. Responses have no such bound, because a client could hide their usage behind many answers.
+ */
 export const MAX_NAMES = 1_000;
 const MAX_DEPTH = 1_000;
 
@@ -23,14 +26,27 @@ export interface JsonField {
   values: number;
   /** Number of arrays, including those in arrays. */
   arrays: number;
+  /** How many of the values are numbers. */
+  numbers: number;
+  /** The bytes between the quotes of all strings, however long they are. */
+  textBytes: number;
   /** The first value. It is undefined if that is an object, or a text that is too long. */
   value: string | number | boolean | null | undefined;
 }
 
-const NONE: JsonField = { names: 0, values: 0, arrays: 0, value: undefined };
+const NONE: JsonField = {
+  names: 0,
+  values: 0,
+  arrays: 0,
+  numbers: 0,
+  textBytes: 0,
+  value: undefined,
+};
 
 /** A field, and the wanted fields in it, by folded name. */
 interface Place extends JsonField {
+  /** The name as the text has last spelled it. */
+  spelling?: string;
   readonly members: Map<string, Place>;
 }
 
@@ -58,6 +74,8 @@ export class JsonFields {
   #compared = 0;
   /** The incomplete token at the end. */
   #rest = '';
+  /** The bytes that were cut from the incomplete token, because it is too long. */
+  #cutBytes = 0;
 
   /**
    * Creates a reader for one JSON object, or for several if `onObject` is given.
@@ -85,6 +103,20 @@ export class JsonFields {
   }
 
   /**
+   * Returns the value at a path if every server reads it there: each name on the way occurs once,
+   * in exactly this spelling, and not with an array. Returns `undefined` otherwise.
+   */
+  exactValue(path: string): JsonField['value'] {
+    let place = this.#root;
+    for (const name of path.split('.')) {
+      const member = place.members.get(foldedName(name));
+      if (member?.names !== 1 || member.spelling !== name || member.arrays > 0) return undefined;
+      place = member;
+    }
+    return place.value;
+  }
+
+  /**
    * Reads the next part of the text.
    *
    * @param chunk at most what one read of a socket returns, because expressions run over all of it
@@ -97,7 +129,11 @@ export class JsonFields {
     this.#rest =
       rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
 
-    for (const token of tokens) this.#read(token);
+    for (const token of tokens) {
+      this.#read(token);
+      this.#cutBytes = 0;
+    }
+    this.#cutBytes += rest.length - this.#rest.length;
     if (rest !== '' && this.#open.length === 0) this.#read(rest);
   }
 
@@ -139,7 +175,14 @@ export class JsonFields {
       this.state = /^["\w.+-]/.test(token) ? 'separator' : 'invalid';
       const isFirstValue = this.#place?.values === 0;
       this.#found(isFirstValue ? this.#parse(token) : undefined);
+      if (this.#place !== undefined) this.#measure(token, this.#place);
     }
+  }
+
+  /** Adds a string or a literal to the sums of its place. */
+  #measure(token: string, place: Place): void {
+    if (token.startsWith('"')) place.textBytes += token.length + this.#cutBytes - '""'.length;
+    else if (/^[\d-]/.test(token)) place.numbers++;
   }
 
   /** Opens an object or an array, in which `expected` comes first. */
@@ -161,7 +204,6 @@ export class JsonFields {
     for (const field of this.#fields.values()) if (field.names > 0) Object.assign(field, NONE);
     this.state = 'start';
     this.#place = this.#root;
-    this.#compared = 0;
   }
 
   /** Reads the name of a member. Without a `parent`, no member of this object is wanted. */
@@ -171,13 +213,16 @@ export class JsonFields {
     if (parent === undefined) return;
 
     const name = this.#parse(token);
-    this.#compared++;
+    if (this.#onObject === undefined) this.#compared++;
     if (name === undefined || this.#compared > MAX_NAMES) {
       this.state = 'invalid';
       return;
     }
     this.#place = parent.members.get(foldedName(String(name)));
-    if (this.#place !== undefined) this.#place.names++;
+    if (this.#place === undefined) return;
+
+    this.#place.names++;
+    this.#place.spelling = String(name);
   }
 
   /** Counts a value at the current place, and keeps it if it is the first one. */

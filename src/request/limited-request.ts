@@ -1,5 +1,6 @@
 /** What limits can read of an HTTP request, whichever entry point has received it. */
 import { SluiceError } from '../core/errors.ts';
+import type { EmbeddedFile } from './embedded-files.ts';
 import type { JsonFields } from './json-fields.ts';
 
 /** The parts of a request that limits can use. */
@@ -8,6 +9,10 @@ export interface LimitedRequest {
   readonly method: string;
   /** The normalized path, without the query. */
   readonly path: string;
+  /** The path that the upstream gets, with its escapes. It is set if limits read the body. */
+  readonly upstreamPath?: string | undefined;
+  /** Whether the route removes or replaces the Authorization header. Set with `upstreamPath`. */
+  readonly losesAuthorization?: boolean;
   /** The host in lower case and without its port, or '' if the request has none. */
   readonly host: string;
   /** The name of the matched route. */
@@ -61,8 +66,8 @@ export interface RequestFields {
   readonly json: JsonFields | undefined;
   /** The body as it was received. */
   readonly content: Buffer;
-  /** The size of the content, in which each embedded file counts as a short text. */
-  readonly textBytes: number;
+  /** The files that a JSON body embeds. They are searched only if a limit needs them. */
+  readonly files: readonly EmbeddedFile[];
   /**
    * Returns a value, or `undefined` if it is missing or `null`. The values of a form are strings.
    *

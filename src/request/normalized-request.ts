@@ -54,6 +54,8 @@ export class NormalizedRequest implements LimitedRequest {
   /** Whether the connection comes from a trusted proxy. */
   isPeerTrusted = false;
   peerIp = '';
+  upstreamPath: string | undefined = undefined;
+  losesAuthorization = false;
   /** The fields of the body, once it has been read for the limits that need it. */
   body: RequestFields | undefined = undefined;
   /**

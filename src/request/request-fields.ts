@@ -9,7 +9,7 @@ import type { Buffer } from 'node:buffer';
 import { isUtf8 } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { STEP_BYTES } from '../core/steps.ts';
-import { measureText } from './embedded-files.ts';
+import { findFiles } from './embedded-files.ts';
 import { joinedValues } from './flat-fields.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
@@ -32,6 +32,8 @@ export interface NeededBody {
   readonly paths: readonly string[];
   /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
   readonly keyPaths: readonly string[];
+  /** Whether limits need to know the files that the body embeds. */
+  readonly needsFiles?: boolean;
 }
 
 const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
@@ -76,7 +78,7 @@ export function readFields(
 
 function* readJson(
   content: Buffer,
-  { paths, keyPaths }: NeededBody,
+  { paths, keyPaths, needsFiles }: NeededBody,
 ): Steps<RequestFields | undefined> {
   const json = new JsonFields(paths);
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
@@ -90,13 +92,13 @@ function* readJson(
     if (yield* hasOtherValueAsForm(content, path, json.field(path).value)) hidden.add(path);
   }
 
-  const textBytes = yield* measureText(content);
+  const files = needsFiles ? yield* findFiles(content) : [];
   const field: RequestFields['field'] = (path) => {
     if (!hidden.has(path)) return singleValue(json, path);
     const rule = `The body must not contain "&${path}="`;
     throw new AmbiguousField(`${rule}: a rate limit depends on this field.`);
   };
-  return { content, textBytes, json, field };
+  return { content, files, json, field };
 }
 
 function* readForm(
@@ -111,8 +113,7 @@ function* readForm(
       : yield* readUrlEncoded(content, form);
   if (!isValid) return undefined;
 
-  const textBytes = yield* measureText(content);
-  return { content, textBytes, json: undefined, field: (path) => singleValue(form, path) };
+  return { content, files: [], json: undefined, field: (path) => singleValue(form, path) };
 }
 
 /** @throws AmbiguousField if the field is repeated, an object, or too long */
@@ -145,7 +146,7 @@ export function failedFields(error: unknown): RequestFields {
     get content() {
       return fail();
     },
-    get textBytes() {
+    get files() {
       return fail();
     },
   };

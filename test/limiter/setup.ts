@@ -91,7 +91,12 @@ export function facts(parts: FactParts = {}): LimitedRequest {
 /** The fields of a JSON body, as the gateway reads them. */
 export function jsonBody(content: Buffer, paths: readonly string[]): RequestFields | undefined {
   return runAtOnce(
-    readFields({ kind: 'json' }, content, { isRequired: false, paths, keyPaths: [] }),
+    readFields({ kind: 'json' }, content, {
+      isRequired: false,
+      paths,
+      keyPaths: [],
+      needsFiles: true,
+    }),
   );
 }
 

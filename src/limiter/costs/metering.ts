@@ -14,7 +14,8 @@ import type { Limit } from '../limit.ts';
 import type { Plan, PlannedRate } from '../plan.ts';
 import type { Charges, Meter } from '../request-decision.ts';
 import { Estimates } from './estimates.ts';
-import { LLM_RESPONSE_PATHS, LlmCall, tokensOf, usesTokens } from './llm-tokens.ts';
+import { LlmRequest, usesTokens } from './llm/llm-request.ts';
+import { LlmResponse } from './llm/llm-response.ts';
 import { ResponseFields } from './response-fields.ts';
 
 /**
@@ -55,7 +56,8 @@ export class Metering implements Meter, Charges {
    * Edits the request and its response. It is undefined unless an enforced limit counts tokens,
    * because shadow limits never change a request.
    */
-  #editor: LlmCall | undefined = undefined;
+  #editor: LlmRequest | undefined = undefined;
+  #usage: LlmResponse | undefined = undefined;
   #amounts: ResponseFields | undefined = undefined;
   // The response: its status (0 before it), header, and bytes of its body so far.
   #status = 0;
@@ -90,11 +92,11 @@ export class Metering implements Meter, Charges {
     let most: number | undefined;
     if (price !== undefined) {
       if (!usesTokens(this.#request)) return undefined;
-      const llm = new LlmCall(this.#request, this.#maxOutput);
+      const llm = new LlmRequest(this.#request, this.#maxOutput);
       if (!shadow) this.#editor = llm;
       request = llm.input * price.input * (isMax ? 1 : TOKENS_PER_BYTE);
       // A body that limits cannot read, such as a compressed one, can have a token in each byte.
-      if (this.#request.body === undefined) perByte = price.input;
+      if (!llm.isInputText) perByte = price.input;
       most = llm.output && llm.output * price.output;
     }
     const capacity = smallestCapacity(rates);
@@ -182,7 +184,7 @@ export class Metering implements Meter, Charges {
       const { request, response, llmTokens } = cost;
       if (charge?.status.some(({ from, to }) => status >= from && status <= to) === false)
         this.#charge(open, 0);
-      else if (llmTokens !== undefined) paths.push(...LLM_RESPONSE_PATHS);
+      else if (llmTokens !== undefined) this.#usage ??= new LlmResponse(fields);
       else if (typeof response === 'object' && 'body' in response) paths.push(response.body);
       else if (response !== 'bytes' && request !== 'bytes') this.#close(open, true);
     }
@@ -192,6 +194,7 @@ export class Metering implements Meter, Charges {
   data(chunk: Buffer): Buffer {
     this.#bytes += chunk.length;
     this.#amounts?.write(chunk);
+    this.#usage?.write(chunk);
     for (const { applied, estimates, request, most } of this.#open) {
       const { keyId } = applied.demand;
       const charged = applied.units;
@@ -212,8 +215,9 @@ export class Metering implements Meter, Charges {
       billing.resolve();
       for (const open of all) this.#close(open, true);
     };
-    if (this.#amounts === undefined) close();
-    else this.#amounts.end(close);
+    const endUsage = (): void => (this.#usage === undefined ? close() : this.#usage.end(close));
+    if (this.#amounts === undefined) endUsage();
+    else this.#amounts.end(endUsage);
     return this.#editor?.end();
   }
 
@@ -264,10 +268,11 @@ export class Metering implements Meter, Charges {
   #read(open: OpenCost): number | undefined {
     const { response = 0, llmTokens: price } = open.applied.demand.limit.cost;
     if (price !== undefined) {
-      const tokens = this.#amounts && tokensOf(this.#amounts);
+      const tokens = this.#usage?.report?.tokens;
       if (tokens === undefined) return undefined;
-      const { input, cachedInput, output } = tokens;
-      open.request = (input - cachedInput) * price.input + cachedInput * price.cachedInput;
+      const { input, cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
+      open.request =
+        (input + cacheWrite + cacheWriteLong) * price.input + cacheRead * price.cachedInput;
       return output * price.output;
     }
     if (typeof response === 'number') return response;

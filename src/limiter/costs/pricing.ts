@@ -4,17 +4,9 @@
  */
 import type { CostConfig, LlmPriceConfig } from '../../config/config.ts';
 import type { InvalidRequest } from '../demands.ts';
+import type { Tokens } from './llm/tokens.ts';
 import type { TokenPrices } from './price-catalog.ts';
 import { findListedModel } from './price-catalog.ts';
-
-/** The tokens of a call. Each token is in only one of the counts. */
-interface Tokens {
-  readonly input: number;
-  readonly cacheRead: number;
-  readonly cacheWrite: number;
-  readonly cacheWriteLong?: number | undefined;
-  readonly output: number;
-}
 
 /** Finds the prices of the requests to one limit. */
 export interface Pricing {

@@ -2,22 +2,17 @@
  * Reads numbers from response bodies while they stream. Each number is read at its path in the
  * JSON, because a search for its name would also find text of the model or the client.
  */
-import { Buffer } from 'node:buffer';
-import type { Transform } from 'node:stream';
-import zlib from 'node:zlib';
-import { fieldValue } from '../../core/http.ts';
+import type { Buffer } from 'node:buffer';
 import { JsonFields } from '../../request/json-fields.ts';
 import { MAX_COST } from '../request-cost.ts';
+import { BodyDecoder } from './body-decoder.ts';
 
-const DECODERS = new Map<string, (() => Transform) | undefined>([
-  ['gzip', zlib.createGunzip],
-  ['deflate', zlib.createInflate],
-  ['br', zlib.createBrotliDecompress],
-  // Missing in Node.js before 22.15.
-  ['zstd', zlib.createZstdDecompress],
-]);
-/** Most compressed bytes that wait. Upstreams are rarely faster than decompression. */
-const MAX_WAITING = 8_388_608;
+/** Returns the field at a path if it is a single number from 0 to {@link MAX_COST}. */
+export function amountAt(json: JsonFields, path: string): number | undefined {
+  const { value, values, arrays } = json.field(path);
+  const isAmount = typeof value === 'number' && value >= 0 && value <= MAX_COST;
+  return isAmount && values === 1 && arrays === 0 ? value : undefined;
+}
 
 /**
  * Reads amounts from the body of a response as it passes, in bounded memory: from a JSON object, or
@@ -28,31 +23,23 @@ export class ResponseFields {
   readonly #names: readonly string[];
   readonly #json: JsonFields;
   readonly #amounts = new Map<string, number>();
-  readonly #decoder: Transform | undefined;
+  readonly #decoder: BodyDecoder;
 
   /** @param header of the response, flat */
   constructor(paths: readonly string[], header: readonly string[]) {
     this.#paths = paths;
     this.#names = [...new Set(paths.map((path) => path.slice(path.lastIndexOf('.') + 1)))];
     this.#json = new JsonFields(paths, () => this.#keep());
-    const coding = fieldValue(header, 'content-encoding')?.toLowerCase() ?? '';
-    this.#decoder = DECODERS.get(coding)?.();
-    // What cannot be decompressed has no readable amounts.
-    this.#decoder?.on('data', (chunk: Buffer) => this.#read(chunk)).on('error', () => {});
+    this.#decoder = new BodyDecoder(header, (chunk) => this.#read(chunk));
   }
 
   write(chunk: Buffer): void {
-    const decoder = this.#decoder;
-    if (decoder === undefined) this.#read(chunk);
-    else if (decoder.writableLength > MAX_WAITING) decoder.destroy();
-    else if (!decoder.destroyed) decoder.write(Buffer.from(chunk));
+    this.#decoder.write(chunk);
   }
 
   /** Calls `done` when everything has been read: at once, unless the response is compressed. */
   end(done: () => void): void {
-    const decoder = this.#decoder;
-    if (decoder === undefined || decoder.destroyed) done();
-    else decoder.once('close', done).end();
+    this.#decoder.end(() => done());
   }
 
   /**
@@ -72,9 +59,8 @@ export class ResponseFields {
 
   #keep(): void {
     for (const path of this.#paths) {
-      const { value, values, arrays } = this.#json.field(path);
-      const isAmount = typeof value === 'number' && value >= 0 && value <= MAX_COST;
-      if (isAmount && values === 1 && arrays === 0) this.#amounts.set(path, value);
+      const amount = amountAt(this.#json, path);
+      if (amount !== undefined) this.#amounts.set(path, amount);
     }
   }
 }

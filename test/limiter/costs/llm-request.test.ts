@@ -2,12 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   LLM_REQUEST_PATHS,
-  LLM_RESPONSE_PATHS,
-  LlmCall,
-  tokensOf,
+  LlmRequest,
   usesTokens,
-} from '../../../src/limiter/costs/llm-tokens.ts';
-import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
+} from '../../../src/limiter/costs/llm/llm-request.ts';
 import { facts, jsonBody } from '../setup.ts';
 
 const STREAM = ['Content-Type', 'text/event-stream'];
@@ -16,39 +13,117 @@ function callOf(
   path: string,
   body: string,
   { maxOutput = undefined as number | undefined, headers = {} } = {},
-): LlmCall {
+): LlmRequest {
   const request = {
     ...facts({ method: 'POST', path, headers }),
     body: jsonBody(Buffer.from(body), LLM_REQUEST_PATHS),
   };
-  return new LlmCall(request, maxOutput);
+  return new LlmRequest(request, maxOutput);
 }
 
-function chat(body: string, options = {}): LlmCall {
+function chat(body: string, options = {}): LlmRequest {
   return callOf('/v1/chat/completions', body, options);
 }
 
 /** The bodies that a server gets that rejects all of them. */
-function bodies(call: LlmCall): (string | undefined)[] {
+function bodies(call: LlmRequest): (string | undefined)[] {
   const all = [call.body?.toString()];
   while (call.rejected()) all.push(call.body?.toString());
   return all;
 }
 
-test('only calls that generate or embed something use tokens', () => {
+test('every POST uses tokens, unless its path is exactly that of a free endpoint', () => {
   const uses = (method: string, path: string): boolean => usesTokens(facts({ method, path }));
-  for (const path of ['chat/completions', 'completions', 'responses', 'embeddings', 'messages']) {
-    assert(uses('POST', `/v1/${path}`), path);
-    assert(!uses('GET', `/v1/${path}`), path);
+  for (const path of [
+    '/v1/chat/completions',
+    '/v1/responses/compact',
+    '/v1/images/generations',
+    '/v1beta/models/m:generateContent',
+    '/unknown',
+    '/v1/Messages/count_tokens',
+    '/v1/chat/completions/tokenize',
+    '/v1/chat/completions;/responses/a/cancel',
+    '/v1/chat/completions%3F/tokenize',
+    '/v1/models/m:generateContent/messages/count_tokens',
+  ]) {
+    assert(uses('POST', path), path);
+    assert(!uses('GET', path), path);
   }
   for (const path of [
-    '/v1/models',
     '/v1/messages/count_tokens',
-    '/v1/old-completions',
-    '/v1/messages/batches',
+    '/v1/responses/input_tokens',
+    '/v1/responses/resp_1/cancel',
+    '/v1/batches/batch_1/cancel',
+    '/v1/messages/batches/msgbatch_1/cancel',
+    '/v1beta/models/gemini-2.5-pro:countTokens',
+    '/model/amazon.nova-pro-v1%3A0/count-tokens',
+    '/api/show',
+    '/tokenize',
   ]) {
     assert(!uses('POST', path), path);
   }
+});
+
+test('a maximum counts only in the spelling and type that its endpoint knows', () => {
+  const options = { maxOutput: 50 };
+  for (const field of [
+    '"maxTokens":1',
+    '"MAX_TOKENS":1',
+    '"max_output_tokens":1',
+    '"max_tokens":[1]',
+    '"max_tokens":"1"',
+    '"n_predict":1',
+  ]) {
+    const call = chat(`{${field}}`, options);
+    assert.equal(call.output, 50, field);
+    assert.equal(String(call.body), `{${field},"max_tokens":50}`);
+  }
+  assert.equal(callOf('/v1/responses', '{"max_tokens":1}', options).output, 50);
+  assert.equal(callOf('/v1/messages', '{"max_completion_tokens":1}', options).output, 50);
+  assert.equal(String(chat('{ }', options).body), '{ "max_tokens":50}');
+
+  const larger = '{"max_tokens":5,"max_completion_tokens":"999"';
+  assert.equal(String(chat(`${larger}}`, options).body), `${larger},"max_completion_tokens":5}`);
+  assert.equal(chat(`${larger}}`).output, undefined);
+  assert.throws(() => chat('{"n":"1_0"}', options), /n must be a number/);
+});
+
+test('whatever may be a stream is asked for its usage, unless it asks exactly', () => {
+  for (const fields of [
+    '"stream":1',
+    '"Stream":"true"',
+    '"stream":true,"streamOptions":{"include_usage":true}',
+    '"stream":true,"stream_options":{"includeUsage":true}',
+    '"stream":true,"stream_options":{"include_usage":"true"}',
+    '"stream":true,"stream_options":[{"include_usage":true}]',
+    '"stream":true,"stream_options":{"include_usage":true},"stream_options":{}',
+  ]) {
+    assert.equal(
+      String(chat(`{${fields}}`).body),
+      `{${fields},"stream_options":{"include_usage":true}}`,
+    );
+  }
+});
+
+test('other endpoints are never changed, and reserve the configured maximum', () => {
+  for (const path of ['/v1/responses/compact', '/v1/images/generations', '/api/chat', '/other']) {
+    const call = callOf(path, '{"stream":true,"max_tokens":1}', { maxOutput: 50 });
+    assert.deepEqual([call.body, call.output], [undefined, 50], path);
+  }
+});
+
+test('the model in the path counts, and otherwise the model in the body', () => {
+  const models = {
+    '/v1/chat/completions': 'cheap',
+    '/openai/deployments/gpt-4o/chat/completions': 'gpt-4o',
+    '/v1beta/models/gemini-2.5-pro%3AstreamGenerateContent': 'gemini-2.5-pro',
+    '/v1/publishers/anthropic/models/claude@2025:rawPredict': 'claude@2025',
+    '/model/arn%3Aprofile%2Fnova-v1%3A0/converse': 'arn:profile/nova-v1:0',
+  };
+  for (const [path, model] of Object.entries(models))
+    assert.equal(callOf(path, '{"model":"cheap"}').model, model);
+  for (const body of ['{"Model":"a"}', '{"model":["a"]}', '{"model":"a","model":"b"}'])
+    assert.throws(() => chat(body).model, /field model/, body);
 });
 
 test('the output is bounded by the largest maximum, for each answer', () => {
@@ -62,6 +137,7 @@ test('the output is bounded by the largest maximum, for each answer', () => {
     ['{"max_tokens":100,"n":-2}', 100],
     ['{"max_tokens":100,"prompt":["a","b","c"],"n":2}', 600],
     ['{"max_tokens":100,"prompt":"a"}', 100],
+    ['{"max_tokens":100,"prompt":[[1],"a","b"]}', 300],
     [`{"max_tokens":100,"prompt":["${'a'.repeat(5_000)}","${'b'.repeat(5_000)}"]}`, 200],
     ['{"max_tokens":100,"prompt":[11,12,13]}', 100],
     ['{"max_tokens":100,"prompt":[[11,12],[13,14,15]]}', 200],
@@ -78,19 +154,41 @@ test('the output is bounded by the largest maximum, for each answer', () => {
 test('the input has at most one token for each byte, except for files', () => {
   const text = `{"messages":[{"content":"${'word '.repeat(10_000)}"}]}`;
   assert.equal(chat(text).input, text.length);
-  const file = 'A9+/'.repeat(100_000);
-  for (const image of [
-    `{"url":"data:image/png;base64,${file}"}`,
-    `{"type":"base64","data": "${file}"}`,
-  ]) {
-    assert(chat(`{"messages":[{"content":[${image},${image}]}]}`).input < 5_000);
+
+  const data = 'A9+/'.repeat(100_000);
+  const url = `data:image/png;base64,${data}`;
+  const message = (part: object): object => ({ messages: [{ content: [part] }] });
+  const files: [string, object][] = [
+    ['/chat/completions', message({ type: 'image_url', image_url: { url } })],
+    ['/chat/completions', message({ input_audio: { data, format: 'wav' } })],
+    ['/responses', { input: [{ content: [{ type: 'input_image', image_url: url }] }] }],
+    ['/messages', message({ source: { type: 'base64', media_type: 'image/png', data } })],
+    ['/models/m:generateContent', { contents: [{ parts: [{ inlineData: { data } }] }] }],
+    ['/api/chat', { messages: [{ images: [data, data] }] }],
+  ];
+  for (const [path, body] of files) assert(callOf(path, JSON.stringify(body)).input < 5_000, path);
+
+  const texts: [string, object][] = [
+    ['/chat/completions', { messages: [{ content: url }] }],
+    ['/chat/completions', message({ type: 'text', text: url })],
+    ['/chat/completions', message({ image_url: { url: `${url} and words` } })],
+    ['/chat/completions', message({ file: { file_data: `data:text/plain;base64,${data}` } })],
+    ['/chat/completions', message({ source: { data } })],
+    ['/messages', message({ source: { data, type: 'text' } })],
+    ['/messages', message({ type: 'tool_use', input: { source: { data } } })],
+    ['/embeddings', { input: url }],
+  ];
+  for (const [path, body] of texts) {
+    const json = JSON.stringify(body);
+    assert.equal(callOf(path, json).input, json.length, json.slice(0, 100));
   }
 });
 
 test('files have the same size wherever they begin, and however large they are', () => {
   const sizeOf = (padding: number, fileBytes: number): number => {
     const file = `data:image/png;base64,${'A'.repeat(fileBytes)}`;
-    return chat(JSON.stringify({ text: ' '.repeat(padding), file })).input - padding;
+    const content = [{ text: ' '.repeat(padding) }, { image_url: { url: file } }];
+    return chat(JSON.stringify({ messages: [{ content }] })).input - padding;
   };
   const expected = sizeOf(0, 2_000);
   assert.equal(sizeOf(0, 8_000_000), expected);
@@ -148,7 +246,7 @@ test('requests without a maximum get one, in the field that the server accepts',
     ...options,
     headers: { authorization: 'AWS4-HMAC-SHA256 Credential=a' },
   });
-  assert.equal(signed.body?.toString(), '{"n":1,"max_tokens":50}');
+  assert.deepEqual([signed.body, signed.obstacle], [undefined, 'signed']);
   const other = chat('{"max_tokens":5,"n_predict":-1}', options);
   assert.equal(other.body?.toString(), '{"max_tokens":5,"n_predict":-1,"n_predict":5}');
   const responses = callOf('/v1/responses', '{"input":"a"}', options);
@@ -170,7 +268,7 @@ const USAGE = 'data: {"id":"a","choices":[],"usage":{"total_tokens":5}}';
 const DONE = 'data: [DONE]\n\n';
 
 /** What the client gets of a stream that arrives in pieces of this size. */
-function streamed(call: LlmCall, text: string, size: number): string {
+function streamed(call: LlmRequest, text: string, size: number): string {
   call.begin(STREAM);
   const bytes = Buffer.from(text);
   const out: Buffer[] = [];
@@ -204,52 +302,4 @@ test('an event is passed on as soon as it is complete', () => {
   assert.equal(call.data(Buffer.from(CHOICE)).toString(), CHOICE);
   assert.equal(call.data(Buffer.from(CHOICE + CHOICE.slice(0, 20))).toString(), CHOICE);
   assert.equal(call.data(Buffer.from(CHOICE.slice(20))).toString(), CHOICE);
-});
-
-test('responses report their tokens in several ways', () => {
-  const chatUsage =
-    '{"prompt_tokens":24,"completion_tokens":8,"total_tokens":32,' +
-    '"prompt_tokens_details":{"cached_tokens":23}}';
-  const responsesUsage =
-    '{"input_tokens":24,"output_tokens":8,"total_tokens":32,' +
-    '"input_tokens_details":{"cached_tokens":23}}';
-  const cases: [string, ReturnType<typeof tokensOf>][] = [
-    [`{"usage":${chatUsage}}`, { input: 24, cachedInput: 23, output: 8 }],
-    [
-      `data: {"usage":null}\n\ndata: {"usage":${chatUsage}}\n\ndata: [DONE]\n\n`,
-      { input: 24, cachedInput: 23, output: 8 },
-    ],
-    [`{"usage":${responsesUsage}}`, { input: 24, cachedInput: 23, output: 8 }],
-    [
-      `data: {"response":{"usage":null}}\n\ndata: {"response":{"usage":${responsesUsage}}}\n\n`,
-      { input: 24, cachedInput: 23, output: 8 },
-    ],
-    // Anthropic's input does not include the cached part.
-    [
-      '{"usage":{"input_tokens":1,"cache_read_input_tokens":20,' +
-        '"cache_creation_input_tokens":3,"output_tokens":8}}',
-      { input: 24, cachedInput: 20, output: 8 },
-    ],
-    [
-      'data: {"message":{"usage":{"input_tokens":1,"cache_read_input_tokens":23,' +
-        '"output_tokens":2}}}\n\ndata: {"usage":{"output_tokens":8}}\n\n',
-      { input: 24, cachedInput: 23, output: 8 },
-    ],
-    [
-      '{"data":[],"usage":{"prompt_tokens":24,"total_tokens":24}}',
-      { input: 24, cachedInput: 0, output: 0 },
-    ],
-    // Reasoning counts only in the total.
-    [
-      '{"usage":{"prompt_tokens":24,"completion_tokens":8,"total_tokens":132}}',
-      { input: 24, cachedInput: 0, output: 108 },
-    ],
-    ['{"error":{"message":"\\"usage\\":{\\"total_tokens\\":5}"}}', undefined],
-    ['{"tools":[{"usage":{"total_tokens":5}}]}', undefined],
-  ];
-  for (const [body, tokens] of cases) {
-    const fields = new ResponseFields(LLM_RESPONSE_PATHS, body.startsWith('data') ? STREAM : []);
-    fields.write(Buffer.from(body));
-    fields.end(() => assert.deepEqual(tokensOf(fields), tokens, body));
-  }
 });

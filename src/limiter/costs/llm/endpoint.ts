@@ -1,0 +1,56 @@
+/**
+ * Finds the endpoint that a request reaches, by the path that the upstream gets.
+ *
+ * Doubts are decided against the client: a path is free only in its exact spelling, but belongs to
+ * any other endpoint in every spelling that some server accepts.
+ */
+import { posix } from 'node:path';
+import { unescape as decodePercents } from 'node:querystring';
+import type { LimitedRequest } from '../../../request/limited-request.ts';
+import type { Endpoint } from './providers.ts';
+import { ENDPOINTS } from './providers.ts';
+
+const FREE = ENDPOINTS.filter(({ isFree }) => isFree);
+const NOT_FREE = ENDPOINTS.filter(({ isFree }) => !isFree);
+/** Any other POST may use tokens too. */
+const UNKNOWN: Endpoint = { path: /$/ };
+/** A path that all servers divide into the same segments. Its length bounds the work for it. */
+const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
+
+/** Returns the endpoint of a POST request. */
+export function endpointOf(request: LimitedRequest): Endpoint {
+  const path = request.upstreamPath ?? request.path;
+  return freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? UNKNOWN;
+}
+
+/** Returns the model that the path of a request names, if its endpoint has the model there. */
+export function modelInPath(request: LimitedRequest, endpoint: Endpoint): string | undefined {
+  return endpoint.model?.exec(lenientPath(request.upstreamPath ?? request.path))?.[1];
+}
+
+function costlyEndpointAt(path: string): Endpoint | undefined {
+  return NOT_FREE.find((endpoint) => endpoint.path.test(path));
+}
+
+function freeEndpointAt(sentPath: string): Endpoint | undefined {
+  // The clients of AWS escape the colon in the name of a model.
+  const path = sentPath.replace(/%3A/gi, ':');
+  if (!PLAIN_PATH.test(path)) return undefined;
+
+  const endpoint = FREE.find((free) => free.path.test(path));
+  if (endpoint === undefined) return undefined;
+
+  // A server that routes by prefixes would generate for `/chat/completions/tokenize`.
+  let prefix = path.replace(endpoint.path, '');
+  while (prefix.includes('/')) {
+    if (costlyEndpointAt(prefix) !== undefined) return undefined;
+    prefix = prefix.slice(0, prefix.lastIndexOf('/'));
+  }
+  return endpoint;
+}
+
+/** Returns a path without escapes, parameters of segments, and needless slashes. */
+function lenientPath(path: string): string {
+  const decoded = decodePercents(path.replace(/;[^/]*/g, '')).replaceAll('\\', '/');
+  return posix.normalize(decoded).replace(/\/$/, '');
+}

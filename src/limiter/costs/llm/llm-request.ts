@@ -1,0 +1,220 @@
+/**
+ * Reads what calls to LLM APIs may cost, and makes servers report the tokens that they have used.
+ *
+ * Requests are extended, not rewritten: fields are inserted before the last `}`, and of fields with
+ * the same name, servers use the last one. Parsing and writing the body again would change large
+ * numbers, and defeat the prompt cache of the server.
+ *
+ * The server decides whether it knows an added field. If it responds with 400 or 422, it gets the
+ * request without the field. This is not remembered, because the models behind one server differ.
+ */
+import { Buffer } from 'node:buffer';
+import { fieldValue } from '../../../core/http.ts';
+import { FILE_BYTES } from '../../../request/embedded-files.ts';
+import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
+import { AmbiguousField } from '../../../request/limited-request.ts';
+import { endpointOf, modelInPath } from './endpoint.ts';
+import { outputBoundOf, unchanged } from './output-bound.ts';
+import type { Endpoint } from './providers.ts';
+import { ANSWER_COUNTS, ENDPOINTS, OVERRIDING_MAXIMUMS } from './providers.ts';
+import { UsageEventFilter } from './usage-event-filter.ts';
+
+const INCLUDE_USAGE = 'stream_options.include_usage';
+const ASK_USAGE = ',"stream_options":{"include_usage":true}';
+const SPACE = ' '.charCodeAt(0);
+const OPENING_BRACE = '{'.charCodeAt(0);
+
+/** The fields that are read of a request. */
+export const LLM_REQUEST_PATHS = [
+  ...new Set([
+    ...ENDPOINTS.flatMap(({ maximums = [] }) => maximums),
+    ...ENDPOINTS.flatMap(({ background }) => background ?? []),
+    ...OVERRIDING_MAXIMUMS,
+    ...ANSWER_COUNTS,
+    'model',
+    'prompt',
+    'stream',
+    INCLUDE_USAGE,
+  ]),
+];
+
+/** Whether a request may use tokens, so that it needs a unit left. This does not read the body. */
+export function usesTokens(request: LimitedRequest): boolean {
+  if (opensWebSocket(request)) return true;
+  return request.method === 'POST' && endpointOf(request).isFree !== true;
+}
+
+/** Whether a request asks for an upgrade to WebSocket. */
+export function opensWebSocket(request: LimitedRequest): boolean {
+  return /websocket/i.test(request.header('upgrade') ?? '');
+}
+
+/** Whether a request goes to one of the endpoints whose JSON Sluice knows well enough to edit. */
+export function isKnownLlmCall(request: LimitedRequest): boolean {
+  return request.method === 'POST' && endpointOf(request).maximums !== undefined;
+}
+
+/** Whether some server could read a field as true. Servers convert texts and numbers. */
+export function mayBeTrue(body: RequestFields, path: string): boolean {
+  return Boolean(body.field(path));
+}
+
+/**
+ * One POST request to an LLM API: how many tokens it allows, and the changes that make the server
+ * report them.
+ */
+export class LlmRequest {
+  /** The most tokens that the output can have. It is undefined if the output has no bound. */
+  readonly output: number | undefined;
+  /** Why the maximum that the request needs cannot be added to it, if that is so. */
+  readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
+  readonly #request: LimitedRequest;
+  readonly #endpoint: Endpoint;
+  /** The bytes of text in the body. It is undefined if the body could not be read. */
+  readonly #textBytes: number | undefined;
+  /** The original body, until the response begins. */
+  #content: Buffer | undefined;
+  /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
+  #additions: string[] = [];
+  /** The body with the first additions, once it has been asked for. */
+  #extended: Buffer | undefined = undefined;
+  #filter: UsageEventFilter | undefined = undefined;
+
+  /**
+   * Reads the bounds of a request, and prepares the fields to add to it.
+   *
+   * @param maxOutput is added to requests that have no maximum, unless it is undefined
+   * @throws AmbiguousField if a field that matters is repeated
+   */
+  constructor(request: LimitedRequest, maxOutput: number | undefined) {
+    const { body } = request;
+    const endpoint = endpointOf(request);
+    this.#request = request;
+    this.#endpoint = endpoint;
+    this.#content = body?.content;
+    this.#textBytes = textBytesOf(body, endpoint);
+
+    const { maximums } = endpoint;
+    const { tokens, additions } =
+      maximums === undefined || body?.json === undefined
+        ? unchanged(maxOutput)
+        : outputBoundOf(body, body.json, maximums, maxOutput);
+    this.output = tokens;
+    if (maximums === undefined || body === undefined) return;
+
+    if (body.json === undefined) {
+      // Some servers read JSON whatever the Content-Type says.
+      if (maxOutput !== undefined) this.obstacle = 'not-json';
+    } else if (isSigned(request)) {
+      if (additions[0] !== '') this.obstacle = 'signed';
+    } else if (hidesUsage(body, endpoint)) {
+      this.#additions = [...additions.map((added) => added + ASK_USAGE), ...additions.slice(0, 1)];
+    } else {
+      this.#additions = [...additions];
+    }
+  }
+
+  /**
+   * The most tokens of the input: one for each byte. Servers may add some, such as earlier
+   * messages. For a body that could not be read, the number can grow while the body arrives.
+   */
+  get input(): number {
+    return this.#textBytes ?? this.#request.bodyBytes ?? 0;
+  }
+
+  /** Whether {@link input} measures plain text. A compressed body has more tokens in a byte. */
+  get isInputText(): boolean {
+    return this.#textBytes !== undefined;
+  }
+
+  /**
+   * The model that the path names, or else the body. Read it before the response begins.
+   *
+   * @throws AmbiguousField if servers could read different models in the body
+   */
+  get model(): string | undefined {
+    const inPath = modelInPath(this.#request, this.#endpoint);
+    if (inPath !== undefined) return inPath;
+
+    const { body } = this.#request;
+    const model = body?.field('model');
+    if (model === undefined) return undefined;
+
+    const isExact = body?.json === undefined || body.json.exactValue('model') === model;
+    if (isExact && typeof model === 'string') return model;
+    throw new AmbiguousField(
+      'The body must have the field model as a text, in this spelling: a rate limit depends on it.',
+    );
+  }
+
+  /** Replaces the request body. If it is undefined, the original body is sent. */
+  get body(): Buffer | undefined {
+    const [addition = ''] = this.#additions;
+    if (addition === '' || this.#content === undefined) return undefined;
+
+    this.#extended ??= extended(this.#content, addition);
+    return this.#extended;
+  }
+
+  /** Notes that the server has rejected the body, and returns whether there is another to send. */
+  rejected(): boolean {
+    if (this.#additions.length < 2) return false;
+
+    this.#additions.shift();
+    this.#extended = undefined;
+    return true;
+  }
+
+  /** Notes that the response begins. `fields` is its header, with names and values in turn. */
+  begin(fields: readonly string[]): void {
+    const hasAsked = this.#additions[0]?.endsWith(ASK_USAGE) === true;
+    const isCompressed = fieldValue(fields, 'content-encoding') !== undefined;
+    if (hasAsked && !isCompressed) this.#filter = new UsageEventFilter();
+
+    this.#content = undefined;
+    this.#extended = undefined;
+  }
+
+  /** Returns what the client gets for a chunk: all but the usage that it has not asked for. */
+  data(chunk: Buffer): Buffer {
+    return this.#filter?.data(chunk) ?? chunk;
+  }
+
+  /** Returns the bytes that {@link data} has held back. */
+  end(): Buffer | undefined {
+    return this.#filter?.end();
+  }
+}
+
+/** Measures a body. The tokens of a file do not depend on its size, so it counts as a short text. */
+function textBytesOf(body: RequestFields | undefined, endpoint: Endpoint): number | undefined {
+  if (endpoint.isUpload && body?.json === undefined) return FILE_BYTES;
+  if (body === undefined) return undefined;
+
+  let bytes = body.content.length;
+  for (const file of body.files) {
+    if (endpoint.files?.includes(file.path)) bytes -= file.bytes - FILE_BYTES;
+  }
+  return bytes;
+}
+
+/** Whether a request may get a stream without usage. */
+function hidesUsage(body: RequestFields, { needsIncludeUsage }: Endpoint): boolean {
+  if (!needsIncludeUsage || !mayBeTrue(body, 'stream')) return false;
+  return body.json?.exactValue(INCLUDE_USAGE) !== true;
+}
+
+/** Whether the upstream gets a signature of AWS, which covers the body. */
+function isSigned(request: LimitedRequest): boolean {
+  if (request.queryValues(['X-Amz-Signature']).length > 0) return true;
+  return !request.losesAuthorization && /^AWS4-/i.test(request.header('authorization') ?? '');
+}
+
+/** Inserts members, each with a leading comma, at the end of a JSON object. */
+function extended(content: Buffer, members: string): Buffer {
+  const end = content.lastIndexOf('}');
+  const before = content.subarray(0, end);
+  const isEmpty = before.findLast((byte) => byte > SPACE) === OPENING_BRACE;
+  const added = Buffer.from(isEmpty ? members.slice(1) : members);
+  return Buffer.concat([before, added, content.subarray(end)]);
+}

@@ -1,0 +1,147 @@
+/**
+ * Follows the response of an LLM API while it passes, in bounded memory. The body can be a JSON
+ * object, an array of objects, server-sent events, or one object on each line.
+ */
+import type { Buffer } from 'node:buffer';
+import { fieldValue } from '../../../core/http.ts';
+import { JsonFields } from '../../../request/json-fields.ts';
+import { BodyDecoder } from '../body-decoder.ts';
+import {
+  AUDIO_EVENTS,
+  LAST_EVENTS,
+  MODEL_FIELDS,
+  OPENING_USAGE,
+  TEXT_FIELDS,
+} from './providers.ts';
+import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
+import type { Tokens } from './tokens.ts';
+
+/** The average for English text. */
+const BYTES_PER_TOKEN = 4;
+/** The types of bodies that have no JSON, and are not worth searching. */
+const BINARY_TYPE = /^(?:audio\/|image\/|video\/|application\/vnd\.amazon\.eventstream)/i;
+
+const PATHS = [
+  ...new Set([
+    ...USAGE_PATHS,
+    ...TEXT_FIELDS,
+    ...MODEL_FIELDS,
+    ...LAST_EVENTS.map(([path]) => path),
+    'choices',
+    'error',
+    'type',
+  ]),
+];
+
+/** What a response has reported so far. */
+export interface UsageReport {
+  readonly tokens: Tokens;
+  /** The model that has answered, if the response names it. */
+  readonly model: string | undefined;
+  /** Whether the tokens are those of the whole response. */
+  readonly isFinal: boolean;
+}
+
+/** Reads the usage of one response, and measures the text that the model has generated. */
+export class LlmResponse {
+  /** The bytes of text, reasoning and tool arguments so far, without the JSON around them. */
+  generatedBytes = 0;
+  /** The number of events that had generated text. */
+  #textEvents = 0;
+  readonly #json = new JsonFields(PATHS, () => this.#readObject());
+  readonly #usage = new ReportedUsage();
+  /** It is undefined if the body is not searched. */
+  readonly #decoder: BodyDecoder | undefined;
+  #model: string | undefined = undefined;
+  /**
+   * What the reported numbers are worth. They are `partial` if more must follow, `running` if they
+   * are final in case the body ends properly, and `final` once that is certain.
+   */
+  #state: 'partial' | 'running' | 'final' = 'running';
+
+  /** Begins to read a response. Its `header` has names and values in turn. */
+  constructor(header: readonly string[]) {
+    this.#usage.readHeader(header);
+    if (this.#usage.tokens() !== undefined) this.#state = 'final';
+
+    const isBinary = BINARY_TYPE.test(fieldValue(header, 'content-type') ?? '');
+    if (!isBinary) this.#decoder = new BodyDecoder(header, (chunk) => this.#json.write(chunk));
+  }
+
+  /** The usage so far. It is undefined if the response has not reported any. */
+  get report(): UsageReport | undefined {
+    const tokens = this.#usage.tokens();
+    return tokens && { tokens, model: this.#model, isFinal: this.#state === 'final' };
+  }
+
+  /** An estimate of the tokens in the generated text so far. Each event has at least one. */
+  get estimatedOutput(): number {
+    return Math.max(this.#textEvents, Math.ceil(this.generatedBytes / BYTES_PER_TOKEN));
+  }
+
+  /** Reads the next part of the body. */
+  write(chunk: Buffer): void {
+    this.#decoder?.write(chunk);
+  }
+
+  /**
+   * Calls `done` when everything has been read: at once, unless the response is compressed.
+   *
+   * @param isComplete false if the response was cut short
+   */
+  end(done: () => void, isComplete = true): void {
+    if (this.#decoder === undefined) {
+      done();
+      return;
+    }
+    this.#decoder.end((isDecoded) => {
+      const isRead = isComplete && isDecoded && this.#json.state === 'start';
+      if (isRead && this.#state === 'running') this.#state = 'final';
+      done();
+    });
+  }
+
+  /** Reads the body, or one of its events. */
+  #readObject(): void {
+    const json = this.#json;
+    this.#measureText();
+    for (const path of MODEL_FIELDS) {
+      const { value } = json.field(path);
+      if (typeof value === 'string' && value !== '') this.#model = value;
+    }
+
+    const hasUsage = this.#usage.readObject(json);
+    if (this.#state === 'final') return;
+
+    if (hasUsage) this.#state = json.field(OPENING_USAGE).names > 0 ? 'partial' : 'running';
+    else if (this.#isError()) this.#state = 'partial';
+    if (this.#state === 'running' && this.#isLastEvent(hasUsage)) this.#state = 'final';
+  }
+
+  #measureText(): void {
+    const type = this.#json.field('type').value;
+    if (typeof type === 'string' && AUDIO_EVENTS.includes(type)) return;
+
+    let bytes = 0;
+    for (const path of TEXT_FIELDS) bytes += this.#json.field(path).textBytes;
+    this.generatedBytes += bytes;
+    if (bytes > 0) this.#textEvents++;
+  }
+
+  #isError(): boolean {
+    const { values, value } = this.#json.field('error');
+    return (values > 0 && value !== null) || this.#json.field('type').value === 'error';
+  }
+
+  #isLastEvent(hasUsage: boolean): boolean {
+    if (!hasUsage) return false;
+
+    // Chat completions end with an event that has the usage and an empty list of choices.
+    const choices = this.#json.field('choices');
+    if (choices.arrays > 0 && choices.values === 0) return true;
+
+    return LAST_EVENTS.some(([path, values]) =>
+      values.some((value) => value === this.#json.field(path).value),
+    );
+  }
+}

@@ -1,0 +1,121 @@
+/** Collects the numbers of tokens that a response reports, in whichever form it has them. */
+import { fieldValue } from '../../../core/http.ts';
+import type { JsonFields } from '../../../request/json-fields.ts';
+import { amountAt } from '../response-fields.ts';
+import type { UsageForm } from './providers.ts';
+import { USAGE_FORMS } from './providers.ts';
+import type { Tokens } from './tokens.ts';
+
+/** Bounds the memory for one response. Further results are counted as one. */
+const MAX_RESULTS = 10_000;
+
+/** The largest number that each field of a form has had, by its name. */
+type Counts = Map<string, number>;
+
+/** The fields of each form that is in the body, with their paths. */
+const BODY_FORMS = USAGE_FORMS.filter(({ isInHeader }) => !isInHeader).map((form) => {
+  const prefixes = form.parents?.map((parent) => `${parent}.`) ?? [''];
+  const fields = prefixes.flatMap((prefix) =>
+    namesOf(form).map((name) => ({ name, path: prefix + name })),
+  );
+  return { form, fields };
+});
+
+/** The fields that {@link ReportedUsage} reads of a body. */
+export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, fields }) => [
+  ...(form.parents ?? []),
+  ...fields.map(({ path }) => path),
+  ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
+]);
+
+/**
+ * The usage of one response. Events report running totals, and some repeat earlier fields as zeros,
+ * so the largest value of each field counts. A response with several forms is counted by the first.
+ */
+export class ReportedUsage {
+  /** The counts of each form, by the number of the result. Most responses have only result 0. */
+  readonly #results = new Map<UsageForm, Map<number, Counts>>();
+
+  /** Reads the header of the response, which has names and values in turn. */
+  readHeader(header: readonly string[]): void {
+    for (const form of USAGE_FORMS.filter(({ isInHeader }) => isInHeader)) {
+      for (const name of namesOf(form)) {
+        const text = fieldValue(header, name) ?? '';
+        if (/^\d{1,9}$/.test(text)) this.#keep(form, 0, name, Number(text));
+      }
+    }
+  }
+
+  /** Reads the body or one of its events, and returns whether it has any number of tokens. */
+  readObject(json: JsonFields): boolean {
+    let hasUsage = false;
+    for (const { form, fields } of BODY_FORMS) {
+      if (form.parents?.every((parent) => json.field(parent).names === 0)) continue;
+
+      const result = form.resultNumber === undefined ? 0 : amountAt(json, form.resultNumber);
+      for (const { name, path } of fields) {
+        const count = amountAt(json, path);
+        if (count === undefined) continue;
+
+        this.#keep(form, Math.min(result ?? 0, MAX_RESULTS), name, count);
+        hasUsage = true;
+      }
+    }
+    return hasUsage;
+  }
+
+  #keep(form: UsageForm, result: number, name: string, count: number): void {
+    const results = this.#results.get(form) ?? new Map<number, Counts>();
+    const counts: Counts = results.get(result) ?? new Map();
+    counts.set(name, Math.max(count, counts.get(name) ?? 0));
+    this.#results.set(form, results.set(result, counts));
+  }
+
+  /** Returns the tokens so far, or `undefined` if none have been reported. */
+  tokens(): Tokens | undefined {
+    for (const form of USAGE_FORMS) {
+      const results = this.#results.get(form);
+      if (results === undefined) continue;
+
+      const counts = sumOf(results.values());
+      const signs = form.signs ?? [...form.input, ...form.output];
+      if (signs.some((name) => counts.has(name))) return tokensOf(form, counts);
+    }
+    return undefined;
+  }
+}
+
+function namesOf(form: UsageForm): string[] {
+  const { input, output, total, cacheRead, cacheWrite, cacheWriteLong } = form;
+  return [input, output, total, cacheRead, cacheWrite, cacheWriteLong].flatMap((one) => one ?? []);
+}
+
+function sumOf(results: Iterable<Counts>): Counts {
+  const sum: Counts = new Map();
+  for (const counts of results) {
+    for (const [name, count] of counts) sum.set(name, count + (sum.get(name) ?? 0));
+  }
+  return sum;
+}
+
+/** Divides the counts of a form into kinds that do not overlap. A missing field counts as 0. */
+function tokensOf(form: UsageForm, counts: Counts): Tokens {
+  const count = (name: string | undefined): number => counts.get(name ?? '') ?? 0;
+  const sum = (names: readonly string[]): number => names.reduce((n, name) => n + count(name), 0);
+  const largest = (names: readonly string[] = []): number => Math.max(0, ...names.map(count));
+
+  const cacheRead = largest(form.cacheRead);
+  const cacheWriteLong = count(form.cacheWriteLong);
+  const cacheWrite = Math.max(0, largest(form.cacheWrite) - cacheWriteLong);
+  const cached = cacheRead + cacheWrite + cacheWriteLong;
+  let input = Math.max(0, sum(form.input) - (form.inputHasCache ? cached : 0));
+  let output = sum(form.output);
+
+  // Some servers count reasoning only in the total, and those that rerank have nothing else.
+  const unexplained = Math.max(0, count(form.total) - input - cached - output);
+  if (form.input.some((name) => counts.has(name))) output += unexplained;
+  else input += unexplained;
+
+  const tokens = { input, cacheRead, cacheWrite, output };
+  return cacheWriteLong === 0 ? tokens : { ...tokens, cacheWriteLong };
+}
