@@ -27,6 +27,7 @@ import { expectsDenial } from './expected-denial.ts';
 import { explainLimit } from './explain.ts';
 import type { Limit } from './limit.ts';
 import { needsOnlyHeader } from './limit.ts';
+import { forLlmClients } from './llm-errors.ts';
 import { isPreflight } from './preflight.ts';
 import { quotaResponse } from './quota.ts';
 import type { LimitExplanation, LimitSet, RequestDecision } from './request-decision.ts';
@@ -37,6 +38,7 @@ import { responseTo, responseToCaller } from './response.ts';
 import {
   callerNeedsOf,
   credentialsOf,
+  hasLlmClients,
   maxOutputOf,
   neededBodyOf,
   routeContextOf,
@@ -67,6 +69,7 @@ export class RouteLimits implements LimitSet {
   readonly #earlyLimits: readonly Limit[];
   /** The limits whose remaining quota the route shows to callers. */
   readonly #usageLimits: readonly Limit[];
+  readonly #hasLlmClients: boolean;
   readonly #deps: RouteLimitsDeps;
   readonly #routeContext: RouteContext;
   readonly #demandContext: DemandContext;
@@ -86,6 +89,7 @@ export class RouteLimits implements LimitSet {
     this.#headerLimits = limits.filter(needsOnlyHeader);
     this.#earlyLimits = limits.filter(({ shadow, bodyKeys }) => !shadow && bodyKeys.length === 0);
     this.#usageLimits = usageLimits;
+    this.#hasLlmClients = hasLlmClients(limits);
 
     const { errors, telemetry, estimates } = deps;
     this.#deps = deps;
@@ -164,7 +168,7 @@ export class RouteLimits implements LimitSet {
   #decide(limits: readonly Limit[], subject: Subject, trace?: DecisionTrace): Decided {
     const { request, caller } = subject;
     if (caller.refusal !== undefined) {
-      const refused = responseToCaller(caller.refusal);
+      const refused = this.#forClients(responseToCaller(caller.refusal));
       const { kind } = caller.refusal;
       const isUnauthorized = kind === 'invalid-token' || kind === 'unknown-customer';
       const isCharged = isUnauthorized && !caller.isExempt;
@@ -200,10 +204,15 @@ export class RouteLimits implements LimitSet {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
       this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
-      return responseTo(evaluation, style, charges);
+      return this.#forClients(responseTo(evaluation, style, charges));
     } catch (error) {
       return responseTo(evaluation.abort(error), style, charges);
     }
+  }
+
+  /** Puts a refusal into the form that the clients of this route understand. */
+  #forClients(decision: RequestDecision): RequestDecision {
+    return this.#hasLlmClients ? forLlmClients(decision) : decision;
   }
 
   /** Charges the client address. The 401 becomes a 429 when one of its limits is used up. */
@@ -244,7 +253,7 @@ export class RouteLimits implements LimitSet {
       const evaluation = await evaluate(demands, this.#routeContext);
       if (evaluation.verdict === 'denied' || evaluation.verdict === 'refused') {
         this.#deps.reporter.reportEvaluation(evaluation, request.route);
-        return responseTo(evaluation, this.#deps.headers);
+        return this.#forClients(responseTo(evaluation, this.#deps.headers));
       }
       evaluation.refund();
     } catch (error) {

@@ -75,6 +75,11 @@ function boundsLlmOutput(limit: Limit): boolean {
   return isEnforced(limit) && limit.cost.llmTokens !== undefined && limit.reserve === 'max';
 }
 
+/** Whether an enforced limit counts LLM calls. A shadow limit must not change any response. */
+export function hasLlmClients(limits: readonly Limit[]): boolean {
+  return limits.some((limit) => isEnforced(limit) && limit.cost.llmTokens !== undefined);
+}
+
 function isEnforced({ shadow }: Limit): boolean {
   return !shadow;
 }
