@@ -455,6 +455,11 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
     { min: 1, default: '300s' },
     'Maximum pause in the response body. The response is aborted if exceeded.',
   ),
+  usageTimeout: duration(
+    { min: 0, default: '2s' },
+    'Maximum time to read on for the usage of an LLM call after its client has left. ' +
+      '0: cancel at once.',
+  ),
   maxConnections: integer(
     { min: 1, default: 1024 },
     'Maximum number of connections to each server, including WebSockets.',

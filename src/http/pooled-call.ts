@@ -42,10 +42,11 @@ export const IGNORED: UpstreamHandler = {
 /** One request that has a slot or waits for one. After it has ended, its methods have no effect. */
 export class PooledCall implements UpstreamCall {
   readonly request: UpstreamRequest;
-  readonly handler: UpstreamHandler;
+  handler: UpstreamHandler;
   readonly share: ClientShare;
   readonly #forget: (call: PooledCall) => void;
   carrier: CallCarrier | undefined = undefined;
+  isSent = false;
   over = false;
 
   /** @param forget called if the request is aborted before it has a carrier */
@@ -83,6 +84,10 @@ export class PooledCall implements UpstreamCall {
 
   resume(): void {
     if (!this.over) this.carrier?.resume();
+  }
+
+  handOver(handler: UpstreamHandler): void {
+    this.handler = handler;
   }
 
   abort(): void {

@@ -100,6 +100,8 @@ export interface UpstreamCall {
   readonly buffered: number;
   /** No connection has become free yet. */
   readonly isWaiting: boolean;
+  /** Whether the header of the request has been written to an established connection. */
+  readonly isSent: boolean;
   /**
    * The chunk must not be modified afterwards.
    * @returns false during backpressure: wait for `onDrain`
@@ -113,6 +115,8 @@ export interface UpstreamCall {
   /** Stops reading. `onData` may still be called for data that has already been read. */
   pause(): void;
   resume(): void;
+  /** Passes all further events to another handler. */
+  handOver(handler: UpstreamHandler): void;
   /** Aborts the request, without further events. No effect after its end. */
   abort(): void;
 }

@@ -21,7 +21,10 @@
  * A phase calls the next one directly unless it has to wait, so a decision in memory needs no
  * promise. While a phase waits, the exchange can be interrupted by a disconnect, a time limit or a
  * shutdown. Each phase therefore checks after its wait whether it is still wanted. Every path
- * reaches "finish" exactly once. The model for the phases is Pingora's "Life of a request".
+ * reaches "finish" exactly once. If the client has left before the usage of an LLM call, "finish"
+ * settles the charges only after a `UsageWait`.
+ *
+ * The model for the phases is Pingora's "Life of a request".
  */
 import { Buffer } from 'node:buffer';
 import { STATUS_CODES } from '../core/http.ts';
@@ -161,6 +164,11 @@ export class Exchange implements CarrierUser {
   get mayPause(): boolean {
     const upstream = this.#route && this.#snapshot.upstreamOf(this.#route);
     return upstream?.options.http2 === true && isGrpc(this.received.head.raw);
+  }
+
+  /** Whether the request has ended for its client. Its charges may not be settled yet. */
+  get isOver(): boolean {
+    return this.#isOver;
   }
 
   /** The connection on which the request has arrived. */
@@ -456,7 +464,7 @@ export class Exchange implements CarrierUser {
   }
 
   /**
-   * Settles the charges and reports the request, once.
+   * Ends the request for the client, once. The charges are settled when the upstream is done too.
    *
    * @param at the current monotonic time if the caller has it, or 0 to read the clock
    */
@@ -465,9 +473,17 @@ export class Exchange implements CarrierUser {
     this.#isOver = true;
     this.#stopAwaitingBody();
     this.#carrier.endExchange(this);
-    this.#decision?.charges?.settle(this.#forwarding?.wasSent);
 
     const now = at || this.#context.clock.monotonic();
+    const usageWait = this.#forwarding?.usageWait;
+    if (usageWait === undefined) this.#settle(now);
+    else usageWait.whenOver(() => this.#settle(now));
+  }
+
+  /** Settles the charges and reports the request, which has ended for the client at `now`. */
+  #settle(now: number): void {
+    this.#decision?.charges?.settle(this.#forwarding?.wasSent);
+
     const event = this.#event(now);
     this.#report(event);
     const { authority, version } = this.request;
@@ -476,20 +492,24 @@ export class Exchange implements CarrierUser {
       { scheme: this.client.scheme, authority, httpVersion: version, route: this.#route },
       now,
     );
-    this.#active.remove(this);
   }
 
-  /** Passes the request to the access log and metrics, as soon as its units are known. */
+  /**
+   * Passes the request to the access log and metrics, as soon as its units are known. Until then,
+   * it is in flight, so that a shutdown waits for it.
+   */
   #report(event: RequestEvent): void {
     const { telemetry } = this.#context;
     const charges = this.#decision?.charges;
     if (charges?.pendingBilling === undefined) {
       telemetry.requestFinished(event);
+      this.#active.remove(this);
       return;
     }
 
     void charges.pendingBilling.then(() => {
       telemetry.requestFinished({ ...event, usage: charges.billed });
+      this.#active.remove(this);
     });
   }
 
@@ -541,6 +561,10 @@ export class Exchange implements CarrierUser {
 
   /** Ends the request if a time limit has passed. `now` is in monotonic milliseconds. */
   tick(now: number): void {
+    if (this.#isOver) {
+      this.#forwarding?.usageWait?.endIfFinal();
+      return;
+    }
     this.#forwarding?.tick(now);
 
     const idleMs = this.#context.server.streamIdleTimeoutMs;
@@ -570,7 +594,7 @@ export class Exchange implements CarrierUser {
     }
   }
 
-  /** Stops all work for a client that has closed its connection or reset its stream. */
+  /** Ends the request of a client that has closed its connection or reset its stream. */
   clientDisconnected(): void {
     if (this.#isOver) return;
     // After an upgrade, closing the connection is the normal end.
@@ -597,6 +621,7 @@ export class Exchange implements CarrierUser {
 
   /** Closes the exchange at the end of the shutdown timeout. */
   abort(): void {
+    this.#forwarding?.usageWait?.end();
     if (this.#isOver) return;
     this.#forwarding?.abort(HTTP_ERRORS.drained);
     this.#error ??= HTTP_ERRORS.drained;

@@ -33,6 +33,7 @@ import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import { ActiveList } from './active-list.ts';
 import type { ExchangeContext } from './exchange.ts';
 import { Exchange } from './exchange.ts';
+import type { UsageWait } from './forwarding/usage-wait.ts';
 import { HttpDate } from './http-date.ts';
 import type { Router } from './router.ts';
 import type { Service, ServiceOptions } from './service.ts';
@@ -76,6 +77,7 @@ export class Gateway {
   readonly #server: Server;
   readonly #active = new ActiveList();
   readonly #connections = new Set<ClientConnection>();
+  readonly #usageWaits = new Set<UsageWait>();
   readonly #memory: ConnectionMemory;
   readonly #limits: ConnectionLimits;
   readonly #untrustedProxies: UntrustedProxies;
@@ -113,7 +115,8 @@ export class Gateway {
     this.#periodMs = tickPeriod(deps.server, deps.snapshot);
     this.#now = deps.clock.monotonic();
     this.#untrustedProxies = new UntrustedProxies(deps.clock, deps.logger);
-    this.#memory = new ConnectionMemory(deps.connectionBytes, this.#connections, deps.telemetry);
+    const holders = { [Symbol.iterator]: () => this.#holdersOfMemory() };
+    this.#memory = new ConnectionMemory(deps.connectionBytes, holders, deps.telemetry);
     this.#context = this.#makeContext();
     const { clock, logger, telemetry, server } = deps;
     const { maxConnections, maxConnectionsPerClient } = server;
@@ -265,6 +268,12 @@ export class Gateway {
     return clean;
   }
 
+  /** Lists the client connections, and the requests that continue without their connection. */
+  *#holdersOfMemory(): Generator<ClientConnection | UsageWait> {
+    yield* this.#connections;
+    yield* this.#usageWaits;
+  }
+
   #startTimer(periodMs: number): void {
     this.#timer?.cancel();
     this.#periodMs = periodMs;
@@ -300,6 +309,7 @@ export class Gateway {
       memory: this.#memory,
       heldWrites: new HeldWrites(clock),
       bodySteps: new StepQueue(clock),
+      usageWaits: this.#usageWaits,
       register: (client) => this.#register(client),
       httpDate: () => date.text(clock.now()),
       serve: (carrier, request, response) => this.#serve(carrier, request, response),

@@ -10,15 +10,19 @@ const POLL_MS = 20;
 const MAX_GRACE_MS = 2_000;
 /** The grace period takes at most this part of the timeout. */
 const MAX_GRACE_SHARE = 0.25;
+/** How long aborted requests may take to bill what has arrived of their compressed responses. */
+const BILLING_MS = 500;
 
 /**
  * Closes the listening socket immediately, and idle connections after a short grace period. A load
  * balancer may be sending a request on one of them, and closing it would cause a 502 (HAProxy issue
  * 1506).
  *
- * @returns whether all requests finished within `timeoutMs`; the others are aborted
+ * Requests whose clients have left are awaited too, because their usage belongs on an invoice.
+ *
+ * @returns whether all clients got their responses within `timeoutMs`; the others are aborted
  */
-export function shutDown(
+export async function shutDown(
   server: Server,
   clock: Clock,
   connections: ReadonlySet<ClientConnection>,
@@ -26,24 +30,43 @@ export function shutDown(
   timeoutMs: number,
 ): Promise<boolean> {
   server.close();
-  const start = clock.monotonic();
   const graceMs = Math.min(MAX_GRACE_MS, timeoutMs * MAX_GRACE_SHARE);
+  await poll(clock, timeoutMs, (waitedMs) => {
+    if (waitedMs >= graceMs) {
+      for (const connection of connections) if (connection.idle) connection.protocol?.close();
+    }
+    return connections.size === 0 && active.size === 0;
+  });
+
+  let isClean = true;
+  active.each((exchange) => {
+    isClean &&= exchange.isOver;
+    exchange.abort();
+  });
+  for (const connection of connections) connection.socket.destroy();
+
+  await poll(clock, BILLING_MS, () => active.size === 0);
+  return isClean;
+}
+
+/** Resolves when `isDone` returns true, or after `timeoutMs`. */
+function poll(
+  clock: Clock,
+  timeoutMs: number,
+  isDone: (waitedMs: number) => boolean,
+): Promise<void> {
+  const start = clock.monotonic();
+  const mayStop = (): boolean => {
+    const waitedMs = clock.monotonic() - start;
+    return isDone(waitedMs) || waitedMs >= timeoutMs;
+  };
+  if (mayStop()) return Promise.resolve();
+
   return new Promise((resolve) => {
-    const finishIfDone = (): boolean => {
-      const waited = clock.monotonic() - start;
-      if (waited >= graceMs) {
-        for (const connection of connections) if (connection.idle) connection.protocol?.close();
-      }
-      const isLate = waited >= timeoutMs;
-      if (connections.size > 0 && !isLate) return false;
-      resolve(active.size === 0);
-      active.each((exchange) => exchange.abort());
-      for (const connection of connections) connection.socket.destroy();
-      return true;
-    };
-    if (finishIfDone()) return;
     const timer = clock.every(POLL_MS, () => {
-      if (finishIfDone()) timer.cancel();
+      if (!mayStop()) return;
+      timer.cancel();
+      resolve();
     });
   });
 }

@@ -225,6 +225,7 @@ export class Http1ClientConnection implements CallCarrier {
     const { body, streaming } = request;
     const head = requestHeadText(request);
 
+    call.isSent = true;
     this.#received = false;
     this.#head = undefined;
     this.#chunks = undefined;

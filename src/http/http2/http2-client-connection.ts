@@ -295,6 +295,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     const { body, streaming } = request;
     const stream = session.open(this);
     this.#stream = stream;
+    this.call.isSent = true;
     if (stream.id === LAST_STREAM_ID) this.#connection.close();
     stream.header(
       requestBlock(session, request, scheme),

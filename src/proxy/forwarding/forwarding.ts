@@ -34,6 +34,8 @@ import {
 import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
+import type { UsageWaitContext } from './usage-wait.ts';
+import { UsageWait } from './usage-wait.ts';
 
 /**
  * How far forwarding has come. Every phase can also lead directly to `over`.
@@ -134,8 +136,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   status = 0;
   /** End of the response, in monotonic milliseconds; 0 before. */
   endedAt = 0;
-  /** Whether forwarding ended without a response to a request that the server may still process. */
-  wasSent = false;
+  /** Whether forwarding ended after the request was sent, and before its response. */
+  #wasUnanswered = false;
+  /** Continues the call after forwarding has ended, if the client has left before the usage. */
+  usageWait: UsageWait | undefined = undefined;
   /** Milliseconds from the first attempt to the end of the response. */
   durationMs: number | undefined = undefined;
 
@@ -164,6 +168,11 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   /** Whether the server has accepted an upgrade, such as to WebSocket. */
   get isUpgraded(): boolean {
     return this.status === SWITCHING_PROTOCOLS;
+  }
+
+  /** Whether forwarding ended without a response to a request that the server may still process. */
+  get wasSent(): boolean {
+    return this.#wasUnanswered && this.usageWait?.hasFailed !== true;
   }
 
   /** The bytes received from the client after the request header. */
@@ -257,9 +266,41 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     if (this.#phase === 'over') return;
     if (this.#phase === 'waiting' && error === HTTP_ERRORS.clientDisconnected)
       this.attempts.abandoned();
-    this.#end(error);
-    this.#call?.abort();
+    this.#stop(error);
     this.#tunnel?.destroy();
+  }
+
+  /** Ends forwarding early. The call is canceled, unless its usage is worth waiting for. */
+  #stop(error: HttpError | undefined): void {
+    const usageWait = this.#hasClientLeft(error) ? this.#prepareUsageWait() : undefined;
+    this.#end(error);
+    if (usageWait === undefined) {
+      this.#call?.abort();
+      return;
+    }
+
+    this.#call = undefined;
+    this.usageWait = usageWait;
+    usageWait.start(this.#upstream.options.usageTimeoutMs);
+  }
+
+  /** Whether an error means that the client has disconnected, or has stopped reading. */
+  #hasClientLeft(error: HttpError | undefined): boolean {
+    if (error === HTTP_ERRORS.streamIdle) return this.#isClientSlow;
+    return error === HTTP_ERRORS.clientDisconnected;
+  }
+
+  /** Returns a wait for the usage if a limit needs it, and the server can still send it. */
+  #prepareUsageWait(): UsageWait | undefined {
+    const meter = this.#meter;
+    if (meter?.awaitsUsage !== true || this.#upstream.options.usageTimeoutMs === 0)
+      return undefined;
+
+    const call = this.#call;
+    const isBeingAnswered = this.#request.complete || this.#phase === 'streaming';
+    if (call?.isSent !== true || !isBeingAnswered) return undefined;
+
+    return new UsageWait(this.#exchange, this.#context, call, meter);
   }
 
   /**
@@ -300,7 +341,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   }
 
   #end(error?: HttpError): void {
-    this.wasSent = this.#phase === 'waiting' && this.#call?.isWaiting === false;
+    this.#wasUnanswered = this.#phase === 'waiting' && this.#call?.isSent === true;
     this.#phase = 'over';
     this.endedAt = this.#context.clock.monotonic();
     this.attempts.ended(this.endedAt, this.status, error?.code);
@@ -545,8 +586,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   /** Responds with the error if that is still possible, and cuts the response short otherwise. */
   #fail(error: HttpError): void {
     const tunnelling = this.#phase === 'tunnelling';
-    this.#end(error);
-    this.#call?.abort();
+    this.#stop(error);
     if (tunnelling) {
       this.#tunnel?.destroy();
       this.#exchange.aborted(error);
@@ -580,7 +620,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
 }
 
 /** What all forwarded requests of a gateway share. */
-export interface ForwardingContext extends AttemptsContext {
+export interface ForwardingContext extends AttemptsContext, UsageWaitContext {
   readonly clock: Clock;
   readonly server: ServerConfig;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */

@@ -1,0 +1,130 @@
+/**
+ * Reads the response to a client that has left, until it reports its usage.
+ *
+ * LLM APIs report the usage at the end of a response, and it includes tokens that never pass the
+ * proxy, such as hidden reasoning. If the request were canceled with its client, a client that
+ * disconnects after the last word would pay less than a client that stays.
+ */
+import type { Buffer } from 'node:buffer';
+import type { Duplex } from 'node:stream';
+import type { Clock, Timer } from '../../core/clock.ts';
+import { READ_BYTES } from '../../http/read-buffer.ts';
+import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
+import type { Meter } from '../../limiter/request-decision.ts';
+import type { Exchange } from '../exchange.ts';
+
+/** What all waits of a gateway share. */
+export interface UsageWaitContext {
+  readonly clock: Clock;
+  /** The waits in progress. Each wait adds and removes itself. */
+  readonly usageWaits: Set<UsageWait>;
+}
+
+/**
+ * Takes over a call to an upstream, shows its response to the meter, and discards it.
+ *
+ * The wait ends when the usage is final, the response ends or fails, or the time is up. Until then,
+ * the call keeps its slot in the client's share of the upstream, the exchange keeps its permits and
+ * its reservation, and the wait counts toward the memory of connections. Nothing is retried, and
+ * nothing counts against the health of the server, because a client chooses when a wait begins.
+ */
+export class UsageWait implements UpstreamHandler {
+  readonly #exchange: Exchange;
+  readonly #context: UsageWaitContext;
+  readonly #call: UpstreamCall;
+  readonly #meter: Meter;
+  #deadline: Timer | undefined = undefined;
+  #onOver: (() => void) | undefined = undefined;
+  /** Whether the call has failed. A failure without a response is free, as for any client. */
+  hasFailed = false;
+
+  /** Prepares the wait, which `start` begins. */
+  constructor(exchange: Exchange, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
+    this.#exchange = exchange;
+    this.#context = context;
+    this.#call = call;
+    this.#meter = meter;
+  }
+
+  /** The address of the connection that the client has left. */
+  get peer(): string {
+    return this.#exchange.client.peer;
+  }
+
+  /** The bytes of memory that the request holds, including the buffer for its response. */
+  get buffered(): number {
+    return this.#exchange.buffered + this.#call.buffered + READ_BYTES;
+  }
+
+  /** Reads on for at most `timeoutMs`. Data of the server does not extend this time. */
+  start(timeoutMs: number): void {
+    this.#context.usageWaits.add(this);
+    this.#deadline = this.#context.clock.after(timeoutMs, () => this.end());
+    this.#call.handOver(this);
+    // A client that did not read has paused the response.
+    this.#call.resume();
+  }
+
+  /** Calls `onOver` when the wait has ended, or at once if it has ended already. */
+  whenOver(onOver: () => void): void {
+    if (this.#context.usageWaits.has(this)) this.#onOver = onOver;
+    else onOver();
+  }
+
+  /** Ends the wait, and cancels the call if it is still running. */
+  end(): void {
+    if (!this.#context.usageWaits.delete(this)) return;
+
+    this.#deadline?.cancel();
+    this.#call.abort();
+    this.#onOver?.();
+  }
+
+  /** Ends the wait if the usage is final. For a compressed response, that is found out later. */
+  endIfFinal(): void {
+    if (!this.#meter.awaitsUsage) this.end();
+  }
+
+  /** Ends the wait, because connections use too much memory. */
+  evict(): void {
+    this.end();
+  }
+
+  onHead(status: number, fields: readonly string[]): void {
+    this.#meter.begin(status, fields);
+  }
+
+  onData(chunk: Buffer): void {
+    this.#meter.data(chunk);
+  }
+
+  /** Checks only after a whole read, so that a response that ends in it keeps its connection. */
+  onPause(): void {
+    this.endIfFinal();
+  }
+
+  onEnd(): void {
+    this.#meter.end();
+    this.end();
+  }
+
+  onFailure(): void {
+    this.hasFailed = true;
+    this.end();
+  }
+
+  onUpgrade(_fields: readonly string[], socket: Duplex): void {
+    socket.destroy();
+    this.end();
+  }
+
+  /** The response to the client may still refer to the read during which the client has left. */
+  takesBuffer(): boolean {
+    return this.#exchange.response.takesBuffer();
+  }
+
+  // Nothing more is sent to the server or to the client.
+  onReady(): void {}
+  onDrain(): void {}
+  onInformation(): void {}
+}
