@@ -6,6 +6,10 @@ KEYS[1]  sorted set of key IDs by units. The score of the member `process <name>
          the last batch of that process.
 KEYS[2]  sorted set of the periods that have usage, by their expiry in Unix ms
 KEYS[3]  sorted set of losses, see usage_watch.lua
+KEYS[4]  sorted set of estimates, with the members `estimatedUnits <key>` and
+         `estimatedRequests <key>`
+KEYS[5]  sorted set of the same numbers by model: `units <key> <model>` and so on. The score of
+         `models <key>` is the number of models of that key.
 
 ARGV[1]  name of the period
 ARGV[2]  the time in Unix ms
@@ -13,17 +17,26 @@ ARGV[3]  how long the period is kept, in ms
 ARGV[4]  name of the process
 ARGV[5]  number of the last batch that the process expects to be stored, or 0
 ARGV[6]  number of this batch; it equals ARGV[5] if the process only asks for the stored number
-then for each key:
-         its ID
+then for each entry:
+         the ID of its key
+         its model, or ''
          its new units
+         its new estimated units
+         the number of its new requests with estimated units
 
 Reply    the number of the last stored batch. Nothing is added unless that number was ARGV[5].
 ]]
-local FIRST_KEY_ARGUMENT = 7
+local FIRST_ENTRY_ARGUMENT = 7
+local ARGUMENTS_PER_ENTRY = 5
+-- Clients choose the names of models. Usage beyond these bounds only counts for the key.
+local MAX_MODELS_PER_KEY = 100
+local MAX_MODEL_ENTRIES = 130000
 
 local usage_key = KEYS[1]
 local periods_key = KEYS[2]
 local losses_key = KEYS[3]
+local estimates_key = KEYS[4]
+local models_key = KEYS[5]
 local period = ARGV[1]
 local now = tonumber(ARGV[2])
 local lifetime_ms = tonumber(ARGV[3])
@@ -36,22 +49,79 @@ if stored_batch ~= expected_batch or batch == stored_batch then
   return stored_batch
 end
 
--- A period that is listed but empty was evicted or deleted.
-if redis.call('ZCARD', usage_key) == 0 then
+-- Lists a new set among the periods. A set that is listed but empty was evicted or deleted.
+local function list_set(listed_as)
   redis.call('ZREMRANGEBYSCORE', periods_key, '-inf', now)
   local loss = 'period ' .. period
-  if redis.call('ZSCORE', periods_key, period) and not redis.call('ZSCORE', losses_key, loss) then
+  local was_listed = redis.call('ZSCORE', periods_key, listed_as)
+  if was_listed and not redis.call('ZSCORE', losses_key, loss) then
     redis.call('ZADD', losses_key, now, loss)
   end
-  redis.call('ZADD', periods_key, now + lifetime_ms, period)
+  redis.call('ZADD', periods_key, now + lifetime_ms, listed_as)
 end
 
-for at = FIRST_KEY_ARGUMENT, #ARGV, 2 do
+local function add(set, member, amount)
+  local total = tonumber(redis.call('ZSCORE', set, member) or 0)
+  redis.call('ZADD', set, total + amount, member)
+end
+
+local function add_estimates(set, owner, units, requests)
+  add(set, 'estimatedUnits ' .. owner, units)
+  add(set, 'estimatedRequests ' .. owner, requests)
+end
+
+-- Returns whether a key has a row for the model, or may get one, which is then counted.
+local function admit_model(key_id, model)
+  if redis.call('ZSCORE', models_key, 'units ' .. key_id .. ' ' .. model) then
+    return true
+  end
+
+  local entries = redis.call('ZCARD', models_key)
+  local models = tonumber(redis.call('ZSCORE', models_key, 'models ' .. key_id) or 0)
+  if entries >= MAX_MODEL_ENTRIES or models >= MAX_MODELS_PER_KEY then
+    return false
+  end
+
+  if entries == 0 then
+    list_set('models ' .. period)
+  end
+  add(models_key, 'models ' .. key_id, 1)
+  return true
+end
+
+if redis.call('ZCARD', usage_key) == 0 then
+  list_set(period)
+  -- Without the numbers of their batches, processes repeat what these sets already contain.
+  redis.call('DEL', estimates_key)
+  redis.call('DEL', models_key)
+end
+
+for at = FIRST_ENTRY_ARGUMENT, #ARGV, ARGUMENTS_PER_ENTRY do
   local key_id = ARGV[at]
-  local total = tonumber(redis.call('ZSCORE', usage_key, key_id) or 0)
-  redis.call('ZADD', usage_key, total + tonumber(ARGV[at + 1]), key_id)
+  local model = ARGV[at + 1]
+  local units = tonumber(ARGV[at + 2])
+  local estimated_units = tonumber(ARGV[at + 3])
+  local estimated_requests = tonumber(ARGV[at + 4])
+
+  add(usage_key, key_id, units)
+  if estimated_requests > 0 then
+    if redis.call('ZCARD', estimates_key) == 0 then
+      list_set('estimates ' .. period)
+    end
+    add_estimates(estimates_key, key_id, estimated_units, estimated_requests)
+  end
+
+  if model ~= '' and admit_model(key_id, model) then
+    local owner = key_id .. ' ' .. model
+    add(models_key, 'units ' .. owner, units)
+    if estimated_requests > 0 then
+      add_estimates(models_key, owner, estimated_units, estimated_requests)
+    end
+  end
 end
 
 redis.call('ZADD', usage_key, batch, process_member)
 redis.call('PEXPIRE', usage_key, lifetime_ms)
+redis.call('PEXPIRE', estimates_key, lifetime_ms)
+redis.call('PEXPIRE', models_key, lifetime_ms)
 return batch

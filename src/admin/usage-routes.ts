@@ -3,18 +3,24 @@ import { Readable } from 'node:stream';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { LimitConfig } from '../config/config.ts';
+import { countsMoney } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import { periodAt, startOf } from '../core/calendar.ts';
+import { decimalDollars } from '../core/money.ts';
 import { pagesInTurns } from '../core/pages.ts';
 import type { CalendarUnit } from '../core/types.ts';
-import { customerWith } from '../customers/callers.ts';
+import { ownerLookup } from '../customers/key-owners.ts';
 import type { Records } from '../customers/records/records.ts';
 import { USAGE_LIFETIME_MS } from '../customers/usage/redis-usage.ts';
+import type { KeyUsage } from '../customers/usage/usage-counts.ts';
+import { NO_MODEL, NO_USAGE } from '../customers/usage/usage-counts.ts';
+import type { UsageGrouping } from '../customers/usage/usage-tables.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import { totalName, usageUnitOf } from '../limiter/usage-periods.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
+import { csvLine } from './csv.ts';
 import { unknownLimit } from './limit-routes.ts';
 import { orUnavailable } from './problems.ts';
 import { LimitName } from './schemas.ts';
@@ -26,22 +32,55 @@ const IncompleteSince = Type.Optional(
 const Row = Type.Object({
   key: Type.String({ description: 'Credentials are hashed.' }),
   label: Type.String({ description: 'From the record of the customer.' }),
-  units: Type.Integer(),
+  model: Type.Optional(
+    Type.String({
+      description: 'Only with `by=model`. It is empty for all other usage of the key.',
+    }),
+  ),
+  units: Type.Integer({ description: 'The units that were reported, or are otherwise known.' }),
+  estimatedUnits: Type.Integer({ description: 'Charged by an estimate, and not part of `units`.' }),
+  estimatedRequests: Type.Integer({ description: 'The number of requests with estimated units.' }),
+  amount: Type.Optional(
+    Type.String({
+      description: 'Only for budgets in money: `units` in dollars, as in `1.250000`.',
+    }),
+  ),
+  estimatedAmount: Type.Optional(Type.String({ description: '`estimatedUnits` in dollars.' })),
+  currency: Type.Optional(Type.Literal('USD')),
   from: Type.String({ description: 'When the period began, in UTC.' }),
   to: Type.String({ description: 'When it ends.' }),
   incompleteSince: IncompleteSince,
 });
 
 type UsageRow = Static<typeof Row>;
+type PeriodFields = Pick<UsageRow, 'from' | 'to' | 'incompleteSince'>;
 type Pages = AsyncIterable<readonly UsageRow[]>;
 
 /** The units of all keys in one period. */
 interface Total {
   readonly period: Period;
-  readonly unitsByKey: ReadonlyMap<string, number>;
+  readonly usage: Iterable<KeyUsage>;
   /** When a loss of units was first noticed, in UTC. */
   readonly incompleteSince: string | undefined;
 }
+
+/** What a list is about. */
+interface Listing {
+  readonly limit: LimitConfig;
+  readonly grouping: UsageGrouping;
+}
+
+/** The columns that every CSV has. New columns come last, for programs that read by position. */
+const CSV_COLUMNS = [
+  'key',
+  'label',
+  'units',
+  'from',
+  'to',
+  'incompleteSince',
+  'estimatedUnits',
+  'estimatedRequests',
+] as const;
 
 /** Rows that are written in one turn of the event loop, which takes a few milliseconds. */
 const ROWS_PER_TURN = 250;
@@ -65,6 +104,11 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
             Type.String({
               description: '`current` (default), `last`, or a day in the period: `2026-10-31`.',
               pattern: '^(current|last|\\d{4}-\\d{2}-\\d{2})$',
+            }),
+          ),
+          by: Type.Optional(
+            Type.Enum(['key', 'model'], {
+              description: '`key` (default), or `model` for a row for each model of each key.',
             }),
           ),
         }),
@@ -93,12 +137,13 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
 
       // All totals are read before the response begins, so a failure of Redis cannot cut the list.
       const periods = periodsOf(limit, unit, query.period ?? 'current', clock.now());
-      const { totals, countedSince } = await orUnavailable(readTotals(usage, limit, periods));
+      const listing: Listing = { limit, grouping: query.by ?? 'key' };
+      const { totals, countedSince } = await orUnavailable(readTotals(usage, listing, periods));
       if (countedSince !== undefined) reply.header('Sluice-Counted-Since', inUtc(countedSince));
 
-      const pages = pagesInTurns(clock, rowsOf(totals, limit, records), ROWS_PER_TURN);
+      const pages = pagesInTurns(clock, rowsOf(totals, listing, records), ROWS_PER_TURN);
       if (headers.accept?.includes('text/csv')) {
-        return reply.type('text/csv').send(Readable.from(asCsv(pages, totals)));
+        return reply.type('text/csv').send(Readable.from(asCsv(pages, totals, listing)));
       }
       const json = Readable.from(asJson(pages, totals));
       return reply.type('application/json; charset=utf-8').send(json);
@@ -148,42 +193,59 @@ function parseDate(date: string): number {
 /** Reads each distinct period once, and then finds out which periods are incomplete. */
 async function readTotals(
   usage: NonNullable<AdminDeps['usage']>,
-  limit: LimitConfig,
+  { limit, grouping }: Listing,
   periods: readonly Period[],
 ): Promise<{ totals: Total[]; countedSince: number | undefined }> {
-  const byName = new Map(periods.map((period) => [totalName(limit.name, period), period]));
+  const byName = new Map(periods.map((period) => [totalName(limit, period), period]));
   const found = [];
   for (const [name, period] of byName) {
-    found.push({ name, period, unitsByKey: await usage.read(name) });
+    found.push({ name, period, rows: await usage.read(name, grouping) });
   }
 
   const completeness = await usage.completeness();
-  const totals = found.map(({ name, period, unitsByKey }) => {
+  const totals = found.map(({ name, period, rows }) => {
     const lostAt = completeness.incompleteSince(name, period);
     const incompleteSince = lostAt === undefined ? undefined : inUtc(lostAt);
-    return { period, unitsByKey, incompleteSince };
+    return { period, usage: rows, incompleteSince };
   });
   return { totals, countedSince: completeness.countedSince };
 }
 
-function* rowsOf(
-  totals: Iterable<Total>,
-  limit: LimitConfig,
-  records: Records,
-): Generator<UsageRow> {
+function* rowsOf(totals: Iterable<Total>, listing: Listing, records: Records): Generator<UsageRow> {
+  const ownerOf = ownerLookup(listing.limit.key, records);
   for (const total of totals) {
     const fields = periodFields(total);
-    for (const [key, units] of total.unitsByKey) {
-      yield { key, label: customerWith(key, limit, records)?.label ?? '', units, ...fields };
+    for (const usage of total.usage) {
+      const label = ownerOf(usage.key)?.label ?? '';
+      yield { key: usage.key, label, ...usageFields(usage, listing), ...fields };
     }
   }
 }
 
+/** Returns the fields that say what was used. */
+function usageFields(
+  { model, units, estimatedUnits, estimatedRequests }: Omit<KeyUsage, 'key'>,
+  { limit, grouping }: Listing,
+): Omit<UsageRow, 'key' | 'label' | keyof PeriodFields> {
+  const money = countsMoney(limit) ? moneyFields(units, estimatedUnits) : undefined;
+  const counts = { units, estimatedUnits, estimatedRequests, ...money };
+  return grouping === 'model' ? { model, ...counts } : counts;
+}
+
+/** Amounts are decimal text, because programs read the numbers of JSON as binary fractions. */
+function moneyFields(
+  units: number,
+  estimatedUnits: number,
+): Pick<UsageRow, 'amount' | 'estimatedAmount' | 'currency'> {
+  return {
+    amount: decimalDollars(units),
+    estimatedAmount: decimalDollars(estimatedUnits),
+    currency: 'USD',
+  };
+}
+
 /** Returns the fields that all rows of a period share. */
-function periodFields({
-  period,
-  incompleteSince,
-}: Total): Omit<UsageRow, 'key' | 'label' | 'units'> {
+function periodFields({ period, incompleteSince }: Total): PeriodFields {
   const times = { from: inUtc(period.start), to: inUtc(period.end) };
   return incompleteSince === undefined ? times : { ...times, incompleteSince };
 }
@@ -200,24 +262,34 @@ async function* asJson(pages: Pages, totals: readonly Total[]): AsyncGenerator<s
   yield earliest === undefined ? ']}' : `],"incompleteSince":"${earliest}"}`;
 }
 
-/** Follows RFC 4180. If a loss has left no row that could show it, a row without a key does. */
-async function* asCsv(pages: Pages, totals: readonly Total[]): AsyncGenerator<string> {
-  yield 'key,label,units,from,to,incompleteSince\r\n';
-  for await (const rows of pages) yield rows.map(csvLine).join('');
+/** If a loss has left no row that could show it, a row without a key does. */
+async function* asCsv(
+  pages: Pages,
+  totals: readonly Total[],
+  listing: Listing,
+): AsyncGenerator<string> {
+  const columns = csvColumnsOf(listing);
+  const lineOf = (row: UsageRow): string => csvLine(columns.map((column) => row[column] ?? ''));
 
-  const incomplete = totals.filter((total) => total.incompleteSince !== undefined);
-  const [first] = incomplete;
-  if (first !== undefined && incomplete.every(({ unitsByKey }) => unitsByKey.size === 0)) {
-    yield csvLine({ key: '', label: '', units: 0, ...periodFields(first) });
+  yield `${columns.join(',')}\r\n`;
+  let isLossShown = false;
+  for await (const rows of pages) {
+    isLossShown ||= rows.some((row) => row.incompleteSince !== undefined);
+    yield rows.map(lineOf).join('');
+  }
+
+  const incomplete = totals.find((total) => total.incompleteSince !== undefined);
+  if (incomplete !== undefined && !isLossShown) {
+    const nothing = usageFields({ model: NO_MODEL, ...NO_USAGE }, listing);
+    yield lineOf({ key: '', label: '', ...nothing, ...periodFields(incomplete) });
   }
 }
 
-function csvLine({ key, label, units, from, to, incompleteSince = '' }: UsageRow): string {
-  return `${[key, label, units, from, to, incompleteSince].map(csvCell).join(',')}\r\n`;
-}
-
-function csvCell(value: string | number): string {
-  return `"${String(value).replaceAll('"', '""')}"`;
+function csvColumnsOf({ limit, grouping }: Listing): (keyof UsageRow)[] {
+  const columns: (keyof UsageRow)[] = [...CSV_COLUMNS];
+  if (countsMoney(limit)) columns.push('amount', 'estimatedAmount', 'currency');
+  if (grouping === 'model') columns.push('model');
+  return columns;
 }
 
 function inUtc(time: number): string {

@@ -130,7 +130,13 @@ export interface BilledUnits {
   readonly limit: string;
   /** The key as the list of usage shows it, with hashes in place of credentials. */
   readonly keyId: string;
+  /** The known units, without the estimated units. */
   readonly units: number;
+  readonly estimatedUnits: number;
+  /** Whether the units are millionths of a dollar. */
+  readonly isMoney: boolean;
+  /** The name of the language model, or an empty text. */
+  readonly model: string;
 }
 
 /** The key for which a limit denied a request. */

@@ -18,6 +18,7 @@ import type { KeyLimits } from '../limiter/key-limits.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { MAX_COST } from '../limiter/request-cost.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
+import { usageUnitOf } from '../limiter/usage-periods.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { KeyTexts } from './key-texts.ts';
 import { KeyTextReader } from './key-texts.ts';
@@ -73,8 +74,9 @@ function createInstance(settings: LibraryConfig): Instance {
  */
 async function start(limiter: InstanceLimiter, settings: LibraryConfig): Promise<InstanceLimiter> {
   const { config, logger } = settings;
-  // Only customers need records, and the first calls would wait for them.
-  const needsRecords = config.customers !== undefined;
+  // The first calls wait for records, which are only needed for plans and for `firstDay`.
+  const hasCalendar = config.limits.values().some((limit) => usageUnitOf(limit) !== undefined);
+  const needsRecords = config.customers !== undefined || hasCalendar;
 
   try {
     await limiter.start(needsRecords);

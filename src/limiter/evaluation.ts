@@ -6,6 +6,8 @@ import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import type { BilledUnits, DecisionTrace, Telemetry } from '../core/telemetry.ts';
+import type { KeyUsage } from '../customers/usage/usage-counts.ts';
+import { modelName, NO_MODEL } from '../customers/usage/usage-counts.ts';
 import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters } from '../sharing/strategy.ts';
@@ -30,7 +32,7 @@ export interface EvaluationContext {
   /** Counts after an unexpected error in another strategy. */
   readonly fallback: LocalStrategy;
   /** Counts what customers really use, for invoices. */
-  readonly usage?: { add(total: string, keyId: string, units: number): void } | undefined;
+  readonly usage?: { add(total: string, usage: KeyUsage): void } | undefined;
 }
 
 /** What the evaluations of one route share. */
@@ -338,12 +340,18 @@ export class Evaluation {
   countUsage({ demand, units: charge }: AppliedLimit, details = KNOWN_EXACTLY): void {
     const { limit, plan, keyId } = demand;
     this.#context.top.used(limit.name, keyId, charge);
-    const units = charge - details.estimatedUnits;
-    if (plan.total === undefined || units <= 0) return;
+    if (plan.total === undefined || charge <= 0) return;
 
-    this.#context.usage?.add(plan.total, keyId, units);
+    const { estimatedUnits } = details;
+    const units = charge - estimatedUnits;
+    const key = limit.plans.invoiceIdOf(demand.key, keyId);
+    const model = details.model === undefined ? NO_MODEL : modelName(details.model);
+    const estimatedRequests = estimatedUnits > 0 ? 1 : 0;
+    this.#context.usage?.add(plan.total, { key, model, units, estimatedUnits, estimatedRequests });
+
     this.billed ??= [];
-    this.billed.push({ limit: limit.name, keyId, units });
+    const { name, isMoney } = limit;
+    this.billed.push({ limit: name, keyId: key, units, estimatedUnits, isMoney, model });
   }
 
   /** Changes the charge of a limit to `units`, even above the limit. Can be called again. */

@@ -2,7 +2,8 @@
  * Finds the override in the configuration that applies to a key.
  *
  * A pattern matches the key as written, including the tags of later sources (`ip=10.*`). Otherwise,
- * a pattern for addresses would also match API keys, which clients choose.
+ * a pattern for addresses would also match API keys, which clients choose. The scheme `Bearer` may
+ * be left out.
  */
 import { BoundedCache } from '../core/bounded-cache.ts';
 import { CidrSet } from '../core/ip-address.ts';
@@ -64,11 +65,16 @@ export function overrideLookup<T>(
   }
 
   const hasHashes = rules.some(({ pattern }) => hasHash(pattern));
+  const findExact = (key: string): Ranked<T> | undefined =>
+    exact.get(hasHashes ? reader.idOf(key) : key);
   const search: OverrideLookup<T> = (key, ip) => {
-    const hit = exact.get(hasHashes ? reader.idOf(key) : key);
+    const bare = reader.bare(key);
+    const hasScheme = bare !== key;
+    const hit = findExact(key) ?? (hasScheme ? findExact(bare) : undefined);
     for (const pattern of patterns) {
       if (hit !== undefined && hit.order < pattern.order) break;
-      if (pattern.matches(key, ip)) return pattern.value;
+      if (pattern.matches(key, ip) || (hasScheme && pattern.matches(bare, ip)))
+        return pattern.value;
     }
     return hit === undefined ? otherwise : hit.value;
   };

@@ -99,7 +99,7 @@ function planOf(
   name: string | undefined,
   [usagePeriod, ...ratePeriods]: readonly Period[],
 ): Plan {
-  const total = usagePeriod && totalName(config.name, usagePeriod);
+  const total = usagePeriod && totalName(config, usagePeriod);
   const block = numbers.deny === true ? 'blocked-key' : undefined;
   if (block !== undefined || numbers.unlimited === true) {
     return { name, block, rates: undefined, preflightRates: undefined, policyField: '', total };

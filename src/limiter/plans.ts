@@ -6,15 +6,19 @@ import type { Logger } from '../core/logger.ts';
 import { parseRate } from '../core/units.ts';
 import type { Caller } from '../customers/callers.ts';
 import { customerWith } from '../customers/callers.ts';
+import type { OwnerLookup } from '../customers/key-owners.ts';
+import { ownerLookup } from '../customers/key-owners.ts';
 import type { Customer, OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { KeyReader } from '../request/key.ts';
+import { hashLong } from '../request/key-hash.ts';
 import { readerOf } from '../request/key-sources.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { OverrideLookup } from './overrides.ts';
 import { overrideLookup } from './overrides.ts';
 import type { Plan, PlanAt, PlannedRate } from './plan.ts';
 import { compilePlan } from './plan.ts';
+import { usageUnitOf } from './usage-periods.ts';
 
 /** What the plans of all limits of a configuration share. */
 export interface PlanDeps {
@@ -40,6 +44,8 @@ export class Plans {
   readonly #isTeam: boolean;
   readonly #key: KeyReader;
   readonly #deps: PlanDeps;
+  /** Finds the customer whom a key names. Only limits that follow a calendar need it. */
+  readonly #ownerOf: OwnerLookup | undefined;
   readonly #overrides: OverrideLookup<PlanAt | undefined>;
   readonly #named: ReadonlyMap<string, PlanAt>;
   readonly #all: readonly PlanAt[];
@@ -47,7 +53,7 @@ export class Plans {
   readonly #recorded = new WeakMap<OverrideRecord, PlanAt>();
 
   constructor(config: LimitConfig, key: KeyReader, deps: PlanDeps) {
-    const { clock } = deps;
+    const { clock, records } = deps;
     const overrides = config.overrides.map((override) => ({
       pattern: key.normalize(override.key),
       value: compilePlan(config, override, override.key, clock),
@@ -57,6 +63,8 @@ export class Plans {
     this.#isTeam = config.key.flat().some(({ kind }) => kind === 'customer');
     this.#key = key;
     this.#deps = deps;
+    const hasCalendar = usageUnitOf(config) !== undefined;
+    this.#ownerOf = hasCalendar && records ? ownerLookup(config.key, records) : undefined;
     this.own = compilePlan(config, {}, undefined, clock);
     this.#named = new Map(
       [...config.plans].map(([name, numbers]) => [
@@ -75,7 +83,7 @@ export class Plans {
     if (plan === undefined && this.#named.size > 0) {
       plan = this.#planNamed(customer?.plan ?? nameIn(request, caller, this.#config.plan));
     }
-    return this.#current(plan ?? this.own, customer);
+    return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 
   /** Returns the plan if only the key is known, as for an application or an operator. */
@@ -84,16 +92,36 @@ export class Plans {
     const customer = records && customerWith(key, this.#config, records);
     let plan = this.#recordOf(key) ?? this.#overrides(key);
     if (plan === undefined && this.#named.size > 0) plan = this.#planNamed(customer?.plan);
-    return this.#current(plan ?? this.own, customer);
+    return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 
-  #current(planAt: PlanAt, customer: Customer | undefined): Plan {
-    return planAt(this.#isTeam ? undefined : customer?.firstDay);
+  /**
+   * Returns the day on which the months of a key begin, if a record sets it. The record that
+   * the key names comes first: it needs no `customers`, and a client cannot hide it.
+   */
+  #firstDayOf(key: string, sender?: Customer): number | undefined {
+    if (this.#isTeam) return undefined;
+    if (this.#deps.records?.size === 0) return sender?.firstDay;
+
+    const owner =
+      this.#ownerOf?.(this.#key.asInRecords(key)) ?? this.#ownerOf?.(this.#key.idOf(key));
+    return owner?.firstDay ?? sender?.firstDay;
+  }
+
+  /** Returns the ID under which the usage of a key is listed: the ID in its customer's record. */
+  invoiceIdOf(key: string, keyId: string): string {
+    const bareId = hashLong(this.#key.asInRecords(key));
+    if (bareId === keyId || this.#ownerOf?.(bareId) !== undefined) return bareId;
+
+    // An operator can also create a record with the ID of the counter, which includes `Bearer`.
+    return this.#ownerOf?.(keyId) === undefined ? bareId : keyId;
   }
 
   /** Returns one rate for each counter that the key may have. */
   ratesOf(key: string): readonly PlannedRate[] {
-    const plans = [this.#recordOf(key), ...this.#all].map((planAt) => planAt?.());
+    const firstDay = this.#firstDayOf(key);
+    const all = [this.#recordOf(key), ...this.#all];
+    const plans = all.flatMap((planAt) => [planAt?.(), planAt?.(firstDay)]);
     const rates = plans.flatMap((plan) => [
       ...(plan?.rates ?? []),
       ...(plan?.preflightRates ?? []),
@@ -123,7 +151,7 @@ export class Plans {
     const config = this.#config;
     if (records === undefined || !records.hasOverrides(config.name)) return undefined;
 
-    const record = records.overrideOf(config.name, this.#key.idOf(key));
+    const record = this.#overrideRecordOf(key, records);
     if (record === undefined) return undefined;
 
     const known = this.#recorded.get(record);
@@ -134,6 +162,16 @@ export class Plans {
     const plan = compilePlan(config, { ...record, rates }, 'record', clock);
     this.#recorded.set(record, plan);
     return plan;
+  }
+
+  /** An override that names the scheme `Bearer` comes before an override of the bare key. */
+  #overrideRecordOf(key: string, records: Records): OverrideRecord | undefined {
+    const { name } = this.#config;
+    const record = records.overrideOf(name, this.#key.idOf(key));
+    if (record !== undefined) return record;
+
+    const bare = this.#key.bare(key);
+    return bare === key ? undefined : records.overrideOf(name, this.#key.idOf(bare));
   }
 }
 

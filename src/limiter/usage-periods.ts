@@ -1,5 +1,6 @@
 /** Names the periods in which the usage of a limit is added up for invoices. */
 import type { LimitConfig } from '../config/config.ts';
+import { countsMoney } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import type { CalendarUnit } from '../core/types.ts';
 import { hashLong } from '../request/key-hash.ts';
@@ -12,7 +13,11 @@ export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undef
   return longestFirst.find(({ calendar }) => calendar !== undefined)?.calendar;
 }
 
-/** Returns the name under which the usage of a limit in one period is stored. */
-export function totalName(limit: string, { start, end }: Period): string {
-  return `${hashLong(escapeValue(limit))}:${start / 1_000}-${end / 1_000}`;
+/**
+ * Returns the name under which the usage of a limit in one period is stored. Money has names of its
+ * own, so that tokens never turn into dollars when a limit changes its cost.
+ */
+export function totalName(limit: LimitConfig, { start, end }: Period): string {
+  const unit = countsMoney(limit) ? '=usd' : '';
+  return `${hashLong(escapeValue(limit.name))}${unit}:${start / 1_000}-${end / 1_000}`;
 }

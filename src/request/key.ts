@@ -52,6 +52,7 @@ const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
 export class KeyReader {
   readonly #parts: readonly Part[];
   readonly #hasCredentials: boolean;
+  readonly #hasSchemes: boolean;
   readonly #ipv6Prefix: number;
 
   /**
@@ -63,6 +64,7 @@ export class KeyReader {
     this.#parts = parts.map((sources) => partOf(sources, ipv6Prefix, isRequired));
     this.#ipv6Prefix = ipv6Prefix;
     this.#hasCredentials = parts.flat().some(isSecret);
+    this.#hasSchemes = this.#parts.flat().some(keepsScheme);
   }
 
   /**
@@ -132,6 +134,22 @@ export class KeyReader {
   /** Returns the ID of a key, which may be given as its text or as its ID. */
   idOf(key: string): string {
     return hashLong(this.hashCredentials(key));
+  }
+
+  /**
+   * Returns the text of a key without the scheme `Bearer`. Counters by `header:authorization` have
+   * the scheme in their names, but operators and the records of customers name the bare credential.
+   */
+  bare(key: string): string {
+    return this.#hasSchemes ? this.#mapParts(key, barePart) : key;
+  }
+
+  /**
+   * Returns a key as records name its parts: bare, and with hashes in place of credentials. The
+   * result is not shortened.
+   */
+  asInRecords(key: string): string {
+    return this.#hasCredentials ? this.#mapParts(key, partAsInRecords) : key;
   }
 
   /** Replaces each part that may be a credential by its hash. */
@@ -209,6 +227,26 @@ function alternativeOf(text: string, part: Part): Alternative | undefined {
 function hashIfSecret(text: string, part: Part): string {
   const used = alternativeOf(text, part);
   return used !== undefined && isSecret(used.source) ? hashText(text) : text;
+}
+
+function keepsScheme({ source, isShared }: Alternative): boolean {
+  return isAuthorization(source) && !isShared;
+}
+
+function barePart(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  if (used === undefined || !keepsScheme(used)) return text;
+  return used.tag + withoutBearer(text.slice(used.tag.length));
+}
+
+function partAsInRecords(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  if (used === undefined || !isCredential(used.source)) return hashIfSecret(text, part);
+
+  // The tag is only needed to tell the hash from the hashes of other sources.
+  const bare = barePart(text, part);
+  const needsTag = part.some(({ source }) => isSecret(source) && !isCredential(source));
+  return hashText(needsTag ? bare : bare.slice(used.tag.length));
 }
 
 /** Spells an operator's text of one part as it would be read from a request. */

@@ -1,7 +1,9 @@
 /** The access log, which has one line of JSON for each finished request. */
+
 import type { Clock } from '../core/clock.ts';
 import { cutIfLong } from '../core/long-text.ts';
 import { explainMissingKey } from '../core/missing-key.ts';
+import { decimalDollars } from '../core/money.ts';
 import type { Random } from '../core/random.ts';
 import type { BilledUnits, RequestEvent, UpstreamError } from '../core/telemetry.ts';
 
@@ -81,9 +83,12 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
 
 /** Returns the field with the key ID and the units for each limit, with a comma in front. */
 function formatUsage(usage: readonly BilledUnits[], form: AccessLogOptions['keys']): string {
-  const fields = usage.map(({ limit, keyId, units }) => {
+  const fields = usage.map(({ limit, keyId, units, estimatedUnits, isMoney, model }) => {
     const key = form === 'none' ? '' : `"key":${quote(keyId)},`;
-    return `${quote(limit)}:{${key}"units":${units}}`;
+    const amount = isMoney ? `,"amount":"${decimalDollars(units)}"` : '';
+    const estimate = estimatedUnits === 0 ? '' : `,"estimatedUnits":${estimatedUnits}`;
+    const modelField = model === '' ? '' : `,"model":${quote(model)}`;
+    return `${quote(limit)}:{${key}"units":${units}${amount}${estimate}${modelField}}`;
   });
   return `,"usage":{${fields.join(',')}}`;
 }

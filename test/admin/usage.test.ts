@@ -15,6 +15,10 @@ const MONTHLY: LimitConfig = limit({
   calendar: { timeZone: 'Europe/Berlin', firstDay: 1 },
 });
 
+function usageOf(key: string) {
+  return { key, model: '', units: 7, estimatedUnits: 0, estimatedRequests: 0 };
+}
+
 const completeness = async () => ({ countedSince: 0, incompleteSince: () => undefined });
 
 describe('GET /v1/limits/{limit}/usage', () => {
@@ -26,7 +30,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     return await startAdmin({
       clock: new VirtualClock(Date.parse('2027-03-29T12:00:00Z')),
       config: () => ({ limits }) as never,
-      usage: { read: async (name) => new Map([[name, 7]]), completeness },
+      usage: { read: async (name) => [usageOf(name)], completeness },
     });
   }
 
@@ -69,7 +73,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     });
     await using admin = await startAdmin({
       config: () => ({ limits: new Map([[daily.name, daily]]) }) as never,
-      usage: { read: async () => new Map(keys.map((key) => [key, 7])), completeness },
+      usage: { read: async () => keys.map(usageOf), completeness },
     });
     const turns = t.mock.method(systemClock, 'endOfTurn');
     const path = '/v1/limits/daily/usage';
@@ -88,6 +92,33 @@ describe('GET /v1/limits/{limit}/usage', () => {
       .map((line) => line.split(',')[0]);
     assert.deepEqual(cells, ['key', ...keys.map((key) => `"${key}"`), '']);
     assert.ok(turns.mock.callCount() >= 20);
+  });
+
+  it('has estimates and models in columns of their own, and no formula in the CSV', async () => {
+    const texts = ['=1+1', '+1', '-1', '@SUM(1)', '\t=1', ' =1', '＝1'];
+    const rows = [...texts, 'a;=1', 'gpt-4'].map((text) => ({
+      ...usageOf(text),
+      model: text,
+      estimatedUnits: 5,
+      estimatedRequests: 2,
+    }));
+    await using admin = await startAdmin({
+      config: () => ({ limits: new Map([[MONTHLY.name, MONTHLY]]) }) as never,
+      usage: { read: async () => rows, completeness },
+    });
+
+    const path = '/v1/limits/monthly/usage?by=model';
+    const csv = await request({ port: admin.port, path, headers: { accept: 'text/csv' } });
+    const [header, ...lines] = csv.text().split('\r\n');
+    assert.match(String(header), /,incompleteSince,estimatedUnits,estimatedRequests,model$/);
+    for (const [i, cell] of [...texts.map((text) => `'${text}`), "a;'=1", 'gpt-4'].entries()) {
+      assert.ok(lines[i]?.startsWith(`"${cell}","","7",`), lines[i]);
+      assert.ok(lines[i]?.endsWith(`,"5","2","${cell}"`), lines[i]);
+    }
+
+    const { usage } = (await admin.call({ path })).json() as { usage: object[] };
+    assert.partialDeepStrictEqual(usage[0], rows[0]);
+    assert.equal(problemOf(await admin.call({ path: `${path}s` })).status, 400);
   });
 
   it('explains which limits have it', async () => {

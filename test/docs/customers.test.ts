@@ -164,9 +164,12 @@ describe(PAGE, () => {
     const [header, , acme = ''] = (await usage('?period=last', { accept: 'text/csv' })).split(
       '\r\n',
     );
-    assert.equal(header, 'key,label,units,from,to,incompleteSince');
-    assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+",""$/);
-    assert.ok(acme.endsWith(`"${resetsAt}",""`));
+    assert.equal(
+      header,
+      'key,label,units,from,to,incompleteSince,estimatedUnits,estimatedRequests',
+    );
+    assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+","","0","0"$/);
+    assert.ok(acme.endsWith(`"${resetsAt}","","0","0"`));
   });
 
   it('CDN in front: counts by the address that the CDN names, but no others', async () => {

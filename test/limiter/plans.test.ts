@@ -9,6 +9,7 @@ import { ANONYMOUS } from '../../src/customers/callers.ts';
 import { parseClient } from '../../src/customers/client-id.ts';
 import type { OverrideId } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import type { KeyUsage } from '../../src/customers/usage/usage-counts.ts';
 import type { CompiledLimits } from '../../src/limiter/limiter.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { eventually } from '../support/eventually.ts';
@@ -30,7 +31,9 @@ function plans(extra: Partial<LimitConfig> = {}) {
   const clock = new VirtualClock();
   const records = new Records(clock);
   const used: string[] = [];
-  const usage = { add: (...args: unknown[]) => void used.push(args.join(' ')) };
+  const usage = {
+    add: (total: string, { key, units }: KeyUsage) => void used.push(`${total} ${key} ${units}`),
+  };
   const config = limit({
     key: [[API_KEY]],
     ...rates('10/1m'),

@@ -7,8 +7,12 @@ import { DAY_MS } from '../../core/units.ts';
 import type { Question } from '../../sharing/redis/heartbeat.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import { isLargeFleet } from '../../sharing/remote/recovery-timing.ts';
+import type { KeyUsage } from './usage-counts.ts';
+import { NO_MODEL, plus } from './usage-counts.ts';
 import type { UsageOptions } from './usage-losses.ts';
 import { UsageLosses } from './usage-losses.ts';
+import type { UsageGrouping } from './usage-tables.ts';
+import { MAX_KEYS, PROCESS_PREFIX, UsageTables } from './usage-tables.ts';
 
 /** The units of some keys, as they are sent to Redis in one call. A batch never changes. */
 interface Batch {
@@ -16,14 +20,14 @@ interface Batch {
   readonly name: string;
   /** The position among all batches of this process, from 1. */
   readonly number: number;
-  readonly entries: readonly (readonly [key: string, units: number])[];
+  readonly entries: readonly KeyUsage[];
 }
 
 /** What this process counts for a limit in one period. */
 interface PeriodUsage {
   readonly period: Period;
-  /** Units that are not in a batch yet, by key ID. */
-  readonly added: Map<string, number>;
+  /** Units that are not in a batch yet, by {@link entryId}. */
+  readonly added: Map<string, KeyUsage>;
   /** The batches that Redis has not confirmed or has lost, oldest first. */
   unconfirmed: Batch[];
   /** The number of the last batch that Redis had in its latest reply. */
@@ -39,13 +43,12 @@ export type UsageCompleteness = Pick<UsageLosses, 'countedSince' | 'incompleteSi
 export const USAGE_LIFETIME_MS = 100 * DAY_MS;
 
 const SEND_MS = 1_000;
-/** Keys per call, which blocks Redis for about a millisecond. */
+/** Entries per call, which blocks Redis for about a millisecond, or a few with models. */
 const WRITE_PAGE = 200;
-const READ_PAGE = 1_000;
-/** Entries with this prefix number the batches of a process, see `usage_add.lua`. */
-const PROCESS_PREFIX = 'process ';
-/** Maximum number of keys in memory for one period. Clients can invent more. */
-const MAX_KEYS = 200_000;
+/** While this many entries wait for Redis, new entries have no model. */
+const MAX_ENTRIES_WITH_MODEL = 20_000;
+/** Models cannot take the room of keys, however many of them clients invent. */
+const MAX_WAITING_ENTRIES = MAX_KEYS + MAX_ENTRIES_WITH_MODEL;
 /** The recent batches of all periods have at most this many entries together. */
 const MAX_RECENT_ENTRIES = 50_000;
 /** A stopping process sends this many times, because a call may time out and none follows later. */
@@ -66,7 +69,8 @@ export class RedisUsage {
   readonly #options: UsageOptions;
   readonly #errors: ErrorLog;
   readonly #losses: UsageLosses;
-  readonly #scripts = { add: loadScript('usage_add'), read: loadScript('usage_read') };
+  readonly #tables: UsageTables;
+  readonly #addScript = loadScript('usage_add');
   readonly #periods = new Map<string, PeriodUsage>();
   /** The latest batches of all periods, oldest first. */
   readonly #recent = new Set<Batch>();
@@ -82,6 +86,7 @@ export class RedisUsage {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
     this.#losses = new UsageLosses(options);
+    this.#tables = new UsageTables(options, this.#losses);
   }
 
   /** Starts to watch Redis for lost usage, even without requests. Can be called repeatedly. */
@@ -130,43 +135,24 @@ export class RedisUsage {
    * @param name ends with the start and the end of the period in Unix seconds, such as
    *   `monthly:1794006000-1796598000`
    */
-  add(name: string, key: string, units: number): void {
+  add(name: string, usage: KeyUsage): void {
     const { added } = this.#usageOf(name);
-    if (added.size < MAX_KEYS || added.has(key)) added.set(key, (added.get(key) ?? 0) + units);
+    const keepsModel = added.size < MAX_ENTRIES_WITH_MODEL || added.has(entryId(usage));
+    const entry = keepsModel ? usage : { ...usage, model: NO_MODEL };
+
+    if (added.size < MAX_WAITING_ENTRIES || added.has(entryId(entry))) addEntry(added, entry);
     else this.#losses.add(name, `more than ${MAX_KEYS} keys were waiting for Redis`);
     this.start();
   }
 
   /**
-   * Reads the units of each key in a period. Of more than {@link MAX_KEYS} keys, it returns the
+   * Reads the usage of each key in a period. Of more than {@link MAX_KEYS} keys, it returns the
    * keys with the most units, and marks the period as incomplete.
    *
    * @throws StoreError if Redis is unavailable
    */
-  async read(name: string): Promise<ReadonlyMap<string, number>> {
-    const { runner, keys, clock } = this.#options;
-    const scriptKeys = [keys.usage(name), keys.usagePeriods];
-    const found = new Map<string, number>();
-    const processes = new Set<string>();
-    let count = MAX_KEYS;
-    for (let rank = 0; found.size + processes.size < count; rank += READ_PAGE) {
-      const run = (): Promise<unknown> =>
-        runner.run(this.#scripts.read, scriptKeys, [rank, READ_PAGE, name]);
-      // Each page is tried twice, because one timeout among many pages is likely.
-      const [all, page, expiresAt] = (await run().catch(run)) as [number, string[], number];
-      for (let i = 0; i < page.length; i += 2) {
-        const key = String(page[i]);
-        if (key.startsWith(PROCESS_PREFIX)) processes.add(key);
-        else found.set(key, Number(page[i + 1]));
-      }
-
-      if (all === 0 && expiresAt > clock.now()) this.#losses.add(name, 'Redis has evicted usage');
-      if (all > MAX_KEYS) this.#losses.add(name, `the period has more than ${MAX_KEYS} keys`);
-      count = Math.min(MAX_KEYS, all);
-      // Keys that are used meanwhile may have moved to a page that was already read.
-      if (rank + READ_PAGE >= all) rank = -READ_PAGE;
-    }
-    return found;
+  read(name: string, grouping: UsageGrouping = 'key'): Promise<Iterable<KeyUsage>> {
+    return this.#tables.read(name, grouping);
   }
 
   /**
@@ -259,8 +245,8 @@ export class RedisUsage {
 
   /** Moves the keys for one call to Redis from the added units to a new batch. */
   #createBatch(name: string, usage: PeriodUsage): void {
-    const entries = usage.added.entries().take(WRITE_PAGE).toArray();
-    for (const [key] of entries) usage.added.delete(key);
+    const entries = usage.added.values().take(WRITE_PAGE).toArray();
+    for (const entry of entries) usage.added.delete(entryId(entry));
     this.#createdBatches += 1;
     const batch = { name, number: this.#createdBatches, entries };
     usage.unconfirmed.push(batch);
@@ -285,9 +271,15 @@ export class RedisUsage {
     const now = Math.floor(clock.now());
     const lifetimeMs = Math.max(0, usage.period.end - now) + USAGE_LIFETIME_MS;
     const reply = await runner.run(
-      this.#scripts.add,
-      [keys.usage(name), keys.usagePeriods, keys.usageLosses],
-      [name, now, lifetimeMs, instance, usage.stored, number, ...entries.flat()],
+      this.#addScript,
+      [
+        keys.usage(name),
+        keys.usagePeriods,
+        keys.usageLosses,
+        keys.usageEstimates(name),
+        keys.usageModels(name),
+      ],
+      [name, now, lifetimeMs, instance, usage.stored, number, ...entries.flatMap(argumentsOf)],
     );
     return Number(reply);
   }
@@ -303,16 +295,32 @@ export class RedisUsage {
  * has thousands of small batches to repeat after a loss. The call has the number of the last one.
  */
 function nextCall({ unconfirmed, stored }: PeriodUsage): Omit<Batch, 'name'> {
-  const sums = new Map<string, number>();
+  const sums = new Map<string, KeyUsage>();
   let number = stored;
   for (const batch of unconfirmed) {
-    const newKeys = batch.entries.filter(([key]) => !sums.has(key));
-    if (sums.size + newKeys.length > WRITE_PAGE) break;
+    const newEntries = batch.entries.filter((entry) => !sums.has(entryId(entry)));
+    if (sums.size + newEntries.length > WRITE_PAGE) break;
 
-    for (const [key, units] of batch.entries) sums.set(key, (sums.get(key) ?? 0) + units);
+    for (const entry of batch.entries) addEntry(sums, entry);
     number = batch.number;
   }
-  return { number, entries: [...sums] };
+  return { number, entries: [...sums.values()] };
+}
+
+/** Returns the text under which the usage of one key with one model is added up. */
+function entryId({ key, model }: KeyUsage): string {
+  return model === NO_MODEL ? key : `${key} ${model}`;
+}
+
+function addEntry(sums: Map<string, KeyUsage>, entry: KeyUsage): void {
+  const id = entryId(entry);
+  const sum = sums.get(id);
+  sums.set(id, sum === undefined ? entry : plus(sum, entry));
+}
+
+/** Returns the arguments of `usage_add.lua` for one entry. */
+function argumentsOf(entry: KeyUsage): (string | number)[] {
+  return [entry.key, entry.model, entry.units, entry.estimatedUnits, entry.estimatedRequests];
 }
 
 function hasUnsentUnits({ added, unconfirmed }: PeriodUsage): boolean {

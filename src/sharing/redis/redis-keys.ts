@@ -34,6 +34,9 @@ export function redisKeys(prefix: string) {
     recordIds: `${prefix}:{fleet}:record-ids`,
     /** Sorted set of keys by the units that they have used in one period. */
     usage: (name: string) => `${prefix}:{fleet}:usage:${name}`,
+    /** Sorted sets with the estimated units of one period, and with its usage by model. */
+    usageEstimates: (name: string) => `${prefix}:{fleet}:usage-estimates:${name}`,
+    usageModels: (name: string) => `${prefix}:{fleet}:usage-models:${name}`,
     /** Sorted set of the periods that have usage, by their expiry. */
     usagePeriods: `${prefix}:{fleet}:usage-periods`,
     /** The next four keys show whether usage was lost, see `usage_watch.lua`. */

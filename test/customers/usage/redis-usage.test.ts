@@ -7,6 +7,8 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
+import type { KeyUsage } from '../../../src/customers/usage/usage-counts.ts';
+import { NO_USAGE, plus } from '../../../src/customers/usage/usage-counts.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
@@ -15,6 +17,24 @@ import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
+
+function used(key: string, units: number, model = '', estimatedUnits = 0): KeyUsage {
+  return { key, model, units, estimatedUnits, estimatedRequests: Math.sign(estimatedUnits) };
+}
+
+/** Adds the rows to the sums of their keys, or of their keys and models. */
+function addUp(rows: Iterable<KeyUsage>, sums = new Map<string, KeyUsage>()) {
+  for (const row of rows) {
+    const id = `${row.key} ${row.model}`;
+    const sum = sums.get(id);
+    sums.set(id, sum === undefined ? row : plus(sum, row));
+  }
+  return sums;
+}
+
+function withoutModels(rows: Iterable<KeyUsage>): KeyUsage[] {
+  return Array.from(rows, (row) => ({ ...row, model: '' }));
+}
 
 function redis() {
   const clock = new VirtualClock(1_700_000_000_000);
@@ -63,7 +83,7 @@ async function play(seed: number) {
   const random = seededRandom(seed);
   const { data, clock, fail, start, pass } = redis();
   const processes = [0, 1, 2].map((i) => start(`p${i}`));
-  const expected = new Map<string, number>();
+  const expected = new Map<string, KeyUsage>();
   // Only the units of ended processes can be lost.
   const hasRestarts = random.below(3) > 0;
   const hasLosses = random.below(3) > 0;
@@ -73,9 +93,10 @@ async function play(seed: number) {
 
   for (let step = 0; step < 40; step++) {
     const key = `key-${random.below(4)}`;
-    const units = 1 + random.below(9);
-    processes[random.below(3)]?.add(TOTAL, key, units);
-    expected.set(key, (expected.get(key) ?? 0) + units);
+    const model = ['', 'small', 'units of large'][random.below(3)];
+    const usage = used(key, 1 + random.below(9), model, random.below(3));
+    processes[random.below(3)]?.add(TOTAL, usage);
+    addUp([usage], expected);
 
     const event = random.below(12);
     if (event < 4) await pass(random.below(4));
@@ -94,7 +115,8 @@ async function play(seed: number) {
   await pass(5);
 
   const reader = start('reader');
-  const found = await reader.read(TOTAL);
+  const found = addUp(await reader.read(TOTAL, 'model'));
+  assert.deepEqual(addUp(withoutModels(found.values())), addUp(await reader.read(TOTAL)));
   const isMarked = (await reader.completeness()).incompleteSince(TOTAL, PERIOD) !== undefined;
   return { expected, found, isMarked, hasLosses, hasRestarts };
 }
@@ -103,10 +125,12 @@ test('each unit counts once, or less in a period that is marked as incomplete', 
   for (const seed of randomSeeds(200)) {
     const { expected, found, isMarked, hasLosses, hasRestarts } = await play(seed);
     assert.ok(hasLosses || !isMarked, `seed ${seed}`);
-    for (const [key, units] of expected) {
-      const counted = found.get(key) ?? 0;
-      const mayBeLower = isMarked && hasRestarts;
-      assert.ok(mayBeLower ? counted <= units : counted === units, `seed ${seed}`);
+    const mayBeLower = isMarked && hasRestarts;
+    for (const [id, usage] of expected) {
+      for (const column of ['units', 'estimatedUnits', 'estimatedRequests'] as const) {
+        const missing = usage[column] - (found.get(id) ?? NO_USAGE)[column];
+        assert.ok(mayBeLower ? missing >= 0 : missing === 0, `seed ${seed}`);
+      }
     }
   }
 });
@@ -114,35 +138,86 @@ test('each unit counts once, or less in a period that is marked as incomplete', 
 test('no key is missing if some are used while all are read', async () => {
   const { data, fail, start, pass } = redis();
   const [usage, ids] = [start('a'), Array.from({ length: 2_500 }, (_, i) => `key-${i}`)];
-  for (const [i, id] of ids.entries()) usage.add(TOTAL, id, i + 1);
+  for (const [i, id] of ids.entries()) usage.add(TOTAL, used(id, i + 1));
   await pass(5);
   let calls = 0;
   fail(() => {
     calls++;
     if (calls === 2) {
       const keys = redisKeys('team');
-      const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses];
-      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, 'key-0', 9_000]);
+      const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses, 'e', 'm'];
+      const entry = ['key-0', '', 9_000, 0, 0];
+      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, ...entry]);
     }
     return undefined;
   });
-  assert.deepEqual([...(await start('reader').read(TOTAL)).keys()].sort(), ids.sort());
+  const found = Array.from(await start('reader').read(TOTAL), ({ key }) => key);
+  assert.deepEqual(found.sort(), ids.sort());
 });
 
 test('an evicted period is incomplete, whether it is read or written next', async () => {
   for (const isWritten of [false, true]) {
     const { data, start } = redis();
     const first = start('first');
-    first.add(TOTAL, 'key', 5);
+    first.add(TOTAL, used('key', 5));
     await first.stop();
     data.delete(TOTAL);
 
     const second = start('second');
-    if (isWritten) second.add(TOTAL, 'key', 1);
+    if (isWritten) second.add(TOTAL, used('key', 1));
     await second.stop();
     await second.read(TOTAL);
     assert.notEqual((await second.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
   }
+});
+
+test('the eviction of any one set marks the period, and counts nothing twice', async () => {
+  const keys = redisKeys('team');
+  for (const evicted of [keys.usage, keys.usageEstimates, keys.usageModels]) {
+    const { data, start, pass } = redis();
+    const usage = start('a');
+    usage.add(TOTAL, used('key', 5, 'small', 7));
+    await pass(2);
+    data.delete(evicted(TOTAL));
+    await pass(3);
+
+    const rows = [...(await usage.read(TOTAL, 'model'))];
+    assert.deepEqual(withoutModels(rows), [...(await usage.read(TOTAL))]);
+    assert.ok(rows.every((row) => row.units === 5 && row.estimatedUnits <= 7));
+    assert.notEqual((await usage.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+  }
+});
+
+test('invented models are bounded for each key, and take nothing from any total', async () => {
+  const { start, pass } = redis();
+  const [a, b] = [start('a'), start('b')];
+  for (let i = 0; i < 150; i++) (i % 2 === 0 ? a : b).add(TOTAL, used('inventor', 2, `m${i}`));
+  await pass(2);
+  a.add(TOTAL, used('honest', 0, 'small', 9));
+  await pass(2);
+
+  const rows = [...(await a.read(TOTAL, 'model'))];
+  assert.equal(rows.filter(({ key }) => key === 'inventor').length, 101);
+  assert.deepEqual(addUp(rows).get('inventor '), used('inventor', 100));
+  assert.deepEqual(addUp(rows).get('honest small'), used('honest', 0, 'small', 9));
+  assert.equal((await a.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+});
+
+test('usage that was stored without estimates and models stays readable', async () => {
+  const { data, start } = redis();
+  const source = "return redis.call('ZADD', KEYS[1], 40, 'key')";
+  data.run(
+    { ...loadScript('usage_add'), sha: 'old', source },
+    [redisKeys('team').usage(TOTAL)],
+    [],
+  );
+  const usage = start('a');
+  usage.add(TOTAL, used('key', 2, 'small'));
+  await usage.stop();
+
+  const rows = [...(await usage.read(TOTAL, 'model'))];
+  assert.deepEqual(rows, [used('key', 2, 'small'), used('key', 40)]);
+  assert.equal((await usage.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
 });
 
 test('a rollback marks neither earlier nor later periods', async () => {
@@ -159,8 +234,8 @@ test('a rollback marks neither earlier nor later periods', async () => {
 
 test('a million invented keys neither fill the memory nor hide the usage of others', async () => {
   const runner = {
-    run: async (_script: unknown, _keys: unknown, [rank, count]: readonly [number, number]) => [
-      1_000_000,
+    run: async (_script: unknown, [key]: [string], [rank, count]: readonly [number, number]) => [
+      key.includes('estimates') ? 0 : 1_000_000,
       Array.from({ length: count }, (_, i) => [`key-${rank + i}`, '1']).flat(),
     ],
   };
@@ -172,7 +247,7 @@ test('a million invented keys neither fill the memory nor hide the usage of othe
     keys: redisKeys('team'),
     instance: 'reader',
   });
-  assert.equal((await usage.read(TOTAL)).size, 200_000);
+  assert.equal([...(await usage.read(TOTAL))].length, 200_000);
 });
 
 test('a large fleet repeats lost usage in turns, with one call for many small batches', async () => {
@@ -200,7 +275,7 @@ test('a large fleet repeats lost usage in turns, with one call for many small ba
   };
 
   for (let batch = 0; batch < batches; batch++) {
-    for (const usage of usages) usage.add(TOTAL, 'key', 1);
+    for (const usage of usages) usage.add(TOTAL, used('key', 1));
     await passSecond();
   }
   data.delete();
@@ -209,7 +284,7 @@ test('a large fleet repeats lost usage in turns, with one call for many small ba
 
   assert.equal(writtenAt.length, processes);
   assert.ok(new Set(writtenAt).size >= processes / 3, 'the calls are spread');
-  assert.equal((await usages[0]?.read(TOTAL))?.get('key'), processes * batches);
+  assert.deepEqual([...((await usages[0]?.read(TOTAL)) ?? [])], [used('key', processes * batches)]);
 });
 
 test('a process makes no calls while it waits for its turn to repeat lost usage', async () => {
@@ -239,15 +314,15 @@ test('a process makes no calls while it waits for its turn to repeat lost usage'
     }
   };
 
-  usage.add(TOTAL, 'key', 1);
+  usage.add(TOTAL, used('key', 1));
   await pass(2);
   data.delete();
-  usage.add(TOTAL, 'key', 1);
+  usage.add(TOTAL, used('key', 1));
   await pass(5);
   calls.length = 0;
   await pass(30);
   assert.deepEqual(calls, []);
 
   await pass(10);
-  assert.equal((await usage.read(TOTAL)).get('key'), 2);
+  assert.deepEqual([...(await usage.read(TOTAL))], [used('key', 2)]);
 });

@@ -140,8 +140,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     name: 'usage-overwritten',
     effect: 'the usage of one instance replaces that of the others',
     file: 'lua/usage_add.lua',
-    original: 'total + tonumber(ARGV[at + 1])',
-    replacement: 'ARGV[at + 1]',
+    original: 'total + amount',
+    replacement: 'amount',
   },
   {
     name: 'records-not-restored',

@@ -484,12 +484,12 @@ class Player {
     const calendar = { timeZone: 'UTC', firstDay: 1, ...limit.calendar };
     const now = this.#world.clock.now();
     const periods = [now - this.#now, now].map((at) => periodAt(at, unit, calendar));
-    const byName = new Map(periods.map((period) => [totalName(name, period), period]));
+    const byName = new Map(periods.map((period) => [totalName(limit, period), period]));
     const totals = await Promise.all(byName.keys().map((total) => usage.read(total)));
     const losses = await usage.completeness();
 
     this.#usage = {
-      rows: totals.flatMap((total) => [...total]),
+      rows: totals.flatMap((rows) => Array.from(rows, ({ key, units }) => [key, units] as const)),
       isIncomplete: [...byName].some(([total, period]) => {
         return losses.incompleteSince(total, period) !== undefined;
       }),
