@@ -1,5 +1,6 @@
 /** Checks the records that operators send against the active configuration. */
 import type { Config } from '../config/config.ts';
+import { countsMoney } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
@@ -87,6 +88,7 @@ export function checkOverride(
   const own = rates.length === 0 ? { max } : { rate: rates.map(formatRate) };
   const limit = {
     ...own,
+    ...(countsMoney({ rates }) && { cost: 'llm-price' }),
     key: 'path',
     algorithm,
     sharing,

@@ -116,7 +116,7 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
 const ARRAY_BYTES = 130;
 const NUMBER_BYTES = 8;
 /** Redis stores the units of a bucket in four bytes. */
-const MAX_UNITS = 2 ** 32 - 1;
+export const MAX_UNITS = 2 ** 32 - 1;
 /**
  * Number of buckets into which replicas divide a window. It is lower than for `local` and Redis,
  * because a replica stores the units of every peer separately in each bucket. A client with

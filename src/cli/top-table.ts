@@ -1,4 +1,5 @@
 /** Formats the busiest keys of a limit as the table that `sluice top` shows. */
+import { formatMoney } from '../core/money.ts';
 
 /** A limit in the response to `GET /v1/limits`. */
 export interface ShownLimit {
@@ -37,6 +38,9 @@ interface TopKey {
 const MAX_NAMED = 8;
 /** Width of a column of numbers: up to 9,999,999. */
 const COLUMN = 10;
+/** The units of a budget. */
+const CENT = 10_000;
+const DOLLAR = 100 * CENT;
 /** Width of the longest bar, in characters. */
 const BAR = 16;
 /** The last character of a bar, by the number of eighths that it fills. */
@@ -60,13 +64,15 @@ export function topLines(
   columns: number | undefined,
 ): string[] {
   const hasCosts = top.used.length > 0;
-  const unit = hasCosts ? 'units' : 'requests';
+  const isMoney = hasCosts && limit.rates.some((rate) => rate.startsWith('$'));
+  const unitOfCosts = isMoney ? 'spent' : 'units';
+  const unit = hasCosts ? unitOfCosts : 'requests';
   const busiest = hasCosts ? top.used : top.requested;
 
   const most = Math.max(1, busiest[0]?.count ?? 0);
   const bar = (count = 0): string => (columns === undefined ? '' : `${barOf(count / most)} `);
   const lineOf = ({ key, checked, denied }: Row): string =>
-    `${cell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
+    `${isMoney ? moneyCell(checked) : cell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
 
   const lines = rowsOf(busiest, top.denied).slice(0, rows).map(lineOf);
   const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;
@@ -107,6 +113,14 @@ function describeCoverage({ instances, missing, sampledFrom }: Coverage): string
 /** Aligns a number in its column. An unknown number is shown as `few`. */
 function cell(value: number | undefined): string {
   return (value === undefined ? 'few' : value.toLocaleString('en-GB')).padStart(COLUMN);
+}
+
+/** Aligns millionths of a dollar. From one dollar on, they are rounded to cents, so they fit. */
+function moneyCell(units: number | undefined): string {
+  if (units === undefined) return cell(units);
+
+  const shown = units < DOLLAR ? units : Math.round(units / CENT) * CENT;
+  return formatMoney(shown).padStart(COLUMN);
 }
 
 function barOf(part: number): string {

@@ -149,12 +149,15 @@ function warnIfLower(
 }
 
 /** Whether a rate keeps a client from using up a rate of its override or plan. */
-function allowsLess({ count, windowMs }: Rate, { unlimited, rates = [] }: Exception): boolean {
+function allowsLess(rate: Rate, { unlimited, rates = [] }: Exception): boolean {
   if (unlimited) return true;
 
   return rates.some((granted) => {
-    const windows = Math.max(1, granted.windowMs / windowMs);
-    return count * windows < granted.count;
+    // Money cannot be compared with requests or tokens.
+    if (granted.isMoney !== rate.isMoney) return false;
+
+    const windows = Math.max(1, granted.windowMs / rate.windowMs);
+    return rate.count * windows < granted.count;
   });
 }
 

@@ -1,12 +1,14 @@
 /** Finds settings of a limit that contradict each other or have no effect. */
 import type { AlgorithmName, WindowedPolicy } from '../algorithms/algorithm.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
+import { MAX_UNITS } from '../algorithms/sliding-window.ts';
+import { formatMoney, withMoneyRate } from '../core/money.ts';
 import { isReplicated, SHARINGS } from '../core/sharings.ts';
 import type { Rate } from '../core/types.ts';
 import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
-import { datedRate, sharingOf } from './config.ts';
+import { countsMoney, datedRate, sharingOf } from './config.ts';
 import { formatPart, formatSource, mayBeMissing } from './key-sources.ts';
 import type { LimitShape, OverrideShape, PlanShape } from './schema.ts';
 import type { Subject } from './subject.ts';
@@ -224,11 +226,25 @@ class LimitCheck {
     const policies = this.#policiesOf(rates, burst);
     let isBelowCost = false;
     for (const [i, policy] of policies.entries()) {
-      const problem = algorithmOf(policy).problem?.(policy);
-      if (problem !== undefined) this.#report(at(i), 'beyond-exact', problem.message, problem.hint);
+      this.#checkSize(policy, at(i));
       if (this.#checkCost(override, policy)) isBelowCost = true;
     }
     if (!isBelowCost) this.#checkRatesAgainstEachOther(policies, at);
+  }
+
+  /** Reports a policy whose numbers are too large for its algorithm. */
+  #checkSize(policy: WindowedPolicy, setting: string): void {
+    const problem = algorithmOf(policy).problem?.(policy);
+    if (problem === undefined) return;
+
+    if (countsMoney(this.#limit) && policy.algorithm === 'sliding-window') {
+      const hint =
+        `a sliding window holds up to ${formatMoney(MAX_UNITS)}; ` +
+        'use algorithm: fixed-window, or a rate per 1mo';
+      this.#report(setting, 'beyond-exact', withMoneyRate(problem.message), hint);
+    } else {
+      this.#report(setting, 'beyond-exact', problem.message, problem.hint);
+    }
   }
 
   /** Returns the policy that would enforce each rate. */
@@ -269,8 +285,9 @@ class LimitCheck {
     policies: readonly WindowedPolicy[],
     at: (i: number) => string,
   ): void {
+    const isMoney = countsMoney(this.#limit);
     for (const [i, policy] of policies.entries()) {
-      const rate = rateOf(policy);
+      const rate = rateOf(policy, isMoney);
       if (policies.slice(0, i).some((other) => other.windowMs === policy.windowMs)) {
         const message = `there is already a rate with the window of ${rate}`;
         this.#report(at(i), 'same-window', message, 'keep the lower one');
@@ -282,7 +299,7 @@ class LimitCheck {
           other.windowMs !== policy.windowMs && algorithmOf(policy).isRedundant(policy, other),
       );
       if (strict === undefined) continue;
-      const message = `${rate} has no effect: ${rateOf(strict)} always denies first`;
+      const message = `${rate} has no effect: ${rateOf(strict, isMoney)} always denies first`;
       this.#report(at(i), 'idle-rate', message, 'remove it, or make it stricter');
     }
   }
@@ -348,7 +365,7 @@ function firstNumberOf({ rates, burst, max }: PlanShape | OverrideShape): string
 
 const hasCounter = (algorithm: AlgorithmName): boolean => 'decide' in ALGORITHMS[algorithm];
 
-function rateOf({ algorithm, limit: count, windowMs }: WindowedPolicy): string {
-  if (algorithm !== 'calendar-window') return formatRate({ count, windowMs });
-  return formatRate({ count, windowMs, calendar: calendarUnitOf(windowMs) });
+function rateOf({ algorithm, limit: count, windowMs }: WindowedPolicy, isMoney = false): string {
+  if (algorithm !== 'calendar-window') return formatRate({ count, windowMs, isMoney });
+  return formatRate({ count, windowMs, calendar: calendarUnitOf(windowMs), isMoney });
 }

@@ -1,5 +1,6 @@
 /** Decides on the requests of an adapter, whatever their framework is. */
 
+import { countsMoney } from '../config/config.ts';
 import { ownResponse } from '../http/http-errors.ts';
 import { badRequest } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
@@ -74,6 +75,10 @@ export class RequestCheck<R extends object> {
     if (sources.some(({ kind }) => kind === 'body' || kind === 'route')) {
       const hint = 'set the option key: (request) => …';
       throw new TypeError(`key: adapters read neither bodies nor routes (${hint})`);
+    }
+    if (limits.some(countsMoney)) {
+      const hint = 'use take or reserve, with a cost in millionths of a dollar';
+      throw new TypeError(`rate: adapters cannot read the price of an LLM call (${hint})`);
     }
     this.#readsTarget = sources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
     this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');

@@ -25,7 +25,6 @@ import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing
 import type { Strategy } from '../sharing/strategy.ts';
 import type { TopSummary } from '../telemetry/top-summary.ts';
 import { mergeTops } from '../telemetry/top-summary.ts';
-import { loadPriceCatalog } from './costs/price-catalog.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
 import { usageUnitOf } from './usage-periods.ts';
@@ -74,7 +73,6 @@ export class InstanceLimiter {
   /** Loads the required modules and creates the limiter, without starting it. */
   static async create(config: Config, options: InstanceLimiterOptions): Promise<InstanceLimiter> {
     const isWorker = options.supervisorStrategies !== undefined;
-    await loadPriceCatalog(config);
     return new InstanceLimiter(config, options, await loadSharing(config, isWorker, options.clock));
   }
 

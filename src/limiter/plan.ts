@@ -8,16 +8,18 @@ import assert from 'node:assert/strict';
 import type { Policy } from '../algorithms/algorithm.ts';
 import { ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
 import type { LimitConfig } from '../config/config.ts';
+import { countsMoney } from '../config/config.ts';
 import type { PlanShape } from '../config/schema.ts';
 import type { Period } from '../core/calendar.ts';
 import { periodAt } from '../core/calendar.ts';
 import type { Clock } from '../core/clock.ts';
+import { withMoneyRate } from '../core/money.ts';
 import { isReplicated } from '../core/sharings.ts';
 import { hashLong } from '../request/key-hash.ts';
 import { escapeValue } from '../request/key-text.ts';
 import { preflightPolicy } from './preflight.ts';
 import type { PolicyItem } from './rate-limit-headers.ts';
-import { policyItem } from './rate-limit-headers.ts';
+import { asMoneyItem, policyItem } from './rate-limit-headers.ts';
 import { totalName, usageUnitOf } from './usage-periods.ts';
 
 /** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */
@@ -106,14 +108,26 @@ function planOf(
   }
 
   const policies = policiesOf(config, numbers, ratePeriods);
-  const rates = policies.map((policy) =>
-    plannedRate(config, policy, policyItem(config.name, policy, policies.length > 1), false),
-  );
+  const rates = policies.map((policy) => {
+    const item = policyItem(config.name, policy, policies.length > 1);
+    const rate = plannedRate(config, policy, item, false);
+    return countsMoney(config) ? asBudget(rate) : rate;
+  });
   const preflightRates = rates.map(({ policy, item }) =>
     plannedRate(config, preflightPolicy(policy), item, true),
   );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
   return { name, block, rates, preflightRates, policyField, total };
+}
+
+/** A budget has its own counters, so that a limit that has counted tokens starts at $0. */
+function asBudget(rate: PlannedRate): PlannedRate {
+  return {
+    ...rate,
+    counterPrefix: rate.counterPrefix.replace(':', ':usd.'),
+    item: asMoneyItem(rate.item),
+    description: withMoneyRate(rate.description),
+  };
 }
 
 function policiesOf(

@@ -1,6 +1,6 @@
 /** Chooses the numbers of a limit for a key, from records, overrides and the plans of customers. */
 import type { KeySource, LimitConfig } from '../config/config.ts';
-import { datedRate } from '../config/config.ts';
+import { countsMoney, datedRate } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { parseRate } from '../core/units.ts';
@@ -147,7 +147,7 @@ export class Plans {
 
   /** Returns the plan of the override that an operator has made at run time, if there is one. */
   #recordOf(key: string): PlanAt | undefined {
-    const { records, clock } = this.#deps;
+    const { records, clock, logger } = this.#deps;
     const config = this.#config;
     if (records === undefined || !records.hasOverrides(config.name)) return undefined;
 
@@ -158,7 +158,14 @@ export class Plans {
     if (known !== undefined) return known;
 
     const parsed = [record.rate ?? []].flat().flatMap((text) => parseRate(text) ?? []);
-    const rates = parsed.length === 0 ? undefined : parsed.map((rate) => datedRate(rate, config));
+    // A reload can change the unit of a limit after its records have been checked.
+    const fitting = parsed.filter(({ isMoney = false }) => isMoney === countsMoney(config));
+    if (fitting.length < parsed.length) {
+      const fields = { limit: config.name, rate: record.rate };
+      logger.warn(fields, 'an override has another unit than its limit, whose rates apply instead');
+    }
+
+    const rates = fitting.length === 0 ? undefined : fitting.map((rate) => datedRate(rate, config));
     const plan = compilePlan(config, { ...record, rates }, 'record', clock);
     this.#recorded.set(record, plan);
     return plan;

@@ -1,6 +1,7 @@
 /** Answers the requests to a route with `usage`, which shows callers what is left to them. */
 import type { Clock } from '../core/clock.ts';
 import type { ErrorLog } from '../core/logger.ts';
+import { decimalDollars } from '../core/money.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import { checkOf } from './key-admin.ts';
@@ -19,6 +20,10 @@ interface RateQuota {
   readonly remaining: number;
   /** The time in the format of ISO 8601. */
   readonly resetsAt: string;
+  /** Only a budget has a currency, and repeats its numbers as decimal amounts of it. */
+  readonly currency?: 'USD';
+  readonly quotaAmount?: string;
+  readonly remainingAmount?: string;
 }
 
 /** Creates the response that lists the quota of each rate. Charges nothing, and never rejects. */
@@ -64,5 +69,10 @@ async function readQuota(
     quota: capacity,
     remaining,
     resetsAt: new Date(rounded).toISOString(),
+    ...(limit.isMoney && {
+      currency: 'USD',
+      quotaAmount: decimalDollars(capacity),
+      remainingAmount: decimalDollars(remaining),
+    }),
   };
 }

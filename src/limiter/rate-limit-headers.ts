@@ -18,10 +18,13 @@
  *   `a` units, at least one, so that `a` per `w` never exceeds the rate of the policy (section 5).
  *   `concurrency` policies have no `w` while permits are available.
  * - `c` is the cost of the request, if it is known and not 1. `RateLimit-Partition` is not sent.
+ * - `q` and `a` must be Integers, so a budget has them in the quota unit `microdollars`. Its items
+ *   repeat the number as money, in a parameter with a vendor prefix: `sluice-amount="$49.99"`.
  */
 import type { Policy } from '../algorithms/algorithm.ts';
 import { algorithmOf } from '../algorithms/registry.ts';
 import type { HeaderStyle } from '../config/config.ts';
+import { formatMoney } from '../core/money.ts';
 import { calendarUnitOf, formatDuration } from '../core/units.ts';
 import { escapeValue } from '../request/key-text.ts';
 
@@ -56,6 +59,8 @@ export interface PolicyItem {
   readonly timed: boolean;
   /** The milliseconds in which `quota` units are restored, or 0 if that is not continuous. */
   readonly refillMs: number;
+  /** Whether the units are millionths of a US dollar. */
+  readonly isMoney: boolean;
 }
 
 /** Prepares the fields for a rate. If its limit has several rates, the name includes the window. */
@@ -77,7 +82,18 @@ export function policyItem(limit: string, policy: Policy, hasSeveralRates: boole
     quota: policy.limit,
     timed,
     refillMs: timed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
+    isMoney: false,
   };
+}
+
+/** Returns the item for a rate that counts money. */
+export function asMoneyItem(item: PolicyItem): PolicyItem {
+  const policy = `${item.policy};qu="microdollars"${amountParameter(item.quota)}`;
+  return { ...item, policy, isMoney: true };
+}
+
+function amountParameter(units: number): string {
+  return `;sluice-amount="${formatMoney(sfInteger(units))}"`;
 }
 
 /** Returns the item for a request with this cost. */
@@ -117,6 +133,7 @@ export class RateLimitFields {
   #quota = 0;
   #remaining = 0;
   #seconds = 0;
+  #isMoney = false;
 
   constructor(style: HeaderStyle) {
     this.#style = style;
@@ -148,6 +165,7 @@ export class RateLimitFields {
     } else if (item.timed || !allowed) {
       text += `;w=${seconds}`;
     }
+    if (item.isMoney) text += amountParameter(remaining);
     this.#available = this.#available === '' ? text : `${this.#available}, ${text}`;
     if (this.#style === 'draft') return;
 
@@ -159,6 +177,7 @@ export class RateLimitFields {
     this.#quota = quota;
     this.#remaining = remaining;
     this.#seconds = seconds;
+    this.#isMoney = item.isMoney;
   }
 
   /** Returns the fields as a flat list of names and values. */
@@ -173,6 +192,10 @@ export class RateLimitFields {
       out.push('X-RateLimit-Limit', String(this.#quota));
       out.push('X-RateLimit-Remaining', String(sfInteger(this.#remaining)));
       out.push('X-RateLimit-Reset', String(this.#seconds));
+      if (this.#isMoney) {
+        out.push('X-RateLimit-Limit-Amount', formatMoney(this.#quota));
+        out.push('X-RateLimit-Remaining-Amount', formatMoney(sfInteger(this.#remaining)));
+      }
     }
     return out;
   }

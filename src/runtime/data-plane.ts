@@ -82,6 +82,7 @@ export class DataPlane {
     const instance = random.hex(8);
     const memory = memoryBudget(availableMemory() / processes);
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
+    await loadPriceCatalog(config);
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,

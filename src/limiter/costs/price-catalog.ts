@@ -29,9 +29,10 @@ export interface ListedModel {
 
 /**
  * The providers to search if none is configured. With `undefined`, the catalog infers the maker of
- * the model from its name. That fails for embeddings, and for the names of Bedrock.
+ * the model from its name. That fails for embeddings, and for the names of Bedrock. These come
+ * before Google, whose catalog would match them with the prices of Vertex AI.
  */
-const DEFAULT_PROVIDERS = [undefined, 'openai', 'google', 'aws'];
+const DEFAULT_PROVIDERS = [undefined, 'openai', 'aws', 'google'];
 /** The provider whose names have the form `maker/model`. */
 const ROUTER = 'openrouter';
 

@@ -1,7 +1,7 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
 import { callApi } from './api.js';
 import { byId, el, setText } from './dom.js';
-import { count, span } from './format.js';
+import { count, isBudget, money, span } from './format.js';
 
 /**
  * @typedef {object} ExplainedLimit
@@ -196,12 +196,13 @@ export function counterItem({ policy, limit, remaining, resetMs }) {
     low: String(limit * 0.1),
     'aria-label': `Remaining quota of ${policy}`,
   });
+  const format = isBudget(policy) ? money : count;
   const reset = remaining < limit && resetMs > 0 ? `, full in ${span(resetMs + 999)}` : '';
   return el(
     'li',
     {},
     meter,
-    `${count(remaining)} of ${count(limit)} left${reset}`,
+    `${format(remaining)} of ${format(limit)} left${reset}`,
     el('p', { class: 'quiet' }, policy.replace(/, \d+ buckets$/, '')),
   );
 }

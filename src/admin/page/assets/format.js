@@ -29,6 +29,29 @@ export function count(value) {
   return whole.format(value);
 }
 
+const UNITS_PER_DOLLAR = 1e6;
+const dollars = new Intl.NumberFormat('en-US', {
+  style: 'currency',
+  currency: 'USD',
+  maximumFractionDigits: 6,
+});
+
+/**
+ * @param {number} units millionths of a dollar
+ * @returns {string} $50.00, $0.000125
+ */
+export function money(units) {
+  return dollars.format(units / UNITS_PER_DOLLAR);
+}
+
+/**
+ * @param {string} rate a rate, or a policy that starts with one
+ * @returns {boolean} whether its units are millionths of a dollar
+ */
+export function isBudget(rate) {
+  return rate.startsWith('$');
+}
+
 /**
  * @param {number} part
  * @returns {string} 0%, <0.1%, 0.4%, 12%, >99.9%

@@ -1,7 +1,7 @@
 /** A card for each busy limit, with its busiest keys, and a table of the others. */
 import { KeyButton } from './client.js';
 import { byId, el, Rows, rebuild, setText, th } from './dom.js';
-import { amount, count, percent, plural } from './format.js';
+import { amount, count, isBudget, money, percent, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -28,7 +28,8 @@ class KeyRow {
   /** @param {Key} key */
   show({ limit, key, label, checked, denied, most }) {
     this.#key.show(limit, { key, ...(label && { label }) });
-    setText(this.#checked, checked === undefined ? 'few' : count(checked));
+    const format = isInMoney(limit) ? money : count;
+    setText(this.#checked, checked === undefined ? 'few' : format(checked));
     setText(this.#denied, count(denied));
     this.#denied.className = denied === 0 ? 'quiet' : 'throttled';
     const all = checked ?? denied;
@@ -70,7 +71,7 @@ class Card {
       this.#rate,
       `${trafficOf(limit).join(', ')} ${limit.mode === 'shadow' ? 'over the limit' : 'throttled'}`,
     );
-    setText(this.#unit, isInUnits(limit) ? 'Units' : 'Requests');
+    setText(this.#unit, unitOf(limit));
     const keys = busiest(limit);
     this.#table.hidden = keys.length === 0;
     this.#idle.hidden = keys.length > 0;
@@ -132,6 +133,17 @@ function ruleOf({ rates, max, key, overrides, algorithm, sharing, mode }) {
 /** @param {Limit} limit */
 function isInUnits({ top }) {
   return top !== undefined && top.used.length > 0;
+}
+
+/** @param {Limit} limit */
+function isInMoney(limit) {
+  return isInUnits(limit) && limit.rates.some(isBudget);
+}
+
+/** @param {Limit} limit */
+function unitOf(limit) {
+  if (isInMoney(limit)) return 'Spent';
+  return isInUnits(limit) ? 'Units' : 'Requests';
 }
 
 /**

@@ -1,0 +1,105 @@
+/** Tests which price a model gets. The library that has the catalog is the reference. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { calcPrice, findProvider } from '@pydantic/genai-prices';
+import lock from '../../../package-lock.json' with { type: 'json' };
+import { loadConfig } from '../../../src/config/load-config.ts';
+import { PRICE_PROVIDERS } from '../../../src/config/schema.ts';
+import { loadPriceCatalog } from '../../../src/limiter/costs/price-catalog.ts';
+import type { Pricing } from '../../../src/limiter/costs/pricing.ts';
+import { Price, pricingOf } from '../../../src/limiter/costs/pricing.ts';
+
+async function pricingWith(settings = ''): Promise<Pricing> {
+  const text = `
+routes: [{ respond: {}, limits: [budget] }]
+limits: { budget: { key: ip, rate: $50/1mo, cost: { llm-price: { ${settings} } } } }`;
+  const result = loadConfig(text, 'f', {});
+  assert.ok('config' in result, JSON.stringify(result));
+  await loadPriceCatalog(result.config);
+
+  const limit = result.config.limits.get('budget');
+  const pricing = limit && pricingOf('budget', limit.cost);
+  assert.ok(pricing);
+  return pricing;
+}
+
+function priceOf(pricing: Pricing, model: string | undefined): Price {
+  const price = pricing.ofRequest(model);
+  assert.ok(price instanceof Price, `${model} has a price`);
+  return price;
+}
+
+const ONE_INPUT_TOKEN = { input: 1, cacheRead: 0, cacheWrite: 0, output: 0 };
+
+test('list prices equal those of the library, with caches and tiers', async () => {
+  const pricing = await pricingWith();
+  const providers = {
+    'gpt-4o-2024-08-06': 'openai',
+    'text-embedding-3-small': 'openai',
+    'claude-sonnet-4-5': 'anthropic',
+    'gemini-2.5-pro': 'google',
+    'us.anthropic.claude-sonnet-4-5-20250929-v1:0': 'aws',
+    'openai/gpt-4o': 'openrouter',
+  };
+
+  for (const [model, providerId] of Object.entries(providers)) {
+    // With the cached tokens, the second input is at the start of a tier, and the third beyond it.
+    for (const input of [10, 198_300, 198_301]) {
+      const output = model.includes('embedding') ? 0 : 100;
+      const tokens = { input, cacheRead: 500, cacheWrite: 1_000, cacheWriteLong: 200, output };
+      const usage = {
+        input_tokens: input + 1_700,
+        cache_read_tokens: 500,
+        cache_write_tokens: 1_200,
+        cache_write_1h_tokens: 200,
+        output_tokens: output,
+      };
+      const expected = 1e6 * Number(calcPrice(usage, model, { providerId })?.total_price);
+      const price = priceOf(pricing, model);
+      assert.ok(Math.abs(price.unitsOf(tokens) - expected) < 1e-6, `${model}, ${input}`);
+      assert.ok(price.mostOf(usage.input_tokens, output) >= expected - 1e-6);
+    }
+  }
+});
+
+test('a configured provider decides whose list prices apply', async () => {
+  for (const providerId of PRICE_PROVIDERS) {
+    assert.equal(findProvider({ providerId })?.id, providerId);
+  }
+
+  const pricing = await pricingWith('provider: groq');
+  priceOf(pricing, 'llama-3.3-70b-versatile');
+  assert.ok('kind' in pricing.ofRequest('claude-sonnet-4-5'));
+});
+
+test('a model without a price for tokens is refused, with the setting to add', async () => {
+  const pricing = await pricingWith();
+  for (const model of ['mine', '', '__proto__', 'whisper-1', 'claude'.repeat(1e6), undefined]) {
+    const refusal = pricing.ofRequest(model);
+    assert.ok('kind' in refusal);
+    assert.match(refusal.detail, /limits\.budget\.cost\.llm-price\.defaultPrice/);
+    assert.ok(refusal.detail.length < 1_000);
+  }
+});
+
+test('the model of the response decides only if it has a price of its own', async () => {
+  const pricing = await pricingWith(`
+    prices: [{ model: gpt-4o, input: $7, output: 1 }, { model: Org/Mine:8b, input: 9, output: 1 }],
+    defaultPrice: { input: 100, output: 100 }`);
+  const charge = (requested: string | undefined, answered: string | undefined): number =>
+    pricing.ofResponse(answered, priceOf(pricing, requested)).unitsOf(ONE_INPUT_TOKEN);
+
+  assert.equal(charge('gpt-4o', 'gpt-4o-2024-08-06'), 7);
+  assert.equal(charge('gpt-4o', 'unknown'), 7);
+  assert.equal(charge('gpt-4o', undefined), 7);
+  assert.equal(charge('unknown', 'org/mine:8b'), 9);
+  assert.equal(charge('unknown', 'unknown'), 100);
+  assert.equal(charge(undefined, undefined), 100);
+});
+
+test('the documentation states the version of the prices', () => {
+  const { version } = lock.packages['node_modules/@pydantic/genai-prices'];
+  const page = readFileSync(new URL('../../../docs/costs.md', import.meta.url), 'utf8');
+  assert.ok(page.includes(`genai-prices ${version}, of`), 'update its version and date');
+});
