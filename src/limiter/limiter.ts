@@ -95,7 +95,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     top,
     errors: new ErrorLog(clock, logger),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
-    estimates: new Map(),
+    memories: new Map(),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: MAX_FALLBACK_KEYS }),
   };
 
@@ -104,8 +104,8 @@ export function createLimiter(deps: LimiterDeps): Limiter {
       const limits = lazyLimitsOf(configs, deps);
 
       top.keepOnly(limits);
-      for (const name of shared.estimates.keys()) {
-        if (!limits.has(name)) shared.estimates.delete(name);
+      for (const name of shared.memories.keys()) {
+        if (!limits.has(name)) shared.memories.delete(name);
       }
       return compiledLimitsOf(limits, { ...shared, headers, callers });
     },

@@ -91,10 +91,10 @@ export class RouteLimits implements LimitSet {
     this.#usageLimits = usageLimits;
     this.#hasLlmClients = hasLlmClients(limits);
 
-    const { errors, telemetry, estimates } = deps;
+    const { errors, telemetry, memories } = deps;
     this.#deps = deps;
     this.#routeContext = routeContextOf(limits, deps);
-    this.#demandContext = { errors, telemetry, estimates, maxOutput: maxOutputOf(limits) };
+    this.#demandContext = { errors, telemetry, memories, maxOutput: maxOutputOf(limits) };
 
     const allLimits = [...limits, ...usageLimits];
     this.#callerNeeds = callerNeedsOf(allLimits, requiresCustomer);

@@ -18,7 +18,7 @@ const LIMITS = {
   priced: {},
   late: { cost: { response: 'header:x-credits' }, reserve: 0 },
   tokens: { cost: 'llm-tokens', reserve: 'max' },
-  aborted: { cost: 'llm-tokens', reserve: 'max' },
+  aborted: { cost: 'llm-tokens' },
   unanswered: { cost: 'llm-tokens', reserve: 'max' },
   incomplete: { cost: { response: 'body:credits' } },
   weighted: { cost: { 'llm-tokens': { input: 0.5, output: 4 } } },
@@ -193,11 +193,10 @@ describe('costs', { concurrency: true }, () => {
 
     const incomplete = await send('/incomplete/endless/');
     await incomplete.readHead();
-    const estimate = await charged('incomplete');
+    assert.equal(await charged('incomplete'), 10);
     await incomplete[Symbol.asyncDispose]();
     await aborted.get('/incomplete/')?.promise;
-    assert.ok(estimate > 0);
-    await charges('incomplete', estimate);
+    await charges('incomplete', 1);
   });
 
   it('are charged for some responses only', async () => {

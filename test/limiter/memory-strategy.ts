@@ -58,10 +58,10 @@ export class MemoryStrategy implements Strategy {
     return { allowed, decisions, failure: isLost ? outage() : undefined };
   }
 
-  #decide({ counter, policy, cost, onFailure }: Check): Decision {
+  #decide({ counter, policy, cost, needs, onFailure }: Check): Decision {
     if (this.lost(counter)) return onFailure === 'deny' ? UNAVAILABLE : NOT_COUNTED[onFailure];
     const left = capacity(policy) - this.#used(counter);
-    const allowed = Math.max(1, cost) <= left;
+    const allowed = (needs ?? Math.max(1, cost)) <= left;
     return {
       allowed,
       remaining: Math.max(0, allowed ? left - cost : left),

@@ -1,106 +1,127 @@
+/**
+ * Learns from recent responses how large the next response of a key will be. What is learned here
+ * only decides about reservations, never about a charge.
+ *
+ * Sizes are output tokens for LLM calls, and units for other costs. Tokens are not converted to
+ * units, because one key can use models with very different prices.
+ */
 import { BoundedCache } from '../../core/bounded-cache.ts';
 
 /** How many keys are remembered, and how many responses of each. */
 const MAX_KEYS = 2_000;
-const RECENT = 100;
-/** Until responses arrive, the capacity of a limit is assumed to suffice for this many. */
-const ASSUMED_RESPONSES = 20;
-/** The responses of other keys raise an estimate to at most the capacity divided by this number. */
-const OTHER_KEYS_DIVISOR = 200;
-/** A stream in progress is expected to cost at least this multiple of its units so far. */
-const STREAM_GROWTH = 1.5;
-/** The learned units per byte stay above the initial value divided by this number. */
-const MAX_PADDING = 2;
-/** Each stream closes the gap to its own units per byte by one part in this many. */
-const SMOOTHING = 8;
+const MAX_SIZES = 100;
+/** With fewer responses than this, a key is expected to need at least as much as a new key. */
+const ENOUGH_SIZES = 8;
+/** A response that has outgrown its reservation is expected to grow at least by this factor. */
+const GROWTH = 1.5;
+/** How much of the gap between the learned and the latest cached share each response closes. */
+const CACHE_LEARNING_RATE = 0.5;
+/** A cache can expire at any time, so a part of the input is always expected to be uncached. */
+const MAX_CACHED_SHARE = 0.9;
 
-/** Learns from recent responses of a limit how much a response will have cost in the end. */
+/** The sizes that are assumed where responses do not show them. They are not parts of a quota. */
+export interface Assumptions {
+  /** The guess before any response. */
+  readonly first: number;
+  /** The lowest guess. After many short responses, a key could ask for many long ones at once. */
+  readonly least: number;
+}
+
+/** What the responses to one key have shown. */
+interface History {
+  readonly sizes: RecentSizes;
+  /** The fraction of the input tokens that servers have read from their cache. */
+  cachedShare: number;
+}
+
+/** The guesses for the keys of one limit. */
 export class Estimates {
-  readonly #capacity: number;
-  readonly #share: number;
-  readonly #all: Recent;
-  readonly #unitsPerByte: number;
-  readonly #keys = new BoundedCache<string, Recent>(MAX_KEYS);
-  /** By key. */
-  readonly #held = new Map<string, number>();
+  readonly #assumptions: Assumptions;
+  readonly #coveredShare: number;
+  readonly #histories = new BoundedCache<string, History>(MAX_KEYS);
+  /** The first response of each recent key. Each key counts once, however busy it is. */
+  readonly #firstSizes = new RecentSizes();
 
   /**
-   * @param unitsPerByte of streams, until one reports its units
-   * @param capacity units of the limit
-   * @param share of the responses that cost at most what is expected. If it is low, many long
-   *   responses at once exceed the limit; if it is high, requests are denied while units are left
+   * @param coveredShare the fraction of responses that a guess should cover. If it is low, many
+   *   long responses at once exceed the limit. If it is high, reservations hold unneeded units.
    */
-  constructor(unitsPerByte: number, capacity: number, share: number) {
-    this.#capacity = capacity;
-    this.#share = share;
-    this.#unitsPerByte = unitsPerByte;
-    this.#all = { units: [capacity / ASSUMED_RESPONSES], next: 1, unitsPerByte };
+  constructor(assumptions: Assumptions, coveredShare: number) {
+    this.#assumptions = assumptions;
+    this.#coveredShare = coveredShare;
+    this.#firstSizes.add(assumptions.first);
   }
 
-  /**
-   * Adds to the units that requests in progress have reserved.
-   * @returns their sum
-   */
-  hold(key: string, units: number): number {
-    const sum = (this.#held.get(key) ?? 0) + units;
-    if (sum > 0) this.#held.set(key, sum);
-    else this.#held.delete(key);
-    return sum;
+  /** Returns the expected size of a response that has not begun. */
+  guess(keyId: string): number {
+    const sizes = this.#histories.get(keyId)?.sizes;
+    if (sizes === undefined) return this.#guessForNewKey();
+
+    const least = sizes.count < ENOUGH_SIZES ? this.#guessForNewKey() : this.#assumptions.least;
+    return Math.max(least, sizes.quantile(this.#coveredShare));
   }
 
-  /**
-   * Records the units of a complete response.
-   *
-   * @param streamedBytes is the size of the response, or `undefined` if it was not streamed
-   */
-  learn(key: string, units: number, streamedBytes: number | undefined): void {
-    const recent = this.#keys.get(key) ?? {
-      ...this.#all,
-      units: [this.#expect(this.#all, 0)],
-      next: 1,
-    };
-    this.#keys.set(key, recent);
-    // Clients can make their streams longer, for example with `logprobs`.
-    const unitsPerByte =
-      streamedBytes && Math.max(units / streamedBytes, this.#unitsPerByte / MAX_PADDING);
-    for (const each of [recent, this.#all]) {
-      each.units[each.next] = units;
-      each.next = (each.next + 1) % RECENT;
-      // Hidden tokens, such as those of reasoning, have no bytes.
-      if (unitsPerByte)
-        each.unitsPerByte +=
-          Math.min(unitsPerByte - each.unitsPerByte, each.unitsPerByte) / SMOOTHING;
+  /** Returns the expected size of a response that has reached `soFar`. Other keys do not count. */
+  forecast(keyId: string, soFar: number): number {
+    const typical = this.#histories.get(keyId)?.sizes.quantile(this.#coveredShare, soFar) ?? 0;
+    return Math.max(typical, soFar * GROWTH);
+  }
+
+  /** Returns the fraction of a key's input tokens that are expected to be cached. */
+  cachedShare(keyId: string): number {
+    return Math.min(MAX_CACHED_SHARE, this.#histories.get(keyId)?.cachedShare ?? 0);
+  }
+
+  /** Records the size of a complete response. */
+  learnSize(keyId: string, size: number): void {
+    const { sizes } = this.#historyOf(keyId);
+    if (sizes.count === 0) this.#firstSizes.add(size);
+    sizes.add(size);
+  }
+
+  /** Records the fraction of a request's input tokens that were cached. */
+  learnCachedShare(keyId: string, share: number): void {
+    const history = this.#historyOf(keyId);
+    history.cachedShare += (share - history.cachedShare) * CACHE_LEARNING_RATE;
+  }
+
+  /** Only a majority of keys can raise the guess for a new key, and none can lower it. */
+  #guessForNewKey(): number {
+    return Math.max(this.#assumptions.first, this.#firstSizes.lowerMedian());
+  }
+
+  #historyOf(keyId: string): History {
+    let history = this.#histories.get(keyId);
+    if (history === undefined) {
+      history = { sizes: new RecentSizes(), cachedShare: 0 };
+      this.#histories.set(keyId, history);
     }
-  }
-
-  /**
-   * @param streamed bytes so far; 0 before the response
-   * @param most units that the request allows
-   */
-  predict(key: string, streamed: number, most = Number.POSITIVE_INFINITY): number {
-    const soFar = this.soFar(key, streamed);
-    const own = this.#expect(this.#keys.get(key) ?? this.#all, soFar);
-    // After many short responses, a client could request many long ones at once. So those of others
-    // count, too.
-    const others = Math.min(this.#expect(this.#all, soFar), this.#capacity / OTHER_KEYS_DIVISOR);
-    return Math.min(most, Math.max(own, others, soFar * STREAM_GROWTH));
-  }
-
-  /** The units of a response that was cut short. */
-  soFar(key: string, streamed: number): number {
-    return streamed * (this.#keys.get(key) ?? this.#all).unitsPerByte;
-  }
-
-  #expect({ units }: Recent, soFar: number): number {
-    const longer = Float64Array.from(units.filter((each) => each > soFar)).sort();
-    return longer[Math.floor(longer.length * this.#share)] ?? 0;
+    return history;
   }
 }
 
-/** Recent responses. The first one is invented, so a few responses do not change much. */
-interface Recent {
-  readonly units: number[];
-  /** Where the next one replaces the oldest. */
-  next: number;
-  unitsPerByte: number;
+/** The last {@link MAX_SIZES} sizes. */
+class RecentSizes {
+  readonly #sizes: number[] = [];
+
+  get count(): number {
+    return this.#sizes.length;
+  }
+
+  add(size: number): void {
+    this.#sizes.push(size);
+    if (this.#sizes.length > MAX_SIZES) this.#sizes.shift();
+  }
+
+  /** Returns the size that covers `share` of the sizes above `threshold`, or 0 without any. */
+  quantile(share: number, threshold = -1): number {
+    const sorted = Float64Array.from(this.#sizes.filter((size) => size > threshold)).sort();
+    return sorted[Math.floor(sorted.length * share)] ?? 0;
+  }
+
+  /** Returns the size that more than half of the sizes reach, or 0 without any. */
+  lowerMedian(): number {
+    const sorted = Float64Array.from(this.#sizes).sort();
+    return sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
+  }
 }

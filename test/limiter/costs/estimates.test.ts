@@ -5,58 +5,53 @@ import { playStreams } from './play-streams.ts';
 
 const LIMIT = 100_000;
 
-describe('estimates of costs', () => {
-  const learned = (
-    key: string,
-    units: number,
-    count = 100,
-    known = new Estimates(1 / 200, LIMIT, 0.9),
-  ): Estimates => {
-    for (let i = 0; i < count; i++) known.learn(key, units, units * 200);
-    return known;
+describe('estimates of sizes', () => {
+  const untaught = (): Estimates => new Estimates({ first: 1_000, least: 50 }, 0.9);
+  const teach = (estimates: Estimates, key: string, size: number, count = 100): Estimates => {
+    for (let i = 0; i < count; i++) estimates.learnSize(key, size);
+    return estimates;
   };
 
-  it('are careful until there are some responses', () => {
-    const estimates = new Estimates(1 / 200, LIMIT, 0.9);
-    assert.equal(estimates.predict('a', 0), 5_000);
-    assert.equal(estimates.predict('a', 0, 300), 300, 'not more than the request allows');
-    assert.equal(learned('a', 70, 5).predict('a', 0), 5_000);
-    assert.equal(learned('a', 70, 30).predict('a', 0), 70, 'exact if all responses cost the same');
+  it('are careful until a key has had some responses', () => {
+    assert.equal(untaught().guess('a'), 1_000);
+    assert.equal(teach(untaught(), 'a', 70, 5).guess('a'), 1_000);
+    assert.equal(teach(untaught(), 'a', 70, 30).guess('a'), 70);
+  });
+
+  it('have a floor, because a key can change from short responses to long ones', () => {
+    assert.equal(teach(untaught(), 'a', 1).guess('a'), 50);
   });
 
   it('grow with a longer response', () => {
-    const estimates = learned('a', 100, 300);
-    for (let i = 0; i < 5; i++) estimates.learn('a', 2_000, 400_000);
-    assert.equal(estimates.predict('a', 0), 100);
-    assert.equal(estimates.soFar('a', 30_000), 150);
-    assert.equal(estimates.predict('a', 30_000), 2_000);
-    assert.equal(estimates.predict('a', 600_000), 4_500);
-  });
-
-  it('stay careful after streams with many bytes for each token, such as `logprobs`', () => {
-    const estimates = new Estimates(1 / 200, LIMIT, 0.9);
-    for (let i = 0; i < 100; i++) estimates.learn('a', 1, 5_000);
-    assert(estimates.soFar('a', 200_000) >= 500);
-  });
-
-  it('hardly change with hidden tokens, such as those of reasoning', () => {
-    const estimates = learned('a', 100);
-    for (let i = 0; i < 30; i++)
-      estimates.learn(i % 3 ? 'a' : 'b', i % 3 ? 100 : 20_000, i % 3 ? 20_000 : 300);
-    const charged = estimates.soFar('new', 20_000);
-    assert(charged > 90 && charged < 250, `${charged} for 100 tokens`);
+    const estimates = teach(teach(untaught(), 'a', 100), 'a', 2_000, 5);
+    assert.equal(estimates.guess('a'), 100);
+    assert.equal(estimates.forecast('a', 150), 2_000);
+    assert.equal(estimates.forecast('a', 3_000), 4_500);
   });
 
   it('follow a key whose responses become longer', () => {
-    const estimates = learned('a', 100);
-    assert.equal(learned('a', 2_000, 15, estimates).predict('a', 0), 2_000);
+    assert.equal(teach(teach(untaught(), 'a', 100), 'a', 2_000, 15).guess('a'), 2_000);
   });
 
-  it('depend on other keys only a little', () => {
-    const estimates = learned('long', 3_000, 100, learned('short', 100));
-    assert.equal(estimates.predict('new', 0), 3_000);
-    assert.equal(estimates.predict('long', 0), 3_000);
-    assert.equal(estimates.predict('short', 0), 500);
+  it('cannot be taught to other keys by a single key', () => {
+    const estimates = teach(teach(untaught(), 'long', 90_000), 'short', 100);
+    assert.equal(estimates.guess('long'), 90_000);
+    assert.equal(estimates.guess('short'), 100);
+    assert.equal(estimates.guess('new'), 1_000);
+    assert.equal(estimates.forecast('new', 2_000), 3_000);
+  });
+
+  it('are higher for new keys if most keys have begun with long responses', () => {
+    const estimates = untaught();
+    for (const key of ['a', 'b', 'c']) teach(estimates, key, 8_000, 1);
+    assert.equal(estimates.guess('new'), 8_000);
+  });
+
+  it('never expect that all input is cached', () => {
+    const estimates = untaught();
+    for (let i = 0; i < 100; i++) estimates.learnCachedShare('a', 1);
+    assert.equal(estimates.cachedShare('a'), 0.9);
+    assert.equal(estimates.cachedShare('b'), 0);
   });
 });
 

@@ -109,9 +109,8 @@ describe('costs in responses', () => {
       limits.events.filter((event) => event.startsWith('cost')),
       [],
     );
-    const reserved = spend(limits, 200, []);
-    assert(reserved > 2, 'the reservation stays charged');
-    assert.equal(spend(limits, 200, ['X-Credits', '-3']), reserved);
+    assert.equal(spend(limits, 200, []), 3, 'one unit for a response without a cost');
+    assert.equal(spend(limits, 200, ['X-Credits', '-3']), 3);
     assert.deepEqual(
       limits.events.filter((event) => event.startsWith('cost')),
       ['cost unknown units', 'cost unknown units'],
@@ -139,17 +138,23 @@ describe('costs in responses', () => {
     assert.equal(local.total, 800, 'the client has disconnected');
   });
 
-  it('a client that disconnects before the cost arrives is charged the reservation', () => {
+  it('a client that disconnects before the cost arrives is charged one unit', () => {
     const { set, local } = bench([
       units(100, { cost: { request: 0, response: { body: 'credits' } } }),
     ]);
     const request = allowed(set.decide(facts()));
-    const reserved = local.total;
-    assert(reserved > 0);
+    assert.equal(local.total, 10);
     request.meter.begin(200, []);
     request.meter.data(Buffer.from('{"result":"all that matters",'));
     request.charges?.settle(true);
-    assert.equal(local.total, reserved);
+    assert.equal(local.total, 1);
+  });
+
+  it('the known part of a cost must be left, but the guessed part need not', () => {
+    const limits = bench([units(100, { cost: { request: 5, response: { header: 'x-credits' } } })]);
+    assert.equal(spend(limits, 200, ['X-Credits', '86']), 91);
+    assert.equal(spend(limits, 200, ['X-Credits', '0']), 5);
+    assert.equal((limits.set.decide(facts()) as RequestDecision).response?.status, 429);
   });
 
   it('an upload of unknown size is charged if the client disconnects before the response', () => {
@@ -206,10 +211,10 @@ describe('LLM tokens', () => {
     assert.equal(local.total, 900);
     const long = allowed(set.decide(post(set, { stream: true })));
     const reserved = local.total - 900;
-    assert(reserved >= 20 && reserved <= 40, `${reserved} reserved`);
+    assert(reserved >= 200 && reserved <= 220, `${reserved} reserved`);
     long.meter.begin(200, EVENTS);
     const steps = new Set<number>();
-    for (let i = 0; i < 200; i++) {
+    for (let i = 0; i < 2_000; i++) {
       long.meter.data(Buffer.from(event));
       steps.add(local.total);
       assert(local.total - 900 >= i * 0.8, `${local.total - 900} after ${i} tokens`);
@@ -217,19 +222,71 @@ describe('LLM tokens', () => {
     assert(steps.size <= 10, `${steps.size} corrections`);
     long.charges?.settle(true);
     const charged = local.total - 900;
-    assert(charged > 180 && charged < 240, `${charged} after a disconnect`);
+    assert(charged >= 2_000 && charged < 2_020, `${charged} after a disconnect`);
   });
 
-  it('responses without streaming do not change what a streamed byte costs', () => {
-    const { set, local } = tokens({ rates: [{ count: 10_000, windowMs: 60_000 }] });
-    for (let i = 0; i < 30; i++)
-      respond(allowed(set.decide(post(set, {}))), 200, [], usage(0, 100));
-    const before = local.total;
-    const request = allowed(set.decide(post(set, { stream: true })));
-    request.meter.begin(200, EVENTS);
-    for (let i = 0; i < 20; i++)
-      request.meter.data(Buffer.from('data: {"choices":[{"delta":{"content":"x"}}]}\n\n'));
-    assert(local.total - before < 150, `${local.total - before} for 20 tokens`);
+  it('the first guess does not depend on the quota', () => {
+    for (const count of [10_000, 1_000_000_000]) {
+      const { set, local } = tokens({ rates: [{ count, windowMs: 60_000 }] });
+      allowed(set.decide(post(set, {})));
+      assert.equal(local.total, 1_001);
+    }
+  });
+
+  it('learns how much input is cached, for reservations but not for charges', () => {
+    const { set, local } = tokens({
+      rates: [{ count: 1_000_000, windowMs: 60_000 }],
+      cost: { request: 0, llmTokens: { ...price, cachedInput: 0 } },
+    });
+    const body = { max_tokens: 10, messages: [{ content: 'word'.repeat(10_000) }] };
+    const cached = JSON.stringify({
+      usage: {
+        prompt_tokens: 10_000,
+        completion_tokens: 0,
+        prompt_tokens_details: { cached_tokens: 10_000 },
+      },
+    });
+    for (let i = 0; i < 5; i++) respond(allowed(set.decide(post(set, body))), 200, [], cached);
+
+    const lost = allowed(set.decide(post(set, body)));
+    assert(local.total > 1_000 && local.total < 1_100, `${local.total} reserved`);
+    lost.charges?.settle(true);
+    assert(local.total > 10_000 && local.total < 10_100, `${local.total} charged`);
+  });
+
+  it('a stream that is cut short costs what it has reported, and an estimate of its text', () => {
+    const { set, local } = tokens();
+    const { meter, charges } = allowed(set.decide(post(set, { stream: true }, '/v1/messages')));
+    const send = (data: object): Buffer =>
+      meter.data(Buffer.from(`data: ${JSON.stringify(data)}\n\n`));
+    meter.begin(200, EVENTS);
+    send({ type: 'message_start', message: { usage: { input_tokens: 70, output_tokens: 1 } } });
+    send({ type: 'content_block_delta', delta: { type: 'text_delta', text: 'word'.repeat(50) } });
+    assert(meter.awaitsUsage);
+    charges?.settle(true);
+    assert.equal(local.total, 120);
+  });
+
+  it('a final report is charged exactly, even if the rest of the stream is not read', () => {
+    const { set, local } = tokens({ reserve: 'max' });
+    const { meter, charges } = allowed(set.decide(post(set, { stream: true, max_tokens: 500 })));
+    meter.begin(200, EVENTS);
+    meter.data(Buffer.from(`data: {"choices":[],${usage(10, 20).slice(1)}\n\n`));
+    assert(!meter.awaitsUsage);
+    charges?.settle(true);
+    assert.equal(local.total, 30);
+  });
+
+  it('reserve: max holds maxOutput for other endpoints, and keeps it without a report', () => {
+    const { set, local, events } = tokens({
+      reserve: 'max',
+      cost: { request: 0, llmTokens: { ...price, maxOutput: 700 } },
+    });
+    const request = allowed(set.decide(post(set, {}, '/v1/images/generations')));
+    assert.equal(local.total, 702);
+    respond(request, 200, [], '{"data":[]}');
+    assert.equal(local.total, 702);
+    assert(events.includes('cost unknown units'));
   });
 
   it('a stream without usage is charged for all input, even of an unreadable request', () => {

@@ -1,0 +1,82 @@
+/** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
+import type { Telemetry } from '../../core/telemetry.ts';
+import type { AppliedLimit } from '../applied-limit.ts';
+import type { Evaluation } from '../evaluation.ts';
+import type { Limit } from '../limit.ts';
+import type { Charge } from './charge.ts';
+import { chargeOf, FREE } from './charge.ts';
+import type { Gauge } from './gauge.ts';
+import { wholeUnits } from './gauge.ts';
+import type { LimitMemory } from './limit-memory.ts';
+import type { ObservedResponse } from './observed-response.ts';
+
+/** What an {@link OpenCost} works with. */
+export interface OpenCostDeps {
+  readonly gauge: Gauge;
+  readonly memory: LimitMemory;
+  readonly evaluation: Evaluation;
+  readonly telemetry: Telemetry;
+}
+
+/** Holds the reservation of an allowed request. End it once, by `close` or `cancel`. */
+export class OpenCost {
+  readonly #applied: AppliedLimit;
+  readonly #deps: OpenCostDeps;
+
+  constructor(applied: AppliedLimit, deps: OpenCostDeps) {
+    this.#applied = applied;
+    this.#deps = deps;
+    deps.memory.addHeld(applied.demand.keyId, applied.units);
+  }
+
+  get limit(): Limit {
+    return this.#applied.demand.limit;
+  }
+
+  /** Whether the response body can change the cost. */
+  get needsBody(): boolean {
+    return this.#deps.gauge.needsBody;
+  }
+
+  /** Holds more units if the response has outgrown the reservation. */
+  keepUpWith(response: ObservedResponse): void {
+    if (this.limit.reserve === 'max') return;
+
+    const { gauge, memory, evaluation } = this.#deps;
+    const held = this.#applied.units;
+    const forecast = gauge.forecast(response, held);
+    if (forecast === undefined || forecast <= held) return;
+
+    const units = wholeUnits(forecast);
+    memory.addHeld(this.#applied.demand.keyId, units - held);
+    evaluation.correct(this.#applied, units);
+  }
+
+  /** Charges a request that a server has received. Its response may be missing or cut short. */
+  close(response: ObservedResponse | undefined): void {
+    const { gauge, telemetry } = this.#deps;
+    const reading = gauge.read(response);
+    const isError = response?.isError === true;
+
+    // What the header decides is complete without the body.
+    if (response !== undefined && !isError && (response.isComplete || !gauge.needsBody)) {
+      if (reading.report === 'final') gauge.learn(response);
+      else telemetry.costUnknown(this.limit.name);
+    }
+
+    const reserved = this.#applied.demand.cost;
+    this.#replaceReservation(chargeOf(this.limit, { reading, isError, reserved }));
+  }
+
+  /** Gives the reservation back, and charges nothing. */
+  cancel(): void {
+    this.#replaceReservation(FREE);
+  }
+
+  #replaceReservation({ units, estimatedUnits, model }: Charge): void {
+    const { memory, evaluation } = this.#deps;
+    memory.addHeld(this.#applied.demand.keyId, -this.#applied.units);
+    evaluation.correct(this.#applied, units);
+    evaluation.countUsage(this.#applied, { estimatedUnits, model });
+  }
+}

@@ -1,0 +1,122 @@
+/** Measures calls to LLM APIs. It counts tokens, and leaves their worth in units to a price. */
+import type { Estimates } from './estimates.ts';
+import type { Bound, Gauge, Reading } from './gauge.ts';
+import type { LlmRequest } from './llm/llm-request.ts';
+import type { Tokens } from './llm/tokens.ts';
+import type { ObservedResponse } from './observed-response.ts';
+import type { Price, Pricing } from './pricing.ts';
+
+/** The average for English text. */
+const BYTES_PER_TOKEN = 4;
+/** The output that is assumed if a response was lost before any of its text: a short answer. */
+const UNSEEN_OUTPUT_TOKENS = 256;
+
+const NO_TOKENS: Tokens = { input: 0, cacheRead: 0, cacheWrite: 0, output: 0 };
+
+/** What a {@link TokenGauge} measures. */
+export interface TokenSubject {
+  readonly call: LlmRequest;
+  /** The model that the request names, and its price. */
+  readonly model: string | undefined;
+  readonly price: Price;
+  readonly pricing: Pricing;
+  /** The output tokens that `reserve: max` holds for a call without a known bound. */
+  readonly maxOutput: number;
+  readonly keyId: string;
+  readonly estimates: Estimates;
+}
+
+/** Measures `cost: llm-tokens` and `cost: llm-price`. */
+export class TokenGauge implements Gauge {
+  /** Even the input is a guess: its tokens are not counted here, and may be cached. */
+  readonly certain = 0;
+  readonly needsBody = true;
+  readonly #subject: TokenSubject;
+  /** The input in the reservation. It stays the same while other responses teach the estimates. */
+  readonly #guessedInput: Tokens;
+
+  constructor(subject: TokenSubject) {
+    this.#subject = subject;
+
+    const tokens = this.#estimatedInput();
+    const cacheRead = tokens * subject.estimates.cachedShare(subject.keyId);
+    this.#guessedInput = { ...NO_TOKENS, input: tokens - cacheRead, cacheRead };
+  }
+
+  bound(): Bound {
+    const { call, price, maxOutput } = this.#subject;
+    return {
+      units: price.mostOf(call.input, call.output ?? maxOutput),
+      inputUnits: price.mostOf(call.input, 0),
+    };
+  }
+
+  guess(): number {
+    const { estimates, keyId } = this.#subject;
+    // Even the cheapest call holds a unit, so that it takes the last unit of a quota.
+    return Math.max(1, this.#unitsWithOutput(this.#withinBound(estimates.guess(keyId))));
+  }
+
+  forecast({ llm }: ObservedResponse, held: number): number | undefined {
+    const soFar = llm?.estimatedOutput ?? 0;
+    if (soFar === 0 || this.#unitsWithOutput(this.#withinBound(soFar)) <= held) return undefined;
+
+    const { estimates, keyId } = this.#subject;
+    return this.#unitsWithOutput(this.#withinBound(estimates.forecast(keyId, soFar)));
+  }
+
+  read(response: ObservedResponse | undefined): Reading {
+    const { pricing, price: requestedPrice, model: requestedModel } = this.#subject;
+    const report = response?.llm?.report;
+    const price = pricing.ofResponse(report?.model, requestedPrice);
+    const model = report?.model ?? requestedModel;
+
+    const reported = report?.tokens ?? NO_TOKENS;
+    const known = price.unitsOf(reported);
+    if (report?.isFinal) return { report: 'final', known, likely: known, model };
+
+    const input = inputOf(reported) > 0 ? reported.input : this.#estimatedInput();
+    const output = Math.max(reported.output, this.#estimatedOutput(response));
+    const likely = price.unitsOf({ ...reported, input, output });
+    return { report: report === undefined ? 'none' : 'partial', known, likely, model };
+  }
+
+  learn({ llm }: ObservedResponse): void {
+    const tokens = llm?.report?.tokens;
+    if (tokens === undefined) return;
+
+    const { call, estimates, keyId } = this.#subject;
+    const input = inputOf(tokens);
+    if (input > 0) estimates.learnCachedShare(keyId, tokens.cacheRead / input);
+
+    // A response that was cut off by a low maximum does not show how long others are.
+    const isCutOff = call.output !== undefined && tokens.output >= call.output;
+    if (isCutOff && tokens.output < estimates.guess(keyId)) return;
+    estimates.learnSize(keyId, tokens.output);
+  }
+
+  /** A body that cannot be read, such as a compressed one, can have a token in each byte. */
+  #estimatedInput(): number {
+    const { input, isInputText } = this.#subject.call;
+    return isInputText ? input / BYTES_PER_TOKEN : input;
+  }
+
+  #estimatedOutput(response: ObservedResponse | undefined): number {
+    const seen = response?.llm?.estimatedOutput ?? 0;
+    const isUnseen = seen === 0 && response?.isComplete !== true;
+    return this.#withinBound(isUnseen ? UNSEEN_OUTPUT_TOKENS : seen);
+  }
+
+  #withinBound(outputTokens: number): number {
+    return Math.min(outputTokens, this.#subject.call.output ?? Number.POSITIVE_INFINITY);
+  }
+
+  #unitsWithOutput(output: number): number {
+    return this.#subject.price.unitsOf({ ...this.#guessedInput, output });
+  }
+}
+
+/** Returns all input tokens, cached or not. */
+function inputOf({ input, cacheRead, cacheWrite, cacheWriteLong = 0 }: Tokens): number {
+  return input + cacheRead + cacheWrite + cacheWriteLong;
+}
