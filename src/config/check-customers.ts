@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import type { Rate } from '../core/types.ts';
 import { formatRate } from '../core/units.ts';
-import { isLoopback } from './addresses.ts';
+import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ClientPattern } from './config.ts';
 import { customersOf } from './config.ts';
@@ -17,7 +17,7 @@ type Exception = Pick<PlanShape, 'unlimited' | 'rates'>;
 /** Checks `jwt`, `customers`, `block` and `exempt`, and how each limit finds the plan. */
 export function checkCustomers(subject: Subject): void {
   const { limits, customers = [], block, exempt } = subject.file;
-  checkJwksUrl(subject);
+  checkIssuers(subject);
   checkPresence(customers, 'customers', subject);
   for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, subject);
   for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, subject);
@@ -55,20 +55,6 @@ function checkBlock(client: ClientPattern, path: string, subject: Subject): void
 
 function matchesAllAddresses({ source, value }: ClientPattern): boolean {
   return source.kind === 'ip' && value.endsWith('/0');
-}
-
-/** Warns if the keys that verify tokens cross a network without TLS. */
-function checkJwksUrl({ file, places, warnings }: Subject): void {
-  if (file.jwt === undefined) return;
-  const { protocol, hostname } = new URL(file.jwt.jwks);
-  if (protocol !== 'http:' || isLoopback(hostname)) return;
-
-  warnings.add(places.valueAt('jwt/jwks'), 'jwt/jwks', {
-    code: 'jwks-without-tls',
-    message:
-      'jwks uses http://, so anyone on the network path can replace the keys and forge tokens',
-    hint: 'use https://',
-  });
 }
 
 /**

@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import { systemClock } from '../core/clock.ts';
 import { socketPath } from './addresses.ts';
+import { checkIssuerNames } from './check-issuers.ts';
 import type { Address, KeySource } from './config.ts';
 import { belongTogether } from './pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from './schema.ts';
@@ -77,6 +78,7 @@ export function checkPresence(key: readonly KeySource[], path: string, subject: 
     const hint = 'add jwt: { jwks: https://…, issuer: https://…, audience: … }';
     reporter(subject, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
   }
+  checkIssuerNames(key, path, subject);
 
   if (subject.file.tls?.clientCa === undefined && key.some(({ kind }) => kind === 'certificate')) {
     const message = 'this key requires client certificates, which tls.clientCa enables';

@@ -8,6 +8,7 @@ import type { LimitNumbers } from '../algorithms/algorithm.ts';
 import type { Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
 import { isWildcard } from './addresses.ts';
+import { forAllIssuers } from './issuers.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
 import type {
@@ -106,10 +107,17 @@ export type KeySource =
   | { readonly kind: 'ip' | 'path' | 'method' | 'host' | 'route' | 'certificate' | 'global' }
   | { readonly kind: 'header' | 'cookie' | 'query'; readonly name: string }
   | { readonly kind: 'body'; readonly name: string }
-  /** A claim of the verified token. */
-  | { readonly kind: 'jwt'; readonly name: string }
+  | ClaimSource
   /** From the record of the customer. */
   | { readonly kind: 'customer'; readonly name: 'team' };
+
+/** A claim of the verified token. */
+export interface ClaimSource {
+  readonly kind: 'jwt';
+  readonly name: string;
+  /** A name in `jwt.otherIssuers`. Without it, only tokens of the main issuer have the claim. */
+  readonly issuer?: string;
+}
 
 /** An entry of `block` or `exempt`. The value of `ip` is an address block: `203.0.113.7/32`. */
 export interface ClientPattern {
@@ -156,6 +164,7 @@ export function buildConfig(
   extensionData: Config['extensionData'],
 ): Config {
   const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
+  const customers = customersOf(file);
   return deepFreeze({
     ...file,
     rateLimitService: service && buildRateLimitService(service, pem),
@@ -166,7 +175,7 @@ export function buildConfig(
     redis: redis && buildRedis(redis, pem),
     peers: peers && buildPeers(peers, pem),
     data: file.data && pem.resolve(file.data),
-    customers: customersOf(file),
+    customers: customers && forAllIssuers(customers, file.jwt),
     clientIpHeader: file.clientIpHeader.toLowerCase(),
     etcd: etcd && buildEtcd(etcd, pem),
     upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
@@ -218,12 +227,14 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
 function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
   const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
     rates?.map((rate) => datedRate(rate, limit));
+  const planSources = planOf(limit, file);
 
   return {
     ...limit,
+    key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
     rates: dated(limit.rates) ?? [],
     max: limit.max ?? 1,
-    plan: planOf(limit, file),
+    plan: planSources && forAllIssuers(planSources, file.jwt),
     plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
     sharing: sharingOf(limit, file),

@@ -20,6 +20,9 @@ const CLIENT_KINDS: ReadonlySet<string> = new Set([
 /** Visible ASCII without `|`. The name of a client's source becomes part of the ID of a record. */
 const NAME_IN_RECORD_ID = /^[!-{}~]+$/;
 
+/** A claim of one issuer, such as `jwt@partner:sub`. */
+const CLAIM_OF_ISSUER = /^jwt@([\w.-]+):\s*(\S.*)$/;
+
 const PLAIN_KINDS = ['ip', 'path', 'method', 'host', 'route', 'certificate', 'global'] as const;
 const NAMED_KINDS = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
 const HINT =
@@ -79,6 +82,10 @@ export function readSource(text: string): KeySource | string {
   const colon = text.indexOf(':');
   if (colon < 0) return readPlainSource(text);
 
+  const [, issuer, claim] = CLAIM_OF_ISSUER.exec(text) ?? [];
+  if (issuer !== undefined && claim !== undefined)
+    return { kind: 'jwt', name: claim.trim(), issuer };
+
   const writtenKind = text.slice(0, colon);
   const name = text.slice(colon + 1).trim();
   const kind = NAMED_KINDS.find((known) => known === writtenKind);
@@ -128,7 +135,14 @@ export function mayBeMissing(part: readonly KeySource[]): boolean {
 
 /** Formats a source as it is written, such as `header:x-api-key`. */
 export function formatSource(source: KeySource): string {
-  return 'name' in source ? `${source.kind}:${source.name}` : source.kind;
+  return 'name' in source ? `${formatKind(source)}:${source.name}` : source.kind;
+}
+
+/** Formats what precedes the name of a source, such as `header` or `jwt@partner`. */
+export function formatKind(source: KeySource): string {
+  return source.kind === 'jwt' && source.issuer !== undefined
+    ? `jwt@${source.issuer}`
+    : source.kind;
 }
 
 /** Formats a part of a key as it is written, such as `header:x-api-key|ip`. */

@@ -6,6 +6,7 @@ import assert from 'node:assert';
 import { isDeepStrictEqual } from 'node:util';
 import { SHARINGS } from '../core/sharings.ts';
 import type { Config } from './config.ts';
+import { separateIssuersOf } from './issuers.ts';
 import { fileSettings } from './schema.ts';
 import type { Setting, Settings } from './setting.ts';
 import { fieldOf } from './setting.ts';
@@ -45,6 +46,12 @@ export function planReload(
 
   if (loaded.jwt !== undefined && running.jwt === undefined) {
     return { error: 'the jwt block requires a restart' };
+  }
+  // Its tokens would stay valid until the restart, and no limit would find their claims.
+  const kept = separateIssuersOf(loaded.jwt ?? running.jwt);
+  const removed = separateIssuersOf(running.jwt).find((name) => !kept.includes(name));
+  if (removed !== undefined) {
+    return { error: `removing the issuer ${removed}, or setting its sameAs, requires a restart` };
   }
   if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined)) {
     return { error: 'adding or removing rateLimitService requires a restart' };

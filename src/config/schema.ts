@@ -551,21 +551,37 @@ const headerChanges = (entry: Setting<string>, whose: string) =>
     ),
   });
 
+const issuerSettings = {
+  jwks: value(
+    'url',
+    { examples: ['https://id.example.com/jwks.json'] },
+    'URL of the public keys of the issuer (JWKS).',
+  ),
+  issuer: value(
+    'sentence',
+    { examples: ['https://id.example.com/'] },
+    'Required value of the claim iss.',
+  ),
+  audience: value('sentence', { examples: ['api'] }, 'Required value of the claim aud.'),
+};
+
 const jwtSettings = section(
   { unset: 'off', reload: 'restart' },
   'Verifies JWTs in Authorization: Bearer, for keys such as jwt:sub.',
   {
-    jwks: value(
-      'url',
-      { examples: ['https://id.example.com/jwks.json'] },
-      'URL of the public keys of the issuer (JWKS).',
+    ...issuerSettings,
+    otherIssuers: named(
+      section({}, 'Another issuer whose tokens are accepted.', {
+        ...issuerSettings,
+        sameAs: value(
+          'sentence',
+          { unset: 'none', examples: ['https://id.example.com/'] },
+          'The issuer setting of another issuer that has the same users, and shares their IDs.',
+        ),
+      }),
+      { default: {} },
+      'More issuers, by name. The name is part of the IDs of their clients: jwt@<name>:sub=42.',
     ),
-    issuer: value(
-      'sentence',
-      { examples: ['https://id.example.com/'] },
-      'Required value of the claim iss.',
-    ),
-    audience: value('sentence', { examples: ['api'] }, 'Required value of the claim aud.'),
   },
 );
 

@@ -312,11 +312,11 @@ const TYPES = {
   keyPart: text('a part of a key', {
     pattern:
       '(?:(?:ip|path|method|host|route|certificate|global|customer:team' +
-      '|(?:header|cookie|query|body|jwt):[^|]+)\\s*(?:\\|\\s*)?)+',
+      '|(?:header|cookie|query|body|jwt(?:@[^:|]+)?):[^|]+)\\s*(?:\\|\\s*)?)+',
     read: readKeyPart,
     format: formatPart,
   }),
-  client: text('a client', { pattern: '[^=]+|[a-z]+(?::[^=]+)?=.+', read: readClient }),
+  client: text('a client', { pattern: '[^=]+|[a-z]+(?:[@:][^=]+)?=.+', read: readClient }),
   headerName: matching(
     'the name of a header',
     HEADER_NAME,

@@ -16,6 +16,7 @@ import { clientId, clientReader, parseClient } from './client-id.ts';
 import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
+import type { MissingClaimLog } from './missing-claim-log.ts';
 import type { Customer } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
@@ -79,6 +80,7 @@ export interface CallersDeps {
   readonly listedKinds: ListedKinds;
   /** Reads JWTs. It is absent if the configuration has no `jwt`. */
   readonly tokens?: Pick<JwtVerifier, 'read'> | undefined;
+  readonly missingClaims?: MissingClaimLog | undefined;
 }
 
 /** Identifies the senders of requests. */
@@ -195,6 +197,8 @@ export class Callers {
 
   #identify(request: LimitedRequest, token: JwtResult, needs: CallerNeeds): Caller {
     const claims = typeof token === 'object' && 'claims' in token ? token.claims : undefined;
+    if (claims !== undefined) this.#deps.missingClaims?.observe(claims);
+
     const isUnverified = token === 'unavailable';
     const hasRecords = this.#deps.records.size > 0;
     const customer = hasRecords ? this.#findCustomer(request, { claims }) : undefined;
@@ -270,7 +274,9 @@ export function customerWith(
   records: Records,
 ): Customer | undefined {
   if (records.size === 0) return undefined;
-  const client = parseClient(`${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
+  // The key of another issuer's client, such as `jwt@partner:sub=42`, is already its ID.
+  const isId = key.startsWith('jwt@') && key.includes('=');
+  const client = parseClient(isId ? key : `${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
   return 'value' in client ? records.ofClient('customer', client.value) : undefined;
 }
 

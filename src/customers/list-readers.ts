@@ -29,7 +29,7 @@ export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
   const blocked = readersByKind(listed.filter(({ kind }) => kind === 'block'));
   const exempt = readersByKind(listed.filter(({ kind }) => kind === 'exemption'));
   const kinds = [...blocked.keys(), ...exempt.keys()];
-  const isClaim = (kind: string): boolean => kind.startsWith('jwt:');
+  const isClaim = (kind: string): boolean => /^jwt[:@]/.test(kind);
 
   return {
     blocked: [...blocked.values()],

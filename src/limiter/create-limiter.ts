@@ -13,6 +13,7 @@ import type { SharingName } from '../core/types.ts';
 import { Callers } from '../customers/callers.ts';
 import type { JwtVerifier } from '../customers/jwt-verifier.ts';
 import { ListedKinds } from '../customers/list-readers.ts';
+import { MissingClaimLog } from '../customers/missing-claim-log.ts';
 import { createRecordStore } from '../customers/records/create-record-store.ts';
 import type { RecordVersion } from '../customers/records/record-format.ts';
 import { MemoryRecordStore } from '../customers/records/record-store.ts';
@@ -64,6 +65,7 @@ export class InstanceLimiter {
   readonly #recordsFile: DataFile<RecordVersion> | undefined;
   readonly #listedKinds: ListedKinds;
   readonly #limiter: Limiter;
+  readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #errors: ErrorLog;
   readonly #topSources: ((limit: string) => readonly TopSummary[])[] = [];
@@ -133,6 +135,7 @@ export class InstanceLimiter {
       records: this.records,
       usage: this.usage,
     });
+    this.#clock = clock;
     this.#logger = logger;
     this.#errors = new ErrorLog(clock, logger);
     this.#config = config;
@@ -204,7 +207,12 @@ export class InstanceLimiter {
 
   /** Prepares the limits of a configuration for {@link apply}. */
   compile(config: Config): CompiledLimits {
-    const deps = { records: this.records, listedKinds: this.#listedKinds, tokens: this.tokens };
+    const deps = {
+      records: this.records,
+      listedKinds: this.#listedKinds,
+      tokens: this.tokens,
+      missingClaims: new MissingClaimLog(config, this.#clock, this.#logger),
+    };
     return this.#limiter.compile(config.limits.values(), config.headers, new Callers(config, deps));
   }
 

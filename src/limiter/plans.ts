@@ -1,5 +1,5 @@
 /** Chooses the numbers of a limit for a key, from records, overrides and the plans of customers. */
-import type { KeySource, LimitConfig } from '../config/config.ts';
+import type { LimitConfig } from '../config/config.ts';
 import { countsMoney, datedRate } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
@@ -12,7 +12,7 @@ import type { Customer, OverrideId, OverrideRecord } from '../customers/records/
 import type { Records } from '../customers/records/records.ts';
 import type { KeyReader } from '../request/key.ts';
 import { hashLong } from '../request/key-hash.ts';
-import { readerOf } from '../request/key-sources.ts';
+import { claimsFor, readerOf } from '../request/key-sources.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { OverrideLookup } from './overrides.ts';
 import { overrideLookup } from './overrides.ts';
@@ -81,7 +81,7 @@ export class Plans {
     const { customer } = caller;
     let plan = this.#recordOf(key) ?? this.#overrides(key, request.clientIp);
     if (plan === undefined && this.#named.size > 0) {
-      plan = this.#planNamed(customer?.plan ?? nameIn(request, caller, this.#config.plan));
+      plan = this.#planNamed(customer?.plan ?? this.#nameIn(request, caller));
     }
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
@@ -134,6 +134,27 @@ export class Plans {
     return { kind: 'override', limit: this.#config.name, key: this.#key.idOf(key) };
   }
 
+  /**
+   * Returns the name of the caller's plan, from the first source that has one. Clients must not
+   * choose it, so a header only counts if a trusted proxy sends it.
+   */
+  #nameIn(request: LimitedRequest, caller: Caller): string | undefined {
+    for (const source of this.#config.plan ?? []) {
+      if (source.kind === 'header' && !request.isPeerTrusted) continue;
+
+      const roles =
+        source.kind === 'jwt' ? claimsFor(source, caller)?.list(source.name) : undefined;
+      const name = roles ? this.#firstPlanAmong(roles) : readerOf(source, 0)(request, caller);
+      if (name) return name;
+    }
+    return undefined;
+  }
+
+  /** The order of the configuration decides, because issuers list roles in any order. */
+  #firstPlanAmong(roles: readonly string[]): string | undefined {
+    return this.#named.keys().find((name) => roles.includes(name));
+  }
+
   #planNamed(name: string | undefined): PlanAt {
     if (name === undefined) return this.own;
 
@@ -180,17 +201,4 @@ export class Plans {
     const bare = this.#key.bare(key);
     return bare === key ? undefined : records.overrideOf(name, this.#key.idOf(bare));
   }
-}
-
-/**
- * Returns the name of the caller's plan. Clients must not choose it, so a header only counts if a
- * trusted proxy sends it.
- */
-function nameIn(
-  request: LimitedRequest,
-  caller: Caller,
-  sources: readonly KeySource[] = [],
-): string | undefined {
-  const trusted = sources.filter(({ kind }) => kind !== 'header' || request.isPeerTrusted);
-  return trusted.map((source) => readerOf(source, 0)(request, caller)).find(Boolean);
 }

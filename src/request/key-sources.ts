@@ -1,7 +1,8 @@
 /** Reads the value of one source of a key, such as a header or a claim, from requests. */
-import type { KeySource } from '../config/config.ts';
+import type { ClaimSource, KeySource } from '../config/config.ts';
 import { KNOWN_METHODS } from '../core/http.ts';
 import { canonicalAuthorization } from './authorization.ts';
+import type { Claims } from './claims.ts';
 import { countedAddress } from './counted-address.ts';
 import { checkCredential, isAuthorization, isCredential } from './credential-sources.ts';
 import { folded } from './json-fields.ts';
@@ -55,7 +56,7 @@ export function readerOf(source: KeySource, ipv6Prefix: number): SourceReader {
     case 'query':
       return (request) => request[source.kind](source.name);
     case 'jwt':
-      return (_request, identity) => identity?.claims?.get(source.name);
+      return (_request, identity) => claimsFor(source, identity)?.text(source.name);
     case 'customer':
       return (_request, identity) => identity?.customer?.team;
     default: {
@@ -63,6 +64,12 @@ export function readerOf(source: KeySource, ipv6Prefix: number): SourceReader {
       return (request) => request[kind];
     }
   }
+}
+
+/** Returns the claims of the caller, if they belong to the issuer of the source. */
+export function claimsFor(source: ClaimSource, identity?: Identity): Claims | undefined {
+  const claims = identity?.claims;
+  return claims?.issuer === source.issuer ? claims : undefined;
 }
 
 /**

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
 import type { KeySource } from '../config/config.ts';
+import { formatKind } from '../config/key-sources.ts';
 import { canonicalIp } from '../core/ip-address.ts';
 import { canonicalAuthorization } from './authorization.ts';
 import { countedAddress } from './counted-address.ts';
@@ -119,9 +120,11 @@ export class KeyReader {
   /** Names the first missing part of the key, such as `header x-api-key`, if there is one. */
   missing(request: LimitedRequest, identity?: Identity): string | undefined {
     const missing = this.#parts.find((part) => readPart(part, request, identity) === undefined);
-    return missing
-      ?.map(({ source }) => ('name' in source ? `${source.kind} ${source.name}` : source.kind))
-      .join(' or ');
+    const names = missing?.map(({ source }) =>
+      'name' in source ? `${source.kind} ${source.name}` : source.kind,
+    );
+    // A claim is a source for each issuer.
+    return names && [...new Set(names)].join(' or ');
   }
 
   /** Returns whether the request's key contains its address, so that no other client shares it. */
@@ -207,7 +210,9 @@ function partOf(sources: readonly KeySource[], ipv6Prefix: number, isRequired: b
 }
 
 function tagOf(source: KeySource): string {
-  return 'name' in source ? `${source.kind}:${escapeValue(source.name)}=` : `${source.kind}=`;
+  return 'name' in source
+    ? `${formatKind(source)}:${escapeValue(source.name)}=`
+    : `${source.kind}=`;
 }
 
 function readPart(part: Part, request: LimitedRequest, identity?: Identity): string | undefined {

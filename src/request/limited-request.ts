@@ -1,5 +1,6 @@
 /** What limits can read of an HTTP request, whichever entry point has received it. */
 import { SluiceError } from '../core/errors.ts';
+import type { Claims } from './claims.ts';
 import type { EmbeddedFile } from './embedded-files.ts';
 import type { JsonFields } from './json-fields.ts';
 
@@ -80,7 +81,7 @@ export interface RequestFields {
 /** What keys can use of the sender of a request, once its credentials have been checked. */
 export interface Identity {
   /** The claims of a valid JWT. */
-  readonly claims?: ReadonlyMap<string, string> | undefined;
+  readonly claims?: Claims | undefined;
   /** The record of the customer. */
   readonly customer?: { readonly team?: string } | undefined;
 }

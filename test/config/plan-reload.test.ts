@@ -136,3 +136,18 @@ test('tracing needs a restart, and the values of its header fields are never sho
   const plan = planReload(before, config(block('hush', 1)));
   assert.ok('config' in plan && plan.config.tracing === undefined);
 });
+
+test('a reload cannot remove an issuer whose tokens stay valid', () => {
+  const withIssuers = (others: string): Config =>
+    config(`${SMALL}jwt: { jwks: https://a/k, issuer: a, audience: x, otherIssuers: ${others} }`);
+  const one = withIssuers('{}');
+  const two = withIssuers('{ b: { jwks: https://b/k, issuer: b, audience: x } }');
+
+  assert.ok('error' in planReload(two, one));
+  const added = planReload(one, two);
+  assert.ok('changes' in added);
+  assert.deepEqual(
+    added.changes.map(({ needsRestart }) => needsRestart),
+    [true],
+  );
+});

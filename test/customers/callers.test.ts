@@ -10,6 +10,7 @@ import type { JwtResult } from '../../src/customers/jwt-verifier.ts';
 import { ListedKinds } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { responseToCaller } from '../../src/limiter/response.ts';
+import { Claims } from '../../src/request/claims.ts';
 import { hashText } from '../../src/request/key-hash.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { AmbiguousField } from '../../src/request/limited-request.ts';
@@ -164,7 +165,7 @@ describe('blocked clients', () => {
 
 describe('tokens', () => {
   const tokens = {
-    'Bearer good': Promise.resolve({ claims: new Map([['sub', '42']]) }),
+    'Bearer good': Promise.resolve({ claims: new Claims({ sub: '42' }) }),
     'Bearer old': { problem: 'The token has expired.' },
     'Bearer new': 'unavailable',
   } as const;
@@ -203,7 +204,7 @@ describe('tokens', () => {
     const subjects = { broken: '\u{d800}', other: '\u{fffd}' };
     const named = Object.entries(subjects).map(([name, sub]) => [
       name,
-      { claims: new Map([['sub', sub]]) },
+      { claims: new Claims({ sub }) },
     ]);
     const { records, find } = setup({ tokens: Object.fromEntries(named), customers: [SUB] });
     await records.put([{ kind: 'customer', client: 'jwt:sub=%uD800', value: { plan: 'pro' } }]);

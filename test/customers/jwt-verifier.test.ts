@@ -21,7 +21,11 @@ async function start(t: TestContext, works = true) {
   issuer.works = works;
   const logged: string[] = [];
   const log = (_fields: object, message: string): void => void logged.push(message);
-  const tokens = new JwtVerifier(issuer.jwt, clock, { ...silentLogger, warn: log, error: log });
+  const tokens = new JwtVerifier({ ...issuer.jwt, otherIssuers: new Map() }, clock, {
+    ...silentLogger,
+    warn: log,
+    error: log,
+  });
   t.after(() => tokens.close());
   await tokens.start();
   const read = async (jwt: string): Promise<JwtResult> =>
@@ -30,7 +34,7 @@ async function start(t: TestContext, works = true) {
   return { clock, issuer, tokens, read, isValid, logged };
 }
 
-test('valid claims are strings, numbers and booleans, by their literal names', async (t) => {
+test('valid claims are strings, numbers and booleans, by their literal names or paths', async (t) => {
   const { issuer, tokens } = await start(t);
   const name = 'https://example.com/plan';
   const jwt = await issuer.sign({
@@ -40,11 +44,26 @@ test('valid claims are strings, numbers and booleans, by their literal names', a
     groups: ['a'],
     org: { id: 1 },
     no: null,
+    'a.b': 'literal',
+    a: { b: 'nested' },
+    'https://example.com/org': { 'my.app': { id: 7 } },
   });
   const token = await tokens.read(`Bearer ${jwt}`, CLIENT);
   assert.ok(typeof token === 'object' && 'claims' in token);
-  const { iss, aud, exp, ...claims } = Object.fromEntries(token.claims);
-  assert.deepEqual(claims, { sub: '42', [name]: 'pro', tier: '3', trial: 'false' });
+  const expected = {
+    sub: '42',
+    [name]: 'pro',
+    tier: '3',
+    trial: 'false',
+    'org.id': '1',
+    'a.b': 'literal',
+    'https://example.com/org.my.app.id': '7',
+  };
+  for (const [claim, text] of Object.entries(expected))
+    assert.equal(token.claims.text(claim), text);
+  for (const claim of ['groups', 'groups.length', 'org', 'no', 'no.id', 'org.constructor']) {
+    assert.equal(token.claims.text(claim), undefined, claim);
+  }
   assert.ok(
     !(tokens.read(`Bearer ${jwt}`, CLIENT) instanceof Promise),
     'a known token needs no promise',
@@ -78,13 +97,14 @@ test('forged tokens are invalid', async (t) => {
   for (const jwt of forged) assert.deepEqual(await read(jwt), UNSIGNED, jwt);
 });
 
-/** A JWT with this header, and a signature that is wrong. */
-function withHeader(header: string): string {
-  return `${Buffer.from(header).toString('base64url')}.e30.AAAA`;
+/** A JWT with this header and issuer, and a signature that is wrong. */
+function withHeader(header: string, iss: string): string {
+  const parts = [header, JSON.stringify({ iss })];
+  return `${parts.map((part) => Buffer.from(part).toString('base64url')).join('.')}.AAAA`;
 }
 
 test('malformed tokens are not logged', async (t) => {
-  const { read, logged } = await start(t);
+  const { issuer, read, logged } = await start(t);
   const algorithms = ['"ES256"', '"none"', '"HS256"', '"constructor"', '5', '{"toString":1}'];
   const fields = [
     '"kid":{"toString":1}',
@@ -95,7 +115,10 @@ test('malformed tokens are not logged', async (t) => {
   ];
   for (const alg of algorithms) {
     for (const field of fields) {
-      assert.deepEqual(await read(withHeader(`{"alg":${alg},${field}}`)), UNSIGNED);
+      assert.deepEqual(
+        await read(withHeader(`{"alg":${alg},${field}}`, issuer.jwt.issuer)),
+        UNSIGNED,
+      );
     }
   }
   assert.deepEqual(logged, []);
@@ -119,7 +142,7 @@ test('a key of the issuer that is too short causes one warning, and is no bug', 
   await issuer.publish(short, 'short');
   await tokens.start();
 
-  const jwt = withHeader('{"alg":"RS256","kid":"short"}');
+  const jwt = withHeader('{"alg":"RS256","kid":"short"}', issuer.jwt.issuer);
   assert.deepEqual([await read(jwt), await read(jwt)], [UNSIGNED, UNSIGNED]);
   assert.deepEqual(logged, ['a key of the issuer cannot verify tokens']);
 });
@@ -196,7 +219,7 @@ test('only a token of the configured issuer counts under any scheme', async (t) 
   assert.equal(tokens.read(`DPoP ${foreign}`, CLIENT), 'absent');
 });
 
-test('unknown key IDs cause one download in 30 seconds, also while the issuer fails', async (t) => {
+test('unknown key IDs cause one download in 5 seconds, also while the issuer fails', async (t) => {
   const { clock, issuer, isValid } = await start(t);
   const rotated = await issuer.sign({}, other, 'other');
   clock.advance(5_000);
@@ -204,7 +227,7 @@ test('unknown key IDs cause one download in 30 seconds, also while the issuer fa
   assert.equal(await isValid(rotated), false);
 
   issuer.works = false;
-  clock.advance(30_000);
+  clock.advance(5_000);
   const { requests } = issuer;
   for (let i = 0; i < 5; i++)
     assert.equal(await isValid(await issuer.sign({}, other, `${i}`)), false);
@@ -213,7 +236,9 @@ test('unknown key IDs cause one download in 30 seconds, also while the issuer fa
 
   issuer.works = true;
   await issuer.publish(other, 'other');
-  clock.advance(30_000);
+  clock.advance(4_999);
+  assert.equal(await isValid(rotated), false);
+  clock.advance(1);
   assert.deepEqual(await Promise.all([isValid(rotated), isValid(rotated)]), [true, true]);
   assert.equal(issuer.requests, requests + 2);
 });

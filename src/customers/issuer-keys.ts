@@ -1,0 +1,142 @@
+/** Downloads and keeps the public keys of one issuer of JWTs. */
+import type { CryptoKey, JWSHeaderParameters, RemoteJWKSet } from 'jose';
+import { createRemoteJWKSet, decodeProtectedHeader, errors } from 'jose';
+import type { Clock, Timer } from '../core/clock.ts';
+import { reasonOf } from '../core/errors.ts';
+import type { Logger } from '../core/logger.ts';
+import { OutageLog } from '../core/logger.ts';
+
+/**
+ * Both keys and verified tokens are used for this time, so tokens of a removed key stay valid for
+ * at most twice as long.
+ */
+export const RELOAD_MS = 600_000;
+/** Until the first download has succeeded, it is repeated at this interval. */
+const RETRY_MS = 5_000;
+/** Unknown key IDs cause no download for this time after the last one, even if that has failed. */
+const DOWNLOAD_PAUSE_MS = 5_000;
+const DOWNLOAD_TIMEOUT_MS = 2_000;
+/** RFC 7518 requires RSA keys of at least this size. */
+const MIN_RSA_BITS = 2_048;
+
+/**
+ * The keys of one issuer. If its server fails, the last keys stay valid. Otherwise, an outage of
+ * the issuer would be an outage of every API behind Sluice.
+ */
+export class IssuerKeys {
+  readonly #clock: Clock;
+  readonly #keys: RemoteJWKSet;
+  readonly #outages: OutageLog;
+  readonly #unusableKeys: OutageLog;
+  /** When the last download ended, in monotonic milliseconds. */
+  #downloadedAt = Number.NEGATIVE_INFINITY;
+  #download: Promise<void> | undefined;
+  #timer: Timer | undefined;
+
+  constructor(jwks: string, clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    // jose must never download on its own, because it only pauses after a success.
+    this.#keys = createRemoteJWKSet(new URL(jwks), {
+      cacheMaxAge: Number.POSITIVE_INFINITY,
+      cooldownDuration: Number.POSITIVE_INFINITY,
+      timeoutDuration: DOWNLOAD_TIMEOUT_MS,
+    });
+
+    this.#outages = new OutageLog({
+      clock,
+      logger,
+      fields: { jwks },
+      failing: 'cannot load the keys that verify tokens',
+      working: 'loaded the keys that verify tokens',
+    });
+    this.#unusableKeys = new OutageLog({
+      clock,
+      logger,
+      fields: { jwks },
+      failing: 'a key of the issuer cannot verify tokens',
+      working: 'the keys of the issuer can verify tokens',
+    });
+  }
+
+  /** Whether a download has ever succeeded. */
+  get isLoaded(): boolean {
+    return this.#keys.fresh;
+  }
+
+  /** Loads the keys, for at most two seconds. Does not fail: they are loaded again later. */
+  async start(): Promise<void> {
+    this.#timer = this.#clock.after(
+      this.#keys.fresh ? RELOAD_MS : RETRY_MS,
+      () => void this.start(),
+    );
+    this.#download ??= this.#downloadKeys();
+    await this.#download;
+  }
+
+  /** Stops the periodic download of keys. */
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Finds the key that a JWT names. An unknown key may be new, so it can cause a download. */
+  async keyOf(jwt: string): Promise<CryptoKey> {
+    const header = headerOf(jwt);
+    try {
+      return await this.#knownKey(header);
+    } catch (error) {
+      if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
+    }
+
+    const isPaused = this.#clock.monotonic() - this.#downloadedAt < DOWNLOAD_PAUSE_MS;
+    if (!isPaused) this.#download ??= this.#downloadKeys();
+    await this.#download;
+    return this.#knownKey(header);
+  }
+
+  /**
+   * Finds a key among those that were downloaded. Warns if the issuer has published an unusable
+   * key.
+   * @throws JOSEError
+   */
+  async #knownKey(header: JWSHeaderParameters): Promise<CryptoKey> {
+    try {
+      const key = await this.#keys(header);
+      if ('modulusLength' in key.algorithm && Number(key.algorithm.modulusLength) < MIN_RSA_BITS) {
+        throw new RangeError(`an RSA key must have at least ${MIN_RSA_BITS} bits`);
+      }
+      return key;
+    } catch (error) {
+      if (error instanceof errors.JOSEError) throw error;
+      // For a malformed key, jose and Web Crypto throw errors of general types.
+      this.#unusableKeys.failed(reasonOf(error));
+      throw new errors.JWKInvalid();
+    }
+  }
+
+  /** Replaces the known keys. A failure is logged, and leaves the keys as they are. */
+  async #downloadKeys(): Promise<void> {
+    try {
+      await this.#keys.reload();
+      this.#outages.works();
+    } catch (error) {
+      // `fetch` reports the reason of a network error as its cause.
+      const cause = error instanceof Error ? error.cause : undefined;
+      this.#outages.failed(reasonOf(cause ?? error));
+    }
+    this.#downloadedAt = this.#clock.monotonic();
+    this.#download = undefined;
+  }
+}
+
+/**
+ * Decodes the header of a JWT without verifying it.
+ *
+ * @throws JOSEError if the header is malformed, for which jose itself throws a TypeError
+ */
+function headerOf(jwt: string): JWSHeaderParameters {
+  try {
+    return decodeProtectedHeader(jwt);
+  } catch {
+    throw new errors.JWSInvalid();
+  }
+}

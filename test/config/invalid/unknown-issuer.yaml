@@ -1,0 +1,11 @@
+# expect: 9:72: sameAs must be the issuer setting of an entry without sameAs (use https://a/ or https://c/)
+# expect: 11:9: jwt.otherIssuers has no entry "b" without sameAs (add the entry, or use jwt:<claim>)
+routes: [{ respond: {} }]
+jwt:
+  jwks: https://a/k
+  issuer: https://a/
+  audience: api
+  otherIssuers:
+    b: { jwks: https://b/k, issuer: https://b/, audience: api, sameAs: a }
+    c: { jwks: https://c/k, issuer: https://c/, audience: api }
+block: ["jwt@b:sub=42"]
