@@ -79,6 +79,15 @@ const ABOUT_BODY = new Set([
   'accept-encoding',
 ]);
 
+/** The errors by which a client can end its request at a time of its choice. */
+const CAUSED_BY_CLIENT: ReadonlySet<HttpError> = new Set([
+  HTTP_ERRORS.clientDisconnected,
+  HTTP_ERRORS.pipelining,
+  HTTP_ERRORS.malformed,
+  HTTP_ERRORS.bodyTooLarge,
+  HTTP_ERRORS.requestTimeout,
+]);
+
 /** Values of the Via field, by the version of the received message. */
 const VIA: Readonly<Record<HttpVersion, string>> = {
   '1.0': '1.0 sluice',
@@ -284,10 +293,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     usageWait.start(this.#upstream.options.usageTimeoutMs);
   }
 
-  /** Whether an error means that the client has disconnected, or has stopped reading. */
+  /** Whether an error means that the client has disconnected, stopped reading, or broken a rule. */
   #hasClientLeft(error: HttpError | undefined): boolean {
     if (error === HTTP_ERRORS.streamIdle) return this.#isClientSlow;
-    return error === HTTP_ERRORS.clientDisconnected;
+    return error !== undefined && CAUSED_BY_CLIENT.has(error);
   }
 
   /** Returns a wait for the usage if a limit needs it, and the server can still send it. */

@@ -11,6 +11,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { createGzip, constants as zlib } from 'node:zlib';
 import OpenAI, { APIUserAbortError } from 'openai';
+import { HTTP_ERRORS } from '../../../src/http/http-errors.ts';
 import type { Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { logLines, startApp } from '../../support/app.ts';
@@ -200,6 +201,18 @@ describe('a client that leaves', () => {
     await setup.noticed();
     body.end(ENDING);
     await assertChargedExactly(setup);
+  });
+
+  it('is charged after it provokes the end of its connection', async (t) => {
+    const setup = await start(t);
+    const client = await RawClient.open(t, setup.app.port);
+    client.send(String(formatRequest(setup.post)));
+    const body = (await setup.nextCall()).stream();
+    await client.until((text) => text.includes('word'));
+    client.send('x'.repeat(200_000));
+    await client.closed();
+    body.end(ENDING);
+    await assertChargedExactly(setup, HTTP_ERRORS.pipelining.code);
   });
 
   for (const how of ['resets its stream', 'loses its connection']) {
