@@ -176,7 +176,11 @@ if code == 's' then
     -- The counter may exist only since an earlier check of this call.
     local found = counter.stored_index or counter.charged_policy
     local free = policy.limit - counter.older - counter.current
-    local needed = needs or (cost > 0 and cost or 1)
+    local needed = cost > 0 and cost or 1
+    if needs then
+      -- The whole cost must fit into the counter, or its refund would return the units of others.
+      needed = math.max(needs, cost - (MAX_UNITS - policy.limit))
+    end
     if is_forced or needed <= free then
       local reset = cost > 0 and policy.window or reset_of(counter, policy)
       return true, math.max(0, free - cost), 0, reset, counter, found

@@ -157,12 +157,14 @@ function decide(
   needs = Math.max(1, cost),
 ): CounterDecision<SlidingWindowState> {
   const { limit, windowMs, buckets } = policy;
+  // The whole cost must fit into the counter, or its refund would return the units of others.
+  const needed = Math.max(needs, cost - (MAX_UNITS - limit));
   const length = bucketLength(policy);
   const here = Math.floor(now / length);
   const behind = state === undefined ? buckets : here - state.index;
   if (state === undefined || behind >= buckets || behind <= -buckets) {
     // The counter is new, all its units have expired, or its state is from a wrong clock.
-    return decideOnEmpty(policy, cost, now, here, forcedAt !== undefined || needs <= limit);
+    return decideOnEmpty(policy, cost, now, here, forcedAt !== undefined || needed <= limit);
   }
 
   const { entries, end } = state;
@@ -178,7 +180,7 @@ function decide(
 
   const free = limit - used;
   const at = behind < 0 ? state.index * length : now;
-  if (forcedAt !== undefined || needs <= free) {
+  if (forcedAt !== undefined || needed <= free) {
     const bucket = forcedAt === undefined ? here : Math.floor(forcedAt / length);
     const isEarlier =
       bucket < here && bucket <= state.index && bucket > Math.max(here, state.index) - buckets;
@@ -198,9 +200,9 @@ function decide(
     allowed: false,
     remaining: Math.max(0, free),
     retryAfterMs:
-      needs > limit
+      needed > limit
         ? windowMs
-        : (releasingBucket(state, first, needs - free) + buckets) * length - now,
+        : (releasingBucket(state, first, needed - free) + buckets) * length - now,
     resetMs: resetAfter(state, first, policy, length, now),
     at,
     next: state,

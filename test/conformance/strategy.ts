@@ -273,6 +273,16 @@ export function strategyConformance(
       assert.ok(decisions.slice(0, 100).every((v) => v.allowed));
     });
 
+    it('returns no units of others after a guess near the largest sliding window', async () => {
+      const limit = 2 ** 32 - 10;
+      const c = check({ algorithm: 'sliding-window', limit, windowMs: AGE, buckets: 2 });
+      const guess = { ...c, cost: 1_000, needs: 1 };
+      assert.equal((await send({ ...c, cost: limit - 5 })).allowed, true);
+      const [decision] = (await send(guess)).decisions;
+      if (decision?.allowed === true) strategy.settle(guess, decision, 0);
+      await assertRemaining(c, 5);
+    });
+
     it('charges all checks of a group or none', async () => {
       const [fixed, , , bucket] = WINDOWED;
       assert.ok(fixed && bucket);
