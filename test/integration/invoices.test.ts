@@ -1,11 +1,11 @@
-/** Invoices name the customer, however the API key is sent. */
+/** Invoices name the customer however the API key is sent, and show models and money. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../src/request/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
-import { request } from '../support/http.ts';
+import { request, startUpstream } from '../support/http.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 
@@ -109,5 +109,69 @@ describe('a key in Authorization, without plans or customers', () => {
       await put(`/v1/limits/${limit}/overrides/Bearer%20k3`, { rate: '6000/1mo' });
       assert.equal(await send(limit, 'Bearer k3'), 6_000);
     }
+  });
+});
+
+describe('a budget in money', () => {
+  it('is listed in dollars and by model, with estimates apart', async () => {
+    await using redis = await startRedis();
+    await using upstream = await startUpstream((message, response) => {
+      const usage = { prompt_tokens: 1_000, completion_tokens: 100 };
+      const choices = [{ message: { content: 'Hello' } }];
+      message.resume().on('end', () => {
+        response.setHeader('content-type', 'application/json');
+        response.end(
+          JSON.stringify(message.headers['x-silent'] ? { choices } : { choices, usage }),
+        );
+      });
+    });
+    await using app = await startApp({
+      redis: { url: redis.url, timeout: '5s' },
+      upstreams: { llm: { servers: [`http://127.0.0.1:${upstream.port}`] } },
+      routes: [{ upstream: 'llm', limits: ['budget'] }],
+      limits: {
+        budget: {
+          key: 'header:authorization',
+          rate: '$50/1mo',
+          cost: { 'llm-price': { defaultPrice: { input: 2, output: 10 } } },
+        },
+      },
+    });
+
+    const ask = (model: string, headers = {}) =>
+      request({
+        port: app.port,
+        method: 'POST',
+        path: '/v1/chat/completions',
+        headers: { authorization: 'Bearer k1', 'content-type': 'application/json', ...headers },
+        body: JSON.stringify({ model, messages: [{ role: 'user', content: 'Hi' }] }),
+      });
+    for (const model of ['own-ä', 'own-ä', '=own b']) await ask(model);
+    await ask('own-silent', { 'x-silent': '1' });
+
+    const path = '/v1/limits/budget/usage';
+    const list = async (query: string) => {
+      const reply = await request({ port: app.adminPort, path: path + query });
+      return (reply.json() as { usage: Record<string, unknown>[] }).usage;
+    };
+    const total = await eventually('the last request is listed', async () =>
+      (await list('')).find((row) => row['estimatedRequests'] === 1),
+    );
+    assert.partialDeepStrictEqual(total, { units: 9_000, amount: '0.009000', currency: 'USD' });
+
+    const byModel = await list('?by=model');
+    assert.deepEqual(
+      byModel.map(({ model, amount, estimatedUnits }) => [model, amount, estimatedUnits]),
+      [
+        ['own-ä', '0.006000', 0],
+        ['=own b', '0.003000', 0],
+        ['own-silent', '0.000000', total['estimatedUnits']],
+      ],
+    );
+
+    const headers = { accept: 'text/csv' };
+    const csv = await request({ port: app.adminPort, path: `${path}?by=model`, headers });
+    assert.match(csv.text(), /,estimatedRequests,amount,estimatedAmount,currency,model\r\n/);
+    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b"\r\n/);
   });
 });

@@ -27,7 +27,8 @@ const MAX_MODEL_LENGTH = 200;
 
 /** Turns any text that a client has sent as its model into a name that can be stored and shown. */
 export function modelName(text: string): string {
-  const start = text.slice(0, MAX_MODEL_LENGTH).toWellFormed();
+  // The copy replaces unpaired surrogates. A slice would also keep the whole text in memory.
+  const start = Buffer.from(text.slice(0, MAX_MODEL_LENGTH)).toString();
   return start.replaceAll(/\p{Control}/gu, '\ufffd');
 }
 
