@@ -40,6 +40,5 @@ function possibleClients(text: string | undefined, sources: readonly KeySource[]
   const bySource = sources.map((source) => `${formatSource(source)}=${text}`);
   if (HASHED.test(text)) return bySource;
 
-  const ofFirstSource = bySource.slice(0, 1);
-  return text.includes('=') ? [text, ...ofFirstSource] : ofFirstSource;
+  return text.includes('=') ? [text] : bySource.slice(0, 1);
 }
