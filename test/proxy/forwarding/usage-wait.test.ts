@@ -157,6 +157,14 @@ for (const http2 of [false, true]) {
         body.end(ENDING);
         await assertChargedExactly(setup);
       });
+
+      it(`cancels ${kind} as soon as its usage is final`, async (t) => {
+        const setup = await start(t, { upstream });
+        const { call, body } = await leaveStream(setup, isCompressed);
+        body.write(ENDING);
+        await until(() => call.isClosed, 'the call is canceled');
+        await assertChargedExactly(setup);
+      });
     }
 
     it('charges the usage if the client aborts before the response header', async (t) => {
