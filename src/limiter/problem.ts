@@ -2,6 +2,7 @@
 
 import type { ResponseConfig } from '../config/config.ts';
 import { BoundedCache } from '../core/bounded-cache.ts';
+import { formatMoney } from '../core/money.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import { htmlPage } from './error-page.ts';
 import { PROBLEMS } from './rate-limit-headers.ts';
@@ -36,6 +37,24 @@ export function quotaExceeded(policies: readonly string[], retryAfter: number): 
     body: before + time + after,
     page: () => htmlPage('Rate limit exceeded', `Retry in ${time}.`),
   };
+}
+
+/**
+ * Creates the 429 for an exceeded budget.
+ *
+ * @param policies names as in RateLimit-Policy, at least one
+ * @param retryAfter the seconds until a retry can succeed
+ * @param budget the quota and its rest, in millionths of a dollar
+ */
+export function budgetExceeded(
+  policies: readonly string[],
+  retryAfter: number,
+  budget: { readonly quota: number; readonly remaining: number },
+): ProblemResponse {
+  const rest = `${formatMoney(budget.remaining)} of ${formatMoney(budget.quota)} left`;
+  const detail = `Budget exceeded: ${rest}. Retry in ${formatWait(retryAfter)}.`;
+  const members = { 'violated-policies': policies };
+  return problem(429, PROBLEMS.quotaExceeded, detail, members, 'Budget exceeded');
 }
 
 function quotaBody(policies: readonly string[]): QuotaBody {

@@ -124,6 +124,8 @@ export function retrySeconds(waitMs: number): number {
 export class RateLimitFields {
   /** The names of the policies that deny, as in `violated-policies`. */
   readonly violated: string[] = [];
+  /** The last budget that denies, in millionths of a dollar. Calendar rates are added last. */
+  budget: { readonly quota: number; readonly remaining: number } | undefined = undefined;
   readonly #style: HeaderStyle;
   #policies = '';
   #available = '';
@@ -152,6 +154,7 @@ export class RateLimitFields {
   /** Adds a policy that denies the request, with the units left and the time until a retry. */
   addDenying(item: PolicyItem, remaining: number, retryAfterMs: number): void {
     this.violated.push(item.name);
+    if (item.isMoney) this.budget = { quota: item.quota, remaining: sfInteger(remaining) };
     this.#add(item, remaining, retrySeconds(retryAfterMs), false);
   }
 

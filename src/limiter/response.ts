@@ -10,6 +10,7 @@ import type { Refusal } from './demands.ts';
 import type { Evaluation } from './evaluation.ts';
 import {
   badRequest,
+  budgetExceeded,
   costTooHigh,
   customersUnavailable,
   INTERNAL_ERROR,
@@ -114,11 +115,16 @@ function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDe
   let response: ProblemResponse;
   if (configured === undefined) response = reducedCapacity(denied);
   else if (configured.problem !== undefined) response = configured.problem(retryAfter);
-  else if (canRetry) response = quotaExceeded(fields.violated, retryAfter);
+  else if (canRetry) response = exceeded(fields, retryAfter);
   else response = costTooHigh(fields.violated);
 
   const keys = deniedKeysOf(evaluation);
   return { response, headers, denied, shadowDenied, keys, charges: undefined };
+}
+
+function exceeded({ violated, budget }: RateLimitFields, retryAfter: number): ProblemResponse {
+  if (budget === undefined) return quotaExceeded(violated, retryAfter);
+  return budgetExceeded(violated, retryAfter, budget);
 }
 
 function fieldsOf({ limits }: Evaluation, style: HeaderStyle): RateLimitFields {
