@@ -3,8 +3,10 @@
  * docs/configuration.md with it.
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
+
 import { ALGORITHM_NAMES, ALGORITHMS } from '../algorithms/registry.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
+import { UNMETERED } from '../core/types.ts';
 import type { Options, Setting, ValueOf } from './setting.ts';
 import {
   decimal,
@@ -953,6 +955,11 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { default: 'auto' },
     'What a request reserves until its cost is known. auto: an estimate. max: the maximum. ' +
       '0: nothing.',
+  ),
+  allowUnmetered: listOrOne(
+    word(UNMETERED, {}, 'A kind of request whose tokens cannot be counted.'),
+    { unset: 'none', examples: [['batches']] },
+    'Calls to LLM APIs that pass although their tokens cannot be counted. Others get a 400.',
   ),
   charge: section({ unset: 'all' }, 'Which requests are charged. If unset: all.', {
     status: listOrOne(

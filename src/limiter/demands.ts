@@ -41,7 +41,13 @@ export type DenialByRule =
 export interface InvalidRequest {
   readonly kind: 'invalid';
   /** The stable error code, for clients and the access log. */
-  readonly code: 'ambiguous_credential' | 'bad_cost' | 'cost_above_limit' | 'model_without_price';
+  readonly code:
+    | 'ambiguous_credential'
+    | 'bad_cost'
+    | 'cost_above_limit'
+    | 'model_without_price'
+    | 'unmetered_request'
+    | 'maximum_required';
   /** Tells the client what to change. */
   readonly detail: string;
 }

@@ -2,7 +2,7 @@
 import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';
-import type { FailurePolicy, SharingName } from '../core/types.ts';
+import type { FailurePolicy, SharingName, Unmetered } from '../core/types.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
@@ -35,6 +35,8 @@ export interface Limit {
   /** Whether `cost` and `charge` need the response, or the whole request. */
   readonly isMetered: boolean;
   readonly reserve: LimitConfig['reserve'];
+  /** The calls to LLM APIs that pass although their tokens cannot be counted. */
+  readonly allowUnmetered: readonly Unmetered[];
   readonly charge: LimitConfig['charge'];
   /** The headers and cookies that contain the key. */
   readonly credentials: CredentialNames;
@@ -67,6 +69,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
     reserve: config.reserve,
+    allowUnmetered: config.allowUnmetered ?? [],
     charge: config.charge,
     credentials: { headers: namesIn(config, 'header'), cookies: namesIn(config, 'cookie') },
     bodyKeys: namesIn(config, 'body'),

@@ -1,6 +1,8 @@
 /** The first phase of a decision on an HTTP request: what does each limit of its route demand? */
 import type { ErrorLog } from '../core/logger.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
+import { opensWebSocket } from './costs/llm/llm-request.ts';
+import { refusalOfLlmCall } from './costs/llm/refusals.ts';
 import type { MeteringContext } from './costs/metering.ts';
 import { Metering } from './costs/metering.ts';
 import type { Demand, Refusal } from './demands.ts';
@@ -87,7 +89,17 @@ export class RequestDemands extends Demands {
       return this.#metering().estimateUnread(limit, plan, rates, key);
     }
 
-    const cost = readCost(limit.cost.request, this.#subject.request);
+    const { request } = this.#subject;
+    if (limit.cost.llmTokens !== undefined) {
+      const refusal = refusalOfLlmCall(limit, request);
+      if (refusal !== undefined) return refusal;
+
+      // A WebSocket needs a unit left, but only the responses to POSTs are charged.
+      const isWebSocket = request.method !== 'POST' && opensWebSocket(request);
+      if (isWebSocket) return this.#metering().estimateUnread(limit, plan, rates, key);
+    }
+
+    const cost = readCost(limit.cost.request, request);
     if (cost === undefined) {
       // The request gets a 400, because counting an invalid cost as 1 would be a way around the
       // limit.

@@ -14,6 +14,7 @@ const BASE = {
   response: undefined,
   cost: { request: 1 },
   reserve: 'auto',
+  allowUnmetered: undefined,
   charge: undefined,
   buckets: 36,
   burst: undefined,

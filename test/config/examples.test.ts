@@ -111,6 +111,7 @@ test('a file with many settings loads with all its values', () => {
     whenMissing: 'skip',
     cost: { request: 1, response: undefined, llmTokens: undefined },
     reserve: 'auto',
+    allowUnmetered: undefined,
     charge: undefined,
     plan: undefined,
     plans: new Map(),

@@ -25,6 +25,7 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     whenMissing: 'skip',
     cost: { request: 1 },
     reserve: 'auto',
+    allowUnmetered: undefined,
     charge: undefined,
     plan: undefined,
     plans: new Map(),

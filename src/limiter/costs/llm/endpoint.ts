@@ -8,19 +8,17 @@ import { posix } from 'node:path';
 import { unescape as decodePercents } from 'node:querystring';
 import type { LimitedRequest } from '../../../request/limited-request.ts';
 import type { Endpoint } from './providers.ts';
-import { ENDPOINTS } from './providers.ts';
+import { ENDPOINTS, OTHER_ENDPOINT } from './providers.ts';
 
 const FREE = ENDPOINTS.filter(({ isFree }) => isFree);
 const NOT_FREE = ENDPOINTS.filter(({ isFree }) => !isFree);
-/** Any other POST may use tokens too. */
-const UNKNOWN: Endpoint = { path: /$/ };
 /** A path that all servers divide into the same segments. Its length bounds the work for it. */
 const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
 
 /** Returns the endpoint of a POST request. */
 export function endpointOf(request: LimitedRequest): Endpoint {
   const path = request.upstreamPath ?? request.path;
-  return freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? UNKNOWN;
+  return freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? OTHER_ENDPOINT;
 }
 
 /** Returns the model that the path of a request names, if its endpoint has the model there. */

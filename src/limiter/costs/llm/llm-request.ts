@@ -186,7 +186,7 @@ export class LlmRequest {
   }
 }
 
-/** Measures a body. The tokens of a file do not depend on its size, so it counts as a short text. */
+/** Measures a body. A file counts as a short text, because its size says little about tokens. */
 function textBytesOf(body: RequestFields | undefined, endpoint: Endpoint): number | undefined {
   if (endpoint.isUpload && body?.json === undefined) return FILE_BYTES;
   if (body === undefined) return undefined;

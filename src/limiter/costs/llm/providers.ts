@@ -133,7 +133,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
         files: RESPONSES_FILES,
       },
       { path: /\/embeddings$/i, model: AZURE_MODEL, maximums: [], files: CHAT_FILES },
-      { path: /\/responses\/compact$/i, files: RESPONSES_FILES },
+      { path: /\/responses\/compact$/i, model: AZURE_MODEL, files: RESPONSES_FILES },
       {
         path: /\/images\/(?:generations|edits|variations)$/i,
         model: AZURE_MODEL,
@@ -314,6 +314,9 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
     model: [],
   },
 };
+
+/** Any other POST may use tokens too. Google has further methods with the model in the path. */
+export const OTHER_ENDPOINT: Endpoint = { path: /$/, model: GOOGLE_MODEL };
 
 const ALL = Object.values(PROVIDERS);
 

@@ -1,0 +1,78 @@
+/** Refuses the calls to LLM APIs that would escape a limit, and tells the client why. */
+import type { Unmetered } from '../../../core/types.ts';
+import type { LimitedRequest } from '../../../request/limited-request.ts';
+import type { InvalidRequest } from '../../demands.ts';
+import type { Limit } from '../../limit.ts';
+import { endpointOf } from './endpoint.ts';
+import { LlmRequest, mayBeTrue, opensWebSocket } from './llm-request.ts';
+
+/**
+ * A body that cannot be read is estimated at a token for each byte. From this size on, that is more
+ * than any answer costs, so that nobody gains by hiding a field in it.
+ */
+const COSTLY_BODY_BYTES = 1_048_576;
+
+const SUBJECTS: Readonly<Record<Unmetered, string>> = {
+  background: 'background responses, which are generated after the request has ended',
+  batches: 'batches, which are processed after the request has ended',
+  'binary-streams': 'the binary event streams of Bedrock',
+  websockets: 'WebSocket connections',
+};
+
+const OBSTACLES: Readonly<Record<NonNullable<LlmRequest['obstacle']>, string>> = {
+  signed: 'Set max_tokens, or the maximum of this endpoint: a signed body cannot be changed.',
+  'not-json': 'Send the body with Content-Type: application/json.',
+};
+
+/**
+ * Returns the refusal of a complete request by a limit that counts LLM tokens, if there is one.
+ *
+ * @throws AmbiguousField if a field that matters is repeated
+ */
+export function refusalOfLlmCall(
+  limit: Limit,
+  request: LimitedRequest,
+): InvalidRequest | undefined {
+  if (limit.shadow) return undefined;
+
+  if (opensWebSocket(request) && !limit.allowUnmetered.includes('websockets')) {
+    return unmetered(limit, 'websockets');
+  }
+  if (request.method !== 'POST') return undefined;
+
+  return refuseUnmetered(limit, request) ?? refuseUnbounded(limit, request);
+}
+
+function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest | undefined {
+  const { unmetered: kind, background } = endpointOf(request);
+  if (kind !== undefined && !limit.allowUnmetered.includes(kind)) return unmetered(limit, kind);
+  if (background === undefined || limit.allowUnmetered.includes('background')) return undefined;
+
+  const { body, bodyBytes = 0 } = request;
+  if (body?.json !== undefined) {
+    return mayBeTrue(body, background) ? unmetered(limit, 'background') : undefined;
+  }
+
+  const isEmpty = request.header('content-length') === '0';
+  if (isEmpty || (body === undefined && bodyBytes >= COSTLY_BODY_BYTES)) return undefined;
+  const advice = 'This body could ask for one. Send valid JSON as application/json, uncompressed. ';
+  return unmetered(limit, 'background', advice);
+}
+
+function unmetered({ name }: Limit, kind: Unmetered, advice = ''): InvalidRequest {
+  const detail =
+    `The limit ${name} cannot count the tokens of ${SUBJECTS[kind]}. ${advice}` +
+    `The operator can allow them with limits.${name}.allowUnmetered: [${kind}].`;
+  return { kind: 'invalid', code: 'unmetered_request', detail };
+}
+
+/** With `reserve: max`, refuses a request that needs a maximum and cannot be given one. */
+function refuseUnbounded(limit: Limit, request: LimitedRequest): InvalidRequest | undefined {
+  if (limit.reserve !== 'max') return undefined;
+
+  const { obstacle } = new LlmRequest(request, limit.cost.llmTokens?.maxOutput);
+  if (obstacle === undefined) return undefined;
+
+  const detail = `The limit ${limit.name} needs a maximum for the output. ${OBSTACLES[obstacle]}`;
+  return { kind: 'invalid', code: 'maximum_required', detail };
+}
