@@ -95,6 +95,7 @@ test('a file with many settings loads with all its values', () => {
       redirect: undefined,
       respond: undefined,
       usage: undefined,
+      requireCustomer: false,
       replacePrefix: undefined,
       requestHeaders: undefined,
       responseHeaders: undefined,

@@ -46,6 +46,7 @@ test('only an upstream and a limit are required', () => {
       redirect: undefined,
       respond: undefined,
       usage: undefined,
+      requireCustomer: false,
       replacePrefix: undefined,
       requestHeaders: undefined,
       responseHeaders: undefined,

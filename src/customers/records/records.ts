@@ -54,7 +54,9 @@ export class Records {
   readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
-  #awaitsFirstSync = false;
+  /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
+  readonly #firstSyncs = new Set<Promise<void>>();
+  readonly #syncListeners: (() => void)[] = [];
 
   constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
@@ -75,7 +77,21 @@ export class Records {
 
   /** Whether no sync has succeeded since the start, so that any record may be missing. */
   get awaitsFirstSync(): boolean {
-    return this.#awaitsFirstSync;
+    return this.#firstSyncs.size > 0;
+  }
+
+  /** Makes {@link awaitsFirstSync} true until `synced` resolves. */
+  expectSync(synced: Promise<void>): void {
+    this.#firstSyncs.add(synced);
+    void synced.then(() => {
+      this.#firstSyncs.delete(synced);
+      if (!this.awaitsFirstSync) for (const listener of this.#syncListeners) listener();
+    });
+  }
+
+  /** Calls `listener` when {@link awaitsFirstSync} becomes false. */
+  onFirstSync(listener: () => void): void {
+    this.#syncListeners.push(listener);
   }
 
   /** Two instances with the same records have the same digest. */
@@ -90,22 +106,23 @@ export class Records {
   async start(logger: Logger): Promise<void> {
     const clock = this.#clock;
     const synced = Promise.withResolvers<void>();
-    this.#awaitsFirstSync = true;
-    void synced.promise.then(() => {
-      this.#awaitsFirstSync = false;
-    });
+    this.expectSync(synced.promise);
 
     const errors = new ErrorLog(clock, logger);
     let reason = 'no reply';
+    let hasFailed = false;
     // Failed syncs are not logged, because the checks of limits report an unreachable store.
     const sync = (): Promise<void> =>
       this.#store.sync().then(synced.resolve, (error: unknown) => {
         errors.reportIfBug('records', error);
         reason = reasonOf(error);
+        hasFailed = true;
       });
 
     const syncIfNeeded = (): void => {
-      if (this.#store.needsSync?.() !== false) void sync();
+      // A store whose records equal the replica asks for no sync, so the first one is retried here.
+      const isRetry = hasFailed && this.awaitsFirstSync;
+      if (isRetry || this.#store.needsSync?.() !== false) void sync();
     };
 
     this.#store.onOutdated?.(() => void sync());

@@ -113,6 +113,9 @@ export class WorkerPool {
     limiter.records.replica.onChange((changed) => {
       for (const { link } of this.#workers.values()) link.notify('records', changed);
     });
+    limiter.records.onFirstSync(() => {
+      for (const { link } of this.#workers.values()) link.notify('recordsSynced');
+    });
     limiter.addTopSource((limit) => this.#topsOf(limit));
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
@@ -383,6 +386,7 @@ export class WorkerPool {
       ticketKeys: this.#ticketKeys,
       sharings: [...this.#strategies.keys()],
       records: [...this.#options.dataPlane.limiter.records.replica.versions()],
+      awaitsRecords: this.#options.dataPlane.limiter.records.awaitsFirstSync,
     };
   }
 

@@ -43,6 +43,8 @@ export interface WorkerSettings {
   /** Sharing strategies whose counters the supervisor has. */
   readonly sharings: readonly SharingName[];
   readonly records: readonly RecordVersion[];
+  /** Whether the supervisor has yet to receive the records. It then sends `recordsSynced`. */
+  readonly awaitsRecords: boolean;
 }
 
 /** A configuration as text. */
@@ -81,6 +83,7 @@ function receivedConfig(text: SentConfig): Config {
 
 /** The program of a worker, which does what its supervisor calls for. */
 function run(): void {
+  const recordsSynced = Promise.withResolvers<void>();
   const running = Promise.withResolvers<{
     readonly dataPlane: DataPlane;
     readonly logs: LogSink;
@@ -112,6 +115,7 @@ function run(): void {
       await warmUp(options);
       const dataPlane = await DataPlane.create(options);
       dataPlane.limiter.records.replica.merge(settings.records);
+      if (settings.awaitsRecords) dataPlane.limiter.records.expectSync(recordsSynced.promise);
       await dataPlane.start();
       const address = await dataPlane.listen();
       await dataPlane.limiter.sharing.redis?.heartbeat.start();
@@ -123,6 +127,11 @@ function run(): void {
     },
     records: async (changed: readonly RecordVersion[]) =>
       (await running.promise).dataPlane.limiter.records.replica.merge(changed),
+    recordsSynced: async () => {
+      // The records that were sent before also wait for the start, and are merged first.
+      await running.promise;
+      recordsSynced.resolve();
+    },
     apply: async (config: SentConfig) =>
       (await running.promise).dataPlane.apply(receivedConfig(config)),
     processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),

@@ -75,6 +75,24 @@ describe('two workers', { concurrency: 3 }, () => {
     });
   }
 
+  it('answer unknown clients with 503 until the supervisor has the records', async () => {
+    await using redis = await startRedis();
+    await redis.kill9();
+    const extra = {
+      redis: { url: redis.url },
+      customers: 'header:x-api-key',
+      routes: [{ upstream: 'shop', requireCustomer: true }],
+      limits: {},
+    };
+    await using gateway = await startGateway({ config: config(extra) });
+    assert.deepEqual(await statuses(gateway, 10), new Map([[503, 10]]));
+
+    await redis.restart();
+    await eventually('all workers know that there is no record', async () => {
+      return (await statuses(gateway, 10)).get(401) === 10;
+    });
+  });
+
   it('apply onFailure while the supervisor is frozen, and return its late charges', async () => {
     const limits = {
       rate: { key: 'ip', rate: '1/1h', onFailure: 'deny' },
