@@ -1,0 +1,148 @@
+/**
+ * The guarantees of docs/costs.md in random histories with several keys, endpoints, disconnects,
+ * timeouts and graceful restarts. The expected numbers come from the records of the upstream.
+ *
+ * To repeat a history, set SLUICE_SEED to the seed in the name of its test.
+ */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { TokenCounts } from '../../support/llm-formats.ts';
+import { ALL_ENDPOINTS, BOUNDED_ENDPOINTS, MODEL, totalOf } from '../../support/llm-formats.ts';
+import { randomSeeds } from '../../support/random-runs.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+import type { Ending } from './history.ts';
+import { drawHistory, ENDINGS, KEYS, onlyKey } from './history.ts';
+import type { Result } from './play.ts';
+import { play } from './play.ts';
+import type { Work } from './provider.ts';
+
+interface Tariff {
+  readonly name: string;
+  /** A limit that no history reaches. */
+  readonly limit: object;
+  readonly unitsOf: (tokens: TokenCounts) => number;
+}
+
+const TARIFFS: readonly Tariff[] = [
+  {
+    name: 'tokens with auto',
+    limit: { rate: '100000000/1mo', cost: 'llm-tokens' },
+    unitsOf: totalOf,
+  },
+  {
+    name: 'tokens with max',
+    limit: { rate: '100000000/1mo', cost: 'llm-tokens', reserve: 'max' },
+    unitsOf: totalOf,
+  },
+  {
+    name: 'money with auto',
+    limit: {
+      rate: '$1000/1mo',
+      cost: {
+        'llm-price': { prices: [{ model: MODEL, input: 2.5, cachedInput: 0.25, output: 10 }] },
+      },
+    },
+    // A price per million tokens is the millionths of a dollar per token.
+    unitsOf: ({ input, cached, output }) => Math.ceil(2.5 * input + 0.25 * cached + 10 * output),
+  },
+];
+
+const ENDINGS_WITHOUT_USAGE: readonly Ending[] = [
+  'disconnect-without-usage',
+  'header-timeout',
+  'body-timeout',
+  'cut',
+];
+
+/** Each key wants more than this, but can use most of it in several requests. */
+const SMALL_QUOTA = 6_000;
+const SMALL_LIMIT = {
+  rate: `${SMALL_QUOTA}/1mo`,
+  cost: { 'llm-tokens': { maxOutput: 300 } },
+  reserve: 'max',
+};
+
+describe('charges in random histories', () => {
+  let redis: Redis;
+  before(async () => {
+    redis = await startRedis();
+  });
+  after(() => redis.stop());
+
+  for (const seed of randomSeeds(10)) {
+    for (const { name, limit, unitsOf } of TARIFFS) {
+      it(`${name}: equal the reports, whatever other keys do (seed ${seed})`, async () => {
+        const history = drawHistory(seed, ALL_ENDPOINTS);
+        const [key] = KEYS;
+        const [together, alone] = await Promise.all([
+          play(history, limit, redis),
+          play(onlyKey(history, key), limit, redis),
+        ]);
+
+        assertEveryEndingOccurred(together);
+        assertBillsMatchReports(together, unitsOf);
+        assertBillsMatchReports(alone, unitsOf);
+        assert.deepEqual(together.bills.get(key), alone.bills.get(key));
+      });
+    }
+
+    it(`max: the upstream generates no more than the limit (seed ${seed})`, async () => {
+      const result = await play(drawHistory(seed, BOUNDED_ENDPOINTS), SMALL_LIMIT, redis);
+
+      const generated = KEYS.map((key) => sumOf(result, key, (work) => totalOf(work.generated)));
+      assert.ok(Math.max(...generated) <= SMALL_QUOTA, `generated: ${generated}`);
+      assertBillsMatchReports(result, totalOf);
+
+      assert.ok(Math.max(...generated) > SMALL_QUOTA / 2, `generated only ${generated}`);
+      assert.ok(
+        result.calls.some(({ status }) => status === 429),
+        'no request was throttled',
+      );
+    });
+  }
+});
+
+function assertBillsMatchReports(result: Result, unitsOf: Tariff['unitsOf']): void {
+  for (const { call, status, work } of result.calls) {
+    if (work === undefined) assert.ok(status === 400 || status === 429, `${status}: ${call.body}`);
+  }
+
+  for (const [key, bill] of result.bills) {
+    const interrupted = result.calls.filter(
+      ({ call, work }) =>
+        call.key === key && work !== undefined && ENDINGS_WITHOUT_USAGE.includes(call.ending),
+    );
+    const units = sumOf(result, key, (work) => unitsOf(work.reported));
+    assert.deepEqual(
+      { key, ...bill },
+      {
+        key,
+        units,
+        estimatedUnits: bill.estimatedUnits,
+        estimatedRequests: interrupted.length,
+        charged: units + bill.estimatedUnits,
+      },
+    );
+  }
+}
+
+/** Without this, a gateway that refuses most requests would have all properties. */
+function assertEveryEndingOccurred({ calls }: Result): void {
+  const forwarded = calls.filter(({ work }) => work !== undefined);
+  assert.ok(forwarded.length > 0.8 * calls.length, `only ${forwarded.length} were forwarded`);
+  assert.deepEqual(new Set(forwarded.map(({ call }) => call.ending)), new Set(ENDINGS));
+  assert.ok(
+    forwarded.some(({ call, hasSeenRestart }) => hasSeenRestart && call.ending.startsWith('disc')),
+    'no instance has shut down after a disconnect',
+  );
+}
+
+/** Adds up a number over the calls of a key that have reached the upstream. */
+function sumOf({ calls }: Result, key: string, numberOf: (work: Work) => number): number {
+  let sum = 0;
+  for (const { call, work } of calls) {
+    if (call.key === key && work !== undefined) sum += numberOf(work);
+  }
+  return sum;
+}
