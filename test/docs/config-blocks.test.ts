@@ -17,6 +17,7 @@ import type { Block } from './markdown.ts';
 import { allPages } from './markdown.ts';
 
 const ENV = {
+  OPENAI_API_KEY: 'sk-provider',
   SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
   SLUICE_FORWARD_AUTH_TOKEN: 'another-token',
   SLUICE_PEER_SECRET: 'a secret of sixteen letters',

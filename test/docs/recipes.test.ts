@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders } from 'node:http';
 import { request as httpsRequest } from 'node:https';
+import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
-import OpenAI, { RateLimitError } from 'openai';
+import Anthropic from '@anthropic-ai/sdk';
+import OpenAI, { AuthenticationError, NotFoundError, RateLimitError } from 'openai';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
 import type { RunningApp } from '../support/app.ts';
@@ -15,6 +17,8 @@ import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
+import { LLM_FORMATS, totalOf } from '../support/llm-formats.ts';
+import { startRedis } from '../support/redis.ts';
 import { startTokenServer } from '../support/token-server.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
@@ -23,6 +27,14 @@ interface Received {
   readonly server: string;
   readonly url: string;
   readonly headers: IncomingHttpHeaders;
+}
+
+interface UsageRow {
+  readonly label: string;
+  readonly model?: string;
+  readonly amount?: string;
+  readonly units: number;
+  readonly estimatedRequests: number;
 }
 
 const PAGE = readPage('docs/recipes.md');
@@ -235,12 +247,165 @@ describe('docs/recipes.md', () => {
       return text;
     };
     assert.equal(await chat('sk-1'), ' token'.repeat(60));
-    // 80 tokens each.
+    // Each uses 80 tokens, so the seventh request of this key gets the last 20.
     await assert.rejects(async () => {
-      for (let i = 0; i < 6; i++) await chat('sk-1');
+      for (let i = 0; i < 7; i++) await chat('sk-1');
     }, RateLimitError);
     assert.equal(await chat('sk-2'), ' token'.repeat(60));
   });
+
+  it('Team budgets for an LLM provider: hide its key, and stop each person at $50', async () => {
+    const credentials: unknown[] = [];
+    await using provider = await startUpstream((message, response) => {
+      credentials.push(message.headers.authorization);
+      const tokens = { input: 4_000_000, cached: 0, output: 2_000_000 };
+      response.setHeader('content-type', 'application/json');
+      const completion = LLM_FORMATS.chat.response('Hello', tokens);
+      response.end(JSON.stringify({ ...completion, model: 'gpt-4o' }));
+    });
+    await using redis = await startRedis();
+    await using app = await start('Team budgets for an LLM provider', undefined, (text) =>
+      text
+        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+        .replace('https://api.openai.com', provider.url)
+        .replace(/\$\{OPENAI_API_KEY\}/, 'sk-provider')
+        // List prices change. With these, a response costs $30.
+        .replace(
+          'llm-price',
+          '{ llm-price: { prices: [{ model: gpt-4o, input: 2.5, output: 10 }] } }',
+        ),
+    );
+    let attempts = 0;
+    const clientOf = (apiKey: string): OpenAI =>
+      new OpenAI({
+        baseURL: `${app.url}/v1`,
+        apiKey,
+        fetch: (...args) => {
+          attempts++;
+          return fetch(...args);
+        },
+      });
+    const chat = (apiKey: string, model = 'gpt-4o'): Promise<unknown> =>
+      clientOf(apiKey).chat.completions.create({
+        model,
+        messages: [{ role: 'user', content: 'Hi' }],
+      });
+
+    await assert.rejects(chat('sk-ada'), AuthenticationError);
+    await put(app, '/v1/customers/sk-ada', { label: 'Ada' });
+    await put(app, '/v1/customers/sk-bob', { label: 'Bob' });
+    await assert.rejects(chat('sk-invented'), AuthenticationError);
+    await assert.rejects(chat('sk-provider'), AuthenticationError);
+    await assert.rejects(clientOf('sk-ada').files.list(), NotFoundError);
+    await assert.rejects(chat('sk-ada', 'unheard-of'), { code: 'model_without_price' });
+    assert.equal(provider.requests, 0);
+
+    await chat('sk-ada');
+    await chat('sk-ada');
+    await eventually('Ada has nothing left', async () => {
+      const headers = { Authorization: 'Bearer sk-ada' };
+      const reply = await request({ port: app.port, path: '/usage', headers });
+      return reply.text().includes('"remaining":0,');
+    });
+    attempts = 0;
+    await assert.rejects(chat('sk-ada'), RateLimitError);
+    assert.equal(attempts, 1);
+    await chat('sk-bob');
+
+    await put(app, '/v1/limits/budget/overrides/sk-ada', { rate: '$200/1mo' });
+    await chat('sk-ada');
+    assert.deepEqual(credentials, Array(4).fill('Bearer sk-provider'));
+
+    await eventually('the usage lists what each person has spent', async () => {
+      const rows = await usageOf(app, '/v1/limits/budget/usage?by=model');
+      const spent = rows.map(({ label, model, amount }) => `${label} ${model} ${amount}`);
+      assert.deepEqual(spent.sort(), ['Ada gpt-4o 90.000000', 'Bob gpt-4o 30.000000']);
+      return true;
+    });
+
+    await request({ port: app.adminPort, method: 'DELETE', path: '/v1/customers/sk-bob' });
+    await assert.rejects(chat('sk-bob'), AuthenticationError);
+  });
+
+  it('Selling LLM tokens: invoices the reported tokens, also if the client leaves', async () => {
+    const tokens = { input: 20, cached: 100, output: 30_000 };
+    const clientHasLeft = Promise.withResolvers<void>();
+    const credentials = new Set<unknown>();
+    await using server = await startUpstream(async (message, response) => {
+      credentials.add(message.headers.authorization ?? message.headers['x-api-key']);
+      const format = message.url === '/v1/messages' ? LLM_FORMATS.messages : LLM_FORMATS.chat;
+      const { model, stream } = (await json(message)) as { model: string; stream?: boolean };
+      if (stream !== true) {
+        response.setHeader('content-type', 'application/json');
+        response.end(JSON.stringify(format.response('Hello', tokens)));
+        return;
+      }
+
+      response.setHeader('content-type', 'text/event-stream');
+      response.write(format.stream?.start(['Hello'], tokens));
+      await clientHasLeft.promise;
+      response.end(format.stream?.finish(model === 'without-usage' ? undefined : tokens));
+    });
+    await using redis = await startRedis();
+    await using app = await start('Selling LLM tokens', undefined, (text) =>
+      text
+        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+        .replace('http://127.0.0.1:8000', server.url),
+    );
+    await put(app, '/v1/customers/sk-acme', { label: 'ACME', plan: 'paid' });
+    await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
+    const messages = [{ role: 'user' as const, content: 'Hi' }];
+    const ask = (apiKey: string): Promise<unknown> =>
+      new Anthropic({ baseURL: app.url, apiKey, authToken: null, maxRetries: 0 }).messages.create({
+        model: 'test',
+        max_tokens: 1_000,
+        messages,
+      });
+    const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey: 'sk-acme', maxRetries: 0 });
+    const stream = (model: string): Promise<AsyncIterable<unknown>> =>
+      openai.chat.completions.create({ model, messages, stream: true });
+
+    await assert.rejects(ask('sk-invented'), Anthropic.AuthenticationError);
+    assert.equal(server.requests, 0);
+
+    await ask('sk-acme');
+    for await (const _ of await stream('test')) break;
+    await ask('sk-trial');
+    await ask('sk-trial');
+    clientHasLeft.resolve();
+    for await (const chunk of await stream('without-usage')) assert.ok(chunk);
+
+    await eventually('the invoices have the reported tokens', async () => {
+      const rows = await usageOf(app, '/v1/limits/tokens/usage');
+      const invoices = rows.map((row) => [row.label, row.units, row.estimatedRequests]);
+      assert.deepEqual(invoices.sort(), [
+        ['ACME', 2 * totalOf(tokens), 1],
+        ['Trial', 2 * totalOf(tokens), 0],
+      ]);
+      return true;
+    });
+    await assert.rejects(ask('sk-trial'), Anthropic.RateLimitError);
+    assert.deepEqual([...credentials], [undefined]);
+
+    const headers = { Accept: 'text/csv' };
+    const csv = await request({ port: app.adminPort, path: '/v1/limits/tokens/usage', headers });
+    const [columns] = csv.text().split('\r\n');
+    const [acme] = /^"[^"]+","ACME",/m.exec(csv.text()) ?? [];
+    assert.ok(PAGE.text.includes(`\n${columns}\n${acme}`), csv.text());
+  });
 });
+
+/** Writes a record through the admin API. */
+async function put({ adminPort }: RunningApp, path: string, record: object): Promise<void> {
+  const headers = { 'Content-Type': 'application/json' };
+  const body = JSON.stringify(record);
+  const reply = await request({ port: adminPort, method: 'PUT', path, headers, body });
+  assert.equal(reply.status, 200, reply.text());
+}
+
+async function usageOf({ adminPort }: RunningApp, path: string): Promise<readonly UsageRow[]> {
+  const reply = await request({ port: adminPort, path });
+  return (reply.json() as { usage: UsageRow[] }).usage;
+}
 
 after(() => assert.deepEqual([...tested].sort(), TITLES.toSorted(), 'every recipe has a test'));
