@@ -124,6 +124,17 @@ it('a reload from tokens to money keeps neither counters nor overrides', async (
   await leaves(app, '0.996499');
 });
 
+it('a reload applies a changed price', async () => {
+  await using provider = await startProvider();
+  await using app = await startApp(configOf(provider, { rate: '$1/1mo' }));
+
+  writeFileSync(app.configFile, readFileSync(app.configFile, 'utf8').replace('$2.50', '$5'));
+  assert.equal((await admin(app, 'POST', '/v1/reload', {})).status, 200);
+
+  assert.equal((await chat(app)).status, 200);
+  await leaves(app, '0.993999');
+});
+
 it('sluice top shows what each key has spent', () => {
   const limit = { name: 'budget', key: ['ip'], rates: ['$50/1mo'], mode: 'enforce' };
   const used = [
