@@ -71,8 +71,9 @@ export function topLines(
 
   const most = Math.max(1, busiest[0]?.count ?? 0);
   const bar = (count = 0): string => (columns === undefined ? '' : `${barOf(count / most)} `);
+  const usedCell = isMoney ? moneyCell : cell;
   const lineOf = ({ key, checked, denied }: Row): string =>
-    `${isMoney ? moneyCell(checked) : cell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
+    `${usedCell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
 
   const lines = rowsOf(busiest, top.denied).slice(0, rows).map(lineOf);
   const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;

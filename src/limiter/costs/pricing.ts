@@ -3,15 +3,22 @@
  * millionths of a dollar for `llm-price`.
  */
 import type { CostConfig, LlmPriceConfig } from '../../config/config.ts';
-import type { InvalidRequest } from '../demands.ts';
 import type { Tokens } from './llm/tokens.ts';
 import type { TokenPrices } from './price-catalog.ts';
 import { findListedModel } from './price-catalog.ts';
 
+/** The refusal of a request whose model has no price. */
+interface MissingPrice {
+  readonly kind: 'invalid';
+  readonly code: 'model_without_price';
+  /** Names the setting to add. */
+  readonly detail: string;
+}
+
 /** Finds the prices of the requests to one limit. */
 export interface Pricing {
   /** Returns the price for the model of a request, or the refusal of a model without a price. */
-  ofRequest(model: string | undefined): Price | InvalidRequest;
+  ofRequest(model: string | undefined): Price | MissingPrice;
   /** Returns the price of the response's model if it has one of its own, and else `requested`. */
   ofResponse(model: string | undefined, requested: Price): Price;
 }
@@ -92,7 +99,7 @@ class ModelPricing implements Pricing {
     this.#default = defaultPrice && flatPrice(defaultPrice);
   }
 
-  ofRequest(model: string | undefined): Price | InvalidRequest {
+  ofRequest(model: string | undefined): Price | MissingPrice {
     return this.#find(model) ?? this.#default ?? this.#refusal(model);
   }
 
@@ -112,7 +119,7 @@ class ModelPricing implements Pricing {
     return listed && (this.#configured.get(normalized(listed.id)) ?? new Price(listed.pricesAt));
   }
 
-  #refusal(model: string | undefined): InvalidRequest {
+  #refusal(model: string | undefined): MissingPrice {
     const setting = `limits.${this.#limit}.cost.llm-price`;
     const detail =
       model === undefined
