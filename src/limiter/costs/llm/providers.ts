@@ -147,7 +147,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
       { path: /\/batches$/i, unmetered: 'batches' },
       { path: /\/responses\/input_tokens$/, isFree: true },
       {
-        path: /\/(?:responses|(?:messages\/)?batches|uploads|jobs|runs)\/[\w-]+\/cancel$/,
+        path: /\/(?:responses|(?:messages\/|file_)?batches|uploads|jobs|runs)\/[\w-]+\/cancel$/,
         isFree: true,
       },
     ],
