@@ -140,6 +140,9 @@ describe('endpoints of LLM APIs', () => {
     for (const limit of ['plain', 'bounded'])
       assert.equal(receivedOf(await post(`/${limit}/chat/completions`, 's', body, SIGNED)), body);
     assert.match(receivedOf(await post('/unsigned', 's', body, SIGNED)), /include_usage/);
+
+    const inQuery = await post('/plain/chat/completions?X-Amz-Signature=0', 's', body);
+    assert.match(receivedOf(inQuery), /include_usage/);
   });
 
   it('with `reserve: max`, refuse a request that cannot be given a maximum', async () => {

@@ -204,9 +204,11 @@ function hidesUsage(body: RequestFields, { needsIncludeUsage }: Endpoint): boole
   return body.json?.exactValue(INCLUDE_USAGE) !== true;
 }
 
-/** Whether the upstream gets a signature of AWS, which covers the body. */
+/**
+ * Whether the upstream gets a signature of AWS, which covers the body. A signature in the query
+ * does not count: any client could add one beside its real key, and so hide the usage of a stream.
+ */
 function isSigned(request: LimitedRequest): boolean {
-  if (request.queryValues(['X-Amz-Signature']).length > 0) return true;
   return !request.losesAuthorization && /^AWS4-/i.test(request.header('authorization') ?? '');
 }
 
