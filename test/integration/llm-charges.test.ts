@@ -6,6 +6,7 @@ import { describe, it } from 'node:test';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { request, startUpstream } from '../support/http.ts';
+import { startRedis } from '../support/redis.ts';
 
 const INPUT_TOKENS = 20;
 
@@ -20,6 +21,18 @@ interface Call {
   readonly waits?: boolean;
   /** Whether the stream ends without its usage. */
   readonly breaks?: boolean;
+}
+
+interface UsageRow {
+  readonly units: number;
+  readonly estimatedUnits: number;
+  readonly estimatedRequests: number;
+}
+
+/** Settings besides those of the limit. */
+interface Settings {
+  readonly upstream?: object;
+  readonly redis?: object;
 }
 
 /** Answers a call, and returns the tokens that it has used. */
@@ -41,7 +54,7 @@ function generate(call: Call, response: ServerResponse): number {
 }
 
 /** Starts a server and a new instance with the limit `tokens`. */
-async function start(stack: AsyncDisposableStack, limit: object, upstreamSettings: object = {}) {
+async function start(stack: AsyncDisposableStack, limit: object, settings: Settings = {}) {
   const server = { generated: 0, waiting: 0 };
   const released = Promise.withResolvers<void>();
   const upstream = await startUpstream(async (message, response) => {
@@ -56,7 +69,8 @@ async function start(stack: AsyncDisposableStack, limit: object, upstreamSetting
 
   const app = await startApp({
     log: { level: 'error', access: 'off' },
-    upstreams: { llm: { servers: [upstream.url], ...upstreamSettings } },
+    upstreams: { llm: { servers: [upstream.url], ...settings.upstream } },
+    redis: settings.redis,
     routes: [{ upstream: 'llm', limits: ['tokens'] }],
     limits: { tokens: { key: 'header:x-api-key', cost: 'llm-tokens', ...limit } },
   });
@@ -79,17 +93,48 @@ async function start(stack: AsyncDisposableStack, limit: object, upstreamSetting
       };
       return counters[0].limit - counters[0].remaining;
     },
+    async invoice(): Promise<UsageRow | undefined> {
+      return ((await admin('usage')) as { usage: UsageRow[] }).usage[0];
+    },
   };
 }
 
 describe('charges of LLM calls', { concurrency: true }, () => {
-  it('a call that times out on a new instance costs little', async () => {
+  it('a call that times out on a new instance costs little, and is not invoiced', async () => {
     await using stack = new AsyncDisposableStack();
-    const gateway = await start(stack, { rate: '100000000/1mo' }, { timeout: '100ms' });
+    const redis = { url: stack.use(await startRedis()).url, timeout: '30s' };
+    const upstream = { timeout: '100ms' };
+    const gateway = await start(stack, { rate: '100000000/1mo' }, { redis, upstream });
     assert.equal(await gateway.chat('a', { waits: true }), 504);
 
-    const charged = await gateway.charged('a');
-    assert(charged > 0 && charged < 500, `${charged} charged`);
+    const row = await eventually('the call is listed', gateway.invoice);
+    assert.equal(row.units, 0);
+    assert.equal(row.estimatedRequests, 1);
+    assert(row.estimatedUnits > 0 && row.estimatedUnits < 500, `${row.estimatedUnits} estimated`);
+    await eventually(
+      'the estimate is charged',
+      async () => (await gateway.charged('a')) === row.estimatedUnits,
+    );
+  });
+
+  it('a guess holds the rest of a quota at every instance, until its call ends', async () => {
+    await using stack = new AsyncDisposableStack();
+    const redis = { url: stack.use(await startRedis()).url, timeout: '30s' };
+    const limit = { rate: '500/1mo', onFailure: 'deny' };
+    const first = await start(stack, limit, { redis });
+    const second = await start(stack, limit, { redis });
+    for (const gateway of [first, second]) {
+      await eventually('a call passes', async () => (await gateway.chat('a')) === 200);
+    }
+    await eventually('both calls are charged', async () => (await first.charged('a')) === 100);
+
+    const running = first.chat('a', { waits: true });
+    await eventually('the call runs', () => first.server.waiting === 1);
+    assert.equal(await second.chat('a'), 429);
+
+    first.release();
+    assert.equal(await running, 200);
+    await eventually('the rest is free again', async () => (await second.chat('a')) === 200);
   });
 
   it('a guess does not deny a key that has units left', async () => {
