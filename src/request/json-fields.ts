@@ -12,6 +12,8 @@ export const MAX_TEXT = 1_024;
  */
 export const MAX_NAMES = 1_000;
 const MAX_DEPTH = 1_000;
+/** Responses repeat parts of their request further down, which must not hide their usage. */
+const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
 
 /** Strings, literals and punctuation. A string at the end can be incomplete. */
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?$)|[\w.+-]+|[^ \t\r\n]/gs;
@@ -188,7 +190,8 @@ export class JsonFields {
   /** Opens an object or an array, in which `expected` comes first. */
   #enter(end: Container['end'], expected: 'name' | 'value'): void {
     this.#open.push({ end, place: this.#place });
-    this.state = this.#open.length > MAX_DEPTH ? 'invalid' : expected;
+    const maxDepth = this.#onObject === undefined ? MAX_DEPTH : MAX_RESPONSE_DEPTH;
+    this.state = this.#open.length > maxDepth ? 'invalid' : expected;
   }
 
   /** Closes the innermost object or array. */

@@ -37,7 +37,7 @@ export function reservationOf(
 
 /**
  * A guess is no reason to deny a request, so only the certain part of the cost must be left. If
- * the guess is more than is left, the store charges it nevertheless, in the same atomic step. The
+ * the guess is more than is left, the store reserves it nevertheless, in the same atomic step. The
  * next request then finds nothing left at any instance, so at most one request overdraws.
  */
 function reserveGuess(gauge: Gauge, capacity: number): ReservedUnits {

@@ -2,6 +2,7 @@
 import type { Estimates } from './estimates.ts';
 import type { Bound, Gauge, Reading } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
+import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
 import type { ObservedResponse } from './observed-response.ts';
 import type { Price, Pricing } from './pricing.ts';
@@ -59,10 +60,11 @@ export class TokenGauge implements Gauge {
 
   forecast({ llm }: ObservedResponse, held: number): number | undefined {
     const soFar = llm?.estimatedOutput ?? 0;
-    if (soFar === 0 || this.#unitsWithOutput(this.#withinBound(soFar)) <= held) return undefined;
+    if (soFar === 0) return undefined;
+    if (this.#unitsWithOutput(this.#withinBound(soFar, llm)) <= held) return undefined;
 
     const { estimates, keyId } = this.#subject;
-    return this.#unitsWithOutput(this.#withinBound(estimates.forecast(keyId, soFar)));
+    return this.#unitsWithOutput(this.#withinBound(estimates.forecast(keyId, soFar), llm));
   }
 
   read(response: ObservedResponse | undefined): Reading {
@@ -104,11 +106,19 @@ export class TokenGauge implements Gauge {
   #estimatedOutput(response: ObservedResponse | undefined): number {
     const seen = response?.llm?.estimatedOutput ?? 0;
     const isUnseen = seen === 0 && response?.isComplete !== true;
-    return this.#withinBound(isUnseen ? UNSEEN_OUTPUT_TOKENS : seen);
+    return this.#withinBound(isUnseen ? UNSEEN_OUTPUT_TOKENS : seen, response?.llm);
   }
 
-  #withinBound(outputTokens: number): number {
-    return Math.min(outputTokens, this.#subject.call.output ?? Number.POSITIVE_INFINITY);
+  /**
+   * Caps an estimate at the maximum of the request, unless the server has evidently ignored that
+   * maximum: each event with text has at least one token.
+   */
+  #withinBound(outputTokens: number, response?: LlmResponse): number {
+    const bound = this.#subject.call.output;
+    if (bound === undefined) return outputTokens;
+
+    const isIgnored = response !== undefined && response.textEvents > bound;
+    return isIgnored ? outputTokens : Math.min(outputTokens, bound);
   }
 
   #unitsWithOutput(output: number): number {

@@ -105,10 +105,10 @@ test('whatever may be a stream is asked for its usage, unless it asks exactly', 
   }
 });
 
-test('other endpoints are never changed, and reserve the configured maximum', () => {
+test('other endpoints are never changed, so their output has no bound', () => {
   for (const path of ['/v1/responses/compact', '/v1/images/generations', '/api/chat', '/other']) {
     const call = callOf(path, '{"stream":true,"max_tokens":1}', { maxOutput: 50 });
-    assert.deepEqual([call.body, call.output], [undefined, 50], path);
+    assert.deepEqual([call.body, call.output], [undefined, undefined], path);
   }
 });
 

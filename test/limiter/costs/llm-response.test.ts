@@ -150,6 +150,12 @@ test('usage is final with the last event, and not before', async () => {
   assert.equal((await ended(written(events(START))))?.isFinal, false);
 });
 
+test('a stream that repeats the deepest readable request does not hide its usage', async () => {
+  const tools = `{"tools":${'['.repeat(999)}${']'.repeat(999)}}`;
+  const body = `data: {"response":${tools}}\n\n${events({ response: { usage: RESPONSES } })}`;
+  assert.deepEqual((await ended(written(body)))?.tokens, tokens(24, 8));
+});
+
 test('a compressed response is read, with its model', async () => {
   const body = gzipSync(json({ model: 'gpt-4o', usage: CHAT }));
   const report = await ended(written(body, 7, ['Content-Encoding', 'gzip']));

@@ -298,6 +298,46 @@ describe('LLM tokens', () => {
     assert(local.total >= 500, `${local.total}`);
   });
 
+  it('a stream that has outrun its maximum is charged for its text', () => {
+    const { set, local } = tokens();
+    const body = { stream: true, max_completion_tokens: 1 };
+    const { meter, charges } = allowed(set.decide(post(set, body)));
+    meter.begin(200, EVENTS);
+    meter.data(Buffer.from('data: {"choices":[{"delta":{"content":"word"}}]}\n\n'.repeat(500)));
+    assert(local.total >= 500, `${local.total} reserved`);
+    charges?.settle(true);
+    assert.equal(local.total, 500 + Math.ceil(JSON.stringify(body).length / 4));
+  });
+
+  it('the maxOutput of another limit does not cap an estimate if it was not sent', () => {
+    const cost = { request: 0, llmTokens: { ...price, maxOutput: 100 } };
+    const { set, local } = bench([
+      units(10_000, { name: 'bounded', cost, reserve: 'max' }),
+      units(10_000, { cost }),
+    ]);
+    const { meter, charges } = allowed(set.decide(post(set, {}, '/api/generate')));
+    meter.begin(200, []);
+    meter.data(Buffer.from(JSON.stringify({ response: 'word'.repeat(5_000) })));
+    charges?.settle(true);
+    assert.deepEqual([...local.used.values()], [102, 5_001]);
+  });
+
+  it('text is not free if the client has the count of the output left out', () => {
+    const { set, local } = tokens();
+    const body = { response_fields: ['content', 'tokens_evaluated'] };
+    const answer = JSON.stringify({ content: 'word'.repeat(500), tokens_evaluated: 7 });
+    respond(allowed(set.decide(post(set, body, '/completion'))), 200, [], answer);
+    assert.equal(local.total, 507);
+  });
+
+  it('an enormous maximum for free output costs only its input', () => {
+    const cost = { request: 0, llmTokens: { ...price, output: 0 } };
+    const { set, local } = tokens({ reserve: 'max', cost });
+    const body = { max_tokens: 1e308, n: 10 };
+    allowed(set.decide(post(set, body)));
+    assert.equal(local.total, JSON.stringify(body).length);
+  });
+
   it('an error costs nothing', () => {
     const { set, local } = tokens();
     respond(allowed(set.decide(post(set, {}))), 429, [], '{"error":{}}');

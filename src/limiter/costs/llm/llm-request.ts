@@ -97,7 +97,7 @@ export class LlmRequest {
     const { maximums } = endpoint;
     const { tokens, additions } =
       maximums === undefined || body?.json === undefined
-        ? unchanged(maxOutput)
+        ? unchanged(undefined)
         : outputBoundOf(body, body.json, maximums, maxOutput);
     this.output = tokens;
     if (maximums === undefined || body === undefined) return;

@@ -47,7 +47,7 @@ export class LlmResponse {
   /** The bytes of text, reasoning and tool arguments so far, without the JSON around them. */
   generatedBytes = 0;
   /** The number of events that had generated text. */
-  #textEvents = 0;
+  textEvents = 0;
   readonly #json = new JsonFields(PATHS, () => this.#readObject());
   readonly #usage = new ReportedUsage();
   /** It is undefined if the body is not searched. */
@@ -71,12 +71,16 @@ export class LlmResponse {
   /** The usage so far. It is undefined if the response has not reported any. */
   get report(): UsageReport | undefined {
     const tokens = this.#usage.tokens();
-    return tokens && { tokens, model: this.#model, isFinal: this.#state === 'final' };
+    if (tokens === undefined) return undefined;
+
+    // Some servers let the client choose the fields of the response, and so omit a count.
+    const omitsOutput = this.generatedBytes > 0 && !this.#usage.coversOutput();
+    return { tokens, model: this.#model, isFinal: this.#state === 'final' && !omitsOutput };
   }
 
   /** An estimate of the tokens in the generated text so far. Each event has at least one. */
   get estimatedOutput(): number {
-    return Math.max(this.#textEvents, Math.ceil(this.generatedBytes / BYTES_PER_TOKEN));
+    return Math.max(this.textEvents, Math.ceil(this.generatedBytes / BYTES_PER_TOKEN));
   }
 
   /** Reads the next part of the body. */
@@ -125,7 +129,7 @@ export class LlmResponse {
     let bytes = 0;
     for (const path of TEXT_FIELDS) bytes += this.#json.field(path).textBytes;
     this.generatedBytes += bytes;
-    if (bytes > 0) this.#textEvents++;
+    if (bytes > 0) this.textEvents++;
   }
 
   #isError(): boolean {

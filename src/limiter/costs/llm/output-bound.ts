@@ -47,7 +47,8 @@ export function outputBoundOf(
   const most = given.length > 0 ? Math.max(...given) : maxOutput;
   if (most === undefined) return unchanged(undefined);
 
-  const tokens = most * answersOf(body) * promptsOf(json);
+  // The product must stay finite, because infinity times a price of 0 is not a number.
+  const tokens = Math.min(most * answersOf(body) * promptsOf(json), Number.MAX_SAFE_INTEGER);
   const exceeding = present.filter((name) => {
     const value = body.field(name);
     return !isMaximum(value) || value > most;

@@ -73,13 +73,28 @@ export class ReportedUsage {
 
   /** Returns the tokens so far, or `undefined` if none have been reported. */
   tokens(): Tokens | undefined {
+    const report = this.#firstReport();
+    return report && tokensOf(report.form, report.counts);
+  }
+
+  /** Whether a count of the output or a total has been reported, even if it is 0. */
+  coversOutput(): boolean {
+    const report = this.#firstReport();
+    if (report === undefined) return false;
+
+    const { output, total = [] } = report.form;
+    return output.concat(total).some((name) => report.counts.has(name));
+  }
+
+  /** Returns the first form that applies, with the sums of all its results. */
+  #firstReport(): { form: UsageForm; counts: Counts } | undefined {
     for (const form of USAGE_FORMS) {
       const results = this.#results.get(form);
       if (results === undefined) continue;
 
       const counts = sumOf(results.values());
       const signs = form.signs ?? [...form.input, ...form.output];
-      if (signs.some((name) => counts.has(name))) return tokensOf(form, counts);
+      if (signs.some((name) => counts.has(name))) return { form, counts };
     }
     return undefined;
   }
