@@ -145,11 +145,17 @@ function* changesIn(
 ): Generator<ConfigChange> {
   for (const [key, setting] of Object.entries(settings)) {
     const field = fieldOf(key, setting);
-    const old = valuesOf(before)[field];
-    const now = valuesOf(after)[field];
+    const old = writtenValue(valuesOf(before), field);
+    const now = writtenValue(valuesOf(after), field);
     const isDelayed = setting.reload === undefined ? needsRestart : setting.reload === 'restart';
     yield* changesOf(setting, old, now, prefix + key, isDelayed);
   }
+}
+
+/** Returns the value of a field, but not the `llmTokens` that every cost with `llmPrice` gets. */
+function writtenValue(section: Values, field: string): unknown {
+  const isImplied = field === 'llmTokens' && section.llmPrice !== undefined;
+  return isImplied ? undefined : section[field];
 }
 
 function* changesOf(

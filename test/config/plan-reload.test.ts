@@ -151,3 +151,16 @@ test('a reload cannot remove an issuer whose tokens stay valid', () => {
     [true],
   );
 });
+
+test('a change to llm-price is not reported as a change to llm-tokens', () => {
+  const inMoney = `${SMALL.replace('100/1m', '$5/1m')}    cost: llm-price\n`;
+  const inTokens = config(`${SMALL}    cost: llm-tokens\n`);
+  const llmChanges = (from: Config): string[] =>
+    changesOf(inMoney, from).filter((text) => text.includes('llm-'));
+
+  assert.deepEqual(llmChanges(before), ['limit per-client: cost.llm-price none → on']);
+  assert.deepEqual(llmChanges(inTokens), [
+    'limit per-client: cost.llm-tokens on → none',
+    'limit per-client: cost.llm-price none → on',
+  ]);
+});
