@@ -37,25 +37,37 @@ export class LimitKeys implements KeyAdmin {
   async peek(name: string, text: string): Promise<readonly KeyCounterView[] | undefined> {
     const limit = this.#limits.get(name)?.();
     if (limit === undefined) return undefined;
-    const key = limit.key.normalize(text);
-    return Promise.all(
-      (limit.plans.ofKey(key).rates ?? []).map(async (rate) => {
-        const view = await limit.strategy.peek(checkOf(limit, rate, key));
-        return { policy: rate.description, limit: rate.policy.limit, ...view };
-      }),
-    );
+
+    const views = await Promise.all(keysMeantBy(text, limit).map((key) => viewsOf(limit, key)));
+    return views.find((counters) => counters.some(({ present }) => present)) ?? views[0];
   }
 
   async reset(name: string, text: string): Promise<boolean | undefined> {
     const limit = this.#limits.get(name)?.();
     if (limit === undefined) return undefined;
-    const key = limit.key.normalize(text);
+
     // Reset the counters of all overrides, because an ID does not reveal which one applies.
-    const existed = await Promise.all(
-      limit.plans.ratesOf(key).map((rate) => limit.strategy.reset(checkOf(limit, rate, key))),
+    const checks = keysMeantBy(text, limit).flatMap((key) =>
+      limit.plans.ratesOf(key).map((rate) => checkOf(limit, rate, key)),
     );
+    const existed = await Promise.all(checks.map((check) => limit.strategy.reset(check)));
     return existed.includes(true);
   }
+}
+
+/** Returns the key as an operator wrote it, and then with `Bearer` if its counters can have it. */
+function keysMeantBy(text: string, limit: Limit): string[] {
+  const key = limit.key.normalize(text);
+  return [...new Set([key, limit.key.withBearer(key)])];
+}
+
+function viewsOf(limit: Limit, key: string): Promise<KeyCounterView[]> {
+  return Promise.all(
+    (limit.plans.ofKey(key).rates ?? []).map(async (rate) => {
+      const view = await limit.strategy.peek(checkOf(limit, rate, key));
+      return { policy: rate.description, limit: rate.policy.limit, ...view };
+    }),
+  );
 }
 
 /** Returns the check that a request with this key and a cost of 1 makes for one rate. */

@@ -147,6 +147,11 @@ export class KeyReader {
     return this.#hasSchemes ? this.#mapParts(key, barePart) : key;
   }
 
+  /** Returns the text of a key with `Bearer` before each bare credential of `Authorization`. */
+  withBearer(key: string): string {
+    return this.#hasSchemes ? this.#mapParts(key, partWithBearer) : key;
+  }
+
   /**
    * Returns a key as records name its parts: bare, and with hashes in place of credentials. The
    * result is not shortened.
@@ -244,14 +249,21 @@ function barePart(text: string, part: Part): string {
   return used.tag + withoutBearer(text.slice(used.tag.length));
 }
 
+function partWithBearer(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  const hasScheme = text.includes('%20');
+  if (used === undefined || !keepsScheme(used) || hasScheme) return text;
+  return `${used.tag}Bearer%20${text.slice(used.tag.length)}`;
+}
+
 function partAsInRecords(text: string, part: Part): string {
   const used = alternativeOf(text, part);
   if (used === undefined || !isCredential(used.source)) return hashIfSecret(text, part);
 
   // The tag is only needed to tell the hash from the hashes of other sources.
-  const bare = barePart(text, part);
+  const hash = hashText(barePart(text, part).slice(used.tag.length));
   const needsTag = part.some(({ source }) => isSecret(source) && !isCredential(source));
-  return hashText(needsTag ? bare : bare.slice(used.tag.length));
+  return needsTag ? used.tag + hash : hash;
 }
 
 /** Spells an operator's text of one part as it would be read from a request. */

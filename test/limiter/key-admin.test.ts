@@ -121,6 +121,23 @@ describe('the key administration', () => {
     assert.deepEqual(await compiled.keys.peek('per-client', 'a b'), expected);
   });
 
+  it('finds and resets the counter of a bearer token by the bare key', async () => {
+    const authorization = { kind: 'header', name: 'authorization' } as const;
+    const tenant = { kind: 'header', name: 'x-tenant' } as const;
+    const cases = [
+      { sources: [authorization], key: 'abc' },
+      { sources: [tenant, authorization], key: 'header:authorization=abc' },
+    ];
+    for (const { sources, key } of cases) {
+      const { set, compiled } = bench([limit({ key: [sources], sharing: 'redis' })]);
+      await set.decide(facts({ headers: { authorization: 'Bearer abc' } }));
+
+      assert.equal((await compiled.keys.peek('per-client', key))?.[0]?.remaining, 2);
+      assert.equal(await compiled.keys.reset('per-client', key), true);
+      assert.equal((await compiled.keys.peek('per-client', key))?.[0]?.remaining, 3);
+    }
+  });
+
   it('finds a credential only by its hash', async () => {
     const { set, compiled, redis } = bench([keyed]);
     const request = facts({ headers: { 'x-api-key': 'partner-7' } });
