@@ -12,7 +12,7 @@ import { randomSeeds } from '../../support/random-runs.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 import type { Ending } from './history.ts';
-import { drawHistory, ENDINGS, KEYS, onlyKey } from './history.ts';
+import { drawHistory, ENDINGS, HONEST_KEYS, onlyKey } from './history.ts';
 import type { Result } from './play.ts';
 import { play } from './play.ts';
 import type { Work } from './provider.ts';
@@ -55,13 +55,8 @@ const ENDINGS_WITHOUT_USAGE: readonly Ending[] = [
   'cut',
 ];
 
-/** Each key wants more than this, but can use most of it in several requests. */
-const SMALL_QUOTA = 6_000;
-const SMALL_LIMIT = {
-  rate: `${SMALL_QUOTA}/1mo`,
-  cost: { 'llm-tokens': { maxOutput: 300 } },
-  reserve: 'max',
-};
+/** A single call can exceed the first quota. The second one needs many parallel calls. */
+const SMALL_QUOTAS = [800, 6_000];
 
 describe('charges in random histories', () => {
   let redis: Redis;
@@ -74,10 +69,11 @@ describe('charges in random histories', () => {
     for (const { name, limit, unitsOf } of TARIFFS) {
       it(`${name}: equal the reports, whatever other keys do (seed ${seed})`, async () => {
         const history = drawHistory(seed, ALL_ENDPOINTS);
-        const [key] = KEYS;
+        const [key] = HONEST_KEYS;
         const [together, alone] = await Promise.all([
           play(history, limit, redis),
-          play(onlyKey(history, key), limit, redis),
+          // In another order, what the key itself has taught the estimates differs too.
+          play(onlyKey(history, key).toReversed(), limit, redis),
         ]);
 
         assertEveryEndingOccurred(together);
@@ -87,19 +83,25 @@ describe('charges in random histories', () => {
       });
     }
 
-    it(`max: the upstream generates no more than the limit (seed ${seed})`, async () => {
-      const result = await play(drawHistory(seed, BOUNDED_ENDPOINTS), SMALL_LIMIT, redis);
+    for (const quota of SMALL_QUOTAS) {
+      it(`max: the upstream generates at most ${quota} tokens (seed ${seed})`, async () => {
+        const cost = { 'llm-tokens': { maxOutput: 300 } };
+        const limit = { rate: `${quota}/1mo`, cost, reserve: 'max' };
+        const result = await play(drawHistory(seed, BOUNDED_ENDPOINTS), limit, redis);
 
-      const generated = KEYS.map((key) => sumOf(result, key, (work) => totalOf(work.generated)));
-      assert.ok(Math.max(...generated) <= SMALL_QUOTA, `generated: ${generated}`);
-      assertBillsMatchReports(result, totalOf);
+        const generated = [...result.bills.keys()].map((key) =>
+          sumOf(result, key, (work) => totalOf(work.generated)),
+        );
+        assert.ok(Math.max(...generated) <= quota, `generated: ${generated}`);
+        assertBillsMatchReports(result, totalOf);
 
-      assert.ok(Math.max(...generated) > SMALL_QUOTA / 2, `generated only ${generated}`);
-      assert.ok(
-        result.calls.some(({ status }) => status === 429),
-        'no request was throttled',
-      );
-    });
+        assert.ok(Math.max(...generated) > quota / 2, `generated only ${generated}`);
+        assert.ok(
+          result.calls.some(({ status }) => status === 429),
+          'no request was throttled',
+        );
+      });
+    }
   }
 });
 

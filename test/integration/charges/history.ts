@@ -53,21 +53,33 @@ export interface Round {
 export type History = readonly Round[];
 
 export const INSTANCES = 2;
-export const KEYS = ['ada', 'bob', 'eve', 'mallory'] as const;
+export const HONEST_KEYS = ['ada', 'bob'] as const;
 
-/** Its huge answers and cached prompts would mislead an estimate that keys share. */
+/**
+ * The huge answers and cached prompts of hostile keys would mislead an estimate that keys share.
+ * One such key makes many calls, and many make one call each.
+ */
 const HOSTILE_KEY = 'mallory';
 const ROUNDS = 8;
+const ROUNDS_PER_RESTART = 3;
 const CALLS_PER_ROUND = 24;
 
 export function drawHistory(seed: number, endpoints: readonly Endpoint[]): History {
   const random = seededRandom(seed);
-  return Array.from({ length: ROUNDS }, (_, round) => ({
-    calls: Array.from({ length: CALLS_PER_ROUND }, (_call, index) =>
-      drawCall(random, `${round}.${index}`, pick(random, endpoints)),
-    ),
-    restart: round % 3 === 2 ? random.below(INSTANCES) : undefined,
-  }));
+  return Array.from({ length: ROUNDS }, (_, round) => drawRound(random, round, endpoints));
+}
+
+function drawRound(random: Random, round: number, endpoints: readonly Endpoint[]): Round {
+  const draw = (name: number | string): Call =>
+    drawCall(random, `${round}.${name}`, pick(random, endpoints));
+  const calls = Array.from({ length: CALLS_PER_ROUND }, (_, index) => draw(index));
+  if ((round + 1) % ROUNDS_PER_RESTART !== 0) return { calls, restart: undefined };
+
+  // Chance alone does not always let an instance shut down while it reads on.
+  const restart = random.below(INSTANCES);
+  for (const ending of ['disconnect-before-usage', 'disconnect-without-usage'] as const)
+    calls.push({ ...draw(ending), instance: restart, ending });
+  return { calls, restart };
 }
 
 /** Returns the same history without the calls of all other keys. */
@@ -80,8 +92,9 @@ export function onlyKey(history: History, key: string): History {
 
 function drawCall(random: Random, id: string, endpoint: Endpoint): Call {
   const format = LLM_FORMATS[endpoint];
-  const key = pick(random, KEYS);
-  const isHostile = key === HOSTILE_KEY;
+  const newKey = `${HOSTILE_KEY}-${id}`;
+  const key = pick(random, [...HONEST_KEYS, HOSTILE_KEY, newKey, newKey]);
+  const isHostile = key.startsWith(HOSTILE_KEY);
   const isStream = format.stream !== undefined && random.next() < 0.7;
 
   // The worst tokenizer needs a token for each byte.

@@ -8,7 +8,7 @@ import { request } from '../../support/http.ts';
 import { LLM_FORMATS } from '../../support/llm-formats.ts';
 import type { Redis } from '../../support/redis.ts';
 import type { Call, Ending, History } from './history.ts';
-import { INSTANCES, KEYS } from './history.ts';
+import { INSTANCES } from './history.ts';
 import type { Provider, Work } from './provider.ts';
 import { CALL_HEADER, LAST_WORD, startProvider } from './provider.ts';
 
@@ -92,9 +92,10 @@ export async function play(history: History, limit: object, redis: Redis): Promi
   }
   await Promise.all([...shutdowns, ...instances.map((instance) => instance.stop())]);
 
+  const keys = new Set(ended.map(({ call }) => call.key));
   return {
     calls: ended.map((result) => ({ ...result, work: provider.work.get(result.call.id) })),
-    bills: await readBills(await start()),
+    bills: await readBills(await start(), keys),
   };
 }
 
@@ -179,7 +180,10 @@ function send(call: Call, app: RunningApp, provider: Provider, resumed: Promise<
   };
 }
 
-async function readBills({ adminPort }: RunningApp): Promise<ReadonlyMap<string, Bill>> {
+async function readBills(
+  { adminPort }: RunningApp,
+  keys: Iterable<string>,
+): Promise<ReadonlyMap<string, Bill>> {
   const get = async (path: string): Promise<unknown> => {
     const reply = await request({ port: adminPort, path: `/v1/limits/llm/${path}` });
     assert.equal(reply.status, 200, reply.text());
@@ -188,7 +192,7 @@ async function readBills({ adminPort }: RunningApp): Promise<ReadonlyMap<string,
   const { usage } = (await get('usage')) as { usage: (Omit<Bill, 'charged'> & { key: string })[] };
 
   const bills = new Map<string, Bill>();
-  for (const key of KEYS) {
+  for (const key of keys) {
     const row = usage.find((each) => each.key === keyIdOf(key));
     const { counters } = (await get(`keys/${key}`)) as {
       counters: [{ limit: number; remaining: number }];
