@@ -2,7 +2,7 @@
 import type { CallerNeeds } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import type { NeededBody } from '../request/request-fields.ts';
-import { LLM_REQUEST_PATHS } from './costs/llm/llm-request.ts';
+import { isKnownLlmCall, LLM_REQUEST_PATHS } from './costs/llm/llm-request.ts';
 import type { EvaluationContext, RouteContext } from './evaluation.ts';
 import type { Limit } from './limit.ts';
 import { allowsAfterError, isRemote } from './limit.ts';
@@ -61,8 +61,10 @@ export function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
   if (paths.size === 0) return undefined;
 
   const keyPaths = limits.flatMap(({ bodyKeys }) => bodyKeys);
-  const needsFiles = limits.some(({ cost }) => cost.llmTokens !== undefined);
-  return { isRequired, paths: [...paths], keyPaths, needsFiles };
+  const countsTokens = limits.some(({ cost }) => cost.llmTokens !== undefined);
+  // Ollama and llama.cpp ignore Content-Type. If the body is required, a wrong type is refused.
+  const isAlwaysJson = countsTokens && !isRequired ? isKnownLlmCall : undefined;
+  return { isRequired, paths: [...paths], keyPaths, needsFiles: countsTokens, isAlwaysJson };
 }
 
 /** Returns the maximum of output tokens to write into LLM calls that set none, if any. */

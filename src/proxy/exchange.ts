@@ -254,7 +254,7 @@ export class Exchange implements CarrierUser {
 
   /** Receives the body before the decision, because limits read it. */
   #receiveBody(route: Route, needed: NeededBody): void {
-    const format = formatOf(this.received.head.raw);
+    const format = formatOf(this.received.head.raw, needed.isAlwaysJson?.(this.request));
     if (format === undefined) {
       this.bodyRead(route, HTTP_ERRORS.mediaType);
     } else if (this.#announcesMoreThan(MAX_READ_BYTES)) {

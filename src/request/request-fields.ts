@@ -13,7 +13,7 @@ import { findFiles } from './embedded-files.ts';
 import { joinedValues } from './flat-fields.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
-import type { RequestFields } from './limited-request.ts';
+import type { LimitedRequest, RequestFields } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
@@ -34,6 +34,8 @@ export interface NeededBody {
   readonly keyPaths: readonly string[];
   /** Whether limits need to know the files that the body embeds. */
   readonly needsFiles?: boolean;
+  /** Whether servers read the body of a request as JSON, whatever its Content-Type says. */
+  readonly isAlwaysJson?: ((request: LimitedRequest) => boolean) | undefined;
 }
 
 const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
@@ -54,9 +56,11 @@ export type BodyFormat =
  * Returns the format of a request body, or undefined if limits cannot read it.
  *
  * @param header the names and values of the request's header fields, alternating
+ * @param isJson whether the body is known to be JSON, so that its Content-Type does not matter
  */
-export function formatOf(header: readonly string[]): BodyFormat | undefined {
+export function formatOf(header: readonly string[], isJson = false): BodyFormat | undefined {
   if (!/^(identity)?$/i.test(joinedValues(header, 'content-encoding'))) return undefined;
+  if (isJson) return { kind: 'json' };
 
   const type = joinedValues(header, 'content-type');
   if (FORM_TYPE.test(type)) return { kind: 'url-encoded' };

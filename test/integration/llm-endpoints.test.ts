@@ -145,6 +145,20 @@ describe('endpoints of LLM APIs', () => {
     assert.match(receivedOf(inQuery), /include_usage/);
   });
 
+  it('are asked for the usage of a stream, whatever its Content-Type says', async () => {
+    const form = 'application/x-www-form-urlencoded';
+    for (const type of ['text/plain', form, 'multipart/form-data; boundary=a', '']) {
+      const headers = { 'Content-Type': type };
+      const reply = await post('/plain/chat/completions', 't', '{"stream":true}', headers);
+      assert.match(receivedOf(reply), /include_usage/, type);
+    }
+  });
+
+  it('are asked for the usage if `stream` is an array, which may count as true', async () => {
+    for (const body of ['{"stream":[]}', '{"stream":[false]}'])
+      assert.match(receivedOf(await post('/plain/chat/completions', 'a', body)), /include_usage/);
+  });
+
   it('with `reserve: max`, refuse a request that cannot be given a maximum', async () => {
     const form = { 'Content-Type': 'application/x-www-form-urlencoded' };
     for (const [body, headers] of Object.entries({ '{"n":1}': SIGNED, 'n=1': form })) {

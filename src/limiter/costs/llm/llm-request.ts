@@ -54,9 +54,10 @@ export function isKnownLlmCall(request: LimitedRequest): boolean {
   return request.method === 'POST' && endpointOf(request).maximums !== undefined;
 }
 
-/** Whether some server could read a field as true. Servers convert texts and numbers. */
+/** Whether some server could read a field as true. Servers convert other types. */
 export function mayBeTrue(body: RequestFields, path: string): boolean {
-  return Boolean(body.field(path));
+  const isArray = body.json !== undefined && body.json.field(path).arrays > 0;
+  return Boolean(body.field(path)) || isArray;
 }
 
 /**
