@@ -29,6 +29,7 @@ import { mergeTops } from '../telemetry/top-summary.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
 import { usageUnitOf } from './usage-periods.ts';
+import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What an {@link InstanceLimiter} depends on. */
 export interface InstanceLimiterOptions
@@ -147,6 +148,11 @@ export class InstanceLimiter {
     return this.#limits;
   }
 
+  /** Where requests wait for limits with `wait`. */
+  get room(): WaitingRoom {
+    return this.#limiter.room;
+  }
+
   /** Returns the busiest keys of a limit on this instance, or undefined for an unknown limit. */
   top(limit: string): TopSummary | undefined {
     const own = this.#limits.top(limit);
@@ -189,6 +195,8 @@ export class InstanceLimiter {
 
   /** Sends and saves what is left, and closes all connections. */
   async close(): Promise<void> {
+    // Once the strategies are closed, failure policies could admit all requests that wait.
+    this.room.close();
     this.tokens?.close();
     this.records.stop();
     await this.sharing.close();

@@ -24,9 +24,12 @@ import { MissingKeyLog } from './missing-key-log.ts';
 import type { LimitSet } from './request-decision.ts';
 import type { RouteLimitsDeps } from './route-limits.ts';
 import { RouteLimits } from './route-limits.ts';
+import { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** Decides which requests are allowed. It is independent of HTTP connections and the proxy. */
 export interface Limiter {
+  /** Where requests wait for limits with `wait`. */
+  readonly room: WaitingRoom;
   /**
    * Prepares the limits of a configuration. Call it again for each reload. Counters are kept. A
    * limit is compiled when it is first used, so that a reload can pause.
@@ -96,10 +99,12 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     errors: new ErrorLog(clock, logger),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
     memories: new Map(),
+    room: new WaitingRoom(clock),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: MAX_FALLBACK_KEYS }),
   };
 
   return {
+    room: shared.room,
     compile(configs, headers = deps.headers, callers = undefined) {
       const limits = lazyLimitsOf(configs, deps);
 

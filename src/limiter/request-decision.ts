@@ -6,6 +6,16 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
+import type { Waiter } from './waiting/waiter.ts';
+
+/** What an entry point tells the limits about a request that it can keep waiting. */
+export interface Waiting extends Pick<Waiter, 'signal' | 'priority' | 'waitedMs' | 'onQueued'> {
+  /**
+   * Returns the limits that apply to the request after a reload. Without the method, or if it
+   * returns `undefined`, the request keeps the limits that it has.
+   */
+  current?(): LimitSet | undefined;
+}
 
 /** The limits of one route. The interface between the limiter and its callers. */
 export interface LimitSet {
@@ -14,6 +24,8 @@ export interface LimitSet {
   readonly credentials: CredentialNames | undefined;
   /** What limits read of the request body. Without it, call `decide` before the body arrives. */
   readonly body?: NeededBody | undefined;
+  /** Whether an enforced limit has `wait`. Otherwise, {@link Waiting} has no effect. */
+  readonly mayWait: boolean;
   /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
   identify(request: LimitedRequest): Caller | Promise<Caller>;
   /**
@@ -21,11 +33,13 @@ export interface LimitSet {
    * rejects.
    *
    * @param caller the result of `identify`; without it, the caller is identified first
+   * @param waiting without it, the request never waits
    */
   decide(
     request: LimitedRequest,
     trace?: DecisionTrace,
     caller?: Caller,
+    waiting?: Waiting,
   ): RequestDecision | Promise<RequestDecision>;
   /**
    * Decides on a request that another proxy has received, as in forward auth. Limits that need its
@@ -39,6 +53,7 @@ export interface LimitSet {
   decideWithKeys(
     request: LimitedRequest,
     keys: ReadonlyMap<string, string>,
+    waiting?: Waiting,
   ): Promise<RequestDecision>;
   /**
    * Finds a denial that no body can change, for a caller who is not refused. Resolves with
@@ -76,6 +91,8 @@ export interface RequestDecision {
   readonly keys?: readonly DeniedKey[] | undefined;
   /** What the request has been charged, if anything. */
   readonly charges: Charges | undefined;
+  /** The milliseconds that the request has spent in queues, if it has joined one. */
+  readonly waitedMs?: number | undefined;
 }
 
 /** The units and permits that an allowed request holds until it ends. */

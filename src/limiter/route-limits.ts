@@ -44,10 +44,12 @@ import {
   routeContextOf,
 } from './route-needs.ts';
 import type { Subject } from './subject.ts';
+import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */
 export interface RouteLimitsDeps extends EvaluationContext, MeteringContext {
   readonly reporter: DecisionReporter;
+  readonly room: WaitingRoom;
   readonly headers: HeaderStyle;
   /** Without it, no client is blocked, exempt or a customer. */
   readonly callers: Callers | undefined;
@@ -62,6 +64,7 @@ const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_
 export class RouteLimits implements LimitSet {
   readonly names: readonly string[];
   readonly body: NeededBody | undefined;
+  readonly mayWait: boolean = false;
   readonly #limits: readonly Limit[];
   /** The limits that need neither the body nor the response. */
   readonly #headerLimits: readonly Limit[];

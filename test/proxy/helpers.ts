@@ -50,6 +50,7 @@ export function limitSet(
   return {
     names: ['test'],
     credentials: undefined,
+    mayWait: false,
     decide,
     decideOnHeader: decide,
     decideWithKeys: async (request) => decide(request),

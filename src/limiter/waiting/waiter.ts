@@ -1,0 +1,53 @@
+/** What an entry point gives to the waiting room, and what it gets back. */
+import type { DecisionTrace } from '../../core/telemetry.ts';
+import type { Demands } from '../demands.ts';
+import type { Evaluation, RouteContext } from '../evaluation.ts';
+import type { Limit } from '../limit.ts';
+
+/** The demands of a request under one configuration, and the context that evaluates them. */
+export interface Attempt<D extends Demands = Demands> {
+  readonly demands: D;
+  readonly context: RouteContext;
+}
+
+/** A request or a call that is willing to wait. */
+export interface Waiter<D extends Demands = Demands> {
+  /** Finds the demands. It is called on entry and after each reload, and must not throw. */
+  prepare(): Attempt<D>;
+  /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
+  readonly signal?: AbortSignal | undefined;
+  /** The priority of the request's route, if the route has one. */
+  readonly priority?: 'high' | 'normal' | 'low' | undefined;
+  /** Returns the ID of the client by the `fair` key of a limit, if the request has that key. */
+  clientOf?(limit: Limit): string | undefined;
+  /** Replaces the `wait` of all enforced limits, in milliseconds. With 0, nothing waits. */
+  readonly waitMs?: number | undefined;
+  /** The milliseconds that the request has already waited, if it enters for a second time. */
+  readonly waitedMs?: number | undefined;
+  /** Is given to the first evaluation only, because a request may ask hundreds of times. */
+  readonly trace?: DecisionTrace | undefined;
+  /** Is called at most once, when the request first joins a queue. */
+  onQueued?(): void;
+}
+
+/**
+ * Why a request has left the waiting room.
+ *
+ * - `decided`: the limits have allowed it, or have denied it in a way that waiting cannot change.
+ * - `timeout`: it has waited for as long as it may.
+ * - `full`: too many requests wait for the limit.
+ * - `aborted`: its signal was aborted.
+ * - `closed`: the process is shutting down.
+ */
+export type WaitEnd = 'decided' | 'timeout' | 'full' | 'aborted' | 'closed';
+
+/** The outcome of waiting. Nothing has been reported yet. */
+export interface Admission<D extends Demands = Demands> {
+  /** The final evaluation. It can only be allowed if the end is `decided`. */
+  readonly evaluation: Evaluation;
+  /** The demands of that evaluation. */
+  readonly demands: D;
+  /** The milliseconds in queues, without the final check. It is 0 if the request never queued. */
+  readonly waitedMs: number;
+  readonly end: WaitEnd;
+}
