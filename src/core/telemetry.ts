@@ -12,6 +12,21 @@ export const UNCERTAIN_CHARGE_REASONS = [
 /** One of {@link UNCERTAIN_CHARGE_REASONS}. */
 export type UncertainChargeReason = (typeof UNCERTAIN_CHARGE_REASONS)[number];
 
+/**
+ * How the wait of a request in a queue can end.
+ *
+ * - `allowed`: its limits have allowed it.
+ * - `denied`: a limit has denied it, and further waiting would not have helped.
+ * - `timeout`: it has waited for as long as `wait` allows.
+ * - `full`: it has lost its place, because too many requests were waiting.
+ * - `aborted`: its client has left.
+ * - `closed`: the process is shutting down.
+ */
+export const WAIT_OUTCOMES = ['allowed', 'denied', 'timeout', 'full', 'aborted', 'closed'] as const;
+
+/** One of {@link WAIT_OUTCOMES}. */
+export type WaitOutcome = (typeof WAIT_OUTCOMES)[number];
+
 /** Receives events from all parts of Sluice. Implementations must be fast and must not throw. */
 export interface Telemetry {
   requestFinished(event: RequestEvent): void;
@@ -26,6 +41,10 @@ export interface Telemetry {
   costUnknown(limit: string): void;
   /** Time to decide the limits of one request that have this sharing strategy. */
   decisionTime(sharing: SharingName, seconds: number): void;
+  /** The number of requests that wait in this process for any counter of a limit has changed. */
+  queueLength(limit: string, length: number): void;
+  /** A request has stopped waiting. `limit` is the last limit that it has waited for. */
+  waited(limit: string, outcome: WaitOutcome, seconds: number): void;
   /** The failure policy of a limit applied to a request. */
   fallback(limit: string, policy: FailurePolicy): void;
   /** A limit decided on a request from leased units, and charged this many. */
@@ -67,6 +86,8 @@ export const silentTelemetry: Telemetry = {
   limitUsed() {},
   costUnknown() {},
   decisionTime() {},
+  queueLength() {},
+  waited() {},
   fallback() {},
   leased() {},
   leaseUnits() {},
@@ -112,7 +133,10 @@ export interface RequestEvent {
   readonly missingKeyPart?: string | undefined;
   readonly upstream: string | undefined;
   readonly durationMs: number;
+  /** The time that the limits took to decide, without the time in a queue. */
   readonly decisionMs: number;
+  /** The time in the queues of limits, if the request has waited. */
+  readonly waitedMs?: number | undefined;
   /** The time until the upstream's response was complete, if the request was forwarded. */
   readonly upstreamMs: number | undefined;
   readonly bytesIn: number;

@@ -57,7 +57,7 @@ export function createAccessLog({
  * @param time in ISO 8601
  */
 function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['keys']): string {
-  const { violated, error, upstream, upstreamMs, traceId } = event;
+  const { violated, error, upstream, upstreamMs, waitedMs, traceId } = event;
   const limits = violated.length === 0 ? undefined : violated;
   const hasReason = limits !== undefined || error !== undefined;
   const reason = hasReason ? fieldsOf({ limits, keys: keysOf(event, keys), error }) : '';
@@ -67,6 +67,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
   const { cause, hint } = explanation ?? {};
   const details = explanation ? fieldsOf({ server: event.upstreamError?.server, cause, hint }) : '';
   const upstreamName = upstream === undefined ? '' : `,"upstream":${quote(upstream)}`;
+  const waitedTime = waitedMs === undefined ? '' : `,"waitedMs":${roundMs(waitedMs)}`;
   const upstreamTime = upstreamMs === undefined ? '' : `,"upstreamMs":${roundMs(upstreamMs)}`;
   const trace = traceId === undefined ? '' : `,"trace_id":"${traceId}"`;
 
@@ -76,7 +77,7 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
     `"status":${event.status},"outcome":"${event.outcome}"${reason}${usage},` +
     `"client":${quote(event.clientIp)}${upstreamName}${details},` +
     `"durationMs":${roundMs(event.durationMs)},` +
-    `"decisionMs":${roundMs(event.decisionMs)}${upstreamTime},` +
+    `"decisionMs":${roundMs(event.decisionMs)}${waitedTime}${upstreamTime},` +
     `"bytesIn":${event.bytesIn},"bytesOut":${event.bytesOut}${trace},"msg":"request"}\n`
   );
 }

@@ -1,5 +1,6 @@
 /** The series whose labels come from the configuration: routes, limits and upstreams. */
-import type { LimitDecision, RequestEvent } from '../core/telemetry.ts';
+import type { LimitDecision, RequestEvent, WaitOutcome } from '../core/telemetry.ts';
+import { WAIT_OUTCOMES } from '../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 import type { Families } from './metric-families.ts';
 import type { Counter, Histogram } from './series.ts';
@@ -139,6 +140,17 @@ export class LimitSeries {
       totals.shadowDenied += decisions.shadow_denied.value;
     }
     return totals;
+  }
+}
+
+/** The series of the queues of one limit. Limits for which no request waits have none. */
+export class QueueSeries {
+  /** The number of requests that wait in this process. */
+  length = 0;
+  readonly waits: Readonly<Record<WaitOutcome, Histogram>>;
+
+  constructor(families: Families, limit: string) {
+    this.waits = eachOf(WAIT_OUTCOMES, (outcome) => families.queueWait.series(limit, outcome));
   }
 }
 

@@ -10,6 +10,8 @@ export type CircuitState = 'closed' | 'open' | 'half_open';
 /** Numbers that other parts keep, read at each scrape. */
 export interface Readings {
   requestsInFlight?(): number;
+  /** The numbers of requests that wait in each of the workers. */
+  workerQueues?(): readonly QueueLengths[];
   /** Instances that share limits, this one included. */
   liveInstances?(): number;
   /** Counters in the memory of this process. */
@@ -29,6 +31,9 @@ export interface Readings {
   /** The partitions and claims of each strategy with leaders that is in use. */
   leaders?(): ReadonlyMap<SharingName, LeaderStats>;
 }
+
+/** The number of waiting requests for each limit, by its name. */
+export type QueueLengths = readonly (readonly [limit: string, length: number])[];
 
 /** The number of known peers in each state of the membership protocol. */
 export interface PeerStates {

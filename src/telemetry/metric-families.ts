@@ -11,6 +11,8 @@ const DECISION_SECONDS = [
   0.000001, 0.000002, 0.000005, 0.00001, 0.00002, 0.00003, 0.00005, 0.0001, 0.0002, 0.0005, 0.001,
   0.002, 0.005, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1,
 ];
+/** These buckets range from a permit that is released at once to a long `wait`. */
+const WAIT_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20, 30, 60, 300];
 /** The buckets for the part of its limit that a key has used. */
 const USED_RATIOS = [0.25, 0.5, 0.75, 0.9, 0.95, 1];
 /** These buckets range from a round trip within a machine to a store that times out. */
@@ -95,6 +97,12 @@ export function createFamilies() {
       'Time to decide the limits of a request that have the same sharing strategy.',
       ['sharing'],
       DECISION_SECONDS,
+    ),
+    queueWait: new HistogramFamily(
+      'sluice_queue_wait_seconds',
+      'Time that requests have waited in the queue of a limit, by how the wait ended.',
+      ['limit', 'outcome'],
+      WAIT_SECONDS,
     ),
     storeRoundtrip: new HistogramFamily(
       'sluice_store_roundtrip_seconds',

@@ -12,13 +12,20 @@ import type {
   Telemetry,
   TraceSpansResult,
   UncertainChargeReason,
+  WaitOutcome,
 } from '../core/telemetry.ts';
 import { UNCERTAIN_CHARGE_REASONS } from '../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
 import type { AccessLog } from './access-log.ts';
-import { LimitSeries, RouteSeries, SeriesByName, UpstreamSeries } from './declared-series.ts';
+import {
+  LimitSeries,
+  QueueSeries,
+  RouteSeries,
+  SeriesByName,
+  UpstreamSeries,
+} from './declared-series.ts';
 import { Exposition } from './exposition.ts';
-import type { CircuitState, GaugeState, Readings } from './gauges.ts';
+import type { CircuitState, GaugeState, QueueLengths, Readings } from './gauges.ts';
 import { gaugesOf } from './gauges.ts';
 import type { Families } from './metric-families.ts';
 import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';
@@ -75,6 +82,7 @@ export class Metrics implements Telemetry {
   readonly #routes = new SeriesByName(() => new RouteSeries(this.#families, UNDECLARED));
   readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED, 'local'));
   readonly #upstreams = new SeriesByName(() => new UpstreamSeries(this.#families, UNDECLARED));
+  readonly #queues = new Map<string, QueueSeries>();
   readonly #decisionDurations: Readonly<Record<SharingName, Histogram>>;
   readonly #roundtrip: Histogram;
   readonly #batch: Histogram;
@@ -101,6 +109,7 @@ export class Metrics implements Telemetry {
     this.#batch = families.storeBatch.series();
     this.#routes.get(UNDECLARED);
     this.#limits.get(UNDECLARED);
+    this.#queueOf(UNDECLARED);
     declareFixedLabels(families);
 
     const logLinesDropped = readFamily('counter', {
@@ -121,6 +130,12 @@ export class Metrics implements Telemetry {
           Object.entries(claims).map(([result, value]) => ({ labels: { sharing, result }, value })),
         ),
     });
+    const queueLengths = readFamily('gauge', {
+      name: 'sluice_queue_length',
+      help: 'Number of requests that wait in the queues of a limit.',
+      read: () =>
+        Array.from(this.#queueLengths(), ([limit, value]) => ({ labels: { limit }, value })),
+    });
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
@@ -129,6 +144,7 @@ export class Metrics implements Telemetry {
       logLinesDropped,
       failedSaves,
       leaderClaims,
+      queueLengths,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
 
@@ -191,6 +207,26 @@ export class Metrics implements Telemetry {
     };
   }
 
+  /** Returns the number of waiting requests for each limit, in this process and its workers. */
+  #queueLengths(): ReadonlyMap<string, number> {
+    const sums = new Map(Array.from(this.#queues, ([limit, { length }]) => [limit, length]));
+    for (const [limit, length] of this.#state.workerQueues?.().flat() ?? []) {
+      sums.set(limit, (sums.get(limit) ?? 0) + length);
+    }
+    return sums;
+  }
+
+  /** Returns the series of the queues of a limit, and creates them if necessary. */
+  #queueOf(limit: string): QueueSeries {
+    const { name } = this.#limits.get(limit);
+    let queue = this.#queues.get(name);
+    if (queue === undefined) {
+      queue = new QueueSeries(this.#families, name);
+      this.#queues.set(name, queue);
+    }
+    return queue;
+  }
+
   /** What has changed since the last call, for {@link addReport} of another process. */
   takeReport(): MetricsReport {
     const changed = Object.entries(this.#reported).map(
@@ -200,18 +236,20 @@ export class Metrics implements Telemetry {
       changes: Object.fromEntries(changed.filter(([, changes]) => changes.length > 0)),
       circuit: this.#state.circuit,
       requestsInFlight: this.#state.requestsInFlight?.() ?? 0,
+      queueLengths: [...this.#queueLengths()],
       logLinesDropped: this.#state.logLinesDropped?.() ?? 0,
     };
   }
 
   /** Adds the counts of another process. */
-  addReport({ changes }: MetricsReport): void {
+  addReport({ changes, queueLengths }: MetricsReport): void {
     // Create all series of what the other process has used, not only those that have changed.
     for (const [[name = '']] of changes['requests'] ?? []) this.#routes.get(name);
     for (const [[name = '', sharing]] of changes['decisions'] ?? []) {
       this.#limits.get(name).decisions(sharing as SharingName);
     }
     for (const [[name = '']] of changes['upstreamDuration'] ?? []) this.#upstreams.get(name);
+    for (const [limit] of queueLengths) this.#queueOf(limit);
     for (const [name, ofFamily] of Object.entries(changes)) {
       this.#reported[name]?.addChanges(ofFamily);
     }
@@ -259,6 +297,14 @@ export class Metrics implements Telemetry {
 
   decisionTime(sharing: SharingName, seconds: number): void {
     this.#decisionDurations[sharing].observe(seconds);
+  }
+
+  queueLength(limit: string, length: number): void {
+    this.#queueOf(limit).length = length;
+  }
+
+  waited(limit: string, outcome: WaitOutcome, seconds: number): void {
+    this.#queueOf(limit).waits[outcome].observe(seconds);
   }
 
   fallback(limit: string, policy: FailurePolicy): void {
@@ -404,5 +450,6 @@ export interface MetricsReport {
   readonly changes: Readonly<Record<string, readonly SeriesChange[]>>;
   readonly circuit: CircuitState;
   readonly requestsInFlight: number;
+  readonly queueLengths: QueueLengths;
   readonly logLinesDropped: number;
 }

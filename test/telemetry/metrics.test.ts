@@ -374,6 +374,28 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, 'sluice_log_lines_dropped_total'), 2);
   });
 
+  it('add up the queues of workers, and forget those of a worker that has exited', async () => {
+    const metrics = started();
+    let reports = [2, 3].map((length) => {
+      const worker = started();
+      worker.queueLength('burst', length);
+      worker.waited('burst', 'timeout', 1.5);
+      return worker.takeReport();
+    });
+    for (const report of reports) metrics.addReport(report);
+    metrics.watch({ workerQueues: () => reports.map(({ queueLengths }) => queueLengths) });
+
+    const length = 'sluice_queue_length{limit="burst"}';
+    const waits = 'sluice_queue_wait_seconds';
+    assert.equal(await readValue(metrics, length), 5);
+    assert.equal(await readValue(metrics, `${waits}_sum{limit="burst",outcome="timeout"}`), 3);
+    assert.equal(await readValue(metrics, `${waits}_count{limit="burst",outcome="full"}`), 0);
+    assert.doesNotMatch(await scrapeText(metrics), /sluice_queue.*per-client/);
+
+    reports = [];
+    assert.equal(await readValue(metrics, length), 0);
+  });
+
   it('show which servers get requests', async () => {
     const metrics = started();
     const server = {

@@ -119,6 +119,7 @@ export class WorkerPool {
     limiter.addTopSource((limit) => this.#topsOf(limit));
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
+      workerQueues: () => this.#reports.map((report) => report.metrics.queueLengths),
       logLinesDropped: () =>
         options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
       untrustedProxies: () => this.untrustedProxies.length,
