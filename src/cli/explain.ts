@@ -66,7 +66,7 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
   );
   const routes = config.routes.map((route) => ({
     ...route,
-    limits: limits.set(route.limits, route.usage, route.requireCustomer),
+    limits: limits.set(route.limits, route.usage, route.requireCustomer, route.priority),
   }));
   return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);
 }

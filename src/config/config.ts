@@ -5,12 +5,13 @@
 import assert from 'node:assert';
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/algorithm.ts';
-import type { Rate, SharingName } from '../core/types.ts';
+import type { Priority, Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
 import { isWildcard } from './addresses.ts';
 import { forAllIssuers } from './issuers.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
+import { highestOf, prioritiesByLimit } from './priorities.ts';
 import type {
   FileShape,
   LimitShape,
@@ -147,6 +148,8 @@ export type LimitConfig = Omit<LimitShape, 'cost'> &
   LimitNumbers & {
     readonly sharing: SharingName;
     readonly cost: CostConfig;
+    /** The highest priority that a request can have on the routes with this limit. */
+    readonly highestPriority: Priority;
     /** A copy of the top-level setting. */
     readonly ipv6Prefix: number;
   };
@@ -165,6 +168,7 @@ export function buildConfig(
 ): Config {
   const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
   const customers = customersOf(file);
+  const priorities = prioritiesByLimit(file);
   return deepFreeze({
     ...file,
     rateLimitService: service && buildRateLimitService(service, pem),
@@ -180,7 +184,9 @@ export function buildConfig(
     etcd: etcd && buildEtcd(etcd, pem),
     upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
     routes: file.routes.map((route, index) => buildRoute(route, index, file)),
-    limits: mapValues(file.limits, (limit) => buildLimit(limit, file)),
+    limits: mapValues(file.limits, (limit) =>
+      buildLimit(limit, file, highestOf(priorities.get(limit.name))),
+    ),
   });
 }
 
@@ -224,7 +230,7 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
   };
 }
 
-function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
+function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priority): LimitConfig {
   const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
     rates?.map((rate) => datedRate(rate, limit));
   const planSources = planOf(limit, file);
@@ -232,6 +238,8 @@ function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
   return {
     ...limit,
     key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
+    fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
+    highestPriority,
     rates: dated(limit.rates) ?? [],
     max: limit.max ?? 1,
     plan: planSources && forAllIssuers(planSources, file.jwt),
@@ -241,6 +249,11 @@ function buildLimit(limit: LimitShape, file: FileShape): LimitConfig {
     cost: costOf(limit.cost),
     ipv6Prefix: file.ipv6Prefix,
   };
+}
+
+/** Returns the key that says who a client is. With `fair: none`, there is no such key. */
+export function fairKeyOf({ fair }: Pick<LimitShape, 'fair'>): LimitShape['fair'] {
+  return fair?.some((part) => part.length > 0) ? fair : undefined;
 }
 
 /** Applies the defaults that depend on other settings. */
@@ -346,9 +359,12 @@ export function countsMoney({ rates }: Pick<LimitShape, 'rates'>): boolean {
 
 type Limits = Pick<FileShape, 'limits'>;
 
+/** The kinds of keys that several customers can share. */
+const NOT_CUSTOMERS: ReadonlySet<string | undefined> = new Set(['ip', 'customer', 'global']);
+
 /**
  * What identifies a customer: by default, the key that all limits with plans have, apart from
- * addresses and teams.
+ * addresses, teams and `global`.
  */
 export function customersOf(
   file: Limits & Pick<FileShape, 'customers'>,
@@ -356,9 +372,7 @@ export function customersOf(
   const keys = [...file.limits.values()]
     .filter(({ plans }) => plans.size > 0)
     .map(({ key }) => key);
-  const key = common(
-    keys.filter(([part]) => part?.[0]?.kind !== 'ip' && part?.[0]?.kind !== 'customer'),
-  );
+  const key = common(keys.filter(([part]) => !NOT_CUSTOMERS.has(part?.[0]?.kind)));
   return file.customers ?? (key?.length === 1 ? key[0] : undefined);
 }
 

@@ -6,7 +6,7 @@
 
 import { ALGORITHM_NAMES, ALGORITHMS } from '../algorithms/registry.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
-import { UNMETERED } from '../core/types.ts';
+import { PRIORITIES, UNMETERED } from '../core/types.ts';
 import type { Options, Setting, ValueOf } from './setting.ts';
 import {
   decimal,
@@ -743,6 +743,11 @@ const routeSettings = section(
       { default: false },
       'Responds with 401 unless the client has the record of a customer.',
     ),
+    priority: word(
+      PRIORITIES,
+      { unset: 'default' },
+      'Order among requests that wait for a limit. If unset: that of the plan, or normal.',
+    ),
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', {
         limit: readAs('name', value('reference', {}, 'Name of a limit.')),
@@ -873,6 +878,22 @@ const responseSettings = section(
   },
 );
 
+const planSettings = section(
+  {},
+  'Replaces the numbers of the limit for customers with this plan.',
+  {
+    ...numberSettings,
+    priority: word(
+      PRIORITIES,
+      { unset: 'normal' },
+      'Order among requests that wait for a limit, on routes without a priority.',
+    ),
+  },
+);
+
+/** A request that waits holds a connection. Hardly any client waits longer than an hour. */
+const MAX_WAIT_MS = 3_600_000;
+
 const limitSettings = section({}, 'A named limit: a rate for each key.', {
   key: listOrOne(
     value(
@@ -945,6 +966,24 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { default: 'skip' },
     'For requests without the key: skip ignores the limit, deny responds with 429.',
   ),
+  wait: duration(
+    { min: 0, max: MAX_WAIT_MS, default: 0, examples: ['10s'] },
+    'Longest time that a request waits for the limit before it is denied.',
+  ),
+  follow: flag(
+    { default: false },
+    'A 429 of the upstream with Retry-After pauses the key, for at most 60 s.',
+  ),
+  fair: listOrOne(
+    value(
+      'keyPartOrNone',
+      { examples: ['ip', 'header:x-api-key', 'none'] },
+      'A part of a key, or none.',
+    ),
+    { unset: 'none', examples: ['ip', 'none'] },
+    'Who a client is, in the syntax of key. Clients that wait get equal shares of the limit. ' +
+      'none: in order of arrival. Requires wait.',
+  ),
   cost: costSettings(
     { default: 1 },
     'Units that a request uses: a number, llm-tokens, llm-price, ' +
@@ -975,7 +1014,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       'The record of the customer takes precedence.',
   ),
   plans: named(
-    section({}, 'Replaces the numbers of the limit for customers with this plan.', numberSettings),
+    planSettings,
     { default: {} },
     'Numbers by plan. Without one of these plans, those of the limit apply.',
   ),

@@ -31,7 +31,7 @@ import {
   readRedisUrl,
   readServer,
 } from './addresses.ts';
-import type { Amount } from './config.ts';
+import type { Amount, KeySource } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
 import { formatPart, HEADER_NAME, readClient, readKeyPart, readSource } from './key-sources.ts';
 
@@ -119,6 +119,9 @@ const YES_NO: Readonly<Record<string, string>> = {
 /** Any value may contain `${NAME}` or `${NAME:-default}`. */
 const REFERENCE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*(:-[^{}]*)?\\}';
 const REFERENCE_SCHEMA = { type: 'string', pattern: REFERENCE };
+const KEY_PART =
+  '(?:(?:ip|path|method|host|route|certificate|global|customer:team' +
+  '|(?:header|cookie|query|body|jwt(?:@[^:|]+)?):[^|]+)\\s*(?:\\|\\s*)?)+';
 /** Names appear in headers, metrics, keys and URLs, so only a few characters are valid. */
 const NAME = '[A-Za-z0-9][A-Za-z0-9._-]{0,63}';
 const KEY_PREFIX = '[A-Za-z0-9:._-]{1,64}';
@@ -310,11 +313,15 @@ const TYPES = {
     'use a name in the server certificate, without port',
   ),
   keyPart: text('a part of a key', {
-    pattern:
-      '(?:(?:ip|path|method|host|route|certificate|global|customer:team' +
-      '|(?:header|cookie|query|body|jwt(?:@[^:|]+)?):[^|]+)\\s*(?:\\|\\s*)?)+',
+    pattern: KEY_PART,
     read: readKeyPart,
     format: formatPart,
+  }),
+  /** `none` is read as a part without sources. */
+  keyPartOrNone: text('a part of a key, or none', {
+    pattern: `none|${KEY_PART}`,
+    read: (written) => (written === 'none' ? { value: [] } : readKeyPart(written)),
+    format: (part: readonly KeySource[]) => (part.length === 0 ? 'none' : formatPart(part)),
   }),
   client: text('a client', { pattern: '[^=]+|[a-z]+(?:[@:][^=]+)?=.+', read: readClient }),
   headerName: matching(

@@ -8,6 +8,10 @@ export type FailurePolicy = 'allow' | 'deny' | 'local';
 /** `shadow` counts and reports denials, but lets requests pass. */
 export type Mode = 'enforce' | 'shadow';
 
+/** The priorities of requests that wait, from the highest to the lowest. */
+export const PRIORITIES = ['high', 'normal', 'low'] as const;
+export type Priority = (typeof PRIORITIES)[number];
+
 /** Periods of a calendar: a day, a week, a month. */
 export type CalendarUnit = 'd' | 'w' | 'mo';
 

@@ -2,7 +2,7 @@
 import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';
-import type { FailurePolicy, SharingName, Unmetered } from '../core/types.ts';
+import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/types.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
@@ -26,6 +26,14 @@ export interface Limit {
   readonly key: KeyReader;
   /** Whether requests without the key are denied. Otherwise, the limit does not apply to them. */
   readonly requiresKey: boolean;
+  /** The longest time that a request waits for the limit. It is 0 in shadow mode. */
+  readonly waitMs: number;
+  /** Whether a 429 of the upstream pauses the key. It is false in shadow mode. */
+  readonly follow: boolean;
+  /** Reads who the client is, if the clients that wait get equal shares. */
+  readonly fair: KeyReader | undefined;
+  /** The highest priority that a request can have on the routes with this limit. */
+  readonly highestPriority: Priority;
   readonly response: ThrottledResponse;
   readonly cost: CostConfig;
   /** Converts tokens into units, if the cost is that of LLM calls. */
@@ -38,9 +46,9 @@ export interface Limit {
   /** The calls to LLM APIs that pass although their tokens cannot be counted. */
   readonly allowUnmetered: readonly Unmetered[];
   readonly charge: LimitConfig['charge'];
-  /** The headers and cookies that contain the key. */
+  /** The headers and cookies that contain the key, or the client of `fair`. */
   readonly credentials: CredentialNames;
-  /** The fields of the request body that contain the key. */
+  /** The fields of the request body that contain the key, or the client of `fair`. */
   readonly bodyKeys: readonly string[];
   readonly plans: Plans;
   /** Whether the key or the plan is in a token. */
@@ -54,7 +62,9 @@ export interface Limit {
 export function compileLimit(config: LimitConfig, strategy: Strategy, deps: PlanDeps): Limit {
   const requiresKey = config.whenMissing === 'deny';
   const key = new KeyReader(config.key, config.ipv6Prefix, requiresKey);
-  const keySources = config.key.flat();
+  const shadow = config.mode === 'shadow';
+  const fairKey = shadow ? undefined : config.fair;
+  const keySources = [...config.key, ...(fairKey ?? [])].flat();
   const planSources = config.plan ?? [];
 
   const limit = {
@@ -62,17 +72,21 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     sharing: config.sharing,
     strategy,
     onFailure: config.onFailure,
-    shadow: config.mode === 'shadow',
+    shadow,
     lease: config.lease === 'auto',
     key,
     requiresKey,
+    waitMs: shadow ? 0 : config.waitMs,
+    follow: config.follow && !shadow,
+    fair: fairKey && new KeyReader(fairKey, config.ipv6Prefix, false),
+    highestPriority: config.highestPriority,
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
     reserve: config.reserve,
     allowUnmetered: config.allowUnmetered ?? [],
     charge: config.charge,
-    credentials: { headers: namesIn(config, 'header'), cookies: namesIn(config, 'cookie') },
-    bodyKeys: namesIn(config, 'body'),
+    credentials: { headers: namesIn(keySources, 'header'), cookies: namesIn(keySources, 'cookie') },
+    bodyKeys: namesIn(keySources, 'body'),
     plans: new Plans(config, key, deps),
     needsToken: [...keySources, ...planSources].some(({ kind }) => kind === 'jwt'),
     needsCustomer: config.plans.size > 0 || keySources.some(({ kind }) => kind === 'customer'),
@@ -92,10 +106,10 @@ export function withCost(
   return { ...limit, cost, pricing, isMetered: !isKnown || limit.charge !== undefined };
 }
 
-function namesIn({ key }: LimitConfig, kind: KeySource['kind']): string[] {
-  return key
-    .flat()
-    .flatMap((source) => (source.kind === kind && 'name' in source ? [source.name] : []));
+function namesIn(sources: readonly KeySource[], kind: KeySource['kind']): string[] {
+  return sources.flatMap((source) =>
+    source.kind === kind && 'name' in source ? [source.name] : [],
+  );
 }
 
 /** Whether a limit can decide without the body of the request, and without the response. */

@@ -5,7 +5,7 @@ import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import type { Telemetry } from '../core/telemetry.ts';
-import type { SharingName } from '../core/types.ts';
+import type { Priority, SharingName } from '../core/types.ts';
 import type { Callers } from '../customers/callers.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
@@ -48,12 +48,14 @@ export interface CompiledLimits {
    *
    * @param usage the names of the limits whose remaining quota the route reports
    * @param requiresCustomer whether callers without the record of a customer get a 401
+   * @param priority the priority of the route, if it sets one
    * @throws SluiceError SLUICE_CONFIG_INVALID for an unknown name
    */
   set(
     limits: readonly RouteLimit[],
     usage?: readonly string[],
     requiresCustomer?: boolean,
+    priority?: Priority,
   ): LimitSet;
   /**
    * Returns the named limits for an application that gives keys and costs itself.
@@ -160,8 +162,8 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
 
   return {
     keys: new LimitKeys(limits),
-    set(used, usage = [], requiresCustomer = false) {
-      return new RouteLimits(choose(used), deps, usage.map(limitNamed), requiresCustomer);
+    set(used, usage = [], requiresCustomer = false, priority = undefined) {
+      return new RouteLimits(choose(used), deps, usage.map(limitNamed), requiresCustomer, priority);
     },
     forKeys(names) {
       const used = names.map((name) => ({ name, cost: undefined }));

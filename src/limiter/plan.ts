@@ -15,6 +15,7 @@ import { periodAt } from '../core/calendar.ts';
 import type { Clock } from '../core/clock.ts';
 import { withMoneyRate } from '../core/money.ts';
 import { isReplicated } from '../core/sharings.ts';
+import type { Priority } from '../core/types.ts';
 import { hashLong } from '../request/key-hash.ts';
 import { escapeValue } from '../request/key-text.ts';
 import { preflightPolicy } from './preflight.ts';
@@ -36,6 +37,8 @@ export interface Plan {
   readonly policyField: string;
   /** The name under which usage is counted for invoices. Only limits with a calendar have it. */
   readonly total: string | undefined;
+  /** The priority of the customer's requests, on routes that set none. */
+  readonly priority: Priority | undefined;
 }
 
 /** One rate of a plan. Each key has one counter for it. */
@@ -102,9 +105,18 @@ function planOf(
   [usagePeriod, ...ratePeriods]: readonly Period[],
 ): Plan {
   const total = usagePeriod && totalName(config, usagePeriod);
+  const { priority } = numbers;
   const block = numbers.deny === true ? 'blocked-key' : undefined;
   if (block !== undefined || numbers.unlimited === true) {
-    return { name, block, rates: undefined, preflightRates: undefined, policyField: '', total };
+    return {
+      name,
+      block,
+      rates: undefined,
+      preflightRates: undefined,
+      policyField: '',
+      total,
+      priority,
+    };
   }
 
   const policies = policiesOf(config, numbers, ratePeriods);
@@ -117,7 +129,7 @@ function planOf(
     plannedRate(config, preflightPolicy(policy), item, true),
   );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
-  return { name, block, rates, preflightRates, policyField, total };
+  return { name, block, rates, preflightRates, policyField, total, priority };
 }
 
 /** A budget has its own counters, so that a limit that has counted tokens starts at $0. */

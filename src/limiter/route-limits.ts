@@ -11,6 +11,7 @@
 import type { HeaderStyle } from '../config/config.ts';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import type { DecisionTrace } from '../core/telemetry.ts';
+import type { Priority } from '../core/types.ts';
 import type { Caller, CallerNeeds, Callers } from '../customers/callers.ts';
 import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
@@ -65,6 +66,8 @@ export class RouteLimits implements LimitSet {
   readonly names: readonly string[];
   readonly body: NeededBody | undefined;
   readonly mayWait: boolean = false;
+  /** The priority that the route sets. It takes precedence over the priorities of plans. */
+  readonly priority: Priority | undefined;
   readonly #limits: readonly Limit[];
   /** The limits that need neither the body nor the response. */
   readonly #headerLimits: readonly Limit[];
@@ -85,9 +88,11 @@ export class RouteLimits implements LimitSet {
     deps: RouteLimitsDeps,
     usageLimits: readonly Limit[] = [],
     requiresCustomer = false,
+    priority: Priority | undefined = undefined,
   ) {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
+    this.priority = priority;
     this.#limits = limits;
     this.#headerLimits = limits.filter(needsOnlyHeader);
     this.#earlyLimits = limits.filter(({ shadow, bodyKeys }) => !shadow && bodyKeys.length === 0);
@@ -117,7 +122,13 @@ export class RouteLimits implements LimitSet {
       .filter(({ name }) => !this.names.includes(name))
       .map((limit) => (skipsMissing ? { ...limit, requiresKey: false } : limit));
     const requiresCustomer = [this, other].some((set) => set.#callerNeeds.requiresCustomer);
-    return new RouteLimits([...this.#limits, ...added], this.#deps, [], requiresCustomer);
+    return new RouteLimits(
+      [...this.#limits, ...added],
+      this.#deps,
+      [],
+      requiresCustomer,
+      this.priority,
+    );
   }
 
   identify(request: LimitedRequest): Caller | Promise<Caller> {

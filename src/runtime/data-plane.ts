@@ -230,7 +230,7 @@ export class DataPlane {
 function routesOf({ routes = [] }: Partial<Config>, limits: CompiledLimits): readonly Route[] {
   return routes.map((route) => ({
     ...route,
-    limits: limits.set(route.limits, route.usage, route.requireCustomer),
+    limits: limits.set(route.limits, route.usage, route.requireCustomer, route.priority),
   }));
 }
 

@@ -219,7 +219,7 @@ describe('the published types', () => {
      * `sharing` follows from the options. The others need the response, or the record of a
      * customer.
      */
-    const gateway = ['sharing', 'cost', 'reserve', 'plan', 'plans'];
+    const gateway = ['sharing', 'cost', 'reserve', 'plan', 'plans', 'wait', 'follow', 'fair'];
     const expected = (settings: Settings, omitted: readonly string[] = []): string[] =>
       Object.keys(settings)
         .filter((name) => !omitted.includes(name))

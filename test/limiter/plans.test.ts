@@ -17,6 +17,7 @@ import type { FactParts } from './setup.ts';
 import { API_KEY, bench, facts, limit, OVERRIDE } from './setup.ts';
 
 const NUMBERS = {
+  priority: undefined,
   name: 'pro',
   unlimited: false,
   deny: false,

@@ -82,6 +82,7 @@ export function route(
     respond: undefined,
     usage: undefined,
     requireCustomer: false,
+    priority: undefined,
     replacePrefix: undefined,
     requestHeaders: undefined,
     responseHeaders: undefined,
