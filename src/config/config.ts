@@ -366,9 +366,10 @@ const NOT_CUSTOMERS: ReadonlySet<string | undefined> = new Set(['ip', 'customer'
  * What identifies a customer: by default, the key that all limits with plans have, apart from
  * addresses, teams and `global`.
  */
-export function customersOf(
-  file: Limits & Pick<FileShape, 'customers'>,
-): readonly KeySource[] | undefined {
+export function customersOf(file: {
+  readonly limits: ReadonlyMap<string, Pick<LimitShape | LimitConfig, 'key' | 'plans'>>;
+  readonly customers: FileShape['customers'];
+}): readonly KeySource[] | undefined {
   const keys = [...file.limits.values()]
     .filter(({ plans }) => plans.size > 0)
     .map(({ key }) => key);

@@ -16,14 +16,15 @@ import type { KeyCost } from '../limiter/demands.ts';
 import type { Evaluation } from '../limiter/evaluation.ts';
 import type { KeyLimits } from '../limiter/key-limits.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
-import { MAX_COST } from '../limiter/request-cost.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
+import type { GivenSender } from '../limiter/subject.ts';
 import { usageUnitOf } from '../limiter/usage-periods.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { KeyTexts } from './key-texts.ts';
+import { checkedCost, costOf } from './call-options.ts';
+import { decisionOf } from './decision.ts';
 import { KeyTextReader } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
-import type { Decision, Key, Limiter } from './types/index.d.ts';
+import type { Key, Limiter } from './types/index.d.ts';
 
 /** Memory for counters. The rest belongs to the application. */
 const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
@@ -32,8 +33,6 @@ const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
  * on a busy machine.
  */
 const START_MS = 5_000;
-/** The wait after a denial without a counter, such as the denial of a blocked key. */
-const DEFAULT_RETRY_MS = 60_000;
 
 /** The connections and counters that one or more limiters use. */
 interface Instance {
@@ -129,19 +128,19 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
    * Decides on a request. Waits for the start. An outage never rejects it.
    *
    * @param limits the names of the limits. Each array is prepared once, so callers should reuse it
-   * @param keys replace the keys in the request. For a limit without a key, `whenMissing` applies
+   * @param given replaces the keys and the plan in the request
    */
   async decide(
     request: LimitedRequest,
     limits: readonly string[],
-    keys?: KeyTexts,
+    given: GivenSender,
   ): Promise<RequestDecision> {
     let set = this.#sets.get(limits);
     if (set === undefined) {
       set = (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
       this.#sets.set(limits, set);
     }
-    return keys === undefined ? set.decide(request) : set.decideWithKeys(request, keys);
+    return set.decideWith(request, given);
   }
 
   /**
@@ -149,8 +148,8 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
    *
    * @throws TypeError for an invalid key or cost, or a concurrency limit
    */
-  take: Limiter['take'] = async (key, { cost = 1 } = {}) => {
-    const evaluation = await this.#evaluate(key, { units: checkedCost(cost), isEstimate: false });
+  take: Limiter['take'] = async (key, options = {}) => {
+    const evaluation = await this.#evaluate(key, { ...costOf(options), isEstimate: false });
     if (evaluation.isAllowed) evaluation.settle();
     if (evaluation.hasPermits) {
       throw new TypeError('take: a concurrency limit needs reserve and settle');
@@ -163,8 +162,8 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
    *
    * @throws TypeError for an invalid key or cost
    */
-  reserve: Limiter['reserve'] = async (key, { cost = 1 } = {}) => {
-    const evaluation = await this.#evaluate(key, { units: checkedCost(cost), isEstimate: true });
+  reserve: Limiter['reserve'] = async (key, options = {}) => {
+    const evaluation = await this.#evaluate(key, { ...costOf(options), isEstimate: true });
 
     let unsettled = evaluation.isAllowed ? evaluation : undefined;
     const settle = (units?: number): void => {
@@ -218,26 +217,4 @@ function checkSameRates({ config }: LibraryConfig, others: Iterable<LibraryConfi
       throw new TypeError(`${name}: another limiter has this name and other rates (${hint})`);
     }
   }
-}
-
-/** @throws TypeError unless the cost is a whole number in the supported range */
-function checkedCost(units = 0): number {
-  if (Number.isInteger(units) && units >= 0 && units <= MAX_COST) return units;
-  throw new TypeError(`cost: must be a whole number from 0 to ${MAX_COST}`);
-}
-
-function decisionOf(evaluation: Evaluation): Decision {
-  const { isAllowed, remaining, denied, shadowDenied } = evaluation;
-  return {
-    allowed: isAllowed,
-    retryAfterMs: retryTimeOf(evaluation),
-    remaining,
-    denied: [...denied, ...shadowDenied],
-  };
-}
-
-function retryTimeOf({ isAllowed, canRetry, retryAfterMs }: Evaluation): number {
-  if (isAllowed) return 0;
-  if (!canRetry) return Number.POSITIVE_INFINITY;
-  return retryAfterMs > 0 ? retryAfterMs : DEFAULT_RETRY_MS;
 }

@@ -6,6 +6,7 @@ import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
 import { isNode, LineCounter, parse, parseDocument, visit } from 'yaml';
 import type { Config } from '../config/config.ts';
+import { customersOf } from '../config/config.ts';
 import type { ConfigError } from '../config/config-errors.ts';
 import { withHint } from '../config/config-errors.ts';
 import type { Env } from '../config/env-references.ts';
@@ -32,6 +33,7 @@ export interface LibraryConfig {
 /** Settings with the names of a configuration file, before their validation. */
 interface WrittenSettings {
   readonly limits?: object;
+  readonly customers?: string;
   readonly redis?: object | undefined;
 }
 
@@ -56,6 +58,9 @@ const DEFAULT_REDIS_TIMEOUT = '500ms';
 
 /** Stands in for a client of Redis during validation. The client's address replaces it later. */
 const CLIENT_PLACEHOLDER = { url: 'redis://client' };
+
+/** Stands in for the setting `customers` during validation. */
+const CUSTOMERS_PLACEHOLDER = 'header:x-sluice-customer';
 
 /** The default logger turns warnings and errors into warnings of the process. */
 const PROCESS_WARNINGS: Logger = { debug() {}, info() {}, warn: emitWarning, error: emitWarning };
@@ -105,10 +110,21 @@ function readObject(options: LimiterOptions): LibraryConfig {
     headers,
     limits: withCommonSettings(ownSettings, common),
   };
-  const config = validate(settings, 'options');
+  const config = validateOptions(settings);
 
   if (access === undefined || config.redis?.url === undefined) return complete(config, logger);
   return complete({ ...config, redis: { ...config.redis, ...access } }, logger);
+}
+
+/**
+ * The gateway requires `customers` for a limit with plans, unless its key identifies a customer. An
+ * application names the plan itself, so a placeholder passes that check and is dropped afterwards.
+ */
+function validateOptions(settings: WrittenSettings): Config {
+  const config = validate({ ...settings, customers: CUSTOMERS_PLACEHOLDER }, 'options');
+  const hasOwnCustomers =
+    customersOf({ limits: config.limits, customers: undefined }) !== undefined;
+  return hasOwnCustomers ? validate(settings, 'options') : { ...config, customers: undefined };
 }
 
 function isShared({ redis, peers }: LimiterOptions): boolean {

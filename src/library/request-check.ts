@@ -10,11 +10,12 @@ import { normalizeDescribed } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
+import { checkedPlan } from './call-options.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
 import { NO_ADDRESS } from './peer-address.ts';
-import type { AdapterOptions } from './types/index.d.ts';
+import type { AdapterOptions, Denial } from './types/index.d.ts';
 
 /** What all adapters of one limiter share. */
 export interface CheckContext {
@@ -33,13 +34,6 @@ export interface AdaptedExchange extends Omit<DescribedRequest, 'peer'> {
   /** Resolves with the status of the response, or undefined if the client has left before it. */
   readonly ended: Promise<number | undefined>;
   setHeader(name: string, value: string): void;
-}
-
-/** The response to a request that must not reach its handler. */
-export interface Denial {
-  readonly status: number;
-  readonly headers: Record<string, string>;
-  readonly body: string;
 }
 
 /** A warning is logged if a key function returns no valid key for this many first requests. */
@@ -89,7 +83,7 @@ export class RequestCheck<R extends object> {
    * may reach its handler. Rejects if a function of the application throws.
    */
   async run(request: R, exchange: AdaptedExchange): Promise<Denial | undefined> {
-    const { response, headers, charges } = await this.#decide(request, exchange);
+    const { response, headers, denied, charges } = await this.#decide(request, exchange);
     void exchange.ended.then((status) => {
       if (status !== undefined) charges?.meter?.begin(status, []);
       charges?.settle(true);
@@ -100,7 +94,8 @@ export class RequestCheck<R extends object> {
 
     const { status, contentType, body, fields } = ownResponse(response, headers, exchange.fields);
     setHeaders(exchange, fields);
-    return { status, headers: { 'Content-Type': contentType }, body };
+    const retryAfterMs = retryTimeIn(headers);
+    return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }
 
   async #decide(request: R, exchange: AdaptedExchange): Promise<RequestDecision> {
@@ -116,6 +111,8 @@ export class RequestCheck<R extends object> {
     const keys = this.#options.key && this.#readKeys(await this.#options.key(request));
     if (keys instanceof TypeError) return invalidKey(keys.message);
 
+    const planName = this.#options.plan && checkedPlan(await this.#options.plan(request));
+
     const limits = this.#takeUncheckedLimits(request, keys);
     if (limits.length === 0) return UNLIMITED;
 
@@ -127,7 +124,7 @@ export class RequestCheck<R extends object> {
 
     // Limits would not apply to a request that they cannot read.
     if (this.#readsTarget && normalized.error) return { ...UNLIMITED, response: normalized.error };
-    return limiter.decide(normalized, limits, keys);
+    return limiter.decide(normalized, limits, { keys, planName });
   }
 
   /** Returns the client address from `clientIp`, or from a framework that knows the proxies. */
@@ -197,6 +194,12 @@ export class RequestCheck<R extends object> {
 
 function invalidKey(detail: string): RequestDecision {
   return { ...UNLIMITED, response: badRequest('bad_key', detail) };
+}
+
+/** Returns the milliseconds of `Retry-After`, or Infinity if a denial suggests no retry. */
+function retryTimeIn(fields: readonly string[]): number {
+  const index = fields.indexOf('Retry-After');
+  return index === -1 ? Number.POSITIVE_INFINITY : Number(fields[index + 1]) * 1_000;
 }
 
 /** @param fields names and values, alternating */

@@ -91,6 +91,8 @@ export interface KeyCost {
   readonly units: number;
   /** Whether the application corrects the units later. */
   readonly isEstimate: boolean;
+  /** The name of the plan whose numbers apply. */
+  readonly planName?: string | undefined;
 }
 
 /**
@@ -121,7 +123,7 @@ export function demandsOfKeys(
 }
 
 function demandOfKey(limit: Limit, key: string, cost: KeyCost): Demand | Refusal | undefined {
-  const plan = limit.plans.ofKey(key);
+  const plan = limit.plans.ofKey(key, cost.planName);
   if (plan.block !== undefined) return { kind: plan.block, limit, key };
   if (plan.rates === undefined && plan.total === undefined) return undefined;
 

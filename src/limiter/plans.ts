@@ -76,22 +76,24 @@ export class Plans {
     this.#all = [this.own, ...this.#named.values(), ...overrides.map(({ value }) => value)];
   }
 
-  /** Returns the plan for a request with this key. */
-  ofRequest(key: string, request: LimitedRequest, caller: Caller): Plan {
+  /** Returns the plan for a request with this key. An application can give the plan's name. */
+  ofRequest(key: string, request: LimitedRequest, caller: Caller, givenName?: string): Plan {
     const { customer } = caller;
     let plan = this.#recordOf(key) ?? this.#overrides(key, request.clientIp);
     if (plan === undefined && this.#named.size > 0) {
-      plan = this.#planNamed(customer?.plan ?? this.#nameIn(request, caller));
+      plan = this.#planNamed(customer?.plan ?? givenName ?? this.#nameIn(request, caller));
     }
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 
   /** Returns the plan if only the key is known, as for an application or an operator. */
-  ofKey(key: string): Plan {
+  ofKey(key: string, givenName?: string): Plan {
     const { records } = this.#deps;
     const customer = records && customerWith(key, this.#config, records);
     let plan = this.#recordOf(key) ?? this.#overrides(key);
-    if (plan === undefined && this.#named.size > 0) plan = this.#planNamed(customer?.plan);
+    if (plan === undefined && this.#named.size > 0) {
+      plan = this.#planNamed(customer?.plan ?? givenName);
+    }
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 

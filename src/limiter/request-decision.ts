@@ -6,6 +6,7 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
+import type { GivenSender } from './subject.ts';
 import type { Waiter } from './waiting/waiter.ts';
 
 /** What an entry point tells the limits about a request that it can keep waiting. */
@@ -47,12 +48,12 @@ export interface LimitSet {
    */
   decideOnHeader(request: LimitedRequest): RequestDecision | Promise<RequestDecision>;
   /**
-   * Decides on a request with keys from an application, by the name of each limit. They replace
-   * the configured keys. For a limit without a key, `whenMissing` applies.
+   * Decides on a request with the keys or the plan that an application gives. For a limit without
+   * a key, `whenMissing` applies.
    */
-  decideWithKeys(
+  decideWith(
     request: LimitedRequest,
-    keys: ReadonlyMap<string, string>,
+    given: GivenSender,
     waiting?: Waiting,
   ): Promise<RequestDecision>;
   /**

@@ -44,7 +44,7 @@ import {
   neededBodyOf,
   routeContextOf,
 } from './route-needs.ts';
-import type { Subject } from './subject.ts';
+import type { GivenSender, Subject } from './subject.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */
@@ -170,13 +170,10 @@ export class RouteLimits implements LimitSet {
     return caller.then((found) => this.#decide(this.#headerLimits, { request, caller: found }));
   }
 
-  async decideWithKeys(
-    request: LimitedRequest,
-    keys: ReadonlyMap<string, string>,
-  ): Promise<RequestDecision> {
+  async decideWith(request: LimitedRequest, given: GivenSender): Promise<RequestDecision> {
     const identified = this.identify(request);
     const caller = identified instanceof Promise ? await identified : identified;
-    return this.#decide(this.#limits, { request, caller, keys });
+    return this.#decide(this.#limits, { request, caller, ...given });
   }
 
   #decide(limits: readonly Limit[], subject: Subject, trace?: DecisionTrace): Decided {

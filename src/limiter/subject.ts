@@ -5,12 +5,18 @@ import type { LimitedRequest } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
 import type { Plan } from './plan.ts';
 
+/** What an application that uses the library knows about the sender of a request. */
+export interface GivenSender {
+  /** The keys by the name of the limit. They replace all configured keys. */
+  readonly keys?: ReadonlyMap<string, string> | undefined;
+  /** The name of the sender's plan. It replaces the configured source of the name. */
+  readonly planName?: string | undefined;
+}
+
 /** A request together with what is known about its sender. */
-export interface Subject {
+export interface Subject extends GivenSender {
   readonly request: LimitedRequest;
   readonly caller: Caller;
-  /** Keys from an application, by the name of the limit. They replace all configured keys. */
-  readonly keys?: ReadonlyMap<string, string>;
 }
 
 /** The text of a key, and the numbers that apply to the key. */
@@ -26,11 +32,12 @@ export interface KeyAndPlan {
  */
 export function findPlan(
   limit: Limit,
-  { request, caller, keys }: Subject,
+  { request, caller, keys, planName }: Subject,
   isPreflight: boolean,
 ): KeyAndPlan | undefined {
   const key = keys === undefined ? limit.key.read(request, caller) : keys.get(limit.name);
-  if (key !== undefined) return { key, plan: limit.plans.ofRequest(key, request, caller) };
+  if (key !== undefined)
+    return { key, plan: limit.plans.ofRequest(key, request, caller, planName) };
 
   if (limit.needsToken && caller.isUnverified) {
     return { key: addressKey(limit, request), plan: planForUnverifiedToken(limit) };

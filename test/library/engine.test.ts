@@ -133,6 +133,7 @@ describe('take', () => {
       allowed: false,
       retryAfterMs: Number.POSITIVE_INFINITY,
       remaining: 5,
+      resetMs: 0,
       denied: ['small'],
     };
     assert.deepEqual(await take(key, { cost: 6 }), decision);

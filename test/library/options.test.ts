@@ -219,7 +219,7 @@ describe('the published types', () => {
      * `sharing` follows from the options. The others need the response, or the record of a
      * customer.
      */
-    const gateway = ['sharing', 'cost', 'reserve', 'plan', 'plans', 'wait', 'follow', 'fair'];
+    const gateway = ['sharing', 'cost', 'reserve', 'plan', 'wait', 'follow', 'fair'];
     const expected = (settings: Settings, omitted: readonly string[] = []): string[] =>
       Object.keys(settings)
         .filter((name) => !omitted.includes(name))
@@ -231,7 +231,6 @@ describe('the published types', () => {
       expected(settingsOf(file['peers']), ['transport', 'interval', 'fanout', 'leaders']),
     );
   });
-
   it('have their words', () => {
     const limit = settingsOf(file['limits']);
     for (const name of ['algorithm', 'lease', 'onFailure', 'mode', 'whenMissing']) {

@@ -53,7 +53,7 @@ export function limitSet(
     mayWait: false,
     decide,
     decideOnHeader: decide,
-    decideWithKeys: async (request) => decide(request),
+    decideWith: async (request) => decide(request),
     and: (other) => other,
     explain: () => [],
     identify: () => ANONYMOUS,

@@ -6,7 +6,7 @@ import { asError, nodeExchange } from './node-exchange.ts';
 
 /**
  * Returns the method `express` of a limiter. Its middleware answers a denied request itself, and
- * passes what `key` or `clientIp` throw to the error handlers of the application.
+ * passes what the functions in its options throw to the error handlers of the application.
  */
 export function expressAdapter(context: CheckContext): Adapters['express'] {
   const { config, logger } = context.settings;
@@ -33,8 +33,13 @@ export function expressAdapter(context: CheckContext): Adapters['express'] {
       check
         .run(request, nodeExchange(request, response))
         .then((denial) => {
-          if (denial === undefined) next();
-          else response.writeHead(denial.status, denial.headers).end(denial.body);
+          if (denial === undefined) return next();
+          if (options?.onDenied === undefined) {
+            return response.writeHead(denial.status, denial.headers).end(denial.body);
+          }
+
+          response.statusCode = denial.status;
+          return options.onDenied(request, response, denial);
         })
         .catch((error: unknown) => next(asError(error)));
     };

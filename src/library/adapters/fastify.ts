@@ -6,7 +6,7 @@ import { asError, nodeExchange } from './node-exchange.ts';
 
 /**
  * Returns the method `fastify` of a limiter. Its hook answers a denied request itself, and passes
- * what `key` or `clientIp` throw to the error handler of the application.
+ * what the functions in its options throw to the error handler of the application.
  */
 export function fastifyAdapter(context: CheckContext): Adapters['fastify'] {
   return (options) => {
@@ -17,9 +17,12 @@ export function fastifyAdapter(context: CheckContext): Adapters['fastify'] {
     return (request, reply, done) => {
       check
         .run(request, nodeExchange(request.raw, reply.raw))
-        .then((denial) => {
-          if (denial === undefined) done();
-          else reply.code(denial.status).headers(denial.headers).send(denial.body);
+        .then(async (denial) => {
+          if (denial === undefined) return done();
+
+          reply.code(denial.status);
+          if (options?.onDenied === undefined) reply.headers(denial.headers).send(denial.body);
+          else await options.onDenied(request, reply, denial);
         })
         .catch((error: unknown) => done(asError(error)));
     };

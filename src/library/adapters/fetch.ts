@@ -1,8 +1,8 @@
 /** Limits the requests of a handler of the Fetch API, such as a route of Next.js. */
 import { NO_ADDRESS } from '../peer-address.ts';
-import type { CheckContext, Denial } from '../request-check.ts';
+import type { CheckContext } from '../request-check.ts';
 import { RequestCheck } from '../request-check.ts';
-import type { Adapters } from '../types/index.d.ts';
+import type { Adapters, Denial } from '../types/index.d.ts';
 
 /** The statuses that the constructor of `Response` accepts. */
 const MIN_STATUS = 200;
@@ -23,6 +23,10 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
     }
     const check = new RequestCheck(context, options);
 
+    async function respondTo(request: Parameters<typeof handler>[0], denial: Denial) {
+      return (await options.onDenied?.(request, denial)) ?? responseOf(denial);
+    }
+
     return async (request, ...rest) => {
       const ended = Promise.withResolvers<number>();
       const limitHeaders = new Map<string, string>();
@@ -38,7 +42,9 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
       });
 
       try {
-        const response = denial ? responseOf(denial) : await handler(request, ...rest);
+        const response = denial
+          ? await respondTo(request, denial)
+          : await handler(request, ...rest);
         if (!response) {
           ended.resolve(STATUS_WITHOUT_RESPONSE);
           return response;
@@ -54,7 +60,8 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
   };
 }
 
-function responseOf({ status, headers, body }: Denial): Response {
+/** Creates the default response to a denied request. */
+export function responseOf({ status, headers, body }: Denial): Response {
   return new Response(body, { status, headers });
 }
 

@@ -3,6 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { CheckContext } from '../request-check.ts';
 import { RequestCheck } from '../request-check.ts';
 import type { Adapters } from '../types/index.d.ts';
+import { responseOf } from './fetch.ts';
 import { nodeExchange } from './node-exchange.ts';
 
 /** What `@hono/node-server` puts into the `env` of a context. */
@@ -27,7 +28,7 @@ export function honoAdapter(context: CheckContext): Adapters['hono'] {
 
       const denial = await check.run(honoContext, nodeExchange(env.incoming, env.outgoing));
       if (denial !== undefined) {
-        return new Response(denial.body, { status: denial.status, headers: denial.headers });
+        return (await options?.onDenied?.(honoContext, denial)) ?? responseOf(denial);
       }
 
       await next();

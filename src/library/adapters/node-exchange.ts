@@ -38,5 +38,5 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
  */
 export function asError(thrown: unknown): Error {
   if (typeof thrown === 'object' && thrown !== null) return thrown as Error;
-  return new Error(`key or clientIp threw ${String(thrown)}`);
+  return new Error(`key, clientIp, plan or onDenied threw ${String(thrown)}`);
 }

@@ -83,6 +83,11 @@ export interface LimitOptions {
    * pattern applies.
    */
   readonly overrides?: readonly (LimitNumbers & { readonly key: string })[];
+  /**
+   * Other numbers by the name of a plan: `{ pro: { rate: '1000/1m' } }`. The option `plan` of an
+   * adapter or a call chooses among them.
+   */
+  readonly plans?: { readonly [name: string]: LimitNumbers };
   /** Adapters: the response to denied requests. Default: problem details, or a page for browsers */
   readonly response?: {
     readonly body?: string;
@@ -199,6 +204,11 @@ export interface Decision {
   readonly retryAfterMs: number;
   /** Units left, of the rate with the fewest. Infinity: nothing was counted. */
   readonly remaining: number;
+  /**
+   * Milliseconds until the rate of `remaining` has all its units again, if nothing else is charged.
+   * It is 0 if nothing was counted, and for `concurrency`.
+   */
+  readonly resetMs: number;
   /** Names of the limits that deny, and of those in shadow mode that would. */
   readonly denied: readonly string[];
 }
@@ -215,6 +225,26 @@ export interface Reservation extends Decision {
 export interface CallOptions {
   /** Units to charge. Default: 1 */
   readonly cost?: number;
+  /** One of the `plans` of the limits. Without it, or if it is unknown, their own numbers apply. */
+  readonly plan?: PlanName;
+}
+
+export type PlanName = string | null | undefined;
+
+/** Why a request does not reach its handler, with the response that it gets by default. */
+export interface Denial {
+  /**
+   * 429 if a limit is reached, 403 for a blocked key, 400 for an invalid key, and 503 for
+   * `onFailure: 'deny'`.
+   */
+  readonly status: number;
+  /** Names of the limits that deny. */
+  readonly denied: readonly string[];
+  /** The time of `Retry-After` in milliseconds. Infinity: a retry does not help. */
+  readonly retryAfterMs: number;
+  /** The headers that describe `body`. Any response gets `RateLimit` and `Retry-After`. */
+  readonly headers: Record<string, string>;
+  readonly body: string;
 }
 
 /**
@@ -227,10 +257,34 @@ export interface AdapterOptions<R> {
    * `whenMissing` applies.
    */
   key?(request: R): Key | null | undefined | Promise<Key | null | undefined>;
+  /**
+   * Chooses one of the `plans` of the limits: `(request) => request.user?.plan`. Without a result,
+   * or if the plan is unknown, their own numbers apply.
+   */
+  plan?(request: R): PlanName | Promise<PlanName>;
   /** Replaces the client address. Of a list such as `X-Forwarded-For`, the last one counts. */
   clientIp?(request: R): string | null | undefined;
   /** With several limits: those that apply. Default: all; required with a configuration file */
   readonly limits?: readonly string[];
+}
+
+/** The options for Express and Fastify, whose handlers write to a response `W`. */
+export interface ReplyingOptions<R, W> extends AdapterOptions<R> {
+  /**
+   * Answers a denied request instead of the adapter. It must send a response or throw. The status
+   * and the rate limit headers are already set.
+   */
+  onDenied?(request: R, response: W, denial: Denial): unknown;
+}
+
+/** The options for Hono and `fetch`, whose handlers return a response. */
+export interface ReturningOptions<R> extends AdapterOptions<R> {
+  /**
+   * Returns the response to a denied request, to which the rate limit headers are added. Without a
+   * result, the default response is sent.
+   */
+  // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
+  onDenied?(request: R, denial: Denial): Response | void | Promise<Response | void>;
 }
 
 declare global {
@@ -259,7 +313,7 @@ export interface FastifyReplyLike {
   readonly raw: ServerResponse;
   code(status: number): this;
   headers(values: Record<string, string>): this;
-  send(body: string): unknown;
+  send(body?: unknown): unknown;
 }
 
 /** The part of Hono's context that the adapter uses. */
@@ -272,18 +326,18 @@ export interface HonoContextLike {
 export interface Adapters {
   /** Middleware: `app.use(limiter.express())` */
   express(
-    options?: AdapterOptions<ExpressRequest>,
+    options?: ReplyingOptions<ExpressRequest, ServerResponse>,
   ): (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void;
   /** A hook: `app.addHook('onRequest', limiter.fastify())` */
   fastify(
-    options?: AdapterOptions<FastifyRequestLike>,
+    options?: ReplyingOptions<FastifyRequestLike, FastifyReplyLike>,
   ): (request: FastifyRequestLike, reply: FastifyReplyLike, done: (error?: Error) => void) => void;
   /**
    * Middleware for `@hono/node-server`: `app.use(limiter.hono())`. Elsewhere:
    * `limiter.fetch(app.fetch, …)`
    */
   hono(
-    options?: AdapterOptions<HonoContextLike>,
+    options?: ReturningOptions<HonoContextLike>,
   ): (context: HonoContextLike, next: () => Promise<void>) => Promise<Response | undefined>;
   /**
    * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a
@@ -293,7 +347,7 @@ export interface Adapters {
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
   fetch<R extends Request, A extends unknown[], T extends Response | null | undefined | void>(
     handler: (request: R, ...rest: A) => T | Promise<T>,
-    options: AdapterOptions<R>,
+    options: ReturningOptions<R>,
   ): (request: R, ...rest: A) => Promise<T | Response>;
 }
 

@@ -1,0 +1,103 @@
+/** Serves the same application with each framework. Its handler responds with `hello`. */
+import { once } from 'node:events';
+import type { RequestListener, ServerResponse } from 'node:http';
+import { createServer } from 'node:http';
+import { createRequire } from 'node:module';
+import type { AddressInfo } from 'node:net';
+import { getRequestListener } from '@hono/node-server';
+import fastify from 'fastify';
+import { Hono } from 'hono';
+import type { AdapterOptions, Denial, Limiter } from '../../src/library/types/index.d.ts';
+
+interface Options extends AdapterOptions<unknown> {
+  /** Returns the body with which `onDenied` responds. */
+  readonly textOf?: (denial: Denial) => string;
+}
+
+interface Application extends AsyncDisposable {
+  readonly url: string;
+  /** The number of requests that have reached the handler. */
+  readonly handled: number;
+  /** The number of requests whose response has ended, or whose client has left. */
+  readonly ended: number;
+}
+
+type Build = (
+  limiter: Limiter,
+  options: Options,
+  hello: () => string,
+) => RequestListener | Promise<RequestListener>;
+
+/** Express has no types. */
+const express = createRequire(import.meta.url)('express');
+
+const withExpress: Build = (limiter, { textOf, ...options }, hello) => {
+  const middleware = limiter.express({
+    ...options,
+    ...(textOf && { onDenied: (_, response, denial) => response.end(textOf(denial)) }),
+  });
+  const handler = (_: unknown, response: ServerResponse) => response.end(hello());
+  return express().set('env', 'test').use(middleware, handler);
+};
+
+const withFastify: Build = async (limiter, { textOf, ...options }, hello) => {
+  const hook = limiter.fastify({
+    ...options,
+    ...(textOf && { onDenied: (_, reply, denial) => reply.send(textOf(denial)) }),
+  });
+  const app = fastify()
+    .addHook('onRequest', hook)
+    .get('/', async () => hello());
+  app.setErrorHandler((_error, _request, reply) => reply.code(500).send());
+  await app.ready();
+  return app.routing;
+};
+
+const withHono: Build = (limiter, options, hello) => {
+  const app = new Hono()
+    .use(limiter.hono(returning(options)))
+    .get('/', (context) => context.text(hello()))
+    .onError((_, context) => context.text('', 500));
+  return getRequestListener(app.fetch);
+};
+
+const withFetch: Build = (limiter, options, hello) => {
+  const clientIp = () => '192.0.2.1';
+  const handler = limiter.fetch(() => new Response(hello()), { clientIp, ...returning(options) });
+  return getRequestListener((request) => handler(request));
+};
+
+function returning({ textOf, ...options }: Options) {
+  const onDenied = (_: unknown, denial: Denial) =>
+    textOf && new Response(textOf(denial), { status: denial.status });
+  return { ...options, onDenied };
+}
+
+function serving(build: Build) {
+  return async (limiter: Limiter, options: Options = {}): Promise<Application> => {
+    const counts = { handled: 0, ended: 0 };
+    const listener = await build(limiter, options, () => {
+      counts.handled += 1;
+      return 'hello';
+    });
+
+    const server = createServer(listener).listen(0, '127.0.0.1');
+    server.on('request', (_, response) => response.on('close', () => counts.ended++));
+    await once(server, 'listening');
+
+    return Object.assign(counts, {
+      url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
+      async [Symbol.asyncDispose]() {
+        server.close().closeAllConnections();
+        await limiter.close();
+      },
+    });
+  };
+}
+
+export const FRAMEWORKS = {
+  Express: serving(withExpress),
+  Fastify: serving(withFastify),
+  Hono: serving(withHono),
+  fetch: serving(withFetch),
+};
