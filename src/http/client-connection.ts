@@ -162,6 +162,10 @@ export interface CarrierUser {
   readonly buffered: number;
   /** The request is a gRPC call, whose messages may be far apart. */
   readonly mayPause: boolean;
+  /** The request is in the queue of a limit, so its client is not expected to send anything. */
+  readonly isWaiting: boolean;
+  /** The milliseconds of its past waits in queues, which time limits do not count. */
+  readonly waitedMs: number;
 }
 
 /** The gateway, as seen by its connections. */

@@ -194,6 +194,8 @@ const CONNECTION_BYTES = 6_000;
  * limit, memory is freed until this fraction of the limit is available again.
  */
 const CHECK_FRACTION = 1 / 8;
+/** Data that is not needed yet is only read while less than this fraction of the limit is used. */
+const PLENTIFUL_FRACTION = 1 / 4;
 
 /**
  * Limits the total memory of all client connections. Over the limit, it closes connections of the
@@ -206,12 +208,19 @@ export class ConnectionMemory {
   readonly #maxBytes: number;
   readonly #connections: Iterable<Connection>;
   readonly #telemetry: Telemetry;
+  /** The total at the last check. */
+  #checkedBytes = 0;
   #uncheckedBytes = 0;
 
   constructor(maxBytes: number, connections: Iterable<Connection>, telemetry: Telemetry) {
     this.#maxBytes = maxBytes;
     this.#connections = connections;
     this.#telemetry = telemetry;
+  }
+
+  /** Whether so little memory is used that data may be read before it is needed. */
+  get isPlentiful(): boolean {
+    return this.#checkedBytes + this.#uncheckedBytes < this.#maxBytes * PLENTIFUL_FRACTION;
   }
 
   /** Accounts for received bytes that may be buffered now. */
@@ -225,6 +234,7 @@ export class ConnectionMemory {
     this.#uncheckedBytes = 0;
     let total = 0;
     for (const connection of this.#connections) total += CONNECTION_BYTES + connection.buffered;
+    this.#checkedBytes = total;
     if (total > this.#maxBytes) this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION));
   }
 

@@ -11,11 +11,12 @@
  *      │                  │           │
  *   4 decide ◀────────────┘           │
  *      │  └───────────────────────────┤ denied, or a route without an upstream
+ *   5 wait, if a limit has `wait` ────┤ still denied after that time
  *      │ allowed                      ▼
- *   5 forward ──────────────────▶ 6 respond
+ *   6 forward ──────────────────▶ 7 respond
  *      │          failed before       │
  *      ▼          the response        │
- *   7 finish ◀────────────────────────┘
+ *   8 finish ◀────────────────────────┘
  * ```
  *
  * A phase calls the next one directly unless it has to wait, so a decision in memory needs no
@@ -27,12 +28,14 @@
  * The model for the phases is Pingora's "Life of a request".
  */
 import { Buffer } from 'node:buffer';
+import { isDeepStrictEqual } from 'node:util';
 import { STATUS_CODES } from '../core/http.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection, RequestCarrier } from '../http/client-connection.ts';
+import type { ConnectionMemory } from '../http/connection-limits.ts';
 import { grpcResponse, grpcTrailers, isGrpc } from '../http/grpc.ts';
 import type { HttpError } from '../http/http-errors.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
@@ -52,6 +55,7 @@ import type { ForwardingContext } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
 import { changedFields } from './forwarding/header-changes.ts';
 import { RequestBody } from './forwarding/request-body.ts';
+import { QueueWait, WAIT_BYTES } from './queue-wait.ts';
 import type { Route } from './router.ts';
 import type { Snapshot } from './snapshot.ts';
 import { HTTPS_PORT } from './snapshot.ts';
@@ -74,6 +78,7 @@ export interface ExchangeContext extends ForwardingContext {
   readonly snapshot: Snapshot;
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
+  readonly memory: ConnectionMemory;
 }
 
 /** One request and its response. Its methods follow in the order of the phases. */
@@ -82,8 +87,8 @@ export class Exchange implements CarrierUser {
   previous: Exchange | undefined = undefined;
   next: Exchange | undefined = undefined;
   readonly #context: ExchangeContext;
-  /** The routes and upstreams at the start of the request. A reload does not change them. */
-  readonly #snapshot: Snapshot;
+  /** The routes and upstreams at the start of the request. Only a wait follows a reload. */
+  #snapshot: Snapshot;
   readonly #active: ActiveList;
   readonly #carrier: RequestCarrier;
   /** The request as the client has sent it. */
@@ -101,14 +106,17 @@ export class Exchange implements CarrierUser {
   /** The request body, if it is received before the decision. */
   body: RequestBody | undefined = undefined;
   #awaitedBody: AwaitedBody | undefined = undefined;
+  #wait: QueueWait | undefined = undefined;
   #decision: RequestDecision | undefined = undefined;
   #forwarding: Forwarding | undefined = undefined;
   #error: HttpError | undefined = undefined;
   /** The status for logs and metrics. It is 0 until it is known. */
   #status = 0;
-  /** How long the decision took, without the wait for the body. */
+  /** How long the decision took, without the waits for the body and in queues. */
   #decisionMs = 0;
   #bodyWaitMs = 0;
+  /** The milliseconds that the request has spent in queues. It is set when a wait ends. */
+  waitedMs = 0;
   /** The size of the body of a response that Sluice has generated itself. */
   #responseBytes = 0;
   /**
@@ -153,6 +161,7 @@ export class Exchange implements CarrierUser {
     const forwarding = this.#forwarding;
     let bytes = EXCHANGE_BYTES + this.received.target.length + this.response.bufferBytes;
     bytes += (forwarding ?? this.body)?.buffered ?? 0;
+    if (this.isWaiting) bytes += WAIT_BYTES;
     // The read buffer of the upstream connection, as far as the response has filled it.
     if (forwarding?.endedAt === 0 && !forwarding.isUpgraded)
       bytes += Math.min(forwarding.bytesOut, READ_BYTES);
@@ -164,6 +173,11 @@ export class Exchange implements CarrierUser {
   get mayPause(): boolean {
     const upstream = this.#route && this.#snapshot.upstreamOf(this.#route);
     return upstream?.options.http2 === true && isGrpc(this.received.head.raw);
+  }
+
+  /** Whether the request is in the queue of a limit. */
+  get isWaiting(): boolean {
+    return this.#wait?.queuedAt !== undefined;
   }
 
   /** Whether the request has ended for its client. Its charges may not be settled yet. */
@@ -233,7 +247,8 @@ export class Exchange implements CarrierUser {
 
   /** Finds out who sends the request. It waits only while a token is being verified. */
   #identifyCaller(route: Route): void {
-    const needed = this.received.complete ? undefined : route.limits.body;
+    const hasNoBody = this.received.complete && this.body === undefined;
+    const needed = hasNoBody ? undefined : route.limits.body;
     const caller = route.limits.identify(this.request);
     if (caller instanceof Promise)
       void caller.then((found) => this.#identified(route, needed, found));
@@ -260,10 +275,15 @@ export class Exchange implements CarrierUser {
     } else if (this.#announcesMoreThan(MAX_READ_BYTES)) {
       this.bodyRead(route, HTTP_ERRORS.bodyTooLarge);
     } else {
-      this.body = new RequestBody(this, this.#context.server.maxBodyBytes, route);
       this.#awaitedBody = new AwaitedBody(this, this.#context, route, needed, format);
-      this.#awaitedBody.start(this.body);
+      this.#awaitedBody.start(this.heldBody(route));
     }
+  }
+
+  /** Returns the body, which is held in memory from now on until the request is forwarded. */
+  heldBody(route: Route): RequestBody {
+    this.body ??= new RequestBody(this, this.#context.server.maxBodyBytes, route);
+    return this.body;
   }
 
   /**
@@ -274,7 +294,7 @@ export class Exchange implements CarrierUser {
     this.#stopAwaitingBody();
     if (this.#isOver || this.response.started) return;
 
-    this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt;
+    this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt - this.waitedMs;
     // A request that ends before its decision reports the wait instead.
     this.#decisionMs = this.#bodyWaitMs;
     if (error !== undefined && route.limits.body?.isRequired === true) this.respondWithError(error);
@@ -296,6 +316,11 @@ export class Exchange implements CarrierUser {
 
   /** Checks and charges the limits of the route. It waits only if a store has to be asked. */
   #decide(route: Route): void {
+    if (route.limits.mayWait) {
+      this.#decideOrWait(route);
+      return;
+    }
+
     const decision = route.limits.decide(this.request, this.trace, this.caller);
     if (!(decision instanceof Promise)) {
       this.#decided(route, decision);
@@ -303,11 +328,13 @@ export class Exchange implements CarrierUser {
     }
     decision.then(
       (decided) => this.#decided(route, decided),
-      (error: unknown) => {
-        this.#context.errors.report('limiter', error, { route: route.name });
-        if (!this.#isOver) this.respondWithError(HTTP_ERRORS.internal);
-      },
+      (error: unknown) => this.#limiterFailed(route, error),
     );
+  }
+
+  #limiterFailed(route: Route, error: unknown): void {
+    this.#context.errors.report('limiter', error, { route: route.name });
+    if (!this.#isOver) this.respondWithError(HTTP_ERRORS.internal);
   }
 
   /** Records the decision, and acts on it. */
@@ -320,7 +347,7 @@ export class Exchange implements CarrierUser {
 
     this.#decision = decision;
     const now = this.#context.clock.monotonic();
-    this.#decisionMs = now - this.#startedAt - this.#bodyWaitMs;
+    this.#decisionMs = now - this.#startedAt - this.#bodyWaitMs - this.waitedMs;
     this.trace?.decisionEnded(now, route.limits.names, this.#outcome());
 
     const denial = decision.response;
@@ -328,7 +355,98 @@ export class Exchange implements CarrierUser {
     else this.#respond(denial.status, denial);
   }
 
-  // Phase 5: forward
+  // Phase 5: wait
+
+  /** Decides on a request whose limits may keep it in a queue instead of denying it. */
+  #decideOrWait(route: Route): void {
+    if (this.#isOver || this.response.started) return;
+    // A queue must not mix the numbers of two configurations.
+    if (this.#snapshot !== this.#context.snapshot) {
+      this.#startAgain();
+      return;
+    }
+
+    const wait = new QueueWait(this, this.#context, route);
+    this.#wait = wait;
+    const decision = route.limits.decide(this.request, this.trace, this.caller, wait);
+    if (!(decision instanceof Promise)) {
+      this.#waited(wait, decision);
+      return;
+    }
+    decision.then(
+      (decided) => this.#waited(wait, decided),
+      (error: unknown) => this.#limiterFailed(route, error),
+    );
+  }
+
+  /** Acts on the final decision, unless the wait has been aborted. */
+  #waited(wait: QueueWait, decision: RequestDecision): void {
+    if (wait !== this.#wait) {
+      decision.charges?.settle();
+      return;
+    }
+
+    this.#forgetWait(wait);
+    wait.end();
+    this.#decided(wait.route, decision);
+  }
+
+  /**
+   * Moves a waiting request to its route in the active configuration, and returns that route.
+   *
+   * Returns undefined if the request has no route now, or if the new limits need to know other
+   * things about its sender or its body. The request then leaves its queue and starts again.
+   */
+  followReload(previous: Route): Route | undefined {
+    const { snapshot } = this.#context;
+    if (snapshot === this.#snapshot) return previous;
+
+    const route = snapshot.router.find(this.request);
+    if (route === undefined || !this.#isPreparedFor(route, previous)) {
+      const wait = this.#wait;
+      // The queue does not expect requests to leave and to enter while it applies a reload.
+      queueMicrotask(() => {
+        if (wait === this.#wait) this.#startAgain();
+      });
+      return undefined;
+    }
+
+    this.#snapshot = snapshot;
+    this.#route = route;
+    if (route.limits.body !== undefined) this.#describeForwarding(route);
+    return route;
+  }
+
+  /** Whether "identify" and "receive body" have the same results for both routes. */
+  #isPreparedFor({ limits }: Route, previous: Route): boolean {
+    const hasBodyFields =
+      limits.body === undefined || isDeepStrictEqual(limits.body, previous.limits.body);
+    return hasBodyFields && isDeepStrictEqual(limits.identify(this.request), this.caller);
+  }
+
+  /** Returns to the first phase, with the active configuration. */
+  #startAgain(): void {
+    this.#abortWait();
+    this.#snapshot = this.#context.snapshot;
+    this.request.body = undefined;
+    this.start();
+  }
+
+  /** Takes the request out of its queue, if it is in one. */
+  #abortWait(): void {
+    const wait = this.#wait;
+    if (wait === undefined) return;
+
+    this.#forgetWait(wait);
+    wait.abort();
+  }
+
+  #forgetWait({ queuedAt }: QueueWait): void {
+    this.#wait = undefined;
+    if (queuedAt !== undefined) this.waitedMs += this.#context.clock.monotonic() - queuedAt;
+  }
+
+  // Phase 6: forward
 
   /** Sends an allowed request to the upstream, unless Sluice is its final recipient. */
   #forward(route: Route, decision: RequestDecision, now: number): void {
@@ -366,7 +484,7 @@ export class Exchange implements CarrierUser {
     this.#finish();
   }
 
-  // Phase 6: respond
+  // Phase 7: respond
 
   /** Sends an error response. */
   respondWithError(error: HttpError): void {
@@ -416,6 +534,7 @@ export class Exchange implements CarrierUser {
     content: HttpError | ProblemResponse | undefined,
     fields: string[] = [],
   ): void {
+    this.#abortWait();
     const res = this.response;
     if (res.started || res.destroyed) return;
 
@@ -444,7 +563,7 @@ export class Exchange implements CarrierUser {
     this.#finishWhenFlushed();
   }
 
-  // Phase 7: finish
+  // Phase 8: finish
 
   /** A response ends when the operating system has accepted all of its bytes. */
   #finishWhenFlushed(): void {
@@ -472,6 +591,7 @@ export class Exchange implements CarrierUser {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#stopAwaitingBody();
+    this.#abortWait();
     this.#carrier.endExchange(this);
 
     const now = at || this.#context.clock.monotonic();
@@ -534,6 +654,7 @@ export class Exchange implements CarrierUser {
       upstream: forwarding === undefined ? undefined : this.#route?.upstream,
       durationMs: now - this.#startedAt,
       decisionMs: this.#decisionMs,
+      waitedMs: this.waitedMs > 0 ? this.waitedMs : undefined,
       upstreamMs: forwarding?.durationMs,
       bytesIn: forwarding?.bytesIn ?? 0,
       bytesOut:

@@ -293,7 +293,9 @@ export class Gateway {
   }
 
   /** Creates what the connections and exchanges of one listener share. */
-  #makeContext(changes?: Partial<ConnectionOwner>): ExchangeContext & ConnectionOwner {
+  #makeContext(
+    changes?: Partial<Omit<ConnectionOwner, 'memory'>>,
+  ): ExchangeContext & ConnectionOwner {
     const { clock, telemetry, tracer, logger, server } = this.#deps;
     const gateway = this;
     const date = new HttpDate();

@@ -81,6 +81,8 @@ export function serveWith(
 /** A request to a service, as its connection sees it. */
 class ServedRequest implements CarrierUser {
   readonly mayPause = false;
+  readonly isWaiting = false;
+  readonly waitedMs = 0;
   pending: PendingRequest | undefined = undefined;
   readonly #carrier: RequestCarrier;
   readonly #request: ClientRequest;

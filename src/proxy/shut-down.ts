@@ -1,7 +1,9 @@
 /** Ends a listener without losing the requests that are in flight or on their way. */
 import type { Server } from 'node:net';
 import type { Clock } from '../core/clock.ts';
+import { sleep } from '../core/clock.ts';
 import type { ClientConnection } from '../http/client-connection.ts';
+import { HTTP_ERRORS } from '../http/http-errors.ts';
 import type { ActiveList } from './active-list.ts';
 
 /** How often a shutdown checks whether all connections have ended. */
@@ -38,6 +40,8 @@ export async function shutDown(
     return connections.size === 0 && active.size === 0;
   });
 
+  if (answerWaiting(active)) await sleep(clock, POLL_MS);
+
   let isClean = true;
   active.each((exchange) => {
     isClean &&= exchange.isOver;
@@ -47,6 +51,20 @@ export async function shutDown(
 
   await poll(clock, BILLING_MS, () => active.size === 0);
   return isClean;
+}
+
+/**
+ * Responds to the requests that are still in a queue, because the timeout was too short for their
+ * denial. Returns whether there were any.
+ */
+function answerWaiting(active: ActiveList): boolean {
+  let hasAnswered = false;
+  active.each((exchange) => {
+    if (!exchange.isWaiting) return;
+    exchange.respondWithError(HTTP_ERRORS.drained);
+    hasAnswered = true;
+  });
+  return hasAnswered;
 }
 
 /** Resolves when `isDone` returns true, or after `timeoutMs`. */

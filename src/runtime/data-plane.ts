@@ -54,6 +54,12 @@ export interface DataPlaneOptions {
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
 }
 
+/**
+ * Requests may wait in queues for this part of `shutdownTimeout`. The rest is for the responses to
+ * the requests that were allowed last.
+ */
+const WAITING_SHARE = 0.5;
+
 /** Connects the parts that serve clients. Each process of an instance has one data plane. */
 export class DataPlane {
   /** Name of this process, unique among those that share limits. */
@@ -183,13 +189,21 @@ export class DataPlane {
   }
 
   /**
-   * Finishes the requests in flight.
+   * Finishes the requests in flight. Requests in queues are denied if their turn comes too late.
    * @returns whether all of them finished within `shutdownTimeout`
    */
-  drain(): Promise<boolean> {
+  async drain(): Promise<boolean> {
     this.#isStopping = true;
     this.envoy?.drain();
-    return this.gateway.drain(this.#config.shutdownTimeoutMs, this.#config.shutdownDelayMs);
+
+    const { shutdownTimeoutMs, shutdownDelayMs } = this.#config;
+    const waitingMs = shutdownDelayMs + shutdownTimeoutMs * WAITING_SHARE;
+    const timer = this.#clock.after(waitingMs, () => this.limiter.room.close());
+    try {
+      return await this.gateway.drain(shutdownTimeoutMs, shutdownDelayMs);
+    } finally {
+      timer.cancel();
+    }
   }
 
   /** Sends the last spans, and closes the connections to stores. Call it after {@link drain}. */

@@ -149,20 +149,29 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   /** Ends what has exceeded its time limit. Recorded times may be up to `slackMs` too early. */
   checkTimeouts(now: number, slackMs: number): void {
     const timer = this.#timer;
-    const request = this.#request;
     if (this.#lingersSince !== undefined) {
       if (now - this.#lingersSince > LINGER_MS + slackMs) this.#close();
     } else if (!timer.arriving) {
       const idle = this.#response === undefined && this.idle;
       if (idle && timer.isIdleTooLong(now, slackMs)) this.#socket.destroy();
-    } else if (!this.#isReadClosed) {
-      const hasResponse = this.#response?.started !== false;
-      const slow =
-        request !== undefined &&
-        timer.isBodySlow(slackMs, this.#socket.bytesRead, request.isFlowing, hasResponse);
-      if (slow || timer.isLate(now, slackMs, request === undefined))
-        this.#break(HTTP_ERRORS.requestTimeout);
+    } else if (!this.#isReadClosed && this.#arrivesTooSlowly(now, slackMs)) {
+      this.#break(HTTP_ERRORS.requestTimeout);
     }
+  }
+
+  /** Whether the current request misses a time limit. Time in a queue is not counted. */
+  #arrivesTooSlowly(now: number, slackMs: number): boolean {
+    const timer = this.#timer;
+    const request = this.#request;
+    if (request === undefined) return timer.isLate(now, slackMs, true);
+
+    const isWaiting = this.#user?.isWaiting === true;
+    const isRead = request.isFlowing && !isWaiting;
+    const hasResponse = this.#response?.started !== false;
+    if (timer.isBodySlow(slackMs, this.#socket.bytesRead, isRead, hasResponse)) return true;
+
+    const waitedMs = this.#user?.waitedMs ?? 0;
+    return !isWaiting && timer.isLate(now - waitedMs, slackMs, false);
   }
 
   wake(): void {

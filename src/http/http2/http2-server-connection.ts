@@ -313,6 +313,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   checkTimeouts(now: number, slackMs: number): void {
     const { received, response } = this;
+    if (this.#user?.isWaiting === true) {
+      this.#stream.setAside();
+      return;
+    }
+
     if (received.complete || this.#user?.mayPause === true) return;
     const isSlow = this.#timer.isBodySlow(
       slackMs,
@@ -320,7 +325,9 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
       received.isFlowing,
       response.started,
     );
-    if (isSlow || this.#timer.isLate(now, slackMs, false)) this.failed(HTTP_ERRORS.requestTimeout);
+    const waitedMs = this.#user?.waitedMs ?? 0;
+    const isLate = this.#timer.isLate(now - waitedMs, slackMs, false);
+    if (isSlow || isLate) this.failed(HTTP_ERRORS.requestTimeout);
   }
 
   data(chunk: Buffer): void {
@@ -328,8 +335,14 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     this.#arrived += chunk.length;
     if (contentLength !== undefined && this.#arrived > contentLength)
       this.#stream.fail(ERROR.protocol);
-    else if (this.#held.size > 0 || !this.received.isFlowing) this.#held.push(chunk);
+    else if (this.#held.size > 0 || !this.received.isFlowing) this.#hold(chunk);
     else this.#deliver(chunk);
+  }
+
+  /** A request in a queue must not stall the uploads whose end it may be waiting for. */
+  #hold(chunk: Buffer): void {
+    this.#held.push(chunk);
+    if (this.#user?.isWaiting === true) this.#stream.setAside();
   }
 
   ended(fields: readonly HeaderField[]): void {

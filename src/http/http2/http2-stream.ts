@@ -76,6 +76,8 @@ export class Http2Stream {
   #receiveWindow = STREAM_WINDOW;
   /** The bytes that the handler has received and not consumed. */
   #unconsumed = 0;
+  /** Further such bytes, which no longer occupy the window of the connection. */
+  #setAside = 0;
   /** The bytes that were consumed since the last WINDOW_UPDATE frame. */
   #consumed = 0;
   /** The rest of the message of the peer is not needed. */
@@ -157,7 +159,7 @@ export class Http2Stream {
   ignoreRest(): void {
     if (this.isClosed || this.#isIgnored) return;
     this.handler = IGNORED;
-    this.consumed(this.#unconsumed);
+    this.consumed(this.#unconsumed + this.#setAside);
     this.#isIgnored = true;
     this.session.linger(this);
   }
@@ -179,9 +181,22 @@ export class Http2Stream {
    */
   consumed(bytes: number): void {
     if (this.isClosed || this.#isIgnored) return;
-    this.#unconsumed -= bytes;
-    this.session.consumed(bytes);
+    const setAside = Math.min(bytes, this.#setAside);
+    this.#setAside -= setAside;
+    this.#unconsumed -= bytes - setAside;
+    this.session.consumed(bytes - setAside);
     this.#widenFor(bytes);
+  }
+
+  /**
+   * Leaves the window of the connection to other streams, because the handler will not consume its
+   * content soon. The window of this stream still bounds what the handler holds.
+   */
+  setAside(): void {
+    if (this.isClosed) return;
+    this.session.consumed(this.#unconsumed);
+    this.#setAside += this.#unconsumed;
+    this.#unconsumed = 0;
   }
 
   /** Lets the peer send as much again, once it is worth a frame. */

@@ -1,0 +1,137 @@
+/**
+ * The phase "wait" of an exchange: a limit with `wait` keeps the request in a queue.
+ *
+ * The limiter owns the queue. This file makes sure that a request does not stay in it after its
+ * client has left. HTTP/2 resets the stream, but an HTTP/1.x client only closes its connection,
+ * and that arrives after everything that the client has sent. So Sluice must keep reading.
+ */
+import type { Buffer } from 'node:buffer';
+import type { Duplex } from 'node:stream';
+import { COLLECT_BYTES } from '../http/http-message.ts';
+import type { LimitSet, Waiting } from '../limiter/request-decision.ts';
+import { MAX_READ_BYTES } from './awaited-body.ts';
+import type { Exchange, ExchangeContext } from './exchange.ts';
+import type { BodyReader } from './forwarding/request-body.ts';
+import type { Route } from './router.ts';
+
+/** Heap bytes of a waiting request in the limiter: its demands, its last evaluation, its signal. */
+export const WAIT_BYTES = 4_000;
+/** A chunk costs this much memory, even if it has a single byte. */
+const MIN_CHUNK_BYTES = 100;
+/** Without a reason, each abort would create a DOMException with a stack trace. */
+const ABORT_REASON = 'the request no longer waits';
+
+/** Follows one request from its first check until it is decided, or no longer wants a decision. */
+export class QueueWait implements Waiting, BodyReader {
+  readonly #exchange: Exchange;
+  readonly #context: ExchangeContext;
+  readonly #controller = new AbortController();
+  /** The route of the request. A reload replaces it. */
+  route: Route;
+  /** When the request joined a queue, in monotonic milliseconds. It is undefined until then. */
+  queuedAt: number | undefined = undefined;
+  #isOver = false;
+  #stopWatchingUpgrade: (() => void) | undefined = undefined;
+
+  constructor(exchange: Exchange, context: ExchangeContext, route: Route) {
+    this.#exchange = exchange;
+    this.#context = context;
+    this.route = route;
+  }
+
+  /** Takes the request out of its queue. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  /** The milliseconds of earlier waits, if a reload has made the request start again. */
+  get waitedMs(): number {
+    return this.#exchange.waitedMs;
+  }
+
+  /** Notes that the request has joined a queue. */
+  readonly onQueued = (): void => {
+    if (this.queuedAt !== undefined) return;
+
+    const { clock, memory } = this.#context;
+    this.queuedAt = clock.monotonic();
+    // Both steps can end the request, which the queue does not expect while it adds the request.
+    clock.endOfTurn(() => {
+      memory.added(WAIT_BYTES);
+      if (!this.#isOver) this.#keepReading();
+    });
+  };
+
+  /** Returns the limits of the request after a reload, unless the request has to start again. */
+  readonly current = (): LimitSet | undefined => {
+    if (this.#isOver) return undefined;
+
+    const route = this.#exchange.followReload(this.route);
+    if (route !== undefined) this.route = route;
+    return route?.limits;
+  };
+
+  /** Ends the wait because the limits have decided. */
+  end(): void {
+    this.#isOver = true;
+    this.#stopWatchingUpgrade?.();
+    this.#stopWatchingUpgrade = undefined;
+  }
+
+  /** Ends the wait without a decision. The request is not charged. */
+  abort(): void {
+    this.end();
+    this.#controller.abort(ABORT_REASON);
+  }
+
+  /** Reads what an HTTP/1.x client sends. It does not ask for the body with 100 Continue. */
+  #keepReading(): void {
+    const exchange = this.#exchange;
+    const { complete, version } = exchange.received;
+    if (complete) this.#watchUpgrade();
+    else if (version !== '2') exchange.heldBody(this.route).collect(this, MAX_READ_BYTES);
+  }
+
+  #watchUpgrade(): void {
+    const { upgrade } = this.#exchange.received;
+    if (upgrade !== undefined && !this.#isOver) this.#stopWatchingUpgrade = watch(upgrade.socket);
+  }
+
+  /** Stops reading when memory is scarce: noticing a disconnect is not worth an eviction. */
+  bodyMoved(): void {
+    if (!this.#context.memory.isPlentiful) this.#exchange.body?.pause();
+  }
+
+  /** The connection of an upgrade is handed over as soon as the request is complete. */
+  bodyBuffered(): void {
+    this.#watchUpgrade();
+  }
+
+  /** Leaves the rest of a large body to the upstream. */
+  bodyStreams(): void {
+    this.#exchange.body?.pause();
+  }
+}
+
+/**
+ * Reads the paused connection of an upgrade, and closes it if the client ends it.
+ *
+ * @returns pauses the connection again, and puts back what was read
+ */
+function watch(socket: Duplex): () => void {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  const keep = (chunk: Buffer): void => {
+    chunks.push(chunk);
+    bytes += Math.max(chunk.length, MIN_CHUNK_BYTES);
+    if (bytes >= COLLECT_BYTES) socket.pause();
+  };
+  const close = (): void => void socket.destroy();
+  socket.on('data', keep).on('end', close).resume();
+
+  return () => {
+    socket.pause().off('data', keep).off('end', close);
+    if (socket.destroyed) return;
+    for (const chunk of chunks.toReversed()) socket.unshift(chunk);
+  };
+}
