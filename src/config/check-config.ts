@@ -12,6 +12,7 @@ import { checkRoute } from './check-route.ts';
 import { checkRouteOrder } from './check-route-order.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
 import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from './check-tls.ts';
+import { checkWaiting } from './check-waiting.ts';
 import type { KeySource } from './config.ts';
 import type { LimitShape } from './schema.ts';
 import type { Subject } from './subject.ts';
@@ -51,6 +52,7 @@ export function checkSemantics(subject: Subject): void {
   checkCustomers(subject);
   checkRequiredCustomers(subject);
   checkLowerLimits(subject);
+  checkWaiting(subject);
 
   for (const [i, route] of file.routes.entries()) checkRoute(route, `routes/${i}`, subject);
   for (const [name, limit] of file.limits) {

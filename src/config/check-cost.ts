@@ -36,6 +36,8 @@ export function checkCosts(subject: Subject): void {
       warnIfForwardAuthIgnores(correctionPath, subject);
     } else if (limit.key.flat().some(({ kind }) => kind === 'body')) {
       warnIfForwardAuthIgnores(`${path}/key`, subject);
+    } else if (limit.fair?.flat().some(({ kind }) => kind === 'body')) {
+      warnIfForwardAuthIgnores(`${path}/fair`, subject);
     }
   }
 

@@ -34,8 +34,8 @@ export function checkCustomers(subject: Subject): void {
   }
 }
 
-function needsCustomers({ plans, key }: LimitShape): boolean {
-  return plans.size > 0 || key.flat().some(({ kind }) => kind === 'customer');
+function needsCustomers({ plans, key, fair = [] }: LimitShape): boolean {
+  return plans.size > 0 || [...key, ...fair].flat().some(({ kind }) => kind === 'customer');
 }
 
 function checkPlanSource({ plan = [] }: LimitShape, path: string, subject: Subject): void {

@@ -8,7 +8,7 @@ import type { Rate } from '../core/types.ts';
 import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
-import { countsMoney, datedRate, sharingOf } from './config.ts';
+import { countsMoney, datedRate, fairKeyOf, sharingOf } from './config.ts';
 import { formatPart, formatSource, mayBeMissing } from './key-sources.ts';
 import type { LimitShape, OverrideShape, PlanShape } from './schema.ts';
 import type { Subject } from './subject.ts';
@@ -36,6 +36,7 @@ class LimitCheck {
     const { rates, burst, overrides, plans, response } = this.#limit;
 
     this.#checkKey();
+    this.#checkParts('fair', fairKeyOf(this.#limit) ?? []);
     this.#checkLease();
     this.#checkSettingsOfOtherAlgorithms();
     if (this.#takes('rate')) this.#checkRateSettings();
@@ -70,9 +71,22 @@ class LimitCheck {
 
   #checkKey(): void {
     const { key, whenMissing } = this.#limit;
+    this.#checkParts('key', key);
+
+    if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
+      const hint =
+        'only headers, cookies, query parameters, ' +
+        'fields of the body and certificates can be missing';
+      const message = 'whenMissing: deny has no effect: this key is always present';
+      this.#report('whenMissing', 'never-missing', message, hint);
+    }
+  }
+
+  /** Reports the parts of a key that have no effect. */
+  #checkParts(setting: 'key' | 'fair', key: LimitShape['key']): void {
     const seen = new Set<string>();
     for (const [i, part] of key.entries()) {
-      const at = this.#isWritten(`key/${i}`) ? `key/${i}` : 'key';
+      const at = this.#isWritten(`${setting}/${i}`) ? `${setting}/${i}` : setting;
       const isGlobal = part.length === 1 && part[0]?.kind === 'global';
       if (isGlobal && key.length > 1) {
         const message = 'global has no effect in combination with other parts';
@@ -86,14 +100,6 @@ class LimitCheck {
         this.#report(at, 'duplicate-part', `${spelling} is already in the key`, 'remove it');
       }
       seen.add(spelling);
-    }
-
-    if (whenMissing === 'deny' && !key.some(mayBeMissing)) {
-      const hint =
-        'only headers, cookies, query parameters, ' +
-        'fields of the body and certificates can be missing';
-      const message = 'whenMissing: deny has no effect: this key is always present';
-      this.#report('whenMissing', 'never-missing', message, hint);
     }
   }
 

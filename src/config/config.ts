@@ -359,12 +359,9 @@ export function countsMoney({ rates }: Pick<LimitShape, 'rates'>): boolean {
 
 type Limits = Pick<FileShape, 'limits'>;
 
-/** The kinds of keys that several customers can share. */
-const NOT_CUSTOMERS: ReadonlySet<string | undefined> = new Set(['ip', 'customer', 'global']);
-
 /**
  * What identifies a customer: by default, the key that all limits with plans have, apart from
- * addresses, teams and `global`.
+ * addresses and teams. A global limit, whose plans may only set priorities, yields to the others.
  */
 export function customersOf(file: {
   readonly limits: ReadonlyMap<string, Pick<LimitShape | LimitConfig, 'key' | 'plans'>>;
@@ -373,8 +370,14 @@ export function customersOf(file: {
   const keys = [...file.limits.values()]
     .filter(({ plans }) => plans.size > 0)
     .map(({ key }) => key);
-  const key = common(keys.filter(([part]) => !NOT_CUSTOMERS.has(part?.[0]?.kind)));
+  const candidates = keys.filter((key) => !startsWith(key, 'ip') && !startsWith(key, 'customer'));
+  const specific = candidates.filter((key) => !startsWith(key, 'global'));
+  const key = common(specific.length > 0 ? specific : candidates);
   return file.customers ?? (key?.length === 1 ? key[0] : undefined);
+}
+
+function startsWith([part]: LimitShape['key'], kind: KeySource['kind']): boolean {
+  return part?.[0]?.kind === kind;
 }
 
 /** Where the name of the plan is: by default, where all other limits have it. */

@@ -164,3 +164,13 @@ test('a change to llm-price is not reported as a change to llm-tokens', () => {
     'limit per-client: cost.llm-price none → on',
   ]);
 });
+
+test('the settings for waiting are reported', () => {
+  const routed = SMALL.replace('  - upstream: api', '  - upstream: api\n    priority: high');
+  assert.deepEqual(changesOf(`${routed}    wait: 5s\n    follow: true\n    fair: [host, path]\n`), [
+    'route route-1: priority default → high',
+    'limit per-client: wait 0ms → 5s',
+    'limit per-client: follow false → true',
+    'limit per-client: fair none → [host, path]',
+  ]);
+});
