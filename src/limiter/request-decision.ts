@@ -1,6 +1,6 @@
 /** What entry points ask of the limits of a route, and the answers that they get. */
 import type { BilledUnits, DecisionTrace, DeniedKey } from '../core/telemetry.ts';
-import type { FailurePolicy, Mode, SharingName } from '../core/types.ts';
+import type { FailurePolicy, Mode, Priority, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
@@ -92,6 +92,11 @@ export interface RequestDecision {
   readonly keys?: readonly DeniedKey[] | undefined;
   /** What the request has been charged, if anything. */
   readonly charges: Charges | undefined;
+  /**
+   * Reports that the upstream has responded with 429 and these header fields. It is only set if a
+   * limit with `follow` applies. The client must then not get `headers`, which promise it quota.
+   */
+  readonly upstreamThrottled?: ((fields: readonly string[]) => void) | undefined;
   /** The milliseconds that the request has spent in queues, if it has joined one. */
   readonly waitedMs?: number | undefined;
 }
@@ -178,6 +183,14 @@ export interface LimitExplanation {
   readonly onFailure: FailurePolicy;
   /** Names of the counters, without the key prefix of the store. */
   readonly counters: readonly string[];
+  /** The longest time that the request would wait, if the limit has `wait`. */
+  readonly waitMs?: number;
+  /** It is only set if a 429 of the upstream pauses the key. */
+  readonly follow?: true;
+  /** Who the client is, if the limit has `fair` and the request has that key. */
+  readonly fairClient?: string;
+  /** The priority of the customer's plan, if it sets one. */
+  readonly priority?: Priority;
 }
 
 /** Route, upstream, client and limits of one request. */
@@ -190,6 +203,8 @@ export interface Explanation {
   /** The name of the matching route. Without one, the response is a 404. */
   readonly route: string | undefined;
   readonly upstream: string | undefined;
+  /** The priority of the route, if it sets one. It takes precedence over that of a plan. */
+  readonly priority?: Priority;
   /**
    * What Sluice responds itself, unless a limit denies the request: `308 to https://example.com/`,
    * or a 403 or 401.

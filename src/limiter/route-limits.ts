@@ -45,6 +45,7 @@ import {
   routeContextOf,
 } from './route-needs.ts';
 import type { GivenSender, Subject } from './subject.ts';
+import { following } from './waiting/follow.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */
@@ -76,6 +77,8 @@ export class RouteLimits implements LimitSet {
   /** The limits whose remaining quota the route shows to callers. */
   readonly #usageLimits: readonly Limit[];
   readonly #hasLlmClients: boolean;
+  /** Whether a limit has `follow`. */
+  readonly #follows: boolean;
   readonly #deps: RouteLimitsDeps;
   readonly #routeContext: RouteContext;
   readonly #demandContext: DemandContext;
@@ -98,6 +101,7 @@ export class RouteLimits implements LimitSet {
     this.#earlyLimits = limits.filter(({ shadow, bodyKeys }) => !shadow && bodyKeys.length === 0);
     this.#usageLimits = usageLimits;
     this.#hasLlmClients = hasLlmClients(limits);
+    this.#follows = limits.some(({ follow }) => follow);
 
     const { errors, telemetry, memories } = deps;
     this.#deps = deps;
@@ -215,7 +219,10 @@ export class RouteLimits implements LimitSet {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
       this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
-      return this.#forClients(responseTo(evaluation, style, charges));
+      const decision = this.#forClients(responseTo(evaluation, style, charges));
+      // A preflight has no credentials, so its 429 says nothing about the quota of a key.
+      const isFollowed = this.#follows && evaluation.isAllowed && !isPreflight(request);
+      return isFollowed ? following(decision, evaluation, this.#deps) : decision;
     } catch (error) {
       return responseTo(evaluation.abort(error), style, charges);
     }

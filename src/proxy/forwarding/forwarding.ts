@@ -56,6 +56,7 @@ type Phase = 'collecting' | 'waiting' | 'streaming' | 'tunnelling' | 'over';
 const CONTINUE = 100;
 const SWITCHING_PROTOCOLS = 101;
 const MISDIRECTED_REQUEST = 421;
+const TOO_MANY_REQUESTS = 429;
 /** With these statuses, a server may reject the fields that a meter has added to the body. */
 const BAD_REQUEST = 400;
 const UNPROCESSABLE_CONTENT = 422;
@@ -114,8 +115,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #client: string;
   readonly #request: ClientRequest;
   readonly #response: ClientResponse;
-  /** Response fields of the limiter, flat. */
-  readonly #limitFields: readonly string[];
+  readonly #decision: RequestDecision;
   /** Follows the response if limits charge for it. It may replace the request body. */
   readonly #meter: Meter | undefined;
   #phase: Phase = 'collecting';
@@ -169,7 +169,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#client = client;
     this.#request = exchange.received;
     this.#response = exchange.response;
-    this.#limitFields = decision.headers;
+    this.#decision = decision;
     this.#meter = decision.charges?.meter;
     this.#lastMovedAt = context.coarseNow;
   }
@@ -513,11 +513,20 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       new ForwardedResponseHead(
         status,
         received,
-        this.#limitFields,
+        status === TOO_MANY_REQUESTS ? this.#throttled(fields) : this.#decision.headers,
         via,
         this.#route.responseHeaders,
       ),
     );
+  }
+
+  /** Tells the limits with `follow` of a 429, and returns the fields of the limiter for it. */
+  #throttled(fields: readonly string[]): readonly string[] {
+    const { upstreamThrottled, headers } = this.#decision;
+    if (upstreamThrottled === undefined) return headers;
+
+    upstreamThrottled(fields);
+    return [];
   }
 
   /** Passes on a part of the response body, and pauses the server while the client is slow. */
@@ -567,7 +576,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#phase = 'tunnelling';
     this.#lastMovedAt = this.#context.coarseNow;
     this.#meter?.begin(SWITCHING_PROTOCOLS, fields);
-    const switching = switchingFields(fields, this.#limitFields, VIA['1.1']);
+    const switching = switchingFields(fields, this.#decision.headers, VIA['1.1']);
     this.#response.writeInformation(
       SWITCHING_PROTOCOLS,
       changedFields(switching, this.#route.responseHeaders),
