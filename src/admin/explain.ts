@@ -60,6 +60,7 @@ export function explainRequest(
     clientIp: request.clientIp,
     route: route?.name,
     upstream: route?.upstream,
+    ...(route?.priority && { priority: route.priority }),
     response: denied ? `${denied.status} ${denied.detail}` : route && ownResponseOf(request, route),
     limits: route === undefined || hidesLimits ? [] : route.limits.explain(request, caller),
   };

@@ -156,6 +156,8 @@ const Request = Type.Object(
   { additionalProperties: false },
 );
 
+const Priority = Type.Union([Type.Literal('high'), Type.Literal('normal'), Type.Literal('low')]);
+
 const LimitExplanation = Type.Object({
   limit: Type.String(),
   applies: Type.Boolean(),
@@ -170,6 +172,10 @@ const LimitExplanation = Type.Object({
   mode: Mode,
   onFailure: OnFailure,
   counters: Type.Array(Type.String(), { description: 'Names of the counters in the store.' }),
+  waitMs: Type.Optional(Type.Number({ description: 'Longest time that the request would wait.' })),
+  follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
+  fairClient: Type.Optional(Type.String({ description: 'Who the client is, according to fair.' })),
+  priority: Type.Optional(Priority),
 });
 
 const Explanation = Type.Object(
@@ -179,6 +185,7 @@ const Explanation = Type.Object(
     path: Type.String({ description: 'Normalized.' }),
     clientIp: Type.String(),
     route: Type.Optional(Type.String({ description: 'Left out: no route matches.' })),
+    priority: Type.Optional(Priority),
     upstream: Type.Optional(Type.String()),
     response: Type.Optional(
       Type.String({ description: 'What Sluice responds itself: status, and target or reason.' }),

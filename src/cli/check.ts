@@ -1,4 +1,5 @@
 /** `sluice check`: validates a configuration file without running it. */
+import { waits } from '../config/check-waiting.ts';
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
 import type { Env } from '../config/env-references.ts';
 import { loadFromFile } from '../runtime/config-source.ts';
@@ -65,8 +66,11 @@ export function checkFile(
     count(upstreams.size, 'upstream'),
   ];
   if (warnings.length > 0) parts.push(count(warnings.length, 'warning'));
+
+  const waiting = [...limits.values()].filter(waits).length;
+  const queues = waiting === 0 ? '' : ` (${count(waiting, 'limit')} with a queue)`;
   return {
-    lines: [...warnings.map(formatWarning), `${file}: ok, ${parts.join(', ')}`],
+    lines: [...warnings.map(formatWarning), `${file}: ok, ${parts.join(', ')}${queues}`],
     exitCode: 0,
   };
 }

@@ -8,6 +8,7 @@ import { explainRequest } from '../admin/explain.ts';
 import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
+import { formatDuration } from '../core/units.ts';
 import { Callers } from '../customers/callers.ts';
 import { ListedKinds } from '../customers/list-readers.ts';
 import { Records } from '../customers/records/records.ts';
@@ -113,6 +114,7 @@ function describe(explanation: Explanation): string {
     `route     ${route ?? 'none (404)'}`,
   ];
   if (upstream !== undefined) lines.push(`upstream  ${upstream}`);
+  if (explanation.priority !== undefined) lines.push(`priority  ${explanation.priority}`);
   if (response !== undefined) lines.push(`response  ${response}`);
   if (response?.startsWith('401 ')) {
     lines.push(
@@ -136,6 +138,11 @@ function limitLines(limit: Explanation['limits'][number]): string[] {
 
   for (const policy of limit.policies) lines.push(`  policy   ${policy}`);
   lines.push(`  cost     ${limit.cost ?? 'depends on the response'}`);
+  if (limit.waitMs !== undefined) lines.push(`  wait     at most ${formatDuration(limit.waitMs)}`);
+  if (limit.fairClient !== undefined) lines.push(`  fair     client ${limit.fairClient}`);
+  if (limit.priority !== undefined)
+    lines.push(`  priority ${limit.priority}, unless the route has one`);
+  if (limit.follow) lines.push('  follow   a 429 of the upstream pauses this key');
   for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
   return lines;
 }

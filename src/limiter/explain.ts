@@ -56,6 +56,22 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
     onFailure: limit.onFailure,
     counters:
       key === undefined ? [] : rates.map((rate) => rate.counterPrefix + limit.key.idOf(key)),
+    ...explainWaiting(limit, subject, plan),
+  };
+}
+
+/** Returns the settings for waiting, as far as the limit and the plan have them. */
+function explainWaiting(
+  { waitMs, follow, fair }: Limit,
+  { request, caller }: Subject,
+  plan: Plan | undefined,
+): Partial<LimitExplanation> {
+  const fairClient = fair?.read(request, caller);
+  return {
+    ...(waitMs > 0 && { waitMs }),
+    ...(follow && { follow }),
+    ...(fairClient !== undefined && { fairClient }),
+    ...(plan?.priority && { priority: plan.priority }),
   };
 }
 
