@@ -49,6 +49,7 @@ const FILES = [
   'limits.js',
   'main.js',
   'peers.js',
+  'queues.js',
   'reload.js',
   'requests.js',
   'status.js',

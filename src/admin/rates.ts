@@ -26,6 +26,11 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
         per(then?.[hits] ?? 0, count?.[hits] ?? 0),
       );
     },
+    /** The times of the waits for a limit that have ended. */
+    waitSeconds(limit: string) {
+      const totals = now.waitSeconds.get(limit);
+      return totals && quantiles(before.waitSeconds.get(limit), totals);
+    },
     upstream(name: string) {
       const then = before.upstreams.get(name);
       const totals = now.upstreams.get(name);

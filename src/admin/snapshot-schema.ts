@@ -8,11 +8,20 @@ import { ServerReport } from './upstream-routes.ts';
 
 const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
 
+const Queue = Type.Object(
+  {
+    length: Type.Integer({ description: 'Requests that wait now.' }),
+    waited: Type.Optional(Quantiles),
+  },
+  { description: 'On this instance. Left out if no request has waited in the last minute.' },
+);
+
 const Limit = Type.Object({
   ...LimitSummarySchema.properties,
   allowedPerSecond: PerSecond,
   deniedPerSecond: PerSecond,
   shadowDeniedPerSecond: PerSecond,
+  queue: Type.Optional(Queue),
   top: Type.Optional(
     Type.Object(TopSchema.properties, {
       description:

@@ -155,6 +155,7 @@ function snapshotLimits(
       allowedPerSecond: now.allowed,
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
+      ...definedFields({ queue: queueOf(limit.name, totals, rates) }),
       ...definedFields({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };
   };
@@ -162,6 +163,14 @@ function snapshotLimits(
     limits: limits.filter((each) => shown.has(each)).map(report),
     limitsLeftOut: limits.length - shown.size,
   };
+}
+
+/** Describes the queues of a limit, unless they have been empty for the time of `rates`. */
+function queueOf(limit: string, totals: Totals, rates: Rates): SnapshotLimit['queue'] {
+  const length = totals.queueLengths.get(limit) ?? 0;
+  const waited = rates.waitSeconds(limit);
+  if (length === 0 && waited === undefined) return undefined;
+  return { length, ...definedFields({ waited }) };
 }
 
 /** Bounds the number and the length of texts, and says how many were left out. */

@@ -3,7 +3,7 @@ import type { LimitDecision, RequestEvent, WaitOutcome } from '../core/telemetry
 import { WAIT_OUTCOMES } from '../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 import type { Families } from './metric-families.ts';
-import type { Counter, Histogram } from './series.ts';
+import type { Counter, Histogram, HistogramTotals } from './series.ts';
 import { eachOf, UNDECLARED } from './series.ts';
 
 /** Stands for the first digit of a status outside the range from 100 to 599. */
@@ -148,9 +148,16 @@ export class QueueSeries {
   /** The number of requests that wait in this process. */
   length = 0;
   readonly waits: Readonly<Record<WaitOutcome, Histogram>>;
+  readonly #families: Families;
 
   constructor(families: Families, limit: string) {
+    this.#families = families;
     this.waits = eachOf(WAIT_OUTCOMES, (outcome) => families.queueWait.series(limit, outcome));
+  }
+
+  /** Returns the times of all waits since the start of the process, however they have ended. */
+  totals(): HistogramTotals {
+    return this.#families.queueWait.sumOf(Object.values(this.waits));
   }
 }
 

@@ -195,6 +195,8 @@ export class Metrics implements Telemetry {
       requests: eachOf(RESULTS, (result) => this.#results[result].value),
       limits: this.#limits.map((limit) => limit.totals()),
       upstreams: this.#upstreams.map((upstream) => upstream.totals()),
+      queueLengths: this.#queueLengths(),
+      waitSeconds: new Map(Array.from(this.#queues, ([limit, queue]) => [limit, queue.totals()])),
       requestSeconds: requestDuration.totals(),
       decisionSeconds: decisionDuration.totals(),
       decisionSecondsBySharing: eachOf(SHARING_NAMES, (name) =>

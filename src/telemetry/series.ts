@@ -303,8 +303,13 @@ export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
 
   /** The sum of all series. */
   totals(): HistogramTotals {
+    return this.sumOf(this.all());
+  }
+
+  /** The sum of some of the series. */
+  sumOf(histograms: Iterable<Histogram>): HistogramTotals {
     const counts = new Array<number>(this.#bounds.length + 1).fill(0);
-    for (const histogram of this.all()) histogram.addTo(counts);
+    for (const histogram of histograms) histogram.addTo(counts);
     return { bounds: this.#bounds, counts };
   }
 }

@@ -68,6 +68,45 @@ export const limits: Board = {
       ],
     },
     {
+      title: 'Queues',
+      panels: [
+        {
+          kind: 'graph',
+          title: 'Waiting requests',
+          description: 'Requests in the queues of each limit with wait.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            { expr: `sum by (limit) (sluice_queue_length{${CHOSEN}})`, legend: '{{limit}}' },
+          ],
+        },
+        {
+          kind: 'graph',
+          title: 'Time waited',
+          description: 'Median and 99th percentile, over the requests that have waited.',
+          unit: 's',
+          min: 0,
+          queries: [0.5, 0.99].map((q) => ({
+            expr: quantile(q, 'sluice_queue_wait_seconds', 'limit'),
+            legend: `{{limit}} p${q * 100}`,
+          })),
+        },
+        {
+          kind: 'graph',
+          title: 'Waits by outcome',
+          description: 'Waits that end per second. With aborted, the client has left first.',
+          unit: 'ops',
+          min: 0,
+          queries: [
+            {
+              expr: rate('sluice_queue_wait_seconds_count', 'limit, outcome'),
+              legend: '{{limit}}: {{outcome}}',
+            },
+          ],
+        },
+      ],
+    },
+    {
       title: 'Usage',
       panels: [
         {

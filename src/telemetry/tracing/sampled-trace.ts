@@ -103,7 +103,8 @@ export class SampledTrace implements RequestTrace {
       attributes: serverAttributes(event, request),
     });
 
-    this.#addDecisionSpans(from);
+    const decidingFrom = this.#addWaitSpan(event, at);
+    this.#addDecisionSpans(decidingFrom);
     for (const [i, attempt] of this.#attempts.entries()) {
       this.#addSpan(attempt.spanId, this.#spanId, attempt.from, attempt.to, {
         kind: 'client',
@@ -112,6 +113,26 @@ export class SampledTrace implements RequestTrace {
         attributes: attemptAttributes(attempt, event, i),
       });
     }
+  }
+
+  /**
+   * Exports the span of the time in queues, if the request has waited. The wait has ended with the
+   * last check of the request, or else with the request, at `endedAt`.
+   *
+   * @returns the time at which the span of the decision starts, so that it excludes the wait
+   */
+  #addWaitSpan({ waitedMs }: RequestEvent, endedAt: number): number {
+    const { at: startedAt, ids } = this.#options;
+    if (waitedMs === undefined) return startedAt;
+
+    const to = this.#roundTrips[0]?.from ?? this.#decision?.at ?? endedAt;
+    this.#addSpan(ids.span(), this.#spanId, Math.max(startedAt, to - waitedMs), to, {
+      kind: 'internal',
+      name: 'sluice.wait',
+      failed: false,
+      attributes: {},
+    });
+    return to;
   }
 
   /** Exports the span of the decision, and a child span for each round trip to a store or peer. */
@@ -239,6 +260,7 @@ export function serverAttributes(event: RequestEvent, request: TracedRequest): A
   if (pattern !== undefined) attributes['http.route'] = pattern;
   if (event.route !== '') attributes['sluice.route'] = event.route;
   if (event.upstream !== undefined) attributes['sluice.upstream'] = event.upstream;
+  if (event.waitedMs !== undefined) attributes['sluice.waited_ms'] = Math.round(event.waitedMs);
   if (event.error !== undefined) attributes['sluice.error'] = event.error;
   if (hasServerFailed(event)) attributes['error.type'] = event.error ?? String(event.status);
   return attributes;

@@ -8,6 +8,7 @@ import { Fleet } from './fleet.js';
 import { Latency } from './latency.js';
 import { Limits } from './limits.js';
 import { Peers } from './peers.js';
+import { Queues } from './queues.js';
 import { Reload } from './reload.js';
 import { Requests } from './requests.js';
 import { Status } from './status.js';
@@ -29,6 +30,7 @@ const parts = [
   new Throttled(),
   new Limits(),
   new Latency(),
+  new Queues(),
   new Upstreams(),
   new Peers(),
   new Store(),
