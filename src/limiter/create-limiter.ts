@@ -244,10 +244,14 @@ function sharingsOf(config: Config): readonly SharingName[] {
 }
 
 /** Creates a limiter for offline use, in which `strategy` replaces all sharing strategies. */
-export function createOfflineLimiter(strategy: Strategy, clock: Clock): Limiter {
+export function createOfflineLimiter(
+  strategy: Strategy,
+  clock: Clock,
+  telemetry = silentTelemetry,
+): Limiter {
   return createLimiter({
     clock,
-    telemetry: silentTelemetry,
+    telemetry,
     logger: silentLogger,
     strategies: new Map(SHARING_NAMES.map((sharing) => [sharing, strategy])),
     headers: 'none',

@@ -8,7 +8,7 @@ import type { Config } from '../config/config.ts';
 import type { Random } from '../core/random.ts';
 import type { Rate } from '../core/types.ts';
 import type { LogEntry } from './log-entry.ts';
-import type { ReplayDecision, VirtualInstanceOptions } from './virtual-instance.ts';
+import type { ReplayDecision, Replayed, VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
 /**
@@ -46,13 +46,19 @@ export class Fleet {
     });
   }
 
-  /** Lets the fleet decide on a request, and compares that with the `shared` decision. */
-  decide(entry: LogEntry, shared: ReplayDecision): void {
+  /**
+   * Lets a request arrive at the fleet now. Resolves when the decisions on it have been compared
+   * with the decision of the instance with `shared` counters.
+   */
+  async receive(entry: LogEntry, shared: Replayed): Promise<void> {
     const instance = this.#instanceFor(shared.client);
-    const isDenied = shared.denied.length > 0;
+    const none = this.#none.receive(instance, entry);
+    const split = this.#split.receive(instance, entry);
+
+    const isDenied = (await shared.decision).denied.length > 0;
     if (isDenied) this.#denied += 1;
-    this.#none.decide(instance, entry, isDenied);
-    this.#split.decide(instance, entry, isDenied);
+    this.#none.count(await none.decision, isDenied);
+    this.#split.count(await split.decision, isDenied);
   }
 
   /** Returns the counts of all requests so far. */
@@ -86,12 +92,15 @@ class UnsharedInstances {
     this.#instances = Array.from({ length: options.hosts }, () => new VirtualInstance(options));
   }
 
-  /** @param expected whether a shared count denies the request */
-  decide(index: number, entry: LogEntry, expected: boolean): void {
+  receive(index: number, entry: LogEntry): Replayed {
     const instance = this.#instances[index];
     assert(instance !== undefined, `the fleet has no instance ${index}`);
+    return instance.receive(entry);
+  }
 
-    const isDenied = instance.decide(entry).denied.length > 0;
+  /** @param expected whether a shared count denies the request */
+  count({ denied }: ReplayDecision, expected: boolean): void {
+    const isDenied = denied.length > 0;
     if (isDenied) this.counts.denied += 1;
     if (isDenied && !expected) this.counts.wronglyDenied += 1;
     if (!isDenied && expected) this.counts.wronglyAllowed += 1;

@@ -115,7 +115,7 @@ function requestOf(logged: Fields): ParsedLine {
     entry: {
       atMs: time.ms,
       wholeSecond: time.wholeSecond,
-      durationMs,
+      durationMs: withoutWait(durationMs, fields['waitedMs']),
       client,
       method: method.toUpperCase(),
       // The gateway sees a target as bytes, one for each character.
@@ -224,6 +224,12 @@ function durationOf(fields: Fields, isCaddy: boolean): number | undefined {
   if (isCaddy) return read('duration', 1_000);
   const isEnvoy = Object.hasOwn(fields, 'start_time');
   return isEnvoy ? read('duration', 1) : undefined;
+}
+
+/** Subtracts the time in a queue, which Sluice logs, because a replay has queues of its own. */
+function withoutWait(durationMs: number | undefined, waitedMs: unknown): number | undefined {
+  if (durationMs === undefined || typeof waitedMs !== 'number' || waitedMs < 0) return durationMs;
+  return Math.max(0, durationMs - waitedMs);
 }
 
 function headersOf(fields: Fields): Pick<LogEntry, 'headers' | 'known' | 'masked'> {

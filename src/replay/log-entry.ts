@@ -8,6 +8,7 @@ export interface LogEntry {
   readonly atMs: number;
   /** The log has no fractions of a second. */
   readonly wholeSecond: boolean;
+  /** How long the request took, without any time in a queue of Sluice. */
   readonly durationMs: number | undefined;
   /** Address of the connection, in canonical spelling. */
   readonly client: string;

@@ -1,4 +1,5 @@
 /** Formats the result of a replay as text for a terminal, one paragraph for each part of it. */
+import type { DelayReport } from './delays.ts';
 import type { DifferenceReport, SideReport } from './difference.ts';
 import type { FleetReport, WithoutSharing } from './fleet.ts';
 import type { GapReport } from './limit-gaps.ts';
@@ -70,7 +71,7 @@ function configLines(result: ConfigResult, isFirst: boolean): string[] {
     isFirst && busiestLine(result),
     ...timelineLines(result.timeline),
     ...(routes.length > 1 ? ['', ...routeLines(routes)] : []),
-    ...limits.flatMap((limit) => ['', ...limitLines(limit)]),
+    ...limits.flatMap((limit) => ['', ...limitLines(limit, limit.delays)]),
   ]);
 }
 
@@ -97,7 +98,7 @@ function routeLines(routes: ConfigResult['routes']): string[] {
   ]);
 }
 
-function limitLines(limit: LimitReport): string[] {
+function limitLines(limit: LimitReport, delays: DelayReport | undefined): string[] {
   const {
     requests,
     denied,
@@ -112,7 +113,8 @@ function limitLines(limit: LimitReport): string[] {
   const verb = shadow ? 'would be throttled' : 'throttled';
   const name = `${shortName(limit.limit)}${shadow ? ' (shadow)' : ''}`;
   const head = `  limit ${name}: ${showWhole(denied)} of ${counted(requests, 'request')} ${verb}`;
-  if (denied === 0) return [head];
+  const waits = delays === undefined ? [] : delayLines(delays, requests);
+  if (denied === 0) return [head, ...waits];
   const keys = limit.topDenied.slice(0, MAX_SHOWN).map(({ key, count, error }) => {
     return [
       `      ${shortName(key)}`,
@@ -122,6 +124,7 @@ function limitLines(limit: LimitReport): string[] {
   });
   return withoutFalse([
     `${head} (${showPart(denied / requests)})`,
+    ...waits,
     deniedKeys > 0 &&
       `    ${keysAtLeast ? 'at least ' : ''}${counted(deniedKeys, 'throttled key')}:`,
     ...aligned(keys),
@@ -132,6 +135,19 @@ function limitLines(limit: LimitReport): string[] {
       lastDenialMs !== undefined &&
       `    first at ${secondText(firstDenialMs)}, last at ${secondText(lastDenialMs)}`,
   ]);
+}
+
+/** Describes the waits for a limit that has applied to `total` requests. */
+function delayLines(delays: DelayReport, total: number): string[] {
+  const { requests, denied, p50Ms, p99Ms, maxMs } = delays;
+  if (requests === 0) return ['    no request waited'];
+
+  const time = (ms: number): string => showSeconds(ms / 1_000);
+  return [
+    `    ${counted(requests, 'request')} waited (${showPart(requests / total)}), ` +
+      `${showWhole(denied)} of them throttled after all`,
+    `    delay: p50 ${time(p50Ms)}, p99 ${time(p99Ms)}, maximum ${time(maxMs)}`,
+  ];
 }
 
 /** Draws all requests and the denied requests over time, each with a scale of its own. */

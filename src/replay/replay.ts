@@ -4,15 +4,14 @@
  */
 import type { Config } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
-import { VirtualClock } from '../core/virtual-clock.ts';
 import { AccessLog } from './access-log.ts';
 import { Difference } from './difference.ts';
 import type { Spread } from './fleet.ts';
 import { Fleet } from './fleet.ts';
 import type { Progress } from './progress.ts';
-import type { TimedRequest } from './request-sorter.ts';
+import { ReplayTime } from './replay-time.ts';
 import { Tally } from './tally.ts';
-import type { ReplayDecision, VirtualInstanceOptions } from './virtual-instance.ts';
+import type { VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
 /** A configuration, with the name under which the report shows it. */
@@ -48,21 +47,35 @@ export type ConfigResult = ReplayResult['result'];
 export async function replay(options: ReplayOptions) {
   const { against, logs, host, seed } = options;
   const { config } = options.config;
-  const clock = new VirtualClock(0);
-  const deps = { clock, random: seededRandom(seed), host };
+  const time = new ReplayTime();
+  const deps = { time, random: seededRandom(seed), host };
   const first = new ConfigReplay(options.config.name, { ...deps, config });
   const second = against && new ConfigReplay(against.name, { ...deps, config: against.config });
   const difference = second && new Difference();
   const fleet = options.fleet && new Fleet({ ...deps, ...options.fleet, config });
   const log = new AccessLog(logs);
+
+  // Requests that wait are decided out of order. The statistics need the order of their arrival.
+  let allCounted = Promise.resolve();
   for await (const requests of log.read(options.progress)) {
     for (const request of requests) {
-      moveTo(clock, request.at);
-      const decision = first.decide(request);
-      if (second !== undefined) difference?.add(request, decision, second.decide(request));
-      fleet?.decide(request.entry, decision);
+      const { entry, at } = request;
+      await time.moveTo(at);
+      const replayed = first.instance.receive(entry);
+      const other = second?.instance.receive(entry);
+      const compared = fleet?.receive(entry, replayed);
+
+      const decided = Promise.all([replayed.decision, other?.decision, compared, allCounted]);
+      allCounted = decided.then(([decision, otherDecision]) => {
+        first.tally.add(at, decision);
+        if (otherDecision === undefined) return;
+        second?.tally.add(at, otherDecision);
+        difference?.add(request, decision, otherDecision);
+      });
     }
   }
+  await Promise.all([time.finish(), allCounted]);
+
   const { report } = log;
   return {
     version: 1,
@@ -80,46 +93,27 @@ export async function replay(options: ReplayOptions) {
   };
 }
 
-/**
- * Timers run for at most this time between two requests, because those of several years would take
- * too long. After that, the wall clock jumps to the next request.
- */
-const MAX_STEP_MS = 3_600_000;
-
-/** Moves the clock to the time of the next request. */
-function moveTo(clock: VirtualClock, at: number): void {
-  const step = at - clock.now();
-  const isFirst = clock.now() === 0;
-  const advance = isFirst ? 0 : Math.min(step, MAX_STEP_MS);
-  if (advance > 0) clock.advance(advance);
-  clock.stepWall(step - advance);
-}
-
 /** Replays the log through one configuration. */
 class ConfigReplay {
   readonly #name: string;
   readonly #config: Config;
-  readonly #instance: VirtualInstance;
-  readonly #tally: Tally;
+  readonly instance: VirtualInstance;
+  readonly tally: Tally;
 
   constructor(name: string, options: VirtualInstanceOptions) {
     this.#name = name;
     this.#config = options.config;
-    this.#instance = new VirtualInstance(options);
-    this.#tally = new Tally(options.config);
-  }
-
-  decide({ entry, at }: TimedRequest): ReplayDecision {
-    const decision = this.#instance.decide(entry);
-    this.#tally.add(at, decision);
-    return decision;
+    this.instance = new VirtualInstance(options);
+    this.tally = new Tally(options.config);
   }
 
   report() {
-    const { gaps, evicted } = this.#instance;
+    const { gaps, evicted } = this.instance;
+    const { limits, ...totals } = this.tally.report();
     return {
       config: this.#name,
-      ...this.#tally.report(),
+      ...totals,
+      limits: limits.map((each) => ({ ...each, delays: this.instance.delaysOf(each.limit) })),
       gaps,
       /** Routes that match by host. */
       routesByHost: this.#config.routes
