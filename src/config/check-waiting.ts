@@ -47,7 +47,7 @@ function checkFair(limit: LimitShape, subject: Subject): void {
   const partsOfKey = new Set(['global', ...limit.key.map(formatPart)]);
   if (fair.some((part) => part.length === 0)) {
     const message = 'none cannot be combined with parts of a key';
-    reporter(subject, 'bad-key-part').atValue(path, message, 'remove none, or the other parts');
+    reporter(subject, 'none-joined').atValue(path, message, 'remove none, or the other parts');
   } else if (fair.every((part) => partsOfKey.has(formatPart(part)))) {
     const message = 'fair cannot tell clients apart: all requests of a key count as one client';
     const hint = 'name what differs between the clients of a key, or remove fair';
