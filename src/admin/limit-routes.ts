@@ -266,6 +266,9 @@ export function summarizeLimits(config: Config): LimitSummary[] {
     sharing: limit.sharing,
     mode: limit.mode,
     onFailure: limit.onFailure,
+    ...(limit.waitMs > 0 && { waitMs: limit.waitMs }),
+    ...(limit.follow && { follow: true }),
+    ...(limit.fair && { fair: limit.fair.map(formatPart) }),
     overrides: limit.overrides.length,
     routes: routes.get(limit.name) ?? [],
   }));

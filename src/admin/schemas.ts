@@ -73,6 +73,9 @@ export const LimitSummarySchema = Type.Object({
   sharing: Sharing,
   mode: Mode,
   onFailure: OnFailure,
+  waitMs: Type.Optional(Type.Number({ description: 'Longest time that a request waits.' })),
+  follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
+  fair: Type.Optional(Type.Array(Type.String(), { description: 'Who a client is, as in key.' })),
   overrides: Type.Integer({ description: 'Number of overrides.' }),
   routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
 });

@@ -91,3 +91,10 @@ describe('the summary of limits', () => {
     ]);
   });
 });
+
+it('the summary of a limit has its settings for waiting', () => {
+  const settings = { waitMs: 5_000, follow: true, fair: [[{ kind: 'ip' }]] } as const;
+  const limits = new Map(LIMITS.map((limit) => [limit.name, { ...limit, ...settings }]));
+  const [summary] = summarizeLimits({ limits, routes: [] } as unknown as Config);
+  assert.deepEqual([summary?.waitMs, summary?.follow, summary?.fair], [5_000, true, ['ip']]);
+});
