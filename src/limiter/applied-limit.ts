@@ -26,6 +26,8 @@ export interface AppliedRate extends Check {
   readonly planned: PlannedRate;
   /** The units charged so far. */
   cost: number;
+  /** The waiting room raises it before the check, to keep permits spare. */
+  needs: number | undefined;
   /** The strategy that has charged the rate, or will charge it. */
   strategy: Strategy;
   /** It is undefined before the decision, and if another limit has denied the request first. */

@@ -236,6 +236,7 @@ export class InstanceLimiter {
     });
     this.#config = config;
     this.#limits = limits;
+    this.room.reloaded();
   }
 }
 

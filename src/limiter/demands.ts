@@ -77,6 +77,12 @@ export class Demands {
     else if (found.kind !== 'invalid') this.shadowRefusals.push(limit);
   }
 
+  /** Removes the demands of limits with `wait`, whose denial would only delay the request. */
+  dropWaiting(): void {
+    const kept = this.list.filter(({ limit }) => limit.waitMs === 0);
+    this.list.splice(0, this.list.length, ...kept);
+  }
+
   /**
    * Notes an unexpected error in one limit. A client may be able to cause the error, so the other
    * limits must still decide.

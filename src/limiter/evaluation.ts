@@ -10,7 +10,7 @@ import type { KeyUsage } from '../customers/usage/usage-counts.ts';
 import { modelName, NO_MODEL } from '../customers/usage/usage-counts.ts';
 import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
-import { decideWithoutCounters } from '../sharing/strategy.ts';
+import { decideWithoutCounters, UNAVAILABLE } from '../sharing/strategy.ts';
 import type { TopKeys } from '../telemetry/top-keys.ts';
 import type { AppliedLimit, AppliedRate } from './applied-limit.ts';
 import {
@@ -21,7 +21,7 @@ import {
   resultOf,
   waitOf,
 } from './applied-limit.ts';
-import type { Demands } from './demands.ts';
+import type { Demand, Demands } from './demands.ts';
 
 /** The state that all evaluations of a limiter share. */
 export interface EvaluationContext {
@@ -95,6 +95,8 @@ export class Evaluation {
   remaining = Number.POSITIVE_INFINITY;
   /** What {@link countUsage} has counted for invoices, if anything. */
   billed: BilledUnits[] | undefined = undefined;
+  /** Tells the waiting room that an allowed request has been settled, or refunded completely. */
+  onEnd: (() => void) | undefined = undefined;
 
   readonly #context: RouteContext;
   readonly #trace: DecisionTrace | undefined;
@@ -137,6 +139,31 @@ export class Evaluation {
     } catch (error) {
       return this.abort(error);
     }
+  }
+
+  /**
+   * Denies the request without asking a counter, in place of {@link run}.
+   *
+   * @param retryMs the demands that deny, each with the milliseconds after which to retry
+   * @param isUnavailable whether the reason is a store that cannot be reached
+   */
+  deny(retryMs: ReadonlyMap<Demand, number>, isUnavailable = false): this {
+    this.#hasDenial = true;
+    for (const { demand, rates } of this.limits) {
+      const ms = retryMs.get(demand);
+      if (ms === undefined) continue;
+
+      const denial = { allowed: false, remaining: 0, retryAfterMs: ms, resetMs: ms, at: 0 };
+      for (const rate of rates) rate.decision = isUnavailable ? UNAVAILABLE : denial;
+    }
+    this.#conclude();
+
+    // These times also hold for permits and reserved units, whose return would not help.
+    for (const rate of this.rates) {
+      if (rate.decision !== undefined) rate.retryAfterMs = rate.decision.retryAfterMs;
+    }
+    this.retryAfterMs = Math.max(0, ...this.rates.map((rate) => rate.retryAfterMs));
+    return this;
   }
 
   /** Decides after an unexpected error that belongs to no single limit, and so to all of them. */
@@ -323,6 +350,7 @@ export class Evaluation {
   /** Gives back the units and permits that the rates have been charged. */
   refund(rates: readonly AppliedRate[] = this.rates): void {
     for (const rate of rates) this.#settleRate(rate, 0);
+    if (rates === this.rates) this.onEnd?.();
   }
 
   /** Ends an allowed request: counts its usage and releases its permits. Call it only once. */
@@ -332,6 +360,8 @@ export class Evaluation {
       if (applied.demand.billedBy !== 'meter') this.countUsage(applied);
     }
 
+    // The requests that this wakes ask at the end of the turn, after the release below.
+    this.onEnd?.();
     if (!this.hasPermits) return;
     for (const rate of this.rates) this.#settleRate(rate, rate.cost);
   }

@@ -101,7 +101,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     errors: new ErrorLog(clock, logger),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
     memories: new Map(),
-    room: new WaitingRoom(clock),
+    room: new WaitingRoom(clock, telemetry),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: MAX_FALLBACK_KEYS }),
   };
 
@@ -111,6 +111,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
       const limits = lazyLimitsOf(configs, deps);
 
       top.keepOnly(limits);
+      shared.room.keepOnly(limits);
       for (const name of shared.memories.keys()) {
         if (!limits.has(name)) shared.memories.delete(name);
       }

@@ -7,10 +7,17 @@ import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
 import type { GivenSender } from './subject.ts';
-import type { Waiter } from './waiting/waiter.ts';
 
 /** What an entry point tells the limits about a request that it can keep waiting. */
-export interface Waiting extends Pick<Waiter, 'signal' | 'priority' | 'waitedMs' | 'onQueued'> {
+export interface Waiting {
+  /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
+  readonly signal?: AbortSignal | undefined;
+  /** Replaces the priority of the route. */
+  readonly priority?: Priority | undefined;
+  /** The milliseconds that the request has already waited, if it is decided for a second time. */
+  readonly waitedMs?: number | undefined;
+  /** Is called at most once, when the request first joins a queue. */
+  onQueued?(): void;
   /**
    * Returns the limits that apply to the request after a reload. Without the method, or if it
    * returns `undefined`, the request keeps the limits that it has.

@@ -5,8 +5,9 @@
  *     who sends    which keys,   what the     status, headers
  *     it?          which costs?  counters say and body
  *
- * Each phase returns its result. A promise is only created if a phase needs I/O, because it would
- * cost more than a whole decision in memory.
+ * If a limit has `wait`, the waiting room repeats the evaluation until the request is admitted.
+ * Each phase returns its result. A promise is only created if a phase needs I/O or waits, because
+ * it would cost more than a whole decision in memory.
  */
 import type { HeaderStyle } from '../config/config.ts';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
@@ -31,9 +32,9 @@ import { needsOnlyHeader } from './limit.ts';
 import { forLlmClients } from './llm-errors.ts';
 import { isPreflight } from './preflight.ts';
 import { quotaResponse } from './quota.ts';
-import type { LimitExplanation, LimitSet, RequestDecision } from './request-decision.ts';
+import type { LimitExplanation, LimitSet, RequestDecision, Waiting } from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
-import type { DemandContext } from './request-demands.ts';
+import type { DemandContext, RequestDemands } from './request-demands.ts';
 import { demandsOf } from './request-demands.ts';
 import { responseTo, responseToCaller } from './response.ts';
 import {
@@ -46,6 +47,8 @@ import {
 } from './route-needs.ts';
 import type { GivenSender, Subject } from './subject.ts';
 import { following } from './waiting/follow.ts';
+import { RequestWaiter } from './waiting/request-waiter.ts';
+import type { Admission, Attempt } from './waiting/waiter.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */
@@ -66,7 +69,7 @@ const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_
 export class RouteLimits implements LimitSet {
   readonly names: readonly string[];
   readonly body: NeededBody | undefined;
-  readonly mayWait: boolean = false;
+  readonly mayWait: boolean;
   /** The priority that the route sets. It takes precedence over the priorities of plans. */
   readonly priority: Priority | undefined;
   readonly #limits: readonly Limit[];
@@ -95,6 +98,7 @@ export class RouteLimits implements LimitSet {
   ) {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
+    this.mayWait = limits.some(({ waitMs }) => waitMs > 0);
     this.priority = priority;
     this.#limits = limits;
     this.#headerLimits = limits.filter(needsOnlyHeader);
@@ -161,11 +165,16 @@ export class RouteLimits implements LimitSet {
     return refusedCaller({ kind: 'unidentified' });
   }
 
-  decide(request: LimitedRequest, trace?: DecisionTrace, known?: Caller): Decided {
+  decide(
+    request: LimitedRequest,
+    trace?: DecisionTrace,
+    known?: Caller,
+    waiting?: Waiting,
+  ): Decided {
     const caller = known ?? this.identify(request);
     if (caller instanceof Promise)
-      return caller.then((found) => this.decide(request, trace, found));
-    return this.#decide(this.#limits, { request, caller }, trace);
+      return caller.then((found) => this.decide(request, trace, found, waiting));
+    return this.#decide(this.#limits, { request, caller }, trace, waiting);
   }
 
   decideOnHeader(request: LimitedRequest): Decided {
@@ -174,13 +183,22 @@ export class RouteLimits implements LimitSet {
     return caller.then((found) => this.#decide(this.#headerLimits, { request, caller: found }));
   }
 
-  async decideWith(request: LimitedRequest, given: GivenSender): Promise<RequestDecision> {
+  async decideWith(
+    request: LimitedRequest,
+    given: GivenSender,
+    waiting?: Waiting,
+  ): Promise<RequestDecision> {
     const identified = this.identify(request);
     const caller = identified instanceof Promise ? await identified : identified;
-    return this.#decide(this.#limits, { request, caller, ...given });
+    return this.#decide(this.#limits, { request, caller, ...given }, undefined, waiting);
   }
 
-  #decide(limits: readonly Limit[], subject: Subject, trace?: DecisionTrace): Decided {
+  #decide(
+    limits: readonly Limit[],
+    subject: Subject,
+    trace?: DecisionTrace,
+    waiting?: Waiting,
+  ): Decided {
     const { request, caller } = subject;
     if (caller.refusal !== undefined) {
       const refused = this.#forClients(responseToCaller(caller.refusal));
@@ -192,13 +210,21 @@ export class RouteLimits implements LimitSet {
 
     try {
       const stage = isPreflight(request) ? 'preflight' : 'complete';
+      // A preflight never waits, because floods without credentials would fill the queues.
+      if (waiting !== undefined && this.mayWait && stage === 'complete') {
+        return this.#wait(subject, waiting, trace);
+      }
+
       const demands = demandsOf(limits, subject, stage, this.#demandContext);
       if (demands.isEmpty) return UNLIMITED;
       this.#deps.reporter.reportRefusals(demands, trace);
 
       // Preflights do not use the client's quota, so their responses do not report it.
       const style = stage === 'preflight' ? 'none' : this.#deps.headers;
-      const evaluation = evaluate(demands, this.#routeContext, trace);
+      const evaluation =
+        this.#deps.room.hasPauses && stage === 'complete'
+          ? this.#evaluateUnlessPaused(demands, trace)
+          : evaluate(demands, this.#routeContext, trace);
       if (evaluation instanceof Promise) {
         return evaluation.then((done) => this.#respond(done, request, style, trace, demands.meter));
       }
@@ -206,6 +232,51 @@ export class RouteLimits implements LimitSet {
     } catch (error) {
       return responseTo(new Evaluation(new Demands(), this.#routeContext).abort(error), 'none');
     }
+  }
+
+  #evaluateUnlessPaused(demands: Demands, trace?: DecisionTrace): Evaluation | Promise<Evaluation> {
+    const attempt = { demands, context: this.#routeContext };
+    const admission = this.#deps.room.enter({ prepare: () => attempt, waitMs: 0, trace });
+    if (admission instanceof Promise) return admission.then(({ evaluation }) => evaluation);
+    return admission.evaluation;
+  }
+
+  #wait(subject: Subject, waiting: Waiting, trace: DecisionTrace | undefined): Decided {
+    const waiter = new RequestWaiter<RouteLimits>(this, subject, waiting, trace);
+    // After a reload, the limits that have admitted the request also respond to it.
+    const respond = (admission: Admission<RequestDemands>): RequestDecision =>
+      waiter.route.#respondAfterWait(admission, subject.request, trace);
+
+    const admission = this.#deps.room.enter(waiter);
+    return admission instanceof Promise ? admission.then(respond) : respond(admission);
+  }
+
+  /** Finds the demands on a request that may wait. Never throws. */
+  attempt(subject: Subject): Attempt<RequestDemands> {
+    const demands = demandsOf(this.#limits, subject, 'complete', this.#demandContext);
+    return { demands, context: this.#routeContext };
+  }
+
+  /** Returns the limits that a waiting request has after a reload. */
+  successor(waiting: Waiting): RouteLimits {
+    const current = waiting.current?.();
+    return current instanceof RouteLimits ? current : this;
+  }
+
+  #respondAfterWait(
+    { evaluation, demands, waitedMs, end }: Admission<RequestDemands>,
+    request: LimitedRequest,
+    trace: DecisionTrace | undefined,
+  ): RequestDecision {
+    // No limit has decided on a request whose client has left, so there is nothing to report.
+    if (end === 'aborted') return { ...responseTo(evaluation, 'none'), waitedMs };
+
+    let decision = UNLIMITED;
+    if (!demands.isEmpty) {
+      this.#deps.reporter.reportRefusals(demands, trace);
+      decision = this.#respond(evaluation, request, this.#deps.headers, trace, demands.meter);
+    }
+    return waitedMs > 0 ? { ...decision, waitedMs } : decision;
   }
 
   /** Reports the final evaluation of a request, and creates the response. Never throws. */
@@ -263,6 +334,7 @@ export class RouteLimits implements LimitSet {
 
       const subject = { request, caller };
       const demands = demandsOf(this.#earlyLimits, subject, 'before-body', this.#demandContext);
+      demands.dropWaiting();
       this.#deps.reporter.reportRefusals(demands);
       if (demands.refusal === undefined && !(await expectsDenial(demands))) return undefined;
 

@@ -1,5 +1,6 @@
 /** What an entry point gives to the waiting room, and what it gets back. */
 import type { DecisionTrace } from '../../core/telemetry.ts';
+import type { Priority } from '../../core/types.ts';
 import type { Demands } from '../demands.ts';
 import type { Evaluation, RouteContext } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
@@ -16,8 +17,8 @@ export interface Waiter<D extends Demands = Demands> {
   prepare(): Attempt<D>;
   /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
   readonly signal?: AbortSignal | undefined;
-  /** The priority of the request's route, if the route has one. */
-  readonly priority?: 'high' | 'normal' | 'low' | undefined;
+  /** The priority of the request's route. Without it, the plans of the demands decide. */
+  readonly priority?: Priority | undefined;
   /** Returns the ID of the client by the `fair` key of a limit, if the request has that key. */
   clientOf?(limit: Limit): string | undefined;
   /** Replaces the `wait` of all enforced limits, in milliseconds. With 0, nothing waits. */
@@ -34,7 +35,7 @@ export interface Waiter<D extends Demands = Demands> {
  * Why a request has left the waiting room.
  *
  * - `decided`: the limits have allowed it, or have denied it in a way that waiting cannot change.
- * - `timeout`: it has waited for as long as it may.
+ * - `timeout`: it has waited for as long as it may, or would have to wait longer.
  * - `full`: too many requests wait for the limit.
  * - `aborted`: its signal was aborted.
  * - `closed`: the process is shutting down.

@@ -1,0 +1,73 @@
+/** What a denial means for a request that is willing to wait. */
+import { needsOf } from '../../sharing/strategy.ts';
+import type { AppliedLimit } from '../applied-limit.ts';
+
+/** The time until permits are asked for again, because other instances release them unnoticed. */
+const PERMIT_POLL_MS = 50;
+/** The longest time between two checks, because refunds come earlier than a retry time. */
+const MAX_POLL_MS = 1_000;
+/** The time for which instances that compete for a token bucket let its tokens gather. */
+const GATHER_MS = 50;
+/** Tokens gather for at most this part of the time that fills the bucket, so that none is lost. */
+const GATHER_SHARE = 1 / 4;
+
+/** Why a limit does not let a request pass yet. All times are monotonic milliseconds. */
+export interface Holdup {
+  /** The units or permits that the request needed. A request that needs fewer may pass earlier. */
+  readonly needs: number;
+  /** The request cannot pass before this time. It is the time of the denial if that is unknown. */
+  readonly retryAt: number;
+  /** When to ask again. */
+  readonly askAt: number;
+  /** When to ask again if other processes compete for the same units. */
+  readonly askAtIfContended: number;
+  /** Whether the store is unavailable, so that `onFailure: deny` has decided. */
+  readonly isUnavailable: boolean;
+}
+
+/** Returns the holdup of a key that is paused for `ms` more milliseconds. */
+export function holdupOfPause(ms: number, now: number): Holdup {
+  const askAt = now + pollMsOf(ms);
+  return { needs: 0, retryAt: now + ms, askAt, askAtIfContended: askAt, isUnavailable: false };
+}
+
+/** Returns the holdup of a limit that has denied a request. Its slowest rate counts. */
+export function holdupOf({ rates, result }: AppliedLimit, now: number): Holdup {
+  let needs = 0;
+  let certainMs = 0;
+  let pollMs = 0;
+  let gatherMs = 0;
+  for (const rate of rates) {
+    const { decision, policy } = rate;
+    if (decision === undefined || decision.allowed) continue;
+
+    needs = needsOf(rate);
+    // The retry time of permits is the end of a lease, and most requests end much earlier.
+    if (policy.algorithm === 'concurrency' && result !== 'unavailable') {
+      pollMs = PERMIT_POLL_MS;
+      continue;
+    }
+
+    // The evaluation replaces the retry time if requests in flight may give enough units back.
+    const awaitsRefunds = rate.retryAfterMs !== decision.retryAfterMs;
+    if (!awaitsRefunds) certainMs = Math.max(certainMs, decision.retryAfterMs);
+    pollMs = Math.max(pollMs, pollMsOf(decision.retryAfterMs));
+    if (policy.algorithm === 'token-bucket') {
+      gatherMs = Math.min(GATHER_MS, decision.resetMs * GATHER_SHARE);
+    }
+  }
+
+  return {
+    needs,
+    retryAt: now + certainMs,
+    askAt: now + pollMs,
+    askAtIfContended: now + Math.max(pollMs, gatherMs),
+    isUnavailable: result === 'unavailable',
+  };
+}
+
+/** Divides a retry time into equal steps, so that the last check is on time. */
+function pollMsOf(retryMs: number): number {
+  if (retryMs <= MAX_POLL_MS) return Math.max(1, retryMs);
+  return retryMs / Math.ceil(retryMs / MAX_POLL_MS);
+}

@@ -1,0 +1,97 @@
+/** The queues of all counters of one limit in this process. */
+import type { Clock } from '../../core/clock.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
+import { needsOf } from '../../sharing/strategy.ts';
+import type { Claim } from './order.ts';
+import { Order } from './order.ts';
+import type { Polls } from './polls.ts';
+import type { QueueDeps } from './queue.ts';
+import { Queue } from './queue.ts';
+import type { VisitTicket } from './visit.ts';
+
+/** The most requests that wait for one limit in a process. */
+const MAX_WAITING = 2_500;
+
+/** What the queues of all limits share. */
+export interface LimitQueuesDeps extends Pick<QueueDeps<VisitTicket>, 'ask'> {
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly polls: Polls;
+}
+
+/** Has the order and the queues of a limit. A queue exists only while a request needs it. */
+export class LimitQueues {
+  readonly #name: string;
+  readonly #deps: LimitQueuesDeps;
+  readonly #order = new Order<VisitTicket>();
+  readonly #queues = new Map<string, Queue<VisitTicket>>();
+  #reportedLength = 0;
+
+  constructor(name: string, deps: LimitQueuesDeps) {
+    this.#name = name;
+    this.#deps = deps;
+  }
+
+  /** Whether no request waits, asks or holds a permit. */
+  get isIdle(): boolean {
+    return this.#order.isIdle && this.#queues.size === 0;
+  }
+
+  /** Returns the queue of a ticket's counter, if there is one. */
+  find({ counter }: VisitTicket): Queue<VisitTicket> | undefined {
+    return this.#queues.get(counter);
+  }
+
+  /** Lets a request wait, and returns its queue, which the caller must update. */
+  add(ticket: VisitTicket): Queue<VisitTicket> {
+    this.#order.add(ticket);
+    this.#reportLength();
+    return this.find(ticket) ?? this.#open(ticket.counter);
+  }
+
+  /** Ends the waiting of a request. The caller must update its queue. */
+  remove(ticket: VisitTicket): void {
+    this.#order.remove(ticket);
+    this.#reportLength();
+  }
+
+  /** Counts a request that asks the store against its client. The request no longer waits. */
+  claim(ticket: VisitTicket): Claim {
+    const claim = this.#order.claim(ticket);
+    this.#reportLength();
+    return claim;
+  }
+
+  /** Returns the request to deny, if too many wait. */
+  surplus(): VisitTicket | undefined {
+    return this.#order.size > MAX_WAITING ? this.#order.victim() : undefined;
+  }
+
+  #open(counter: string): Queue<VisitTicket> {
+    const queue: Queue<VisitTicket> = new Queue(counter, {
+      ...this.#deps,
+      order: this.#order,
+      needsOf: (ticket) => this.#needsOf(ticket),
+      onEmpty: () => {
+        if (this.#queues.get(counter) === queue) this.#queues.delete(counter);
+      },
+    });
+    this.#queues.set(counter, queue);
+    return queue;
+  }
+
+  #needsOf(ticket: VisitTicket): number {
+    const { demand, capacity, hasPermits } = ticket;
+    if (!hasPermits) return needsOf(demand);
+    return 1 + this.#order.spareOf(ticket, capacity, demand.limit.highestPriority);
+  }
+
+  #reportLength(): void {
+    // A surplus request is denied at once, so it has never waited.
+    const length = Math.min(this.#order.size, MAX_WAITING);
+    if (length === this.#reportedLength) return;
+
+    this.#reportedLength = length;
+    this.#deps.telemetry.queueLength(this.#name, length);
+  }
+}

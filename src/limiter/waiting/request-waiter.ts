@@ -1,0 +1,65 @@
+/** Describes an HTTP request to the waiting room. */
+import type { DecisionTrace } from '../../core/telemetry.ts';
+import type { Priority } from '../../core/types.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+import type { Limit } from '../limit.ts';
+import type { Waiting } from '../request-decision.ts';
+import type { RequestDemands } from '../request-demands.ts';
+import type { Subject } from '../subject.ts';
+import type { Attempt, Waiter } from './waiter.ts';
+
+/** The limits of a route, as far as a waiting request needs them. */
+export interface WaitableRoute<Route> {
+  readonly priority: Priority | undefined;
+  /** Finds the demands of the route's limits. Never throws. */
+  attempt(subject: Subject): Attempt<RequestDemands>;
+  /** Returns the route that replaces this one after a reload, or this route. */
+  successor(waiting: Waiting): Route;
+}
+
+/** A request that may wait, and follows its route through reloads. */
+export class RequestWaiter<Route extends WaitableRoute<Route>> implements Waiter<RequestDemands> {
+  /** The route whose demands were prepared last. */
+  route: Route;
+  readonly signal: AbortSignal | undefined;
+  readonly waitedMs: number | undefined;
+  readonly trace: DecisionTrace | undefined;
+  readonly #subject: Subject;
+  readonly #waiting: Waiting;
+  #isPrepared = false;
+
+  constructor(route: Route, subject: Subject, waiting: Waiting, trace?: DecisionTrace) {
+    this.route = route;
+    this.signal = waiting.signal;
+    this.waitedMs = waiting.waitedMs;
+    this.trace = trace;
+    this.#subject = subject;
+    this.#waiting = waiting;
+  }
+
+  get priority(): Priority | undefined {
+    return this.#waiting.priority ?? this.route.priority;
+  }
+
+  prepare(): Attempt<RequestDemands> {
+    if (this.#isPrepared) this.route = this.route.successor(this.#waiting);
+    this.#isPrepared = true;
+    return this.route.attempt(this.#subject);
+  }
+
+  clientOf({ fair }: Limit): string | undefined {
+    const { request, caller } = this.#subject;
+    try {
+      const client = fair?.read(request, caller);
+      return client === undefined ? undefined : fair?.idOf(client);
+    } catch (error) {
+      // A client must not gain a turn of its own with a key that has two readings.
+      if (error instanceof AmbiguousField) return undefined;
+      throw error;
+    }
+  }
+
+  onQueued(): void {
+    this.#waiting.onQueued?.();
+  }
+}

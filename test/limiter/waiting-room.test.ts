@@ -1,0 +1,338 @@
+/** Requests that wait for limits, with the real local strategy on a virtual clock. */
+import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
+import { describe, it } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { LimitConfig } from '../../src/config/config.ts';
+import { sleep } from '../../src/core/clock.ts';
+import { silentLogger } from '../../src/core/logger.ts';
+import type { Telemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
+import { createLimiter } from '../../src/limiter/limiter.ts';
+import type { RequestDecision } from '../../src/limiter/request-decision.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
+import type { Strategy } from '../../src/sharing/strategy.ts';
+import { concurrency, facts, field, limit } from './setup.ts';
+
+/** A store that several processes share. With a latency, it decides halfway through a check. */
+class Store {
+  readonly clock = new VirtualClock();
+  readonly strategy: Strategy;
+  latencyMs: number;
+  checks = 0;
+
+  constructor(latencyMs = 0) {
+    const { clock } = this;
+    const local = new LocalStrategy({ clock, telemetry: silentTelemetry, maxKeys: 10_000 });
+    this.latencyMs = latencyMs;
+    this.strategy = {
+      sharing: 'local',
+      start: () => local.start(),
+      close: () => local.close(),
+      peek: (check) => local.peek(check),
+      reset: (check) => local.reset(check),
+      settle: (check, decision, units) => local.settle(check, decision, units),
+      reserve: (checks) => {
+        this.checks += 1;
+        if (this.latencyMs === 0) return local.reserve(checks);
+
+        const halfway = (): Promise<void> => sleep(clock, this.latencyMs / 2);
+        return halfway().then(() => {
+          const reservation = local.reserve(checks);
+          return halfway().then(() => reservation);
+        });
+      },
+    };
+  }
+
+  /** Lets time pass, and lets promises resolve after each timer. */
+  async run(ms: number): Promise<void> {
+    const until = this.clock.monotonic() + ms;
+    do await nextTurn();
+    while (this.clock.step(until));
+  }
+}
+
+/** A request, with its decision and the time of the decision once it has one. */
+interface Call {
+  decision?: RequestDecision;
+  status?: number;
+  at?: number;
+}
+
+function processWith(limits: readonly LimitConfig[], store = new Store()) {
+  const { clock } = store;
+  const reported: string[] = [];
+  const telemetry: Telemetry = {
+    ...silentTelemetry,
+    decision: (name, _sharing, decision) => void reported.push(`${name} ${decision}`),
+  };
+  const limiter = createLimiter({
+    clock,
+    telemetry,
+    logger: silentLogger,
+    strategies: new Map([['local', store.strategy]]),
+    headers: 'draft',
+  });
+  let set = limiter.compile(limits).set(limits);
+
+  function send(ip = '192.0.2.1', signal?: AbortSignal): Call {
+    const call: Call = {};
+    const decided = set.decide(facts({ ip }), undefined, undefined, { signal, current: () => set });
+    void Promise.resolve(decided).then((decision) => {
+      call.decision = decision;
+      call.status = decision.response?.status ?? 200;
+      call.at = clock.monotonic();
+    });
+    return call;
+  }
+
+  return {
+    store,
+    reported,
+    room: limiter.room,
+    set,
+    send,
+    sendMany: (count: number, ip?: string) => Array.from({ length: count }, () => send(ip)),
+    reload(changed: readonly LimitConfig[]): void {
+      set = limiter.compile(changed).set(changed);
+      limiter.room.reloaded();
+    },
+  };
+}
+
+/** A limit that admits one request in each interval. */
+function paced(intervalMs: number, extra: Partial<LimitConfig> = {}): LimitConfig {
+  const rates = [{ count: 1, windowMs: intervalMs }];
+  return limit({ algorithm: 'token-bucket', rates, waitMs: 10_000, ...extra });
+}
+
+const GLOBAL: Partial<LimitConfig> = { name: 'all', key: [[{ kind: 'global' }]] };
+
+const outcomes = (calls: readonly Call[]): string[] =>
+  calls.map(({ status, at }) => `${status} at ${at}`);
+
+describe('waiting for a rate', () => {
+  it('admits requests in their order, and reports each of them once', async () => {
+    const { store, sendMany, reported, room } = processWith([paced(1_000)]);
+    const calls = sendMany(3);
+    await store.run(5_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 1000', '200 at 2000']);
+    assert.equal(calls[2]?.decision?.waitedMs, 2_000);
+    assert.deepEqual(reported, new Array(3).fill('per-client allowed'));
+    assert.equal(room.size, 0);
+  });
+
+  it('denies a request as soon as its retry time is beyond the wait', async () => {
+    const { store, sendMany } = processWith([paced(1_000, { waitMs: 1_500 })]);
+    const calls = sendMany(3);
+    await store.run(5_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 1000', '429 at 1000']);
+  });
+
+  it('admits a request whose retry time is its deadline', async () => {
+    const { store, sendMany } = processWith([paced(1_000, { waitMs: 1_000 })]);
+    const calls = sendMany(2);
+    await store.run(2_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 1000']);
+  });
+
+  it('does not wait in forward auth, and does not deny before the body', async () => {
+    const { set } = processWith([paced(1_000)]);
+    await set.decideOnHeader(facts());
+
+    assert.equal((await set.decideOnHeader(facts())).response?.status, 429);
+    assert.equal(await set.deniesWithoutBody(facts(), ANONYMOUS), undefined);
+  });
+
+  for (const algorithm of ['sliding-window', 'fixed-window', 'token-bucket'] as const) {
+    it(`lets six processes use a ${algorithm} with few checks`, async () => {
+      const rates = [{ count: 50, windowMs: 1_000 }];
+      const shared = limit({ algorithm, rates, waitMs: 30_000 });
+      const store = new Store(2);
+      const processes = Array.from({ length: 6 }, () => processWith([shared], store));
+      const calls = processes.flatMap(({ sendMany }) => sendMany(100));
+      await store.run(11_000 / 0.95);
+
+      assert.equal(calls.filter(({ status }) => status === 200).length, 600);
+      assert(store.checks <= 6 * 600, `${store.checks} checks`);
+    });
+  }
+
+  it('is not capped by the round trip', async () => {
+    const rates = [{ count: 1_000, windowMs: 1_000 }];
+    const fast = limit({ algorithm: 'token-bucket', rates, waitMs: 10_000 });
+    const { store, sendMany } = processWith([fast], new Store(20));
+    const calls = sendMany(3_000);
+    await store.run(2_400);
+
+    assert(calls.every(({ status }) => status === 200));
+  });
+});
+
+describe('waiting for a permit', () => {
+  const single = concurrency({ max: 1, waitMs: 500 });
+
+  it('admits the next request when a permit is released', async () => {
+    const { store, sendMany } = processWith([single]);
+    const calls = sendMany(3);
+    await store.run(10);
+    calls[0]?.decision?.charges?.settle();
+    await store.run(1_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 10', '429 at 500']);
+    assert.equal(field(calls[2]?.decision?.headers ?? [], 'Retry-After'), '1');
+  });
+
+  it('finds a permit that another process has released', async () => {
+    const store = new Store();
+    const holder = processWith([single], store).send();
+    const call = processWith([single], store).send();
+    await store.run(10);
+    holder.decision?.charges?.settle();
+    await store.run(100);
+
+    assert.deepEqual(outcomes([call]), ['200 at 50']);
+  });
+
+  it('gives back a permit that arrives after its client has left', async () => {
+    const { store, send, reported } = processWith([single], new Store(10));
+    const client = new AbortController();
+    const left = send(undefined, client.signal);
+    client.abort();
+    await store.run(20);
+    const next = send();
+    await store.run(20);
+
+    assert.equal(left.decision?.charges, undefined);
+    assert.deepEqual(outcomes([next]), ['200 at 30']);
+    assert.deepEqual(reported, ['in-flight allowed']);
+  });
+
+  it('ends the wait on time while the check of the head hangs', async () => {
+    const { store, sendMany } = processWith([single]);
+    const calls = sendMany(3);
+    store.latencyMs = 2_000;
+    await store.run(3_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '429 at 2050', '429 at 500']);
+  });
+});
+
+describe('waiting for several limits', () => {
+  it('does not let a head that its own limit holds up block other clients', async () => {
+    const { store, send, sendMany } = processWith([paced(100, GLOBAL), paced(2_000)]);
+    const first = send('192.0.2.9');
+    const heavy = sendMany(3);
+    const light = send('192.0.2.2');
+    await store.run(5_000);
+
+    assert.deepEqual(outcomes([first, light]), ['200 at 0', '200 at 200']);
+    assert.deepEqual(outcomes(heavy), ['200 at 100', '200 at 2100', '200 at 4100']);
+  });
+
+  it('keeps out a request that a limit without wait denies', async () => {
+    const { store, send } = processWith([paced(1_000, GLOBAL), paced(60_000, { waitMs: 0 })]);
+    const calls = [send(), send('192.0.2.2'), send()];
+    await store.run(2_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 1000', '429 at 0']);
+  });
+
+  it('does not ask for each request when a rate and permits deny in turn', async () => {
+    const permits = concurrency({ max: 1, waitMs: 10_000 });
+    const { store, sendMany } = processWith([paced(100, GLOBAL), permits]);
+    const calls = sendMany(40);
+    for (const call of calls) {
+      while (call.at === undefined) await store.run(10);
+      await store.run(calls.indexOf(call) % 2 === 0 ? 150 : 10);
+      call.decision?.charges?.settle();
+    }
+
+    assert(calls.every(({ status }) => status === 200));
+    assert(store.checks <= 8 * calls.length, `${store.checks} checks`);
+  });
+});
+
+describe('the waiting room', () => {
+  it('gives the place of a client that has left to the next request', async () => {
+    const { store, send } = processWith([paced(1_000)]);
+    const [leaving, staying] = [new AbortController(), new AbortController()];
+    const calls = [send(), send(undefined, leaving.signal), send(undefined, staying.signal)];
+    leaving.abort();
+    await store.run(2_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '429 at 0', '200 at 1000']);
+    assert.deepEqual(getEventListeners(staying.signal, 'abort'), []);
+  });
+
+  it('holds back a paused key, or denies it if it may not wait for so long', async () => {
+    const { store, send, room, set } = processWith([paced(10)]);
+    await set.decideOnHeader(facts());
+    const key = (await set.decideOnHeader(facts())).keys?.[0];
+    assert(key !== undefined);
+    room.pause('per-client', key.hashed, 3_000);
+
+    const { headers } = await set.decideOnHeader(facts());
+    assert.equal(field(headers, 'Retry-After'), '3');
+
+    const calls = [send(), send('192.0.2.2')];
+    await store.run(4_000);
+    room.pause('per-client', key.hashed, 11_000);
+    calls.push(send());
+    await store.run(0);
+    assert.deepEqual(outcomes(calls), ['200 at 3000', '200 at 0', '429 at 4000']);
+  });
+
+  it('applies the numbers of a reload to requests that wait', async () => {
+    const { store, sendMany, reload } = processWith([concurrency({ max: 1, waitMs: 5_000 })]);
+    const calls = sendMany(4);
+    await store.run(10);
+    reload([concurrency({ max: 2, waitMs: 1_000 })]);
+    await store.run(10);
+    reload([]);
+    await store.run(10);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 10', '200 at 20', '200 at 20']);
+  });
+
+  it('denies the requests that wait when it closes, and lets no more wait', async () => {
+    const { store, send, sendMany, room } = processWith([paced(1_000)]);
+    const calls = sendMany(3);
+    room.close();
+    calls.push(send());
+    await store.run(2_000);
+
+    assert.deepEqual(outcomes(calls), ['200 at 0', '429 at 0', '429 at 0', '429 at 0']);
+  });
+
+  it('lets at most 2,500 requests wait for a limit, and takes from the longest queue', async () => {
+    const { store, sendMany, room } = processWith([paced(1_000)]);
+    const heavy = sendMany(2_501);
+    const light = sendMany(2, '192.0.2.2');
+    await store.run(0);
+
+    assert.equal(room.size, 2_500);
+    assert.equal(heavy.at(-1)?.status, 429);
+    assert.equal(light.at(-1)?.status, undefined);
+  });
+
+  it('polls at most 200 times per second, but admits more', async () => {
+    const addresses = Array.from({ length: 500 }, (_, i) => `10.0.${i >> 8}.${i & 255}`);
+    const blocked = processWith([concurrency({ max: 1, waitMs: 10_000 })]);
+    for (const ip of addresses) blocked.sendMany(2, ip);
+    blocked.store.checks = 0;
+    await blocked.store.run(1_000);
+    assert(blocked.store.checks <= 200, `${blocked.store.checks} checks`);
+
+    const flowing = processWith([paced(1_000)]);
+    const calls = addresses.flatMap((ip) => flowing.sendMany(2, ip));
+    await flowing.store.run(1_000);
+    assert(calls.every(({ status }) => status === 200));
+  });
+});
