@@ -10,6 +10,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { App } from '../../src/runtime/app.ts';
 import { loadFromFile } from '../../src/runtime/config-source.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
@@ -49,7 +50,10 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
   );
   const loaded = loadFromFile(file, {});
   if (!('config' in loaded)) throw new Error(loaded.errors.map(formatConfigError).join('\n'));
-  const logs = createLogger({ level: loaded.config.log.level, destination: logFile });
+  // The clock of the log stands still. Its timer would start writes in the background, whose lines
+  // `stdout` could miss.
+  const { level } = loaded.config.log;
+  const logs = createLogger({ level, destination: logFile, clock: new VirtualClock() });
   const app = await App.create({
     config: loaded.config,
     source: { file },
