@@ -8,7 +8,6 @@
 import assert from 'node:assert/strict';
 import type { calcPrice, ModelPrice } from '@pydantic/genai-prices';
 import type { Config } from '../../config/config.ts';
-import { countsMoney } from '../../config/config.ts';
 
 /** The units that one token of each kind costs. */
 export interface TokenPrices {
@@ -40,7 +39,9 @@ let calculate: typeof calcPrice | undefined;
 
 /** Loads the catalog if a limit needs it. Call it before the configuration handles requests. */
 export async function loadPriceCatalog({ limits }: Pick<Config, 'limits'>): Promise<void> {
-  if (calculate !== undefined || !limits.values().some(countsMoney)) return;
+  const isNeeded = limits.values().some(({ cost }) => cost.llmPrice !== undefined);
+  if (calculate !== undefined || !isNeeded) return;
+
   calculate = (await import('@pydantic/genai-prices')).calcPrice;
 }
 
