@@ -10,7 +10,8 @@ import { metric } from '../../support/metrics.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const QUOTA = 100_000;
-const COST = 10;
+/** It is below the first guess of an instance, so that there is something to refund. */
+const COST = 3;
 const KEEPS_DATA = ['--appendonly', 'yes', '--appendfsync', 'always'];
 
 /** Starts a gateway with one request in flight, whose reservation Redis has charged. */
