@@ -119,15 +119,18 @@ function checkPlanPriorities(subject: Subject): void {
   const routes = file.routes.filter((each) => each.priority === undefined && hasQueue(each, file));
   const effective = limitNamesOf(routes);
 
-  for (const { name, plans } of file.limits.values()) {
-    if (effective.has(name)) continue;
+  for (const { name, mode, plans } of file.limits.values()) {
+    if (mode === 'enforce' && effective.has(name)) continue;
 
     for (const plan of plans.values()) {
       if (plan.priority === undefined) continue;
 
       const path = `limits/${name}/plans/${plan.name}/priority`;
       const message = 'priority has no effect on any route with this limit';
-      const hint = 'a route needs an enforced limit with wait, and no priority of its own';
+      const hint =
+        mode === 'shadow'
+          ? 'it applies with mode: enforce'
+          : 'a route needs an enforced limit with wait, and no priority of its own';
       warner(subject, 'idle-priority').atValue(path, message, hint);
     }
   }

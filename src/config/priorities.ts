@@ -17,11 +17,14 @@ export function prioritiesByLimit(file: Routing): ReadonlyMap<string, ReadonlySe
   return byLimit;
 }
 
-/** The priority of a route takes precedence over the priorities of plans. */
+/** The priority of a route takes precedence over the priorities of enforced plans. */
 function prioritiesOn(route: RouteShape, { limits }: Routing): Priority[] {
   if (route.priority !== undefined) return [route.priority];
 
-  const plans = route.limits.flatMap(({ name }) => [...(limits.get(name)?.plans.values() ?? [])]);
+  const plans = route.limits
+    .flatMap(({ name }) => limits.get(name) ?? [])
+    .filter(({ mode }) => mode === 'enforce')
+    .flatMap((limit) => [...limit.plans.values()]);
   return ['normal', ...plans.flatMap(({ priority }) => priority ?? [])];
 }
 
