@@ -892,7 +892,7 @@ const planSettings = section(
 );
 
 /** A request that waits holds a connection. Hardly any client waits longer than an hour. */
-const MAX_WAIT_MS = 3_600_000;
+export const MAX_WAIT_MS = 3_600_000;
 
 const limitSettings = section({}, 'A named limit: a rate for each key.', {
   key: listOrOne(

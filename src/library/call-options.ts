@@ -1,11 +1,29 @@
 /** Validates what an application passes with a single call. */
+import { MAX_WAIT_MS } from '../config/schema.ts';
+import type { Priority } from '../core/types.ts';
+import { PRIORITIES } from '../core/types.ts';
+import { formatDuration, parseDuration } from '../core/units.ts';
 import type { KeyCost } from '../limiter/demands.ts';
+import type { CallWaiting } from '../limiter/key-limits.ts';
 import { MAX_COST } from '../limiter/request-cost.ts';
 import type { CallOptions } from './types/index.d.ts';
 
 /** @throws TypeError for an invalid cost or plan */
 export function costOf({ cost = 1, plan }: CallOptions): Omit<KeyCost, 'isEstimate'> {
   return { units: checkedCost(cost), planName: checkedPlan(plan) };
+}
+
+/** @throws TypeError for an invalid wait, signal, priority or client */
+export function waitingOf({ wait, signal, priority, client }: CallOptions): CallWaiting {
+  if (signal !== undefined && typeof signal?.addEventListener !== 'function') {
+    throw new TypeError('signal: must be an AbortSignal, such as controller.signal');
+  }
+  if (client !== undefined && typeof client !== 'string') {
+    throw new TypeError('client: must be a text, such as the ID of a tenant');
+  }
+
+  const waitMs = wait === undefined ? undefined : checkedWait(wait);
+  return { waitMs, signal, priority: checkedPriority(priority), client };
 }
 
 /** @throws TypeError unless the cost is a whole number in the supported range */
@@ -19,4 +37,34 @@ export function checkedPlan(name: unknown): string | undefined {
   if (name === undefined || name === null || name === '') return undefined;
   if (typeof name === 'string') return name;
   throw new TypeError("plan: must be the name of a plan, such as 'pro'");
+}
+
+/** @throws TypeError unless the priority is known or absent */
+export function checkedPriority(priority: Priority | undefined): Priority | undefined {
+  if (priority === undefined || PRIORITIES.includes(priority)) return priority;
+  throw new TypeError(`priority: must be one of ${PRIORITIES.join(', ')}`);
+}
+
+/**
+ * Returns the milliseconds of a pause. They are negative if `Retry-After` has a date in the past.
+ *
+ * @throws TypeError unless the pause is a duration or a finite number
+ */
+export function checkedPause(pause: string | number): number {
+  const ms = millisecondsOf(pause);
+  if (ms !== undefined) return ms;
+  throw new TypeError("pause: must be a number of milliseconds, or a duration such as '30s'");
+}
+
+function checkedWait(wait: string | number): number {
+  const ms = millisecondsOf(wait);
+  if (ms !== undefined && ms >= 0 && ms <= MAX_WAIT_MS) return ms;
+
+  const range = `from 0 to ${formatDuration(MAX_WAIT_MS)}`;
+  throw new TypeError(`wait: must be a duration such as '30s', or milliseconds, ${range}`);
+}
+
+function millisecondsOf(time: string | number): number | undefined {
+  if (typeof time === 'string') return parseDuration(time);
+  return Number.isFinite(time) ? time : undefined;
 }

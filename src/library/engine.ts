@@ -11,20 +11,24 @@ import { ErrorLog } from '../core/logger.ts';
 import { memoryBudget } from '../core/memory-budget.ts';
 import { systemRandom } from '../core/random.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
+import type { Priority } from '../core/types.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { KeyCost } from '../limiter/demands.ts';
 import type { Evaluation } from '../limiter/evaluation.ts';
-import type { KeyLimits } from '../limiter/key-limits.ts';
+import type { CallWaiting, KeyLimits } from '../limiter/key-limits.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import type { GivenSender } from '../limiter/subject.ts';
 import { usageUnitOf } from '../limiter/usage-periods.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import { checkedCost, costOf } from './call-options.ts';
+import { AbortError, unlessAborted } from './abort.ts';
+import { checkedCost, checkedPause, costOf, waitingOf } from './call-options.ts';
 import { decisionOf } from './decision.ts';
+import type { KeyTexts } from './key-texts.ts';
 import { KeyTextReader } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
-import type { Key, Limiter } from './types/index.d.ts';
+import type { Adapters, Limiter } from './types/index.d.ts';
+import { WaitingCalls } from './waiting-calls.ts';
 
 /** Memory for counters. The rest belongs to the application. */
 const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
@@ -33,6 +37,13 @@ const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
  * on a busy machine.
  */
 const START_MS = 5_000;
+
+/** How the request of an adapter waits, if one of its limits has `wait`. */
+interface RequestWaiting {
+  readonly priority: Priority | undefined;
+  /** Returns a signal that is aborted when the client leaves. */
+  departure(): AbortSignal;
+}
 
 /** The connections and counters that one or more limiters use. */
 interface Instance {
@@ -90,10 +101,10 @@ async function start(limiter: InstanceLimiter, settings: LibraryConfig): Promise
 }
 
 /**
- * Applies the limits of one `createLimiter` call. `take`, `reserve`, `reset` and `close` are
+ * Applies the limits of one `createLimiter` call. The methods of the public interface are
  * properties, so that applications can pass them on without binding them.
  */
-export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 'close'> {
+export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
   /** Validates the keys that an application passes, and converts them to text. */
   readonly keyTexts: KeyTextReader;
   readonly #settings: LibraryConfig;
@@ -102,8 +113,11 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   readonly #limits: Promise<CompiledLimits>;
   /** The prepared limits of each middleware, by its array of names. */
   readonly #sets = new WeakMap<readonly string[], LimitSet>();
-  /** All limits, for `take` and `reserve`. The first call prepares them. */
-  #keyLimits: KeyLimits | undefined = undefined;
+  /** All limits, for `take`, `reserve` and `pause`, which all wait for it to keep their order. */
+  readonly #keyLimits: Promise<KeyLimits>;
+  /** Whether a limit has `wait`. */
+  readonly #waitsByDefault: boolean;
+  readonly #waitingCalls = new WaitingCalls();
 
   /**
    * Joins the instance with the same Redis or peers, or starts a new instance in the background.
@@ -122,6 +136,8 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     this.keyTexts = new KeyTextReader(config.limits);
     this.#instance = instance;
     this.#limits = keepAlive(instance.ready.then((limiter) => limiter.compile(config)));
+    this.#keyLimits = this.#limits.then((limits) => limits.forKeys(this.#names));
+    this.#waitsByDefault = [...config.limits.values()].some(({ waitMs }) => waitMs > 0);
   }
 
   /**
@@ -134,36 +150,51 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     request: LimitedRequest,
     limits: readonly string[],
     given: GivenSender,
+    waiting: RequestWaiting,
   ): Promise<RequestDecision> {
-    let set = this.#sets.get(limits);
-    if (set === undefined) {
-      set = (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
-      this.#sets.set(limits, set);
-    }
-    return set.decideWith(request, given);
+    const set = this.#sets.get(limits) ?? (await this.#prepare(limits));
+    if (!set.mayWait || !this.#isOpen) return set.decideWith(request, given);
+
+    const { priority } = waiting;
+    const decide = (signal: AbortSignal) => set.decideWith(request, given, { signal, priority });
+    return this.#waitingCalls.run(decide, waiting.departure());
+  }
+
+  async #prepare(limits: readonly string[]): Promise<LimitSet> {
+    const set = (await this.#limits).set(limits.map((name) => ({ name, cost: undefined })));
+    this.#sets.set(limits, set);
+    return set;
   }
 
   /**
    * Charges a known cost to all limits, or to none if a limit denies the call.
    *
-   * @throws TypeError for an invalid key or cost, or a concurrency limit
+   * @throws TypeError for an invalid key or option, or a concurrency limit
+   * @throws AbortError if the signal is aborted before the decision
    */
   take: Limiter['take'] = async (key, options = {}) => {
-    const evaluation = await this.#evaluate(key, { ...costOf(options), isEstimate: false });
-    if (evaluation.isAllowed) evaluation.settle();
-    if (evaluation.hasPermits) {
+    const keys = this.keyTexts.read(key, this.#names);
+    for (const name of keys.keys()) {
+      if (this.#settings.config.limits.get(name)?.algorithm !== 'concurrency') continue;
       throw new TypeError('take: a concurrency limit needs reserve and settle');
     }
+
+    const cost = { ...costOf(options), isEstimate: false };
+    const evaluation = await this.#evaluate(keys, cost, waitingOf(options));
+    if (evaluation.isAllowed) evaluation.settle();
     return decisionOf(evaluation);
   };
 
   /**
    * Charges an estimate. The first call of `settle` corrects it and releases concurrency permits.
    *
-   * @throws TypeError for an invalid key or cost
+   * @throws TypeError for an invalid key or option
+   * @throws AbortError if the signal is aborted before the decision
    */
   reserve: Limiter['reserve'] = async (key, options = {}) => {
-    const evaluation = await this.#evaluate(key, { ...costOf(options), isEstimate: true });
+    const keys = this.keyTexts.read(key, this.#names);
+    const cost = { ...costOf(options), isEstimate: true };
+    const evaluation = await this.#evaluate(keys, cost, waitingOf(options));
 
     let unsettled = evaluation.isAllowed ? evaluation : undefined;
     const settle = (units?: number): void => {
@@ -178,6 +209,17 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
   };
 
   /**
+   * Lets no call of a key pass for some time, in this process.
+   *
+   * @throws TypeError for an invalid key or time
+   */
+  pause: Limiter['pause'] = (key, time) => {
+    const keys = this.keyTexts.read(key, this.#names);
+    const endsAt = systemClock.monotonic() + checkedPause(time);
+    void this.#keyLimits.then((limits) => limits.pause(keys, endsAt - systemClock.monotonic()));
+  };
+
+  /**
    * Resets the counters of a key in all limits.
    *
    * @throws TypeError for an invalid key
@@ -188,21 +230,51 @@ export class KeyLimiter implements Pick<Limiter, 'take' | 'reserve' | 'reset' | 
     await Promise.all(Array.from(texts, ([name, text]) => keys.reset(name, text)));
   };
 
-  /** Leaves the instance, and closes its connections if no other limiter uses them. */
+  /**
+   * Denies the calls that wait, leaves the instance, and closes its connections if no other limiter
+   * uses them.
+   */
   close: Limiter['close'] = async () => {
     const { users, started } = this.#instance;
     const wasOpen = users.delete(this.#settings);
+    this.#waitingCalls.endAll();
     if (!wasOpen || users.size > 0) return;
 
     instances.delete(this.#settings.shared ?? this.#settings);
     await keepAlive(started.then((limiter) => limiter.close()));
   };
 
-  /** @throws TypeError for an invalid key */
-  async #evaluate(key: Key, cost: KeyCost): Promise<Evaluation> {
-    const keys = this.keyTexts.read(key, this.#names);
-    this.#keyLimits ??= (await this.#limits).forKeys(this.#names);
-    return this.#keyLimits.decide(keys, cost);
+  get #isOpen(): boolean {
+    return this.#instance.users.has(this.#settings);
+  }
+
+  /** @throws AbortError as soon as the signal is aborted, even if a store has not answered yet */
+  async #evaluate(keys: KeyTexts, cost: KeyCost, waiting: CallWaiting): Promise<Evaluation> {
+    const { signal } = waiting;
+    if (signal === undefined) return this.#decideCall(keys, cost, waiting);
+    if (signal.aborted) throw new AbortError(signal);
+
+    const decided = this.#decideCall(keys, cost, waiting);
+    try {
+      return await unlessAborted(decided, signal);
+    } catch (error) {
+      // The store may still allow the call, whose caller will neither use nor settle it.
+      const ignore = (): void => {};
+      decided.then((evaluation) => evaluation.refund(), ignore);
+      throw error;
+    }
+  }
+
+  async #decideCall(keys: KeyTexts, cost: KeyCost, waiting: CallWaiting): Promise<Evaluation> {
+    const mayWait = waiting.waitMs === undefined ? this.#waitsByDefault : waiting.waitMs > 0;
+    if (!mayWait || !this.#isOpen) return (await this.#keyLimits).decide(keys, cost);
+
+    const calledAt = systemClock.monotonic();
+    return this.#waitingCalls.run(async (signal) => {
+      const limits = await this.#keyLimits;
+      const waitedMs = Math.floor(systemClock.monotonic() - calledAt);
+      return limits.decide(keys, cost, { ...waiting, signal, waitedMs });
+    }, waiting.signal);
   }
 }
 

@@ -37,6 +37,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
   return {
     take: limiter.take,
     reserve: limiter.reserve,
+    pause: limiter.pause,
     reset: limiter.reset,
     close: limiter.close,
     express: expressAdapter(context),

@@ -1,16 +1,19 @@
 /** Decides on the requests of an adapter, whatever their framework is. */
 
+import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { ownResponse } from '../http/http-errors.ts';
 import { badRequest } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
+import type { GivenSender } from '../limiter/subject.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
-import { checkedPlan } from './call-options.ts';
+import { checkedPlan, checkedPriority } from './call-options.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
@@ -33,8 +36,22 @@ export interface AdaptedExchange extends Omit<DescribedRequest, 'peer'> {
   readonly peer: string | undefined;
   /** Resolves with the status of the response, or undefined if the client has left before it. */
   readonly ended: Promise<number | undefined>;
+  /** Returns a signal that is aborted when the client leaves. It is created on demand. */
+  departure(): AbortSignal;
   setHeader(name: string, value: string): void;
 }
+
+/**
+ * The denial of a request that has ended while it waited. A response would be lost, so
+ * `onDenied` is not called. nginx logs such requests with this status.
+ */
+export const CLIENT_LEFT: Denial = {
+  status: 499,
+  denied: [],
+  retryAfterMs: 0,
+  headers: {},
+  body: '',
+};
 
 /** A warning is logged if a key function returns no valid key for this many first requests. */
 const KEYLESS_REQUESTS_TO_WARN = 5;
@@ -65,8 +82,12 @@ export class RequestCheck<R extends object> {
     }
 
     const limits = this.#limits.flatMap((name) => config.limits.get(name) ?? []);
-    const sources = options.key ? [] : limits.flatMap(({ key }) => key.flat());
-    if (sources.some(({ kind }) => kind === 'body' || kind === 'route')) {
+    const keySources = options.key ? [] : limits.flatMap(({ key }) => key.flat());
+    const fairSources = limits.flatMap(({ fair = [] }) => fair.flat());
+    if (fairSources.some(isUnreadable)) {
+      throw new TypeError('fair: adapters read neither bodies nor routes (use ip or a header)');
+    }
+    if (keySources.some(isUnreadable)) {
       const hint = 'set the option key: (request) => …';
       throw new TypeError(`key: adapters read neither bodies nor routes (${hint})`);
     }
@@ -74,7 +95,9 @@ export class RequestCheck<R extends object> {
       const hint = 'use take or reserve, with a cost in millionths of a dollar';
       throw new TypeError(`rate: adapters cannot read the price of an LLM call (${hint})`);
     }
-    this.#readsTarget = sources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
+    checkedPriority(options.priority);
+
+    this.#readsTarget = keySources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
     this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');
   }
 
@@ -83,7 +106,10 @@ export class RequestCheck<R extends object> {
    * may reach its handler. Rejects if a function of the application throws.
    */
   async run(request: R, exchange: AdaptedExchange): Promise<Denial | undefined> {
-    const { response, headers, denied, charges } = await this.#decide(request, exchange);
+    const decision = await this.#decide(request, exchange);
+    if (decision === undefined) return CLIENT_LEFT;
+
+    const { response, headers, denied, charges } = decision;
     void exchange.ended.then((status) => {
       if (status !== undefined) charges?.meter?.begin(status, []);
       charges?.settle(true);
@@ -98,8 +124,9 @@ export class RequestCheck<R extends object> {
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }
 
-  async #decide(request: R, exchange: AdaptedExchange): Promise<RequestDecision> {
-    const { limiter, trustedProxies, untrustedProxies } = this.#context;
+  /** Resolves with undefined if the client has left while its request waited. */
+  async #decide(request: R, exchange: AdaptedExchange): Promise<RequestDecision | undefined> {
+    const { trustedProxies, untrustedProxies } = this.#context;
 
     // A request without an address is denied. If such requests shared a counter, a throttled client
     // would get another quota by resetting its connections.
@@ -124,7 +151,24 @@ export class RequestCheck<R extends object> {
 
     // Limits would not apply to a request that they cannot read.
     if (this.#readsTarget && normalized.error) return { ...UNLIMITED, response: normalized.error };
-    return limiter.decide(normalized, limits, { keys, planName });
+    return this.#decideOrWait(normalized, limits, { keys, planName }, exchange);
+  }
+
+  async #decideOrWait(
+    request: LimitedRequest,
+    limits: readonly string[],
+    given: GivenSender,
+    exchange: AdaptedExchange,
+  ): Promise<RequestDecision | undefined> {
+    let signal: AbortSignal | undefined;
+    const decision = await this.#context.limiter.decide(request, limits, given, {
+      priority: this.#options.priority,
+      departure() {
+        signal = exchange.departure();
+        return signal;
+      },
+    });
+    return decision.response !== undefined && signal?.aborted ? undefined : decision;
   }
 
   /** Returns the client address from `clientIp`, or from a framework that knows the proxies. */
@@ -190,6 +234,10 @@ export class RequestCheck<R extends object> {
     // The limiter prepares each array once, so the usual case returns the same array.
     return unchecked.length === this.#limits.length ? this.#limits : unchecked;
   }
+}
+
+function isUnreadable({ kind }: KeySource): boolean {
+  return kind === 'body' || kind === 'route';
 }
 
 function invalidKey(detail: string): RequestDecision {

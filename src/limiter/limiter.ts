@@ -168,7 +168,7 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
     },
     forKeys(names) {
       const used = names.map((name) => ({ name, cost: undefined }));
-      return new KeyLimits(choose(used), deps, deps.reporter);
+      return new KeyLimits(choose(used), deps);
     },
     recordId(name, key) {
       const limit = limits.get(name)?.();

@@ -60,6 +60,8 @@ describe('JavaScript about the library', () => {
           userId: '42',
           email: 'ada@example.com',
           askModel: async () => ({ usage: { total_tokens: 1200 } }),
+          signal: new AbortController().signal,
+          callProvider: async () => new Response(null, { status: 429 }),
           tooManyRequests: () => assert.fail('denied'),
         });
       });

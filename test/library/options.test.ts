@@ -219,7 +219,7 @@ describe('the published types', () => {
      * `sharing` follows from the options. The others need the response, or the record of a
      * customer.
      */
-    const gateway = ['sharing', 'cost', 'reserve', 'plan', 'wait', 'follow', 'fair'];
+    const gateway = ['sharing', 'cost', 'allowUnmetered', 'reserve', 'plan', 'follow'];
     const expected = (settings: Settings, omitted: readonly string[] = []): string[] =>
       Object.keys(settings)
         .filter((name) => !omitted.includes(name))

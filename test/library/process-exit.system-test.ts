@@ -22,13 +22,39 @@ describe('a script that does not close its limiter', { concurrency: true }, () =
         console.log((await take('a')).remaining, (await take('a')).remaining);
         const last = performance.now();
         process.on('exit', () => console.log(performance.now() - last < 1_500 ? 'soon' : 'late'));`;
-      const args = ['--input-type=module', '--no-warnings', '--eval', code];
-      const child = spawnOwned(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
-      let output = '';
-      child.stdout?.on('data', (chunk) => {
-        output += chunk;
-      });
-      assert.deepEqual([...(await once(child, 'close')), output], [0, null, '4 3\nsoon\n']);
+      assert.deepEqual(await runScript(code), [0, null, '4 3\nsoon\n']);
     });
   }
 });
+
+describe('a script whose only work is a call that waits', () => {
+  const ENDINGS = {
+    'is admitted': ["limiter.pause('a', 300);", 'true'],
+    'is denied by close': [
+      "limiter.pause('a', '5m'); setTimeout(limiter.close, 300).unref();",
+      'false',
+    ],
+  };
+
+  for (const [ending, [preparation, allowed]] of Object.entries(ENDINGS)) {
+    it(`ends after the call ${ending}`, async () => {
+      const code = `
+        import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+        const limiter = createLimiter({ rate: '5/1m' });
+        ${preparation}
+        console.log(String((await limiter.take('a', { wait: '10m' })).allowed));`;
+      assert.deepEqual(await runScript(code), [0, null, `${allowed}\n`]);
+    });
+  }
+});
+
+/** Runs an ES module in a process, and returns its exit code, its signal and its output. */
+async function runScript(code: string): Promise<unknown[]> {
+  const args = ['--input-type=module', '--no-warnings', '--eval', code];
+  const child = spawnOwned(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+  let output = '';
+  child.stdout?.on('data', (chunk) => {
+    output += chunk;
+  });
+  return [...(await once(child, 'close')), output];
+}

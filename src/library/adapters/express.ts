@@ -1,6 +1,6 @@
 /** Limits the requests of an Express application: `app.use(limiter.express())`. */
 import type { CheckContext } from '../request-check.ts';
-import { RequestCheck } from '../request-check.ts';
+import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
 import type { Adapters, ExpressRequest } from '../types/index.d.ts';
 import { asError, nodeExchange } from './node-exchange.ts';
 
@@ -34,6 +34,7 @@ export function expressAdapter(context: CheckContext): Adapters['express'] {
         .run(request, nodeExchange(request, response))
         .then((denial) => {
           if (denial === undefined) return next();
+          if (denial === CLIENT_LEFT) return undefined;
           if (options?.onDenied === undefined) {
             return response.writeHead(denial.status, denial.headers).end(denial.body);
           }

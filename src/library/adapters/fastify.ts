@@ -1,6 +1,6 @@
 /** Limits the requests of a Fastify application: `app.addHook('onRequest', limiter.fastify())`. */
 import type { CheckContext } from '../request-check.ts';
-import { RequestCheck } from '../request-check.ts';
+import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
 import type { Adapters } from '../types/index.d.ts';
 import { asError, nodeExchange } from './node-exchange.ts';
 
@@ -19,6 +19,7 @@ export function fastifyAdapter(context: CheckContext): Adapters['fastify'] {
         .run(request, nodeExchange(request.raw, reply.raw))
         .then(async (denial) => {
           if (denial === undefined) return done();
+          if (denial === CLIENT_LEFT) return;
 
           reply.code(denial.status);
           if (options?.onDenied === undefined) reply.headers(denial.headers).send(denial.body);

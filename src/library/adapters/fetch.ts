@@ -1,7 +1,7 @@
 /** Limits the requests of a handler of the Fetch API, such as a route of Next.js. */
 import { NO_ADDRESS } from '../peer-address.ts';
 import type { CheckContext } from '../request-check.ts';
-import { RequestCheck } from '../request-check.ts';
+import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
 import type { Adapters, Denial } from '../types/index.d.ts';
 
 /** The statuses that the constructor of `Response` accepts. */
@@ -24,6 +24,7 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
     const check = new RequestCheck(context, options);
 
     async function respondTo(request: Parameters<typeof handler>[0], denial: Denial) {
+      if (denial === CLIENT_LEFT) return responseOf(denial);
       return (await options.onDenied?.(request, denial)) ?? responseOf(denial);
     }
 
@@ -36,6 +37,7 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
         fields: [...request.headers].flat(),
         peer: NO_ADDRESS,
         ended: ended.promise,
+        departure: () => request.signal,
         setHeader(name, value) {
           limitHeaders.set(name, value);
         },

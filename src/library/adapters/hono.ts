@@ -1,7 +1,7 @@
 /** Limits the requests of a Hono application on Node.js: `app.use(limiter.hono())`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { CheckContext } from '../request-check.ts';
-import { RequestCheck } from '../request-check.ts';
+import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
 import type { Adapters } from '../types/index.d.ts';
 import { responseOf } from './fetch.ts';
 import { nodeExchange } from './node-exchange.ts';
@@ -27,6 +27,7 @@ export function honoAdapter(context: CheckContext): Adapters['hono'] {
       }
 
       const denial = await check.run(honoContext, nodeExchange(env.incoming, env.outgoing));
+      if (denial === CLIENT_LEFT) return responseOf(denial);
       if (denial !== undefined) {
         return (await options?.onDenied?.(honoContext, denial)) ?? responseOf(denial);
       }

@@ -13,13 +13,20 @@ interface NodeRequest extends IncomingMessage {
 export function nodeExchange(request: NodeRequest, response: ServerResponse): AdaptedExchange {
   const { method = '', url = '', originalUrl = url } = request;
   const statusIfSent = () => (response.headersSent ? response.statusCode : undefined);
+  const ended = finished(response).then(statusIfSent, statusIfSent);
 
   return {
     method,
     target: originalUrl,
     fields: request.rawHeaders,
     peer: peerAddressOf(request.socket),
-    ended: finished(response).then(statusIfSent, statusIfSent),
+    ended,
+    departure() {
+      const controller = new AbortController();
+      // The default reason is an exception, whose stack would be captured for every request.
+      void ended.then(() => controller.abort('ended'));
+      return controller.signal;
+    },
     setHeader(name, value) {
       // The CORS headers of the application take precedence.
       if (name.startsWith('Access-') && response.hasHeader(name)) return;

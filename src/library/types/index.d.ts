@@ -7,6 +7,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 export type Rate = `${number}/${string}`;
 /** A number with its unit: `50ms`, `30s`, `10m`. */
 export type Duration = string;
+/** Calls and requests that wait are admitted in this order. */
+export type Priority = 'high' | 'normal' | 'low';
 /**
  * What a limit counts by, such as a user ID, or several values: `[email, address]`. With several
  * limits: the key of each, by its name. Limits without one do not apply.
@@ -64,6 +66,13 @@ export interface LimitOptions {
    * share.
    */
   readonly onFailure?: 'local' | 'allow' | 'deny';
+  /** Longest time that a call or request waits before it is denied, up to 1 h. Default: 0 */
+  readonly wait?: Duration;
+  /**
+   * Gives the clients that wait equal shares of the limit. Adapters find the client by this
+   * setting, which has the syntax of `key`; calls name their `client`. Requires `wait`.
+   */
+  readonly fair?: string | readonly string[];
   /** `shadow`: count, but never deny. Default: `enforce` */
   readonly mode?: 'enforce' | 'shadow';
   /**
@@ -87,7 +96,7 @@ export interface LimitOptions {
    * Other numbers by the name of a plan: `{ pro: { rate: '1000/1m' } }`. The option `plan` of an
    * adapter or a call chooses among them.
    */
-  readonly plans?: { readonly [name: string]: LimitNumbers };
+  readonly plans?: { readonly [name: string]: LimitNumbers & { readonly priority?: Priority } };
   /** Adapters: the response to denied requests. Default: problem details, or a page for browsers */
   readonly response?: {
     readonly body?: string;
@@ -227,6 +236,17 @@ export interface CallOptions {
   readonly cost?: number;
   /** One of the `plans` of the limits. Without it, or if it is unknown, their own numbers apply. */
   readonly plan?: PlanName;
+  /**
+   * Longest time to wait for the limits, up to 1 h: `'30s'`, or milliseconds. The call is denied
+   * after it, or at once if it cannot succeed in time. Default: the `wait` of the limits
+   */
+  readonly wait?: Duration | number | undefined;
+  /** Rejects the call with an `AbortError`, whose `cause` is the reason. Nothing is charged. */
+  readonly signal?: AbortSignal | undefined;
+  /** The place among the calls that wait. Default: that of the plan, or `normal` */
+  readonly priority?: Priority | undefined;
+  /** For limits with `fair`: for whom the call is made, such as the ID of a tenant. */
+  readonly client?: string | undefined;
 }
 
 export type PlanName = string | null | undefined;
@@ -264,6 +284,8 @@ export interface AdapterOptions<R> {
   plan?(request: R): PlanName | Promise<PlanName>;
   /** Replaces the client address. Of a list such as `X-Forwarded-For`, the last one counts. */
   clientIp?(request: R): string | null | undefined;
+  /** The place among the requests that wait. Default: that of the plan, or `normal` */
+  readonly priority?: Priority;
   /** With several limits: those that apply. Default: all; required with a configuration file */
   readonly limits?: readonly string[];
 }
@@ -354,7 +376,8 @@ export interface Adapters {
 export interface Limiter extends Adapters {
   /**
    * Charges all limits or none. An outage never rejects it: `onFailure` decides.
-   * @throws TypeError for a wrong key or cost
+   * @throws TypeError for a wrong key or option
+   * @throws AbortError if `signal` is aborted before the decision
    */
   take(key: Key, options?: CallOptions): Promise<Decision>;
   /**
@@ -362,11 +385,19 @@ export interface Limiter extends Adapters {
    * estimate above the limit counts as the whole limit.
    */
   reserve(key: Key, options?: CallOptions): Promise<Reservation>;
+  /**
+   * Lets no call of a key pass for some time, as the `Retry-After` of a provider demands. Calls
+   * with `wait` wait for the end, and others are denied. It applies to this process only, and never
+   * shortens a pause.
+   * @param time milliseconds, or a duration such as `'30s'`
+   * @throws TypeError for a wrong key or time
+   */
+  pause(key: Key, time: number | Duration): void;
   /** Returns all units to a key. Rejects if Redis is unreachable. */
   reset(key: Key): Promise<void>;
   /**
-   * Sends what Redis does not have yet, and releases everything. Later calls are not counted, so
-   * close the server first.
+   * Denies the calls that wait, sends what Redis does not have yet, and releases everything. Later
+   * calls are not counted and do not wait, so close the server first.
    */
   close(): Promise<void>;
 }
