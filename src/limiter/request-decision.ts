@@ -6,7 +6,6 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
-import type { GivenSender } from './subject.ts';
 
 /** What an entry point tells the limits about a request that it can keep waiting. */
 export interface Waiting {
@@ -23,6 +22,14 @@ export interface Waiting {
    * returns `undefined`, the request keeps the limits that it has.
    */
   current?(): LimitSet | undefined;
+}
+
+/** What an application that uses the library knows about the sender of a request. */
+export interface GivenSender {
+  /** The keys by the name of the limit. They replace all configured keys. */
+  readonly keys?: ReadonlyMap<string, string> | undefined;
+  /** The name of the sender's plan. It replaces the configured source of the name. */
+  readonly planName?: string | undefined;
 }
 
 /** The limits of one route. The interface between the limiter and its callers. */

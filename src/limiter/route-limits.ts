@@ -32,7 +32,13 @@ import { needsOnlyHeader } from './limit.ts';
 import { forLlmClients } from './llm-errors.ts';
 import { isPreflight } from './preflight.ts';
 import { quotaResponse } from './quota.ts';
-import type { LimitExplanation, LimitSet, RequestDecision, Waiting } from './request-decision.ts';
+import type {
+  GivenSender,
+  LimitExplanation,
+  LimitSet,
+  RequestDecision,
+  Waiting,
+} from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
 import type { DemandContext, RequestDemands } from './request-demands.ts';
 import { demandsOf } from './request-demands.ts';
@@ -45,7 +51,7 @@ import {
   neededBodyOf,
   routeContextOf,
 } from './route-needs.ts';
-import type { GivenSender, Subject } from './subject.ts';
+import type { Subject } from './subject.ts';
 import { following } from './waiting/follow.ts';
 import { RequestWaiter } from './waiting/request-waiter.ts';
 import type { Admission, Attempt } from './waiting/waiter.ts';

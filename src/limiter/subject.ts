@@ -4,14 +4,7 @@ import { countedAddress } from '../request/counted-address.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
 import type { Plan } from './plan.ts';
-
-/** What an application that uses the library knows about the sender of a request. */
-export interface GivenSender {
-  /** The keys by the name of the limit. They replace all configured keys. */
-  readonly keys?: ReadonlyMap<string, string> | undefined;
-  /** The name of the sender's plan. It replaces the configured source of the name. */
-  readonly planName?: string | undefined;
-}
+import type { GivenSender } from './request-decision.ts';
 
 /** A request together with what is known about its sender. */
 export interface Subject extends GivenSender {
