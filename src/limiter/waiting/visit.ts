@@ -51,7 +51,7 @@ export class Visit<D extends Demands = Demands> {
     return this.waiter.signal?.aborted === true;
   }
 
-  /** Whether the demands are those of an old configuration, or of a calendar period that is over. */
+  /** Whether the demands belong to an old configuration, or to a past calendar period. */
   needsRenewal(unixMs: number): boolean {
     if (this.isOutdated) return true;
 

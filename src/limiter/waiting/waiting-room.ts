@@ -149,7 +149,7 @@ export class WaitingRoom {
     return tickets.find((ticket) => this.#queueOf(ticket)?.isBusy);
   }
 
-  /** Whether waiting cannot help a request, so that a check only finds the reason for its denial. */
+  /** Whether waiting cannot help a request, so that its check only finds the reason. */
   #isHopeless(visit: Visit): boolean {
     if (this.#isClosed) return true;
     if (visit.tickets.some(({ demand, capacity }) => needsOf(demand) > capacity)) return true;
