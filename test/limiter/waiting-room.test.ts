@@ -175,6 +175,35 @@ describe('waiting for a rate', () => {
   });
 });
 
+describe('waiting for a cost that depends on the response', () => {
+  const rates = [{ count: 2, windowMs: 3_600_000 }];
+  const failures = limit({ rates, charge: { status: [{ from: 500, to: 599 }] }, waitMs: 5_000 });
+
+  function respond({ decision }: Call, status: number): void {
+    decision?.charges?.meter?.begin(status, []);
+    decision?.charges?.meter?.end();
+    decision?.charges?.settle();
+  }
+
+  for (const latencyMs of [0, 2]) {
+    it(`waits only while reservations may return, with ${latencyMs} ms to the store`, async () => {
+      const { store, sendMany } = processWith([failures], new Store(latencyMs));
+      const calls = sendMany(6);
+      const statuses = () => calls.map(({ status }) => status ?? 'waits').join(' ');
+      await store.run(100);
+      assert.equal(statuses(), '200 200 waits waits waits waits');
+
+      for (const call of calls.slice(0, 2)) respond(call, 200);
+      await store.run(100);
+      assert.equal(statuses(), '200 200 200 200 waits waits');
+
+      for (const call of calls.slice(2, 4)) respond(call, 500);
+      await store.run(100);
+      assert.equal(statuses(), '200 200 200 200 429 429');
+    });
+  }
+});
+
 describe('waiting for a permit', () => {
   const single = concurrency({ max: 1, waitMs: 500 });
 

@@ -31,8 +31,12 @@ export function holdupOfPause(ms: number, now: number): Holdup {
   return { needs: 0, retryAt: now + ms, askAt, askAtIfContended: askAt, isUnavailable: false };
 }
 
-/** Returns the holdup of a limit that has denied a request. Its slowest rate counts. */
-export function holdupOf({ rates, result }: AppliedLimit, now: number): Holdup {
+/**
+ * Returns the holdup of a limit that has denied a request. Its slowest rate counts.
+ *
+ * @param reserved the units that admitted requests have reserved, and may soon give back
+ */
+export function holdupOf({ rates, result }: AppliedLimit, reserved: number, now: number): Holdup {
   let needs = 0;
   let certainMs = 0;
   let pollMs = 0;
@@ -48,8 +52,7 @@ export function holdupOf({ rates, result }: AppliedLimit, now: number): Holdup {
       continue;
     }
 
-    // The evaluation replaces the retry time if requests in flight may give enough units back.
-    const awaitsRefunds = rate.retryAfterMs !== decision.retryAfterMs;
+    const awaitsRefunds = reserved > 0 && decision.remaining + reserved >= needs;
     if (!awaitsRefunds) certainMs = Math.max(certainMs, decision.retryAfterMs);
     pollMs = Math.max(pollMs, pollMsOf(decision.retryAfterMs));
     if (policy.algorithm === 'token-bucket') {

@@ -25,6 +25,8 @@ export class LimitQueues {
   readonly #deps: LimitQueuesDeps;
   readonly #order = new Order<VisitTicket>();
   readonly #queues = new Map<string, Queue<VisitTicket>>();
+  /** The units that admitted requests of a metered limit have reserved, by their counter. */
+  readonly #reserved = new Map<string, number>();
   #reportedLength = 0;
 
   constructor(name: string, deps: LimitQueuesDeps) {
@@ -32,9 +34,9 @@ export class LimitQueues {
     this.#deps = deps;
   }
 
-  /** Whether no request waits, asks or holds a permit. */
+  /** Whether no request waits, asks or holds permits or reserved units. */
   get isIdle(): boolean {
-    return this.#order.isIdle && this.#queues.size === 0;
+    return this.#order.isIdle && this.#queues.size === 0 && this.#reserved.size === 0;
   }
 
   /** Returns the queue of a ticket's counter, if there is one. */
@@ -60,6 +62,35 @@ export class LimitQueues {
     const claim = this.#order.claim(ticket);
     this.#reportLength();
     return claim;
+  }
+
+  /**
+   * Tells that a request is admitted, and returns the function to call once when it has ended.
+   * Its reservation counts from now on: its meter only starts after the next head has asked.
+   */
+  admit(ticket: VisitTicket, claim: Claim): () => void {
+    const { hasPermits, demand, cost } = ticket;
+    const reserved = demand.billedBy === 'meter' ? cost : 0;
+    claim.admit();
+    if (!hasPermits) claim.release();
+    this.#addReserved(ticket, reserved);
+
+    return () => {
+      claim.release();
+      this.#addReserved(ticket, -reserved);
+      if (hasPermits || reserved > 0) this.find(ticket)?.released();
+    };
+  }
+
+  /** Returns the units of a counter that requests of this process may soon give back. */
+  reservedOf({ counter }: VisitTicket): number {
+    return this.#reserved.get(counter) ?? 0;
+  }
+
+  #addReserved(ticket: VisitTicket, units: number): void {
+    const total = this.reservedOf(ticket) + units;
+    if (total > 0) this.#reserved.set(ticket.counter, total);
+    else this.#reserved.delete(ticket.counter);
   }
 
   /** Returns the request to deny, if too many wait. */

@@ -300,16 +300,12 @@ export class WaitingRoom {
   }
 
   #admit(visit: Visit, { evaluation, claims, startedAt }: Ask, turn: Turn | undefined): void {
-    for (const [ticket, claim] of claims) {
-      claim.admit();
-      if (!ticket.hasPermits) claim.release();
-    }
-
+    const ends = Array.from(claims, ([ticket, claim]) =>
+      this.#queuesOf(ticket).admit(ticket, claim),
+    );
     evaluation.onEnd = () => {
-      for (const [ticket, claim] of claims) {
-        claim.release();
-        if (ticket.hasPermits || ticket.demand.limit.isMetered) this.#queueOf(ticket)?.released();
-      }
+      evaluation.onEnd = undefined;
+      for (const end of ends) end();
     };
     this.#finish(visit, evaluation, 'decided', startedAt);
     turn?.queue.allowed(furtherRequestsAfter(evaluation));
@@ -362,7 +358,7 @@ export class WaitingRoom {
 
       const holdup = isPaused
         ? holdupOfPause(this.#pausedMsOf(demand), now)
-        : holdupOf(applied, now);
+        : holdupOf(applied, this.#queuesOf(ticket).reservedOf(ticket), now);
       obstacles.push({ ticket, holdup });
     }
     return obstacles.sort((a, b) => b.holdup.retryAt - a.holdup.retryAt);
