@@ -403,11 +403,9 @@ export class Exchange implements CarrierUser {
 
     const route = snapshot.router.find(this.request);
     if (route === undefined || !this.#isPreparedFor(route, previous)) {
-      const wait = this.#wait;
-      // The queue does not expect requests to leave and to enter while it applies a reload.
-      queueMicrotask(() => {
-        if (wait === this.#wait) this.#startAgain();
-      });
+      this.#abortWait();
+      // The queue does not expect a request to enter while it applies a reload.
+      queueMicrotask(() => this.#startAgain());
       return undefined;
     }
 
@@ -426,7 +424,8 @@ export class Exchange implements CarrierUser {
 
   /** Returns to the first phase, with the active configuration. */
   #startAgain(): void {
-    this.#abortWait();
+    if (this.#isOver || this.response.started) return;
+
     this.#snapshot = this.#context.snapshot;
     this.request.body = undefined;
     this.start();

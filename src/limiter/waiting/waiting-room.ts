@@ -251,6 +251,11 @@ export class WaitingRoom {
   #renew(visit: Visit): void {
     this.#unseat(visit);
     visit.renew();
+    // An entry point gives up a request that it has to prepare anew for the new limits.
+    if (visit.isAborted) {
+      this.#turnAway(visit, 'aborted');
+      return;
+    }
 
     const same = visit.tickets.find(({ demand }) => demand.limit.name === visit.waitedFor);
     const ticket = same ?? this.#busyTicketOf(visit);
