@@ -99,15 +99,23 @@ export class Evaluation {
   onEnd: (() => void) | undefined = undefined;
 
   readonly #context: RouteContext;
-  readonly #trace: DecisionTrace | undefined;
+  readonly #trace: Pick<DecisionTrace, 'roundTrip'> | undefined;
+  readonly #latency: Pick<Telemetry, 'decisionTime'>;
   #nextStrategy = 0;
   /** Whether a strategy has denied the request. */
   #hasDenial = false;
 
-  constructor(demands: Demands, context: RouteContext, trace?: DecisionTrace) {
+  /** @param latency receives the time that each strategy takes */
+  constructor(
+    demands: Demands,
+    context: RouteContext,
+    trace?: Pick<DecisionTrace, 'roundTrip'>,
+    latency: Pick<Telemetry, 'decisionTime'> = context.telemetry,
+  ) {
     this.demands = demands;
     this.#context = context;
     this.#trace = trace;
+    this.#latency = latency;
 
     for (const demand of demands.list) {
       const applied = applyDemand(demand);
@@ -285,9 +293,9 @@ export class Evaluation {
       if (decision.by === 'memory') hasCachedDenial = true;
     }
 
-    const { clock, telemetry, errors } = this.#context;
+    const { clock, errors } = this.#context;
     if (!hasCachedDenial) {
-      telemetry.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
+      this.#latency.decisionTime(strategy.sharing, (clock.monotonic() - sentAt) / 1_000);
     }
     if (failure !== undefined) errors.report(strategy.sharing, failure);
     if (!allowed) this.#hasDenial = true;

@@ -387,6 +387,8 @@ export class Exchange implements CarrierUser {
     }
 
     this.#forgetWait(wait);
+    // Only the limiter knows when the last check began, which counts as the decision.
+    this.waitedMs = decision.waitedMs ?? this.waitedMs;
     wait.end();
     this.#decided(wait.route, decision);
   }

@@ -2,12 +2,14 @@
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands.ts';
 import { Evaluation } from '../evaluation.ts';
+import { AskTimes } from './ask-times.ts';
 import type { Claim } from './order.ts';
 import type { Visit, VisitTicket } from './visit.ts';
 
 /** An evaluation that has begun. */
 export interface Ask {
   readonly evaluation: Evaluation;
+  readonly times: AskTimes;
   /** Resolves when the evaluation has decided. It is undefined if there was no I/O. */
   readonly pending: Promise<unknown> | undefined;
   /** Each claim must be released, when the request is denied or has ended. */
@@ -28,8 +30,8 @@ interface AskDeps {
 /** Asks all limits of a request, unless one of its keys is paused. */
 export function startAsk(visit: Visit, { now, claim, pausedMsOf }: AskDeps): Ask {
   const { demands, context } = visit.attempt;
-  const trace = visit.waitedFor === undefined ? visit.waiter.trace : undefined;
-  const evaluation = new Evaluation(demands, context, trace);
+  const times = new AskTimes();
+  const evaluation = new Evaluation(demands, context, times, times);
   const claims = new Map(visit.tickets.map((ticket) => [ticket, claim(ticket)]));
 
   const pauses = new Map<Demand, number>();
@@ -39,13 +41,13 @@ export function startAsk(visit: Visit, { now, claim, pausedMsOf }: AskDeps): Ask
   }
   if (pauses.size > 0 && demands.refusal === undefined) {
     evaluation.deny(pauses);
-    return { evaluation, pending: undefined, claims, isPaused: true, startedAt: now };
+    return { evaluation, times, pending: undefined, claims, isPaused: true, startedAt: now };
   }
 
   for (const [ticket, claimed] of claims) keepSpare(evaluation, ticket, claimed);
   const result = evaluation.run();
   const pending = result instanceof Promise ? result : undefined;
-  return { evaluation, pending, claims, isPaused: false, startedAt: now };
+  return { evaluation, times, pending, claims, isPaused: false, startedAt: now };
 }
 
 /** Lets a request get a permit only if enough permits stay free for other clients. */

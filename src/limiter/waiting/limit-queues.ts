@@ -1,6 +1,5 @@
 /** The queues of all counters of one limit in this process. */
 import type { Clock } from '../../core/clock.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Claim } from './order.ts';
 import { Order } from './order.ts';
@@ -15,22 +14,18 @@ const MAX_WAITING = 2_500;
 /** What the queues of all limits share. */
 export interface LimitQueuesDeps extends Pick<QueueDeps<VisitTicket>, 'ask'> {
   readonly clock: Clock;
-  readonly telemetry: Telemetry;
   readonly polls: Polls;
 }
 
 /** Has the order and the queues of a limit. A queue exists only while a request needs it. */
 export class LimitQueues {
-  readonly #name: string;
   readonly #deps: LimitQueuesDeps;
   readonly #order = new Order<VisitTicket>();
   readonly #queues = new Map<string, Queue<VisitTicket>>();
   /** The units that admitted requests of a metered limit have reserved, by their counter. */
   readonly #reserved = new Map<string, number>();
-  #reportedLength = 0;
 
-  constructor(name: string, deps: LimitQueuesDeps) {
-    this.#name = name;
+  constructor(deps: LimitQueuesDeps) {
     this.#deps = deps;
   }
 
@@ -47,21 +42,17 @@ export class LimitQueues {
   /** Lets a request wait, and returns its queue, which the caller must update. */
   add(ticket: VisitTicket): Queue<VisitTicket> {
     this.#order.add(ticket);
-    this.#reportLength();
     return this.find(ticket) ?? this.#open(ticket.counter);
   }
 
   /** Ends the waiting of a request. The caller must update its queue. */
   remove(ticket: VisitTicket): void {
     this.#order.remove(ticket);
-    this.#reportLength();
   }
 
   /** Counts a request that asks the store against its client. The request no longer waits. */
   claim(ticket: VisitTicket): Claim {
-    const claim = this.#order.claim(ticket);
-    this.#reportLength();
-    return claim;
+    return this.#order.claim(ticket);
   }
 
   /**
@@ -115,14 +106,5 @@ export class LimitQueues {
     const { demand, capacity, hasPermits } = ticket;
     if (!hasPermits) return needsOf(demand);
     return 1 + this.#order.spareOf(ticket, capacity, demand.limit.highestPriority);
-  }
-
-  #reportLength(): void {
-    // A surplus request is denied at once, so it has never waited.
-    const length = Math.min(this.#order.size, MAX_WAITING);
-    if (length === this.#reportedLength) return;
-
-    this.#reportedLength = length;
-    this.#deps.telemetry.queueLength(this.#name, length);
   }
 }

@@ -4,6 +4,7 @@ import type { Priority } from '../../core/types.ts';
 import { PRIORITIES } from '../../core/types.ts';
 import type { Demand } from '../demands.ts';
 import { Demands, smallestCapacity } from '../demands.ts';
+import type { Evaluation } from '../evaluation.ts';
 import type { Ticket } from './ticket.ts';
 import type { Admission, Attempt, Waiter } from './waiter.ts';
 
@@ -88,6 +89,11 @@ export class Visit<D extends Demands = Demands> {
 
     this.#admission = { ...outcome, demands: this.attempt.demands };
     this.#resolve?.();
+  }
+
+  /** Whether the visit is over, and an evaluation has made its final decision. */
+  hasEndedWith(evaluation: Evaluation): boolean {
+    return this.#admission?.evaluation === evaluation;
   }
 
   /** Returns the admission, or a promise if the visit is not over yet. Call it only once. */

@@ -25,7 +25,7 @@ export interface Waiter<D extends Demands = Demands> {
   readonly waitMs?: number | undefined;
   /** The milliseconds that the request has already waited, if it enters for a second time. */
   readonly waitedMs?: number | undefined;
-  /** Is given to the first evaluation only, because a request may ask hundreds of times. */
+  /** Gets only the round trips of the last evaluation: a request may ask hundreds of times. */
   readonly trace?: DecisionTrace | undefined;
   /** Is called at most once, when the request first joins a queue. */
   onQueued?(): void;

@@ -29,6 +29,7 @@ import { LimitQueues } from './limit-queues.ts';
 import { Pauses } from './pauses.ts';
 import { Polls } from './polls.ts';
 import type { Queue } from './queue.ts';
+import { QueueReporter } from './queue-reporter.ts';
 import type { VisitTicket } from './visit.ts';
 import { Visit } from './visit.ts';
 import type { Admission, WaitEnd, Waiter } from './waiter.ts';
@@ -52,6 +53,7 @@ interface Obstacle {
 export class WaitingRoom {
   readonly #clock: Clock;
   readonly #telemetry: Telemetry;
+  readonly #reporter: QueueReporter;
   readonly #pauses: Pauses;
   readonly #queuesDeps: LimitQueuesDeps;
   /** By the name of the limit. */
@@ -64,10 +66,10 @@ export class WaitingRoom {
   constructor(clock: Clock, telemetry: Telemetry) {
     this.#clock = clock;
     this.#telemetry = telemetry;
+    this.#reporter = new QueueReporter(telemetry);
     this.#pauses = new Pauses(clock);
     this.#queuesDeps = {
       clock,
-      telemetry,
       polls: new Polls(clock),
       ask: (ticket, queue) => this.#takeTurn({ ticket, queue }),
     };
@@ -134,7 +136,7 @@ export class WaitingRoom {
     const { name } = demand.limit;
     let queues = this.#limits.get(name);
     if (queues === undefined) {
-      queues = new LimitQueues(name, this.#queuesDeps);
+      queues = new LimitQueues(this.#queuesDeps);
       this.#limits.set(name, queues);
     }
     return queues;
@@ -207,6 +209,7 @@ export class WaitingRoom {
   #seat(ticket: VisitTicket): void {
     const { visit, demand, deadline } = ticket;
     visit.seat = ticket;
+    this.#reporter.joined(demand.limit.name, visit.waitedFor);
     visit.waitedFor = demand.limit.name;
 
     if (visit.expiry?.at !== deadline) {
@@ -298,6 +301,7 @@ export class WaitingRoom {
     const conclude = (): void => {
       if (ask.evaluation.isAllowed && !visit.isAborted) this.#admit(visit, ask, turn);
       else this.#holdBack(visit, ask, turn);
+      if (visit.hasEndedWith(ask.evaluation)) ask.times.report(this.#telemetry, visit.waiter.trace);
       turn?.queue.answered();
     };
     if (ask.pending === undefined) conclude();
@@ -393,7 +397,7 @@ export class WaitingRoom {
     const waitedMs = waitedFor === undefined ? (waiter.waitedMs ?? 0) : until - since;
     if (waitedFor !== undefined) {
       const decided = evaluation.isAllowed ? 'allowed' : 'denied';
-      this.#telemetry.waited(waitedFor, end === 'decided' ? decided : end, waitedMs / 1_000);
+      this.#reporter.left(waitedFor, end === 'decided' ? decided : end, waitedMs);
     }
 
     this.#visits.delete(visit);
