@@ -4,6 +4,8 @@
  * for HTTP requests is in request-demands.ts.
  */
 import type { ErrorLog } from '../core/logger.ts';
+import type { Priority } from '../core/types.ts';
+import { PRIORITIES } from '../core/types.ts';
 import type { Limit } from './limit.ts';
 import { allowsAfterError } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
@@ -61,6 +63,8 @@ export class Demands {
   readonly shadowRefusals: Limit[] = [];
   /** The names of enforced limits that a bug has kept from reading their key or cost. */
   readonly failed: string[] = [];
+  /** The highest priority that the plan of any enforced limit sets. */
+  priority: Priority | undefined = undefined;
 
   /** Whether no limit has anything to say about the request. */
   get isEmpty(): boolean {
@@ -75,6 +79,12 @@ export class Demands {
     if (!('kind' in found)) this.list.push(found);
     else if (!limit.shadow) this.refusal = found;
     else if (found.kind !== 'invalid') this.shadowRefusals.push(limit);
+  }
+
+  /** Notes the priority of a plan. It also counts if the plan is unlimited. */
+  addPriority(limit: Limit, { priority }: Plan): void {
+    if (priority === undefined || limit.shadow) return;
+    this.priority = PRIORITIES.find((each) => each === priority || each === this.priority);
   }
 
   /** Removes the demands of limits with `wait`, whose denial would only delay the request. */
@@ -118,7 +128,9 @@ export function demandsOfKeys(
     if (key === undefined) continue;
 
     try {
-      demands.add(limit, demandOfKey(limit, key, cost));
+      const plan = limit.plans.ofKey(key, cost.planName);
+      demands.addPriority(limit, plan);
+      demands.add(limit, demandOfKey(limit, plan, key, cost));
     } catch (error) {
       errors.report('limiter', error);
       demands.addFailure(limit);
@@ -128,8 +140,12 @@ export function demandsOfKeys(
   return demands;
 }
 
-function demandOfKey(limit: Limit, key: string, cost: KeyCost): Demand | Refusal | undefined {
-  const plan = limit.plans.ofKey(key, cost.planName);
+function demandOfKey(
+  limit: Limit,
+  plan: Plan,
+  key: string,
+  cost: KeyCost,
+): Demand | Refusal | undefined {
   if (plan.block !== undefined) return { kind: plan.block, limit, key };
   if (plan.rates === undefined && plan.total === undefined) return undefined;
 

@@ -60,6 +60,7 @@ export class RequestDemands extends Demands {
     if (found === undefined) return isExempt ? undefined : this.#refuseMissingKey(limit);
 
     const { key, plan } = found;
+    this.addPriority(limit, plan);
     if (plan.block !== undefined && !isExempt) return { kind: plan.block, limit, key };
     if (isPreflight) return isExempt ? undefined : preflightDemand(limit, found);
 

@@ -1,7 +1,5 @@
 /** One request from its entry into the waiting room until its admission. */
 import type { Timer } from '../../core/clock.ts';
-import type { Priority } from '../../core/types.ts';
-import { PRIORITIES } from '../../core/types.ts';
 import type { Demand } from '../demands.ts';
 import { Demands, smallestCapacity } from '../demands.ts';
 import type { Evaluation } from '../evaluation.ts';
@@ -109,7 +107,7 @@ export class Visit<D extends Demands = Demands> {
     const { demands } = this.attempt;
     if (demands.refusal !== undefined) return [];
 
-    const priority = this.waiter.priority ?? priorityOfPlans(demands);
+    const priority = this.waiter.priority ?? demands.priority ?? 'normal';
     const tickets: VisitTicket[] = [];
     for (const demand of demands.list) {
       const { limit, rates, cost } = demand;
@@ -137,11 +135,4 @@ export class Visit<D extends Demands = Demands> {
 /** Plans with different numbers can share a counter, but the one must not block the other. */
 function counterOf({ keyId, rates }: Demand): string {
   return `${keyId} ${rates.map(({ description }) => description).join()}`;
-}
-
-/** Returns the highest priority that the plan of any enforced limit sets. */
-function priorityOfPlans({ list }: Demands): Priority {
-  const isSet = (priority: Priority): boolean =>
-    list.some(({ limit, plan }) => !limit.shadow && plan.priority === priority);
-  return PRIORITIES.find(isSet) ?? 'normal';
 }

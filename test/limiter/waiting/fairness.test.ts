@@ -228,7 +228,7 @@ describe('fair', () => {
 });
 
 describe('priority', () => {
-  const plans = new Map([['pro', { ...OVERRIDE, priority: 'high' as const }]]);
+  const plans = new Map([['pro', { ...OVERRIDE, name: 'pro', priority: 'high' as const }]]);
   const config: LimitConfig = {
     ...PERMITS,
     plan: [{ kind: 'header', name: 'x-plan' }],
@@ -239,7 +239,7 @@ describe('priority', () => {
 
   it('comes from a plan that is unlimited in another limit of the route', async () => {
     const unlimited = new Map([
-      ['pro', { ...OVERRIDE, unlimited: true, priority: 'high' as const }],
+      ['pro', { ...OVERRIDE, name: 'pro', unlimited: true, priority: 'high' as const }],
     ]);
     const quota = limit({ plan: config.plan, plans: unlimited });
     const app = concurrency({ ...SHARED, sharing: 'local', max: 1, highestPriority: 'high' });
