@@ -7,6 +7,8 @@ import type { Ticket } from './ticket.ts';
 
 /** The most requests of a queue that ask at once, or within one turn of the event loop. */
 const MAX_BATCH = 256;
+/** Units that are taken late also return late, so a batch must grow within few round trips. */
+const BATCH_GROWTH = 3;
 
 /** What a queue needs from the waiting room. */
 export interface QueueDeps<T extends Ticket> {
@@ -26,9 +28,9 @@ export interface QueueDeps<T extends Ticket> {
  * The queue of one counter in this process. It is either awake, and lets its head ask, or sleeps
  * after a denial. A queue that sleeps always has a timer, or waits for its turn to poll.
  *
- * Each success lets one more request ask at the same time, as long as enough is left. The batch
- * thus doubles with each round trip, like the slow start of TCP, and processes that wake together
- * do not each ask for all that is left.
+ * Each success lets more requests ask at the same time, as long as enough is left. The batch thus
+ * multiplies with each round trip, like the slow start of TCP, and processes that wake together do
+ * not each ask for all that is left.
  */
 export class Queue<T extends Ticket> implements Poller {
   /** The last denial by the counter, if there was one. */
@@ -83,7 +85,7 @@ export class Queue<T extends Ticket> implements Poller {
 
   /** Tells that a head was allowed, and for how many more requests like it the rest suffices. */
   allowed(further: number): void {
-    this.#batch = Math.max(1, Math.min(this.#batch + 1, further, MAX_BATCH));
+    this.#batch = Math.max(1, Math.min(this.#batch + BATCH_GROWTH, further, MAX_BATCH));
     if (!this.#isPolling) return;
 
     this.#isPolling = false;
