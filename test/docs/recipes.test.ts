@@ -1,7 +1,7 @@
 /** Starts the configuration of each recipe in docs/recipes.md, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { IncomingHttpHeaders } from 'node:http';
+import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
@@ -18,6 +18,7 @@ import { freePort } from '../support/free-port.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { LLM_FORMATS, totalOf } from '../support/llm-formats.ts';
+import { metric } from '../support/metrics.ts';
 import { startRedis } from '../support/redis.ts';
 import { startTokenServer } from '../support/token-server.ts';
 import { readPage, readRecipe } from './markdown.ts';
@@ -39,6 +40,7 @@ interface UsageRow {
 
 const PAGE = readPage('docs/recipes.md');
 const TITLES = [...PAGE.text.matchAll(/^## (.*)$/gm)].map(([, title = '']) => title);
+const QUEUE_LENGTH = /^sluice_queue_length/;
 const tested = new Set<string>();
 
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
@@ -226,6 +228,146 @@ describe('docs/recipes.md', () => {
     await eventually('the log names the field', () =>
       /"status":429.*body username/.test(app.stdout()),
     );
+  });
+
+  /** Starts a recipe in front of an application that responds only when the test lets it. */
+  async function startWithSlowApp(title: string) {
+    const stack = new AsyncDisposableStack();
+    const inProgress: ServerResponse[] = [];
+    const paths: unknown[] = [];
+    let isSlow = true;
+    const upstream = await startUpstream(({ url }, response) => {
+      paths.push(url);
+      if (isSlow) inProgress.push(response);
+      else response.end();
+    });
+    const app = await start(title, undefined, (text) =>
+      `trustedProxies: [127.0.0.1/32]\n${text}`
+        .replace('http://127.0.0.1:3000', upstream.url)
+        .replace('wait: 5s', 'wait: 60s'),
+    );
+    stack.use(app);
+    stack.use(upstream);
+
+    return {
+      paths,
+      send: (path: string, headers: Record<string, string>): Promise<Reply> =>
+        request({ port: app.port, path, headers }),
+      untilSettled: (sent: number): Promise<unknown> =>
+        eventually('each request waits or has been forwarded', async () => {
+          return paths.length + (await metric(app.adminUrl, QUEUE_LENGTH)) === sent;
+        }),
+      finishOne: (): unknown => inProgress.shift()?.end(),
+      finishAll(): void {
+        isSlow = false;
+        for (const response of inProgress.splice(0)) response.end();
+      },
+      [Symbol.asyncDispose]: () => stack.disposeAsync(),
+    };
+  }
+
+  it('Noisy tenant: gets half of the capacity, and does not delay another', async () => {
+    await using app = await startWithSlowApp('Noisy tenant');
+    const replies = Array.from({ length: 20 }, () => app.send('/noisy', { 'X-Api-Key': 'noisy' }));
+    await app.untilSettled(20);
+
+    replies.push(app.send('/quiet', { 'X-Api-Key': 'quiet' }));
+    await eventually('the quiet tenant is served', () => app.paths.includes('/quiet'));
+    assert.deepEqual(app.paths, [...Array(4).fill('/noisy'), '/quiet']);
+
+    app.finishAll();
+    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
+  });
+
+  it('Scrapers from thousands of addresses: checkouts and known visitors go first', async () => {
+    await using app = await startWithSlowApp('Scrapers from thousands of addresses');
+    const from = (address: string, path: string): Promise<Reply> =>
+      app.send(path, { 'X-Forwarded-For': address });
+    const firstVisit = from('192.0.2.1', '/');
+    await app.untilSettled(1);
+    app.finishOne();
+    await firstVisit;
+
+    const replies = Array.from({ length: 60 }, (_, i) => from(`198.51.100.${i}`, '/scraped'));
+    await app.untilSettled(61);
+    replies.push(from('192.0.2.1', '/known'), from('192.0.2.2', '/checkout/pay'));
+    await app.untilSettled(63);
+    await eventually('the checkout gets a spare permit', () => app.paths.includes('/checkout/pay'));
+
+    // All scrapers together have one turn, which may come before that of the known visitor.
+    for (let i = 0; i < 3; i++) app.finishOne();
+    await eventually('the known visitor is served', () => app.paths.includes('/known'));
+
+    app.finishAll();
+    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
+  });
+
+  /** Starts the recipe for outgoing calls. The provider responds to `/exhausted` with a 429. */
+  async function startWithProvider(change = (text: string): string => text) {
+    const stack = new AsyncDisposableStack();
+    const calls: IncomingHttpHeaders[] = [];
+    const provider = stack.use(
+      await startUpstream(({ url, headers }, response) => {
+        calls.push(headers);
+        if (url === '/exhausted') response.writeHead(429, { 'Retry-After': '60' });
+        response.end();
+      }),
+    );
+    const redis = stack.use(await startRedis());
+    const app = await start("Staying within a provider's limit", undefined, (text) =>
+      change(text)
+        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+        .replace('https://api.example.com', provider.url),
+    );
+    stack.use(app);
+
+    const { port } = app;
+    return { port, calls, provider, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+  }
+
+  it("Staying within a provider's limit: delays calls, and hides addresses", async () => {
+    await using app = await startWithProvider();
+    const internal = ['X-Forwarded-For', 'X-Forwarded-Host', 'X-Forwarded-Server', 'X-Real-IP'];
+    internal.push('True-Client-IP', 'Forwarded', 'Via', 'Referer', 'Baggage', 'Host');
+    const headers = Object.fromEntries(internal.map((name) => [name, '10.1.2.3']));
+    headers['Authorization'] = 'Bearer a';
+
+    const start = performance.now();
+    const replies = Array.from({ length: 50 }, () => request({ port: app.port, headers }));
+    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
+
+    assert(performance.now() - start >= 990, '45 calls after the burst need a second');
+    const expected = { host: new URL(app.provider.url).host, authorization: 'Bearer a' };
+    for (const { connection: _, ...received } of app.calls) assert.deepEqual(received, expected);
+  });
+
+  it("Staying within a provider's limit: a 429 pauses only its credential", async () => {
+    await using app = await startWithProvider();
+    const send = (Authorization: string, path = '/'): Promise<Reply> =>
+      request({ port: app.port, path, headers: { Authorization } });
+
+    const rejected = await send('Bearer a', '/exhausted');
+    assert.deepEqual([rejected.status, rejected.header('retry-after')], [429, '60']);
+    assert.doesNotMatch(rejected.header('ratelimit') ?? '', /;a=[1-9]/);
+
+    assert.equal((await send('Bearer a')).status, 429);
+    assert.equal(app.calls.length, 1);
+    assert.equal((await send('Bearer b')).status, 200);
+  });
+
+  it("Staying within a provider's limit: a 429 pauses only its model", async () => {
+    const [byModel] = /key: \[.*body:model\]/.exec(PAGE.text) ?? assert.fail('no key by model');
+    await using app = await startWithProvider((text) => text.replace(/key: header.*/, byModel));
+    const send = async (model: string, path = '/'): Promise<number> => {
+      const headers = { Authorization: 'Bearer a', 'Content-Type': 'application/json' };
+      const body = JSON.stringify({ model });
+      return (await request({ port: app.port, method: 'POST', path, headers, body })).status;
+    };
+
+    await send('large', '/exhausted');
+
+    assert.deepEqual([await send('large'), await send('small')], [429, 200]);
+    assert.equal(app.calls.length, 2);
   });
 
   it('LLM API: counts the tokens of each API key', async () => {
