@@ -2,6 +2,8 @@
 import type { Board } from './board.ts';
 import { CHOSEN, divide, quantile, RANGE, rate } from './board.ts';
 
+const QUEUE_LENGTH = `sum by (limit) (sluice_queue_length{${CHOSEN}})`;
+
 export const limits: Board = {
   uid: 'sluice-limits',
   title: 'Sluice: limits',
@@ -76,18 +78,17 @@ export const limits: Board = {
           description: 'Requests in the queues of each limit with wait.',
           unit: 'short',
           min: 0,
-          queries: [
-            { expr: `sum by (limit) (sluice_queue_length{${CHOSEN}})`, legend: '{{limit}}' },
-          ],
+          queries: [{ expr: QUEUE_LENGTH, legend: '{{limit}}' }],
         },
         {
           kind: 'graph',
           title: 'Time waited',
-          description: 'Median and 99th percentile, over the requests that have waited.',
+          description: 'Median and 99th percentile of the waits that have ended; 0 without any.',
           unit: 's',
           min: 0,
           queries: [0.5, 0.99].map((q) => ({
-            expr: quantile(q, 'sluice_queue_wait_seconds', 'limit'),
+            // Without observations, a quantile is NaN, which the comparison removes.
+            expr: `${quantile(q, 'sluice_queue_wait_seconds', 'limit')} >= 0 or 0 * ${QUEUE_LENGTH}`,
             legend: `{{limit}} p${q * 100}`,
           })),
         },
