@@ -114,9 +114,14 @@ export function checkHistory(history: History, played: PlayedHistory): readonly 
   const violations = new Set([
     ...played.problems,
     ...violationsOfRequests(played.requests, failures),
-    ...violationsOfCounters(history, played, failures),
+    ...violationsOfCounters(history, played, failures, 'all'),
   ]);
   return [...violations];
+}
+
+/** Returns only the violations in which more was allowed than the published bounds permit. */
+export function checkBounds(history: History, played: PlayedHistory): readonly string[] {
+  return [...violationsOfCounters(history, played, failuresOf(history), 'bounds')];
 }
 
 /** Returns the times at which an instance crashes that may be the leader of a key. */
@@ -175,6 +180,7 @@ function* violationsOfCounters(
   history: History,
   played: PlayedHistory,
   failures: readonly Failure[],
+  checks: 'all' | 'bounds',
 ): Generator<string> {
   const crashes = leaderCrashesOf(history);
   const calmFrom = Math.max(0, ...failures.map(({ endsAt }) => endsAt));
@@ -186,24 +192,30 @@ function* violationsOfCounters(
   const isClockSet = clockSteps.length > 0;
   const allSteps = [...clockSteps, ...stepsOfTakeovers(history, failures)];
 
-  const violationsOf = (counter: Counter): readonly string[] => {
+  const violationsOf = (counter: Counter): readonly (string | undefined)[] => {
     // The windows have moved.
     if (isClockSet && counter.limit.algorithm === 'fixed-window') return [];
 
     const isExact = !isLossy && counter.limit.onFailure === 'deny';
-    const expiredAt = Math.max(calmFrom, counter.caughtUpAt(allSteps)) + counter.longestMs;
-    return [
+    const excesses = [
       counter.excess(isExact ? 0 : calmFrom),
       failures.length === 1 ? counter.excessOfFailure(history) : undefined,
+    ];
+    if (checks === 'bounds') return excesses;
+
+    const expiredAt = Math.max(calmFrom, counter.caughtUpAt(allSteps)) + counter.longestMs;
+    return [
+      ...excesses,
       counter.falseDenial(isLossy ? expiredAt : calmFrom, history),
       counter.wrongRead(calmFrom, isLossy),
-    ].filter((violation) => violation !== undefined);
+    ];
   };
 
   for (const name of Object.keys(history.limits)) {
     for (const client of clients) {
       const counter = new Counter(name, client, played, calmFrom, crashes);
       for (const violation of violationsOf(counter)) {
+        if (violation === undefined) continue;
         yield `${name} (${counter.limit.algorithm}), client ${client}: ${violation}`;
       }
     }

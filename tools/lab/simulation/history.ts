@@ -4,6 +4,7 @@
  */
 import type { Config } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
+import type { UpstreamOptions } from './upstream.ts';
 import type { Delays } from './world.ts';
 
 /** A deployment, its limits, and the requests and disturbances that it meets. */
@@ -29,6 +30,8 @@ export interface History {
     /** The time in which messages are counted. */
     readonly counted?: readonly [from: number, until: number];
   };
+  /** Default: an upstream that serves all requests at once. */
+  readonly upstream?: UpstreamOptions;
   /** By name, as in the configuration file. All apply to each request. */
   readonly limits: Limits;
   /** In order of their time. All instances have started by 1000, except those of `grow`. */
@@ -61,6 +64,8 @@ export interface RequestEvent {
   readonly estimates?: readonly number[];
   /** Whether the client sends a denied request again after `Retry-After`. */
   readonly retries?: boolean;
+  /** The client disconnects if it has no response after this time. Default: never. */
+  readonly leavesAfterMs?: number;
 }
 /** Everything that is not a request. `ms` is how long it lasts. */
 export type Disturbance = { readonly at: number } & (

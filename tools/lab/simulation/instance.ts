@@ -3,6 +3,7 @@ import type { Config } from '../../../src/config/config.ts';
 import { hash } from '../../../src/core/hash.ts';
 import type { Logger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
+import type { DecisionTrace } from '../../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { InstanceLimiter } from '../../../src/limiter/create-limiter.ts';
@@ -127,11 +128,12 @@ export class Instance {
     this.isReady = true;
   }
 
-  /** @param onFallback called for each limit whose failure policy decides */
+  /** Decides on a request, which may wait until `signal` reports that its client has left. */
   decide(
     clientIp: string,
     cost: number,
-    onFallback: (limit: string) => void,
+    trace: DecisionTrace,
+    signal: AbortSignal,
   ): RequestDecision | Promise<RequestDecision> {
     const request = {
       method: 'GET',
@@ -147,7 +149,8 @@ export class Instance {
       queryField: () => undefined,
       queryValues: () => [],
     };
-    return this.#limits.decide(request, { decided() {}, roundTrip() {}, fallback: onFallback });
+    const waiting = this.#limits.mayWait ? { signal, current: () => this.#limits } : undefined;
+    return this.#limits.decide(request, trace, undefined, waiting);
   }
 
   reload(config: Config): void {

@@ -3,6 +3,7 @@ import type { Config } from '../../../src/config/config.ts';
 import { periodAt } from '../../../src/core/calendar.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { reasonOf } from '../../../src/core/errors.ts';
+import type { DecisionTrace } from '../../../src/core/telemetry.ts';
 import type { ClientRecordId } from '../../../src/customers/records/record.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
@@ -17,6 +18,7 @@ import { Instance } from './instance.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
 import { PeerNetwork } from './peer-network.ts';
 import { PeerRegistry } from './peer-registry.ts';
+import { Upstream } from './upstream.ts';
 import { World } from './world.ts';
 
 /** What happened to a request. Times are in milliseconds, infinite if it did not happen. */
@@ -31,11 +33,17 @@ export interface PlayedRequest {
   settledAt: number;
   /** When the instance has crashed. */
   lostAt: number;
+  /** When the client has disconnected without a response. */
+  leftAt: number;
+  /** The status of the upstream, if its response has reached the client. */
+  upstreamStatus: number | undefined;
   readonly units: number;
   /** What was charged in the meantime. */
   readonly estimates: readonly number[];
   /** Limits whose failure policy has decided. Redis may have charged the request, too. */
   readonly fallbacks: Set<string>;
+  /** The name of a limit for each decision that was reported to the metrics. */
+  readonly reports: string[];
   /** The denied request that this one repeats. */
   readonly retryOf: PlayedRequest | undefined;
 }
@@ -91,7 +99,8 @@ const loading = loadSharing(configOf({ instances: 1, nodes: 1 }, {}), false, sys
 
 /** The address of a client. */
 export function addressOf(client: number): string {
-  return `10.0.0.${client + 1}`;
+  const host = client + 1;
+  return `10.0.${host >> 8}.${host & 255}`;
 }
 
 /** The record that blocks a client. */
@@ -133,10 +142,19 @@ function transportOf({ limits }: Config): 'tcp' | 'udp' {
   return hasLeaders ? 'tcp' : 'udp';
 }
 
+/** Corrects the charges of a request in progress to this many units. */
+function correct({ decision, settledAt }: PlayedRequest, units: number): void {
+  const charges = decision?.charges;
+  if (settledAt !== NEVER || !(charges instanceof Evaluation)) return;
+
+  for (const applied of charges.limits) charges.correct(applied, units);
+}
+
 class Player {
   readonly #history: History;
   readonly #modules: Modules;
   readonly #world: World;
+  readonly #upstream: Upstream;
   readonly #peers: SimulatedPeers | undefined;
   readonly #disks: Disks | undefined;
   readonly #instances: Instance[] = [];
@@ -152,6 +170,7 @@ class Player {
     this.#history = history;
     this.#modules = modules;
     this.#world = new World({ ...history, trace });
+    this.#upstream = new Upstream(this.#world.clock, history.upstream);
     const config = configOf(history, history.limits);
     this.#peers = history.peers && {
       network: new PeerNetwork(this.#world, {
@@ -256,56 +275,87 @@ class Player {
       decision: undefined,
       settledAt: NEVER,
       lostAt: NEVER,
+      leftAt: NEVER,
+      upstreamStatus: undefined,
       fallbacks: new Set(),
+      reports: [],
       retryOf,
     };
     this.#requests.push(request);
+
+    const connection = new AbortController();
+    if (event.leavesAfterMs !== undefined) {
+      this.#world.clock.after(event.leavesAfterMs, () => this.#leave(request, connection));
+    }
+    const trace: DecisionTrace = {
+      decided: (limit) => request.reports.push(limit),
+      roundTrip: () => {},
+      fallback: (limit) => request.fallbacks.add(limit),
+    };
     instance.clock.receive(() => {
-      const decision = instance.decide(addressOf(client), cost, (limit) =>
-        request.fallbacks.add(limit),
-      );
-      const decided = (decision: RequestDecision): void =>
-        this.#decided(request, decision, event, instance);
+      const decision = instance.decide(addressOf(client), cost, trace, connection.signal);
+      const decided = (decision: RequestDecision): void => this.#decided(request, decision, event);
       if (decision instanceof Promise) this.#watch(decision.then(decided));
       else decided(decision);
     });
   }
 
-  #decided(
-    request: PlayedRequest,
-    decision: RequestDecision,
-    event: RequestEvent,
-    instance: Instance,
-  ): void {
+  /** Disconnects the client of a request. As in the proxy, this ends its wait and its permits. */
+  #leave(request: PlayedRequest, connection: AbortController): void {
+    if (request.settledAt !== NEVER || request.decision?.response !== undefined) return;
+
+    request.leftAt = this.#now;
+    request.instance.clock.receive(() => {
+      connection.abort('the client has left');
+      if (request.decision !== undefined) this.#settle(request);
+    });
+  }
+
+  /** Sends an allowed request to the upstream, which works on it for `ms` milliseconds. */
+  #forward(request: PlayedRequest, decision: RequestDecision, ms: number): void {
+    const { instance, estimates } = request;
+    for (const [i, estimate] of estimates.entries()) {
+      const at = (ms * (i + 1)) / (estimates.length + 1);
+      this.#world.clock.after(at, () => instance.clock.receive(() => correct(request, estimate)));
+    }
+
+    this.#upstream.serve(ms, (response) =>
+      instance.clock.receive(() => {
+        if (request.settledAt !== NEVER) return;
+
+        request.upstreamStatus = response.status;
+        if (response.status === 429) {
+          decision.upstreamThrottled?.(['retry-after', String(response.retryAfterSeconds)]);
+        }
+        this.#settle(request);
+      }),
+    );
+  }
+
+  /** Reports the end of a request to the limiter, unless that has happened. */
+  #settle(request: PlayedRequest): void {
+    if (request.settledAt !== NEVER) return;
+
+    correct(request, request.units);
+    request.settledAt = this.#now;
+    request.decision?.charges?.settle();
+  }
+
+  #decided(request: PlayedRequest, decision: RequestDecision, event: RequestEvent): void {
     const { response, headers } = decision;
     request.decision = decision;
     request.decidedAt = this.#now;
     const what =
-      `${instance.name}: ` +
+      `${request.instance.name}: ` +
       `client ${request.client}, cost ${request.cost}, sent at ${request.sentAt.toFixed(1)}`;
     const decider = request.fallbacks.size > 0 ? ' by onFailure' : '';
     this.#world.trace(`${what}: ${response?.status ?? 'allowed'}${decider}`);
     if (response === undefined) {
-      const { charges } = decision;
-      const { ms = 0 } = event;
-      const { estimates, units } = request;
-      const correct = (to: number): void => {
-        if (charges instanceof Evaluation)
-          for (const applied of charges.limits) charges.correct(applied, to);
-      };
-      for (const [i, estimate] of estimates.entries()) {
-        const at = (ms * (i + 1)) / (estimates.length + 1);
-        this.#world.clock.after(at, () => instance.clock.receive(() => correct(estimate)));
-      }
-      this.#world.clock.after(ms, () =>
-        instance.clock.receive(() => {
-          request.settledAt = this.#now;
-          correct(units);
-          charges?.settle();
-        }),
-      );
+      if (request.leftAt === NEVER) this.#forward(request, decision, event.ms ?? 0);
+      else this.#settle(request);
       return;
     }
+
     const retryAfter = Number(headers[headers.indexOf('Retry-After') + 1]);
     if (event.retries === true && response.status === 429) {
       const again = { ...event, retries: false };

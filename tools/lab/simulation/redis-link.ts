@@ -29,6 +29,8 @@ export interface RedisLinkOptions {
  * Reconnects.
  */
 export class RedisLink {
+  /** The number of scripts that were sent. */
+  calls = 0;
   readonly #options: RedisLinkOptions;
   /** Increases with each connection and its end. Replies to earlier connections are ignored. */
   #session = 0;
@@ -123,6 +125,7 @@ export class RedisLink {
     const { clock, node, timeoutMs } = this.#options;
     const session = this.#session;
     const life = this.#life;
+    this.calls += 1;
     return new Promise((resolve, reject) => {
       const timeout = clock.after(timeoutMs * 2, () =>
         settle(new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply')),

@@ -11,6 +11,7 @@ import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
+import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
 
 /** A way to draw histories, and to judge them. */
 export interface Scenario {
@@ -39,4 +40,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
   { name: 'fleets', draw: drawFleet, check: checkFleet },
   { name: 'partitions', draw: drawPartition, check: checkFleet },
+  { name: 'waiting', draw: drawWaiting, check: checkWaiting },
 ];
