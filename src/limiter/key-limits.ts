@@ -1,6 +1,6 @@
 /** Decides on keys that an application gives, without any HTTP request or response. */
 import type { DecisionReporter } from './decision-reporter.ts';
-import type { Demands, KeyCost } from './demands.ts';
+import type { KeyCost } from './demands.ts';
 import { demandsOfKeys } from './demands.ts';
 import type { Evaluation, EvaluationContext, RouteContext } from './evaluation.ts';
 import { evaluate } from './evaluation.ts';
@@ -47,11 +47,12 @@ export class KeyLimits {
     cost: KeyCost,
     waiting?: CallWaiting,
   ): Evaluation | Promise<Evaluation> {
+    if (waiting !== undefined) return this.#wait(keys, cost, waiting);
+
     const demands = demandsOfKeys(this.#limits, keys, cost, this.#context.errors);
+    if (this.#room.isPaused(demands)) return this.#wait(keys, cost, { waitMs: 0 });
+
     this.#reporter.reportRefusals(demands);
-
-    if (waiting !== undefined || this.#room.hasPauses) return this.#wait(demands, waiting);
-
     const evaluation = evaluate(demands, this.#context);
     if (evaluation instanceof Promise) return evaluation.then((done) => this.#report(done));
     return this.#report(evaluation);
@@ -66,13 +67,21 @@ export class KeyLimits {
     }
   }
 
-  async #wait(demands: Demands, waiting: CallWaiting = { waitMs: 0 }): Promise<Evaluation> {
-    const { client, ...waiter } = waiting;
-    const { evaluation, end } = await this.#room.enter({
+  async #wait(
+    keys: ReadonlyMap<string, string>,
+    cost: KeyCost,
+    { client, ...waiter }: CallWaiting,
+  ): Promise<Evaluation> {
+    const context = this.#context;
+    const { evaluation, demands, end } = await this.#room.enter({
       ...waiter,
-      prepare: () => ({ demands, context: this.#context }),
+      prepare: () => ({
+        demands: demandsOfKeys(this.#limits, keys, cost, context.errors),
+        context,
+      }),
       clientOf: ({ fair }) => (client === undefined ? undefined : fair?.idOf(client)),
     });
+    this.#reporter.reportRefusals(demands);
     return end === 'aborted' ? evaluation : this.#report(evaluation);
   }
 

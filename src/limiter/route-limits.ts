@@ -228,8 +228,8 @@ export class RouteLimits implements LimitSet {
       // Preflights do not use the client's quota, so their responses do not report it.
       const style = stage === 'preflight' ? 'none' : this.#deps.headers;
       const evaluation =
-        this.#deps.room.hasPauses && stage === 'complete'
-          ? this.#evaluateUnlessPaused(demands, trace)
+        stage === 'complete' && this.#deps.room.isPaused(demands)
+          ? this.#denyPaused(demands, trace)
           : evaluate(demands, this.#routeContext, trace);
       if (evaluation instanceof Promise) {
         return evaluation.then((done) => this.#respond(done, request, style, trace, demands.meter));
@@ -240,7 +240,8 @@ export class RouteLimits implements LimitSet {
     }
   }
 
-  #evaluateUnlessPaused(demands: Demands, trace?: DecisionTrace): Evaluation | Promise<Evaluation> {
+  /** The waiting room creates the denial of a paused key, also for requests that never wait. */
+  #denyPaused(demands: Demands, trace?: DecisionTrace): Evaluation | Promise<Evaluation> {
     const attempt = { demands, context: this.#routeContext };
     const admission = this.#deps.room.enter({ prepare: () => attempt, waitMs: 0, trace });
     if (admission instanceof Promise) return admission.then(({ evaluation }) => evaluation);

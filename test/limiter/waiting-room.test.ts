@@ -93,6 +93,7 @@ function processWith(limits: readonly LimitConfig[], store = new Store()) {
     store,
     reported,
     room: limiter.room,
+    forKeys: () => limiter.compile(limits).forKeys(limits.map(({ name }) => name)),
     set,
     send,
     sendMany: (count: number, ip?: string) => Array.from({ length: count }, () => send(ip)),
@@ -363,5 +364,72 @@ describe('the waiting room', () => {
     const calls = addresses.flatMap((ip) => flowing.sendMany(2, ip));
     await flowing.store.run(1_000);
     assert(calls.every(({ status }) => status === 200));
+  });
+});
+
+describe('the end of a calendar period', () => {
+  const DAY_MS = 86_400_000;
+  const KEYS = new Map([['per-client', 'a']]);
+  const ONE = { units: 1, isEstimate: false };
+  const daily = limit({
+    rates: [{ count: 1, windowMs: DAY_MS, calendar: 'd' }],
+    calendar: { timeZone: 'UTC', firstDay: 1 },
+  });
+
+  const runUntilBeforeMidnight = (store: Store, ms: number): Promise<void> =>
+    store.run(DAY_MS - (store.clock.now() % DAY_MS) - ms);
+
+  it('admits a call of an application that has waited for it', async () => {
+    const { store, forKeys } = processWith([daily]);
+    const limits = forKeys();
+    await runUntilBeforeMidnight(store, 500);
+    await limits.decide(KEYS, ONE);
+
+    let isAllowed = false;
+    void Promise.resolve(limits.decide(KEYS, ONE, { waitMs: 2_000 })).then((evaluation) => {
+      isAllowed = evaluation.isAllowed;
+    });
+    await store.run(499);
+    // A queue that spins would never let the virtual time pass.
+    for (let step = 0; step < 10; step++) store.clock.step(store.clock.monotonic() + 1);
+    await nextTurn();
+    assert.ok(isAllowed);
+  });
+
+  it('does not repeat the check of a request that may not wait', async () => {
+    const store = new Store(10);
+    const { send, room } = processWith([daily], store);
+    await runUntilBeforeMidnight(store, 100);
+    send();
+    await store.run(92);
+    room.pause('per-client', 'another-key', 1_000);
+
+    const call = send();
+    await store.run(100);
+    assert.deepEqual([call.status, store.checks], [429, 2]);
+  });
+
+  it('does not repeat the check of a call with a wait of 0', async () => {
+    const store = new Store(10);
+    const limits = processWith([daily], store).forKeys();
+    await runUntilBeforeMidnight(store, 100);
+    void limits.decide(KEYS, ONE);
+    await store.run(92);
+
+    void limits.decide(KEYS, ONE, { waitMs: 0 });
+    await store.run(100);
+    assert.equal(store.checks, 2);
+  });
+});
+
+describe('a pause', () => {
+  it('keeps the requests of other keys out of the waiting room', async () => {
+    const { store, send, room } = processWith([limit()], new Store(10));
+    room.pause('per-client', 'another-key', 1_000);
+
+    const call = send();
+    assert.equal(room.size, 0);
+    await store.run(10);
+    assert.equal(call.status, 200);
   });
 });

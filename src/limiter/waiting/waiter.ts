@@ -13,7 +13,10 @@ export interface Attempt<D extends Demands = Demands> {
 
 /** A request or a call that is willing to wait. */
 export interface Waiter<D extends Demands = Demands> {
-  /** Finds the demands. It is called on entry and after each reload, and must not throw. */
+  /**
+   * Finds the demands, and must not throw. It is called on entry. If the request may wait, it is
+   * also called after each reload and calendar period, and must then find the demands anew.
+   */
   prepare(): Attempt<D>;
   /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
   readonly signal?: AbortSignal | undefined;

@@ -80,9 +80,14 @@ export class WaitingRoom {
     return this.#visits.size;
   }
 
-  /** Whether a key may be paused. Otherwise, only requests that may wait need to enter. */
-  get hasPauses(): boolean {
-    return !this.#pauses.isEmpty;
+  /** Whether a key of the demands is paused. Otherwise, only requests that may wait must enter. */
+  isPaused({ list }: Demands): boolean {
+    if (this.#pauses.isEmpty) return false;
+
+    for (const demand of list) {
+      if (this.#pausedMsOf(demand) > 0) return true;
+    }
+    return false;
   }
 
   /**
@@ -330,7 +335,9 @@ export class WaitingRoom {
       this.#turnAway(visit, 'aborted', turn?.ticket);
       return;
     }
-    if (!this.#isClosed && visit.needsRenewal(this.#clock.now())) {
+
+    const mayWait = !this.#isClosed && visit.tickets.length > 0;
+    if (mayWait && visit.needsRenewal(this.#clock.now())) {
       this.#renew(visit);
       return;
     }
