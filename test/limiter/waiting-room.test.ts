@@ -365,6 +365,24 @@ describe('the waiting room', () => {
     await flowing.store.run(1_000);
     assert(calls.every(({ status }) => status === 200));
   });
+
+  it('lets a queue poll while another limit has many queues', async () => {
+    const flooded = concurrency({ name: 'flooded', max: 1, waitMs: 10_000 });
+    const { store, forKeys } = processWith([flooded, paced(100, { name: 'provider' })]);
+    const limits = forKeys();
+    const call = async (name: string, key: string) =>
+      limits.decide(new Map([[name, key]]), { units: 1, isEstimate: false }, {});
+    for (let i = 0; i < 1_000; i++) void call('flooded', `key-${i % 500}`);
+
+    let allowed = 0;
+    for (let i = 0; i < 10; i++) {
+      void call('provider', 'a').then(({ isAllowed }) => {
+        if (isAllowed) allowed += 1;
+      });
+    }
+    await store.run(1_200);
+    assert.equal(allowed, 10);
+  });
 });
 
 describe('the end of a calendar period', () => {

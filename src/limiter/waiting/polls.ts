@@ -8,17 +8,20 @@ const POLLS_PER_MS = (200 - BURST) / 1_000;
 
 /** A queue that wants to ask again. */
 export interface Poller {
+  /** The same object for all queues of one limit. */
+  readonly group: object;
   poll(): void;
 }
 
 /**
  * Lets queues take turns at polling. With a key such as `ip`, clients decide how many queues there
- * are, and could otherwise overload the store with requests that only wait.
+ * are, and could otherwise overload the store with requests that only wait. Limits take turns
+ * first, so that the many queues of one limit do not hold up the queue of another.
  */
 export class Polls {
   readonly #clock: Clock;
-  /** The queues that are due, in the order in which they became due. */
-  readonly #due = new Set<Poller>();
+  /** The queues of each group that are due, in the order in which they became due. */
+  readonly #due = new Map<object, Set<Poller>>();
   #credit = BURST;
   #creditedAt: number;
   #timer: Timer | undefined = undefined;
@@ -31,13 +34,16 @@ export class Polls {
 
   /** Calls `poll` when it is the turn of the queue, which may be at once. */
   request(poller: Poller): void {
-    this.#due.add(poller);
+    const pollers = this.#due.get(poller.group) ?? new Set();
+    this.#due.set(poller.group, pollers.add(poller));
     this.#run();
   }
 
   /** Gives up the turn of a queue, if it has requested one. */
   cancel(poller: Poller): void {
-    this.#due.delete(poller);
+    const pollers = this.#due.get(poller.group);
+    pollers?.delete(poller);
+    if (pollers?.size === 0) this.#due.delete(poller.group);
   }
 
   /** Takes back a poll that has admitted a request, so that the bound caps no throughput. */
@@ -54,11 +60,11 @@ export class Polls {
     this.#creditedAt = now;
 
     this.#isRunning = true;
-    for (const poller of this.#due) {
-      if (this.#credit < 1) break;
+    while (this.#credit >= 1) {
+      const poller = this.#takeNext();
+      if (poller === undefined) break;
 
       this.#credit -= 1;
-      this.#due.delete(poller);
       poller.poll();
     }
     this.#isRunning = false;
@@ -68,5 +74,17 @@ export class Polls {
       this.#timer = undefined;
       this.#run();
     });
+  }
+
+  /** Takes the first queue of the first group, and moves that group behind the others. */
+  #takeNext(): Poller | undefined {
+    const [pollers] = this.#due.values();
+    const [poller] = pollers ?? [];
+    if (pollers === undefined || poller === undefined) return undefined;
+
+    pollers.delete(poller);
+    this.#due.delete(poller.group);
+    if (pollers.size > 0) this.#due.set(poller.group, pollers);
+    return poller;
   }
 }

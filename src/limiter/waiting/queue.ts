@@ -57,6 +57,11 @@ export class Queue<T extends Ticket> implements Poller {
     this.#deps = deps;
   }
 
+  /** The queues of a limit share their order, and so their turn to poll. */
+  get group(): object {
+    return this.#deps.order;
+  }
+
   /** The request that asks next. */
   get head(): T | undefined {
     return this.#deps.order.next(this.#counter);
