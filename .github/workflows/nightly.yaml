@@ -16,7 +16,7 @@ permissions:
 jobs:
   long:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     # The tests install Debian packages as root, and need privileges for network namespaces and
     # firewall rules.
     container:
