@@ -203,6 +203,27 @@ describe('waiting for a cost that depends on the response', () => {
       assert.equal(statuses(), '200 200 200 200 429 429');
     });
   }
+
+  for (const [windowMs, status] of [
+    [60_000, 200],
+    [86_400_000, 429],
+  ] as const) {
+    it(`gets ${status} if another process holds a window of ${windowMs} ms`, async () => {
+      const credits = limit({
+        rates: [{ count: 5, windowMs }],
+        cost: { request: 0, response: { header: 'x-credits' } },
+        waitMs: 10_000,
+      });
+      const store = new Store();
+      const running = processWith([credits], store).send();
+      const next = processWith([credits], store).send();
+      await store.run(100);
+
+      respond(running, 500);
+      await store.run(1_000);
+      assert.equal(next.status, status);
+    });
+  }
 });
 
 describe('waiting for a permit', () => {

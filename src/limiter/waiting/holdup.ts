@@ -1,6 +1,8 @@
 /** What a denial means for a request that is willing to wait. */
+import type { Policy } from '../../algorithms/algorithm.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
+import type { Demand } from '../demands.ts';
 
 /** The time until permits are asked for again, because other instances release them unnoticed. */
 const PERMIT_POLL_MS = 50;
@@ -10,6 +12,11 @@ const MAX_POLL_MS = 1_000;
 const GATHER_MS = 50;
 /** Tokens gather for at most this part of the time that fills the bucket, so that none is lost. */
 const GATHER_SHARE = 1 / 4;
+/**
+ * The reservations of a burst can fill a window of up to this length. A longer window that is full
+ * is a quota that is spent, or nearly so.
+ */
+const MAX_RESERVED_WINDOW_MS = 3_600_000;
 
 /** Why a limit does not let a request pass yet. All times are monotonic milliseconds. */
 export interface Holdup {
@@ -36,7 +43,8 @@ export function holdupOfPause(ms: number, now: number): Holdup {
  *
  * @param reserved the units that admitted requests have reserved, and may soon give back
  */
-export function holdupOf({ rates, result }: AppliedLimit, reserved: number, now: number): Holdup {
+export function holdupOf(applied: AppliedLimit, reserved: number, now: number): Holdup {
+  const { demand, rates, result } = applied;
   let needs = 0;
   let certainMs = 0;
   let pollMs = 0;
@@ -52,7 +60,8 @@ export function holdupOf({ rates, result }: AppliedLimit, reserved: number, now:
       continue;
     }
 
-    const awaitsRefunds = reserved > 0 && decision.remaining + reserved >= needs;
+    const isReservedHere = reserved > 0 && decision.remaining + reserved >= needs;
+    const awaitsRefunds = isReservedHere || mayBeReservedElsewhere(demand, policy);
     if (!awaitsRefunds) certainMs = Math.max(certainMs, decision.retryAfterMs);
     pollMs = Math.max(pollMs, pollMsOf(decision.retryAfterMs));
     if (policy.algorithm === 'token-bucket') {
@@ -67,6 +76,13 @@ export function holdupOf({ rates, result }: AppliedLimit, reserved: number, now:
     askAtIfContended: now + Math.max(pollMs, gatherMs),
     isUnavailable: result === 'unavailable',
   };
+}
+
+/** Whether other processes may fill a counter with guesses. No store tells them from charges. */
+function mayBeReservedElsewhere({ limit }: Demand, policy: Policy): boolean {
+  const { cost, reserve } = limit;
+  const reservesGuesses = reserve !== 0 && (cost.llmTokens ?? cost.response) !== undefined;
+  return reservesGuesses && 'windowMs' in policy && policy.windowMs <= MAX_RESERVED_WINDOW_MS;
 }
 
 /** Divides a retry time into equal steps, so that the last check is on time. */
