@@ -462,6 +462,56 @@ describe('the end of a calendar period', () => {
 });
 
 describe('a pause', () => {
+  /** Returns a process with a limit of 50 per second, whose client is paused for a second. */
+  async function pausedProcess(extra: Partial<LimitConfig> = {}, latencyMs = 0) {
+    const rates = [{ count: 50, windowMs: 1_000 }];
+    const started = processWith([limit({ rates, waitMs: 5_000, ...extra })]);
+    // Only a denial names its key.
+    const { set } = processWith([paced(10)]);
+    await set.decideOnHeader(facts());
+    const key = (await set.decideOnHeader(facts())).keys?.[0];
+    assert(key !== undefined);
+    started.room.pause('per-client', key.hashed, 1_000);
+    started.store.latencyMs = latencyMs;
+    return started;
+  }
+
+  it('is followed by evenly paced requests of its key, for a minute', async () => {
+    const { store, sendMany } = await pausedProcess({}, 2);
+    const calls = [...sendMany(3), ...sendMany(2, '192.0.2.2')];
+    await store.run(61_000);
+    assert.deepEqual(
+      calls.map(({ at }) => at),
+      [1_002, 1_022, 1_042, 2, 2],
+    );
+
+    const later = sendMany(2);
+    await store.run(100);
+    assert.deepEqual(outcomes(later), ['200 at 61002', '200 at 61002']);
+  });
+
+  it('denies a request whose paced turn is after its deadline', async () => {
+    const { store, sendMany } = await pausedProcess({ waitMs: 1_030 });
+    const calls = sendMany(3);
+    await store.run(2_000);
+    assert.deepEqual(outcomes(calls), ['200 at 1000', '200 at 1020', '429 at 1020']);
+  });
+
+  it('spaces requests by at most a second', async () => {
+    const { store, sendMany } = await pausedProcess({ rates: [{ count: 9, windowMs: 900_000 }] });
+    const calls = sendMany(2);
+    await store.run(3_000);
+    assert.deepEqual(outcomes(calls), ['200 at 1000', '200 at 2000']);
+  });
+
+  it('does not pace a limit without wait', async () => {
+    const { store, sendMany } = await pausedProcess({ waitMs: 0 });
+    await store.run(1_000);
+    const calls = sendMany(2);
+    await store.run(100);
+    assert.deepEqual(outcomes(calls), ['200 at 1000', '200 at 1000']);
+  });
+
   it('keeps the requests of other keys out of the waiting room', async () => {
     const { store, send, room } = processWith([limit()], new Store(10));
     room.pause('per-client', 'another-key', 1_000);

@@ -14,7 +14,7 @@ export interface Ask {
   readonly pending: Promise<unknown> | undefined;
   /** Each claim must be released, when the request is denied or has ended. */
   readonly claims: ReadonlyMap<VisitTicket, Claim>;
-  /** Whether a pause has denied the request, so that no counter was asked. */
+  /** Whether a pause or its pacing has denied the request, so that no counter was asked. */
   readonly isPaused: boolean;
   /** The time on the monotonic clock. */
   readonly startedAt: number;

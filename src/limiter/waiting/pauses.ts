@@ -2,7 +2,7 @@
 import type { Clock } from '../../core/clock.ts';
 
 /** Clients can choose keys, so the pauses need a bound. Above it, the oldest pause ends early. */
-const MAX_PAUSES = 50_000;
+export const MAX_PAUSES = 50_000;
 
 /** Remembers until when the keys of limits are paused in this process. */
 export class Pauses {
@@ -51,6 +51,6 @@ export class Pauses {
 }
 
 /** The ID of a key has no spaces, so the name is unambiguous. */
-function nameOf(limit: string, keyId: string): string {
+export function nameOf(limit: string, keyId: string): string {
   return `${keyId} ${limit}`;
 }

@@ -26,6 +26,7 @@ import type { Holdup } from './holdup.ts';
 import { holdupOf, holdupOfPause } from './holdup.ts';
 import type { LimitQueuesDeps } from './limit-queues.ts';
 import { LimitQueues } from './limit-queues.ts';
+import { Pacing } from './pacing.ts';
 import { Pauses } from './pauses.ts';
 import { Polls } from './polls.ts';
 import type { Queue } from './queue.ts';
@@ -55,6 +56,7 @@ export class WaitingRoom {
   readonly #telemetry: Telemetry;
   readonly #reporter: QueueReporter;
   readonly #pauses: Pauses;
+  readonly #pacing: Pacing;
   readonly #queuesDeps: LimitQueuesDeps;
   /** By the name of the limit. */
   readonly #limits = new Map<string, LimitQueues>();
@@ -68,6 +70,7 @@ export class WaitingRoom {
     this.#telemetry = telemetry;
     this.#reporter = new QueueReporter(telemetry);
     this.#pauses = new Pauses(clock);
+    this.#pacing = new Pacing(clock);
     this.#queuesDeps = {
       clock,
       polls: new Polls(clock),
@@ -105,9 +108,15 @@ export class WaitingRoom {
     return visit.result();
   }
 
-  /** Lets no request of a key pass for `ms` milliseconds. A longer pause stays in force. */
+  /**
+   * Lets no request of a key pass for `ms` milliseconds. A longer pause stays in force. Afterwards,
+   * the requests that may wait are paced for a while.
+   */
   pause(limit: string, keyId: string, ms: number): void {
     this.#pauses.add(limit, keyId, ms);
+
+    const pausedMs = this.#pauses.remainingMs(limit, keyId);
+    if (pausedMs > 0) this.#pacing.add(limit, keyId, pausedMs);
   }
 
   /** Lets the requests that wait find their demands anew, at the end of this turn. */
@@ -172,6 +181,12 @@ export class WaitingRoom {
   #pausedMsOf({ limit, keyId, rates }: Demand): number {
     if (limit.shadow || rates.length === 0) return 0;
     return this.#pauses.remainingMs(limit.name, keyId);
+  }
+
+  /** Returns the rest of a pause or, for a request that can wait, the time until its paced turn. */
+  #heldMsOf(visit: Visit, demand: Demand): number {
+    const canWait = !this.#isClosed && visit.ticketFor(demand) !== undefined;
+    return Math.max(this.#pausedMsOf(demand), canWait ? this.#pacing.remainingMs(demand) : 0);
   }
 
   /** A request that a limit without `wait` is known to deny must not take a place in a queue. */
@@ -300,11 +315,16 @@ export class WaitingRoom {
     const ask = startAsk(visit, {
       now: this.#clock.monotonic(),
       claim: (ticket) => this.#queuesOf(ticket).claim(ticket),
-      pausedMsOf: (demand) => this.#pausedMsOf(demand),
+      pausedMsOf: (demand) => this.#heldMsOf(visit, demand),
     });
+    const asked = ask.isPaused ? [] : visit.tickets;
+    const pacedTurns = asked.map(({ demand }) => this.#pacing.takeTurn(demand));
 
     const conclude = (): void => {
-      if (ask.evaluation.isAllowed && !visit.isAborted) this.#admit(visit, ask, turn);
+      const isAdmitted = ask.evaluation.isAllowed && !visit.isAborted;
+      if (!isAdmitted) for (const giveBack of pacedTurns) giveBack?.();
+
+      if (isAdmitted) this.#admit(visit, ask, turn);
       else this.#holdBack(visit, ask, turn);
       if (visit.hasEndedWith(ask.evaluation)) ask.times.report(this.#telemetry, visit.waiter.trace);
       turn?.queue.answered();
@@ -373,7 +393,7 @@ export class WaitingRoom {
       if (ticket === undefined) return [];
 
       const holdup = isPaused
-        ? holdupOfPause(this.#pausedMsOf(demand), now)
+        ? holdupOfPause(this.#heldMsOf(visit, demand), now)
         : holdupOf(applied, this.#queuesOf(ticket).reservedOf(ticket), now);
       obstacles.push({ ticket, holdup });
     }

@@ -44,12 +44,11 @@ for (const sharing of ['redis', 'leader'] as const) {
       assertAtMost(redisCallsOf(played), 6, 'the number of Redis calls for each request');
     });
 
-    // Bursts, or a provider with shorter windows, miss this target: see docs/waiting.md.
-    it('follow a provider that allows 60% of their evenly paced calls', async () => {
-      const paced = { algorithm: 'token-bucket', burst: 5, follow: true };
+    // A provider with shorter windows misses this target: see docs/waiting.md.
+    it('follow a provider that allows 60% of their calls', async () => {
       const provider = { rate: { count: 0.6 * BATCH_RATE * 10, windowMs: 10_000 } };
       const { requests, problems } = await playHistory(
-        batchHistory(deployment, 300, paced, provider),
+        batchHistory(deployment, 300, { follow: true }, provider),
       );
 
       assert.deepEqual([...problems], []);
