@@ -10,7 +10,7 @@ import { reporter } from './subject.ts';
 
 type Part = readonly KeySource[];
 
-/** Reports routes on which nobody can be known, and limits that known customers could evade. */
+/** Reports routes that can identify no customer, and limits that known customers could evade. */
 export function checkRequiredCustomers(subject: Subject): void {
   const { file } = subject;
   const customers = customersOf(file);

@@ -1,4 +1,4 @@
-/** Checks `wait`, `follow`, `fair` and `priority`, and tells where they have no effect. */
+/** Checks `wait`, `follow`, `fair` and `priority`, and reports where they have no effect. */
 import { checkPresence } from './check-tls.ts';
 import { fairKeyOf } from './config.ts';
 import { formatPart } from './key-sources.ts';

@@ -23,9 +23,9 @@ interface AwaitedClaim {
 }
 
 /**
- * A limit does not apply without its key, so a misspelled claim would limit nobody. Each claim is
- * logged at most once for each issuer and configuration, and never with a value. A claim that has
- * been seen or logged costs no more time.
+ * A limit does not apply without its key, so a misspelled claim would limit no client. Each claim
+ * is logged at most once for each issuer and configuration, and never with a value. A claim that
+ * has been seen or logged costs no more time.
  */
 export class MissingClaimLog {
   readonly #clock: Clock;

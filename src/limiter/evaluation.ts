@@ -48,7 +48,7 @@ export interface RouteContext extends EvaluationContext {
 
 /** What a meter knows about a charge, beyond its units. */
 export interface UsageDetails {
-  /** The part of the charge that nobody has reported: a whole number from 0 to all its units. */
+  /** The units that the upstream has not reported: a whole number from 0 to the whole charge. */
   readonly estimatedUnits: number;
   /** The name of the language model. It may be any text that a client has sent. */
   readonly model?: string | undefined;
@@ -95,7 +95,7 @@ export class Evaluation {
   remaining = Number.POSITIVE_INFINITY;
   /** What {@link countUsage} has counted for invoices, if anything. */
   billed: BilledUnits[] | undefined = undefined;
-  /** Tells the waiting room that an allowed request has been settled, or refunded completely. */
+  /** Notifies the waiting room that an allowed request has been settled, or refunded completely. */
   onEnd: (() => void) | undefined = undefined;
 
   readonly #context: RouteContext;

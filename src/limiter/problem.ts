@@ -154,7 +154,7 @@ export function unknownCustomer(): Pick<RequestDecision, 'response' | 'headers'>
   return { response, headers: ['WWW-Authenticate', 'Bearer'] };
 }
 
-/** Creates the 503 for a client that may be a customer, which this instance cannot tell yet. */
+/** Creates the 503 for a client that may be a customer whom this instance does not know yet. */
 export function customersUnavailable(): Pick<RequestDecision, 'response' | 'headers'> {
   const type = { type: 'about:blank', title: 'Service Unavailable' };
   const detail = 'Customers cannot be identified yet. Retry in 1 second.';

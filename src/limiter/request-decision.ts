@@ -7,9 +7,9 @@ import type { ProblemResponse } from '../http/problem-response.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { NeededBody } from '../request/request-fields.ts';
 
-/** What an entry point tells the limits about a request that it can keep waiting. */
+/** What an entry point passes to the limits about a request that it can keep waiting. */
 export interface Waiting {
-  /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
+  /** Signals that the client has left. The request then leaves its queue without a charge. */
   readonly signal?: AbortSignal | undefined;
   /** Replaces the priority of the route. */
   readonly priority?: Priority | undefined;

@@ -215,7 +215,7 @@ export class Exchange implements CarrierUser {
     } else this.#identifyCaller(route);
   }
 
-  /** Tells limits what the upstream will get, because the cost of an LLM call depends on it. */
+  /** Shows limits what the upstream will get, because the cost of an LLM call depends on it. */
   #describeForwarding(route: Route): void {
     const changedNames = route.requestHeaders?.names ?? NOTHING;
     this.request.upstreamPath = targetPath(this.request, route);

@@ -13,7 +13,7 @@ const MAX_LABEL_BYTES = 128;
 const DATA_URL = /^data:([^,"]*);base64,/;
 /** A byte that is in neither alphabet of Base64, and does not begin an escape of JSON. */
 const NOT_BASE64 = /[^\w+/=\\-]/;
-/** The names of the fields beside a file that tell what it contains. */
+/** The names of the fields beside a file that describe its content. */
 const TYPE_NAME = /^(?:type|media_type|mime_?type)$/i;
 /** The tokens of such files grow with their size. A type with escapes could be one of them. */
 const TEXT_TYPE = /^text|[/+](?:json|xml|yaml|javascript)\b|\\u/i;

@@ -260,7 +260,7 @@ function partAsInRecords(text: string, part: Part): string {
   const used = alternativeOf(text, part);
   if (used === undefined || !isCredential(used.source)) return hashIfSecret(text, part);
 
-  // The tag is only needed to tell the hash from the hashes of other sources.
+  // The tag is only needed to distinguish the hash from the hashes of other sources.
   const hash = hashText(barePart(text, part).slice(used.tag.length));
   const needsTag = part.some(({ source }) => isSecret(source) && !isCredential(source));
   return needsTag ? used.tag + hash : hash;

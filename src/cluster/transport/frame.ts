@@ -18,7 +18,7 @@ export const REQUEST = 3;
 export const RESPONSE = 4;
 /** Acknowledges everything that was sent on this connection. */
 export const ACK = 5;
-/** Tells that the request with this ID gets no response. */
+/** Reports that the request with this ID gets no response. */
 export const DECLINED = 6;
 /** Contains the next bytes of a large frame. Other frames may come between two parts. */
 export const PART = 7;

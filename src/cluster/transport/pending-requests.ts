@@ -27,7 +27,7 @@ export function requestError(to: string, reason: string, isRefused = false): Pee
 
 /**
  * Numbers the requests to one peer, applies their timeout, and decides which of them fail with a
- * connection. A broken connection does not tell whether the peer has stopped, has restarted or
+ * connection. A broken connection does not show whether the peer has stopped, has restarted or
  * still runs, so its requests stay pending, and the next attempt to connect finds out.
  */
 export class PendingRequests {

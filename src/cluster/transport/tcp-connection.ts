@@ -70,7 +70,7 @@ interface QueuedMessage {
  * Sends messages and requests to one peer over a connection that is kept open and reconnects.
  * Messages wait in a queue of at most 512 KiB and 5 s, from which the oldest are dropped, and
  * pending requests have limits too, so a slow peer does not affect the others. Requests do not wait
- * for the backoff, because a refused connection tells their callers that the peer has stopped.
+ * for the backoff, because a refused connection shows their callers that the peer has stopped.
  */
 export class TcpConnection {
   readonly #address: Address;

@@ -38,7 +38,7 @@ export class BodyDecoder {
 
   /**
    * Calls `done` when the reader has got everything: at once, unless the body is compressed. Its
-   * argument tells whether the whole body could be decompressed.
+   * argument says whether the whole body could be decompressed.
    */
   end(done: (isDecoded: boolean) => void): void {
     const stream = this.#stream;

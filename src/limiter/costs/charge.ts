@@ -9,7 +9,7 @@ import { wholeUnits } from './gauge.ts';
 /** The final cost of a request, in whole units. */
 export interface Charge {
   readonly units: number;
-  /** The part of the units that nobody has reported. Invoices list it apart from the usage. */
+  /** The units that the upstream has not reported. Invoices list them apart from the usage. */
   readonly estimatedUnits: number;
   readonly model?: string | undefined;
 }

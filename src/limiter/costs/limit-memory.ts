@@ -36,7 +36,7 @@ export class LimitMemory {
     return estimates;
   }
 
-  /** Returns the units that the running requests of a key hold, and may give back. */
+  /** Returns the units that the running requests of a key have reserved, and may refund. */
   heldBy(keyId: string): number {
     return this.#held.get(keyId) ?? 0;
   }

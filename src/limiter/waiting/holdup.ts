@@ -41,7 +41,7 @@ export function holdupOfPause(ms: number, now: number): Holdup {
 /**
  * Returns the holdup of a limit that has denied a request. Its slowest rate counts.
  *
- * @param reserved the units that admitted requests have reserved, and may soon give back
+ * @param reserved the units that admitted requests have reserved, and may soon refund
  */
 export function holdupOf(applied: AppliedLimit, reserved: number, now: number): Holdup {
   const { demand, rates, result } = applied;
@@ -78,7 +78,7 @@ export function holdupOf(applied: AppliedLimit, reserved: number, now: number): 
   };
 }
 
-/** Whether other processes may fill a counter with guesses. No store tells them from charges. */
+/** Whether other processes may fill a counter with guesses, which look like charges in a store. */
 function mayBeReservedElsewhere({ limit }: Demand, policy: Policy): boolean {
   const { cost, reserve } = limit;
   const reservesGuesses = reserve !== 0 && (cost.llmTokens ?? cost.response) !== undefined;

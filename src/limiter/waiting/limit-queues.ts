@@ -56,7 +56,7 @@ export class LimitQueues {
   }
 
   /**
-   * Tells that a request is admitted, and returns the function to call once when it has ended.
+   * Records that a request is admitted, and returns the function to call once when it has ended.
    * Its reservation counts from now on: its meter only starts after the next head has asked.
    */
   admit(ticket: VisitTicket, claim: Claim): () => void {
@@ -73,7 +73,7 @@ export class LimitQueues {
     };
   }
 
-  /** Returns the units of a counter that requests of this process may soon give back. */
+  /** Returns the units of a counter that requests of this process may soon refund. */
   reservedOf({ counter }: VisitTicket): number {
     return this.#reserved.get(counter) ?? 0;
   }

@@ -24,7 +24,7 @@ export interface Claim {
    * @param highest the highest priority that a request for the limit can have, at any instance
    */
   spare(max: number, highest: Priority): number;
-  /** Tells that the store has allowed the request. It uses up the turn of its client. */
+  /** Records that the store has allowed the request. It uses up the turn of its client. */
   admit(): void;
   /** Ends the claim after a denial, or when the request holds no permit. Can be called again. */
   release(): void;
@@ -60,7 +60,7 @@ interface Place<T extends Ticket> {
  * The highest priority goes first, then the client with the fewest permits, and then clients take
  * turns. Without `fair`, requests of one priority are served in the order of their arrival.
  *
- * Instances do not tell each other who waits. Instead, a request leaves as many permits free as its
+ * Instances do not share their queues. Instead, a request leaves as many permits free as its
  * client holds (A. Choudhury and E. Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
  * Switches, 1998), and light clients find these permits at any instance.
  *
@@ -132,7 +132,7 @@ export class Order<T extends Ticket> {
   }
 
   /**
-   * Tells that a request asks the store, whether it has waited or not. It no longer waits. The
+   * Records that a request asks the store, whether it has waited or not. It no longer waits. The
    * permit counts from now on, or each request of a burst would find that its client holds none.
    */
   claim(ticket: T): Claim {
@@ -166,7 +166,7 @@ export class Order<T extends Ticket> {
 
   /** A large request for a rate lets each other client use as many units before its next turn. */
   #nextTurn({ hasPermits, cost }: T, counter: Counter<T>): number {
-    // When nobody waits, nobody is owed anything, so old setbacks end.
+    // When no request waits, no client is owed anything, so old setbacks end.
     if (this.size === 0) this.#served = this.#latestTurn;
 
     this.#served += hasPermits ? 1 : cost;

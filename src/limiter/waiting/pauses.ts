@@ -1,4 +1,4 @@
-/** The keys that a provider has told to pause. */
+/** The keys that a provider has asked to pause. */
 import type { Clock } from '../../core/clock.ts';
 
 /** Clients can choose keys, so the pauses need a bound. Above it, the oldest pause ends early. */

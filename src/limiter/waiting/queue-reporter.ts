@@ -1,4 +1,4 @@
-/** Tells operators how many requests wait for each limit, and for how long. */
+/** Reports to operators how many requests wait for each limit, and for how long. */
 import assert from 'node:assert/strict';
 import type { Telemetry, WaitOutcome } from '../../core/telemetry.ts';
 

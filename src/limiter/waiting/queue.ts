@@ -20,7 +20,7 @@ export interface QueueDeps<T extends Ticket> {
   ask(head: T, queue: Queue<T>): void;
   /** Returns the units or permits that must be left for a request. */
   needsOf(ticket: T): number;
-  /** Tells that no request waits or asks anymore. */
+  /** Reports that no request waits or asks anymore. */
   onEmpty(): void;
 }
 
@@ -76,7 +76,7 @@ export class Queue<T extends Ticket> implements Poller {
     return this.#isAsleep;
   }
 
-  /** Tells that the counter has denied a request, whether that request had waited or not. */
+  /** Records that the counter has denied a request, whether that request had waited or not. */
   denied(holdup: Holdup): void {
     const last = this.holdup;
     const wasDue = last !== undefined && last.retryAt <= this.#deps.clock.monotonic();
@@ -88,7 +88,7 @@ export class Queue<T extends Ticket> implements Poller {
     this.#isAsleep = !this.#hasRelease;
   }
 
-  /** Tells that a head was allowed, and for how many more requests like it the rest suffices. */
+  /** Records that a head was allowed, and for how many more requests like it the rest suffices. */
   allowed(further: number): void {
     this.#batch = Math.max(1, Math.min(this.#batch + BATCH_GROWTH, further, MAX_BATCH));
     if (!this.#isPolling) return;
@@ -97,13 +97,13 @@ export class Queue<T extends Ticket> implements Poller {
     this.#deps.polls.succeeded();
   }
 
-  /** Tells that the check of a head is over, and that the request has left or has returned. */
+  /** Records that the check of a head is over, and that the request has left or has returned. */
   answered(): void {
     this.#asking -= 1;
     this.update();
   }
 
-  /** Tells that a request of this process has given back a permit or units. */
+  /** Records that a request of this process has released a permit or refunded units. */
   released(): void {
     this.#hasRelease = true;
     this.#wake();

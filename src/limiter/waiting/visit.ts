@@ -59,7 +59,7 @@ export class Visit<D extends Demands = Demands> {
     );
   }
 
-  /** Finds the demands anew. The request keeps its arrival, and so its place among the others. */
+  /** Finds the demands again. The request keeps its arrival, and so its place among the others. */
   renew(): void {
     this.isOutdated = false;
     this.attempt = this.waiter.prepare();

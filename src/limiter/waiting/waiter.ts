@@ -15,10 +15,10 @@ export interface Attempt<D extends Demands = Demands> {
 export interface Waiter<D extends Demands = Demands> {
   /**
    * Finds the demands, and must not throw. It is called on entry. If the request may wait, it is
-   * also called after each reload and calendar period, and must then find the demands anew.
+   * also called after each reload and calendar period, and must then find the demands again.
    */
   prepare(): Attempt<D>;
-  /** Tells that the client has left. The request then leaves its queue, and is charged nothing. */
+  /** Signals that the client has left. The request then leaves its queue without a charge. */
   readonly signal?: AbortSignal | undefined;
   /** The priority of the request's route. Without it, the plans of the demands decide. */
   readonly priority?: Priority | undefined;

@@ -520,7 +520,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     );
   }
 
-  /** Tells the limits with `follow` of a 429, and returns the fields of the limiter for it. */
+  /** Reports a 429 to the limits with `follow`, and returns the fields of the limiter for it. */
   #throttled(fields: readonly string[]): readonly string[] {
     const { upstreamThrottled, headers } = this.#decision;
     if (upstreamThrottled === undefined) return headers;

@@ -59,7 +59,7 @@ export function decide(
   }
 
   // After the limit was lowered, more than one lease has to end before a permit is free.
-  // A check that needs more than the limit is told to wait for a whole lease.
+  // A check that needs more than the limit gets a whole lease as its retry time.
   const freeAt = [...permits.values()].at(missing - 1) ?? now + resetMs;
   const remaining = Math.max(0, free);
   return { allowed: false, remaining, retryAfterMs: freeAt - now, resetMs, next: undefined };

@@ -64,7 +64,7 @@ export class Replication {
 
   /**
    * Notes the partitions whose changes go to other instances. If those instances crash, the
-   * partition begins anew here, and so accepts the counters of their files when they return.
+   * partition starts empty here, and so accepts the counters of their files when they return.
    */
   distrustFormerCopies(): void {
     const { self, partitions, ranking } = this.#options;

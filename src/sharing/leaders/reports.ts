@@ -1,4 +1,4 @@
-/** Tells peers what this instance leads, and learns what they lead. */
+/** Reports to peers what this instance leads, and learns what they lead. */
 import type { Member, Peer } from '../../cluster/cluster.ts';
 import type { LedPartition, Report } from './messages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
@@ -38,7 +38,7 @@ export class Reports {
     });
   }
 
-  /** Whether peers have not been told of a change yet. */
+  /** Whether a change has yet to be reported to peers. */
   get hasChanged(): boolean {
     return this.#hasChanged;
   }

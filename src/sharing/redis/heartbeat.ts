@@ -1,4 +1,4 @@
-/** Tells Redis regularly that this instance runs, and hears what concerns all instances. */
+/** Reports to Redis regularly that this instance runs, and reads what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import { heartbeatWaitMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
@@ -103,7 +103,7 @@ export class Heartbeat {
   #isCounted = false;
   #leaseEnd = 0;
   #lastRollback = 0;
-  /** Whether the next heartbeat tells the other instances of a rollback. */
+  /** Whether the next heartbeat reports a rollback to the other instances. */
   #hasFoundRollback = false;
   /** Until the monotonic time `#doubtedUntil`, a number below `#liveBeforeLoss` is ignored. */
   #liveBeforeLoss = 1;

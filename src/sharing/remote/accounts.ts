@@ -779,7 +779,7 @@ function stateSeenIn(
   { allowed, remaining, resetMs, at }: CheckReply,
   cost: number,
 ): WindowedState {
-  // A reply does not tell how far a counter is above its limit. Forgetting a known excess would
+  // A reply does not show how far a counter is above its limit. Forgetting a known excess would
   // make the state too low as soon as that excess is refunded.
   const algorithm = algorithmOf(policy);
   if (!allowed && remaining === 0 && lastKnown !== undefined) {

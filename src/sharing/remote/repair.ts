@@ -134,7 +134,7 @@ export class Repair {
 
   /**
    * Returns whether a large fleet is still restoring the lost counters of the slot's node, or the
-   * node has yet to tell whether it is empty.
+   * node has yet to report whether it is empty.
    */
   isRefilling(slot: number): boolean {
     const participation = this.#participationIn(slot);

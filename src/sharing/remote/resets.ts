@@ -126,7 +126,7 @@ export class Resets {
     clock.after(this.#announcementMs() + timeoutMs, () => void this.#renewMark(counter));
   }
 
-  /** The last mark on an unused node is old, so it would not tell when the reset was made. */
+  /** The last mark on an unused node is old, so it would not show when the reset was made. */
   async #renewMark(counter: string): Promise<void> {
     const node = this.#nodeOf(counter);
     if (node !== undefined && !this.#isClosed) await this.#options.watch.check(node);

@@ -33,7 +33,7 @@ const NO_MARK: Mark = { at: 0, run: '' };
 
 /**
  * Leaves a mark with the time on each node. A snapshot or a replica has all writes up to some
- * moment, so the mark that a node still has tells since when writes may be missing. Each process
+ * moment, so the mark that a node still has shows since when writes may be missing. Each process
  * has its own mark, because other processes would renew a shared mark and hide the loss.
  *
  * A node gets a mark in each heartbeat interval in which this process has written to it, and before

@@ -447,7 +447,7 @@ function decideWindow(
     last = bucket.index;
   }
 
-  // More than the limit is never left, so the client is told to wait for a whole window.
+  // More than the limit is never left, so the retry time is a whole window.
   const waitMs = need > limit ? windowMs : (enough + bucketCount) * bucketMs - now;
   return {
     allowed: need <= free,

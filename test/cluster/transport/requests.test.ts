@@ -49,7 +49,7 @@ class Relay {
     await once(this.server.listen(0, '127.0.0.1'), 'listening');
   }
 
-  /** Stops forwarding on the existing connections, without telling either side. */
+  /** Stops forwarding on the existing connections, without notifying either side. */
   silence(): void {
     for (const { accepted } of this.connections) accepted.unpipe().resume();
   }

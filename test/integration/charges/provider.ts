@@ -1,7 +1,7 @@
 /**
  * An upstream that ends each call as its history says, and records what it has generated and
  * reported. It is as expensive as a real server can be: it knows a maximum only in the exact
- * spelling and type of its endpoint, and generates the whole answer even if nobody reads it.
+ * spelling and type of its endpoint, and generates the whole answer even if no client reads it.
  */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';

@@ -198,7 +198,7 @@ function keptOf(requests: readonly PlayedRequest[], setting: Setting): number {
   );
   if (forgetsAt === NEVER || !losesCopies(setting)) return charged.length;
 
-  // A partition may have begun anew. The higher count then applies, not the sum.
+  // A partition may have started empty again. The higher count then applies, not the sum.
   const byLeaders = charged.filter((request) => !isFallback(request));
   const countBetween = (from: number, to: number): number =>
     byLeaders.filter(({ sentAt }) => from <= sentAt && sentAt < to).length;

@@ -8,7 +8,7 @@ import { LlmRequest, mayBeTrue, opensWebSocket } from './llm-request.ts';
 
 /**
  * A body that cannot be read is estimated at a token for each byte. From this size on, that is more
- * than any answer costs, so that nobody gains by hiding a field in it.
+ * than any answer costs, so that no client gains by hiding a field in it.
  */
 const COSTLY_BODY_BYTES = 1_048_576;
 
