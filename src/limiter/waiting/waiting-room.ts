@@ -119,7 +119,7 @@ export class WaitingRoom {
     if (pausedMs > 0) this.#pacing.add(limit, keyId, pausedMs);
   }
 
-  /** Lets the requests that wait find their demands anew, at the end of this turn. */
+  /** Lets the requests that wait find their demands again, at the end of this turn. */
   reloaded(): void {
     if (this.#visits.size === 0) return;
 
@@ -270,11 +270,11 @@ export class WaitingRoom {
     if (visit.seat === seat) this.#turnAway(visit, 'timeout');
   }
 
-  /** Finds the demands of a request anew, and lets it wait for the same limit if it still can. */
+  /** Finds the demands of a request again, and lets it wait for the same limit if it still can. */
   #renew(visit: Visit): void {
     this.#unseat(visit);
     visit.renew();
-    // An entry point gives up a request that it has to prepare anew for the new limits.
+    // An entry point gives up a request that it has to prepare again for the new limits.
     if (visit.isAborted) {
       this.#turnAway(visit, 'aborted');
       return;
@@ -374,7 +374,7 @@ export class WaitingRoom {
     else this.#waitFor(obstacles.find(({ ticket }) => ticket === turn?.ticket) ?? slowest, turn);
   }
 
-  /** A head that another limit holds up moves to the queue of that limit, and blocks nobody. */
+  /** Moves a head to the queue of the limit that holds it up, so that it blocks no request. */
   #waitFor({ ticket, holdup }: Obstacle, turn: Turn | undefined): void {
     this.#join(ticket, holdup);
     if (turn !== undefined && turn.ticket !== ticket) turn.queue.divertedTo = this.#queueOf(ticket);
