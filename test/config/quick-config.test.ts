@@ -47,6 +47,7 @@ test('only an upstream and a limit are required', () => {
       respond: undefined,
       usage: undefined,
       requireCustomer: false,
+      priority: undefined,
       replacePrefix: undefined,
       requestHeaders: undefined,
       responseHeaders: undefined,
