@@ -120,10 +120,11 @@ class Fleet {
     const gapMs = (): number => (-1_000 / perSecond) * Math.log(1 - this.random.next());
     for (let at = fromMs; at < END_MS; at += gapMs()) {
       const isCounted = at >= COUNTED_FROM_MS;
-      this.clock.after(at, async () => {
+      const sendAndCount = async (): Promise<void> => {
         const isServed = await this.send(call());
         if (isCounted) outcomes.push(isServed);
-      });
+      };
+      this.clock.after(at, () => void sendAndCount());
     }
     return outcomes;
   }
