@@ -79,6 +79,10 @@ export class PeerStore implements CounterStore {
     });
   }
 
+  get slotsFailSeparately(): boolean {
+    return true;
+  }
+
   slotOf(counter: string): number {
     return partitionOf(counter);
   }

@@ -25,6 +25,12 @@ export interface CounterStore {
   /** Returns the slot of a counter, which never changes. */
   slotOf(counter: string): number;
 
+  /**
+   * Whether a node can be silent for one slot while it replies for others, as a leader is while it
+   * waits for the counters of a partition. The default is false.
+   */
+  readonly slotsFailSeparately?: boolean;
+
   /** Returns the slot of the test counter with this number. Test counters cover all slots. */
   slotOfProbe(probeNumber: number): number;
 

@@ -336,7 +336,16 @@ export class Repair {
    */
   #isDue(account: Account): boolean {
     const onlyRestores = !this.#isClosed && this.isRefilling(account.slot);
-    return onlyRestores ? account.isLost : this.#needsRepair(account);
+    if (onlyRestores) return account.isLost;
+    return this.#needsRepair(account) || this.#needsOwnReply(account);
+  }
+
+  /**
+   * Returns whether units of the account have timed out, and only a reply about this very counter
+   * can show that the outage is over.
+   */
+  #needsOwnReply({ fallback }: Account): boolean {
+    return this.#options.store.slotsFailSeparately === true && fallback?.unansweredAt !== undefined;
   }
 
   /**
@@ -442,7 +451,10 @@ export class Repair {
    * Returns whether the node has not replied since units of the account timed out. A fallback that
    * ended now would be followed by another in the same outage, with a new share.
    */
-  #isStillSilent({ fallback, slot }: Account): boolean {
+  #isStillSilent(account: Account): boolean {
+    if (this.#needsOwnReply(account)) return true;
+
+    const { fallback, slot } = account;
     const unansweredAt = fallback?.unansweredAt;
     return unansweredAt !== undefined && !this.#options.hasRepliedSince(slot, unansweredAt);
   }

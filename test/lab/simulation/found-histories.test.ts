@@ -137,6 +137,28 @@ describe('a leader whose link to its backup breaks, and which chooses another ba
   });
 });
 
+describe('an instance that waits for the counters of a partition', () => {
+  it('gets no new share when it replies for another partition', async () => {
+    const request = { do: 'request', on: 1, client: 7 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      seed: 133,
+      instances: 6,
+      epoch: 1_704_888_000_000,
+      peers: { settings: { forgetAfter: '10m' }, loss: 0 },
+      limits: { a: { sharing: 'leader', onFailure: 'local', rate: '24/1d' } },
+      events: [
+        { at: 5_429, do: 'isolate', all: [4, 0], ms: 20_000 },
+        ...[5_645, 11_119].map((at) => ({ ...request, at })),
+        { ...request, at: 14_690, client: 5 },
+        ...[15_439, 15_654, 15_745].map((at) => ({ ...request, at })),
+      ],
+      restMs: 200,
+    };
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
 describe('restarts of simulated peers', () => {
   for (const disturbance of ['stop', 'crash'] as const) {
     it(`start one successor if a ${disturbance} overlaps with another`, async () => {
