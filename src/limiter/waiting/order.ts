@@ -31,7 +31,7 @@ export interface Claim {
 }
 
 /** What is remembered about a client, or about all strangers, between its requests. */
-interface Standing {
+interface ClientMemory {
   turn: number;
 }
 
@@ -75,8 +75,8 @@ export class Order<T extends Ticket> {
   readonly #places = new Map<T, Place<T>>();
   /** The lanes of all counters in which requests wait. */
   readonly #evictable = new Heap<Lane<T>>(byEviction);
-  readonly #known = new BoundedCache<string, Standing>(MAX_KNOWN_CLIENTS);
-  readonly #strangers: Standing = { turn: 0 };
+  readonly #known = new BoundedCache<string, ClientMemory>(MAX_KNOWN_CLIENTS);
+  readonly #strangers: ClientMemory = { turn: 0 };
   /** The clock by which turns are given. It advances by the cost of each admitted request. */
   #served = 0;
   #latestTurn = 0;
@@ -156,8 +156,8 @@ export class Order<T extends Ticket> {
     lane.turn = turn;
     this.#reorder(counter, lane);
 
-    const standing = this.#known.get(ticket.client);
-    if (standing !== undefined) standing.turn = turn;
+    const memory = this.#known.get(ticket.client);
+    if (memory !== undefined) memory.turn = turn;
     if (!isOfStrangers(lane)) return;
 
     this.#strangers.turn = turn;
@@ -257,8 +257,8 @@ export class Order<T extends Ticket> {
     const existing = counter.lanes.get(name);
     if (existing !== undefined) return existing;
 
-    const standing = ticket.client === undefined ? undefined : this.#known.get(ticket.client);
-    const lane = new Lane<T>(name, ticket, (standing ?? this.#strangers).turn);
+    const memory = ticket.client === undefined ? undefined : this.#known.get(ticket.client);
+    const lane = new Lane<T>(name, ticket, (memory ?? this.#strangers).turn);
     counter.lanes.set(name, lane);
     return lane;
   }
