@@ -35,9 +35,11 @@ const MEDIA_TYPES = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xm
 const FILES = [
   'theme.css',
   'status.css',
+  'chart.css',
   'tables.css',
   'forms.css',
   'api.js',
+  'chart.js',
   'client.js',
   'clients.js',
   'dom.js',
