@@ -11,6 +11,7 @@ import type { AccessRules } from '../http/access-rules.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
+import type { LeadingClient } from '../telemetry/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import type { LimitSummary } from './schemas.ts';
@@ -55,6 +56,8 @@ export interface AdminDeps {
   }): Promise<Explanation>;
   /** Returns the busiest keys on this instance, or undefined if the limit is unknown. */
   top(limit: string): TopSummary | undefined;
+  /** Returns the client that uses an unusual share of an upstream's time on this instance. */
+  standsOut(upstream: string): LeadingClient | undefined;
   /**
    * Collects the busiest keys of all instances. It is undefined if this instance shares no limits.
    * @throws StoreError

@@ -38,7 +38,7 @@ const Query = Type.Object(
 const Key = Type.Object({
   key: Type.String({ description: 'As `POST /v1/explain` shows it; a long one by its hash.' }),
   label: Type.Optional(Type.String({ description: 'From the record of the customer.' })),
-  count: Type.Integer({ description: 'Upper bound of the number of requests or units.' }),
+  count: Type.Integer({ description: 'Upper bound of the requests, units or milliseconds.' }),
   error: Type.Integer({ description: 'Maximum error of count.' }),
 });
 
@@ -61,7 +61,42 @@ export const TopSchema = Type.Object({
   requested: Type.Array(Key),
   denied: Type.Array(DeniedKey),
   used: Type.Array(Key, { description: 'In units. Empty if each request costs one.' }),
+  upstreamMs: Type.Optional(
+    Type.Array(Key, {
+      description:
+        'In milliseconds that upstreams have spent, also on requests that are still running. ' +
+        'Absent if no request was forwarded.',
+    }),
+  ),
 });
+
+/** The schema of a client that stands out for an upstream. */
+export const LeadingClientSchema = Type.Object({
+  limit: Type.Optional(Type.String({ description: 'Without it, the key is an address.' })),
+  ...Type.Omit(Key, ['count', 'error']).properties,
+  share: Type.Number({ description: 'Its part of the time of the upstream, from 0 to 1.' }),
+});
+
+/** Describes the client that stands out for an upstream, with the names that its key has. */
+export function leadingClientReport(
+  upstream: string,
+  deps: AdminDeps,
+): Static<typeof LeadingClientSchema> | undefined {
+  const client = deps.standsOut(upstream);
+  // The address of a load balancer stands for many clients.
+  if (client === undefined || deps.untrustedProxies().includes(client.key)) return undefined;
+
+  const { limit, key, share } = client;
+  const top = limit === undefined ? undefined : deps.top(limit);
+  if (limit === undefined || top === undefined) return { key, share };
+
+  const { upstreamMs } = topReport(limit, top, MAX_KEYS, deps);
+  const listed = upstreamMs?.find((each) => each.key === key);
+  if (listed === undefined) return { limit, key, share };
+
+  const { count: _count, error: _error, ...names } = listed;
+  return { limit, ...names, share };
+}
 
 /**
  * Converts the busiest keys of a limit to their form in responses.
@@ -81,8 +116,14 @@ export function topReport(
       ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
     }));
-  const { seconds, requested, denied, used } = top;
-  return { seconds, requested: report(requested), denied: report(denied), used: report(used) };
+  const { seconds, requested, denied, used, upstreamMs } = top;
+  return {
+    seconds,
+    requested: report(requested),
+    denied: report(denied),
+    used: report(used),
+    ...(upstreamMs && { upstreamMs: report(upstreamMs) }),
+  };
 }
 
 const Fleet = Type.Object(
@@ -133,7 +174,12 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
               limit: LimitName,
               ...TopSchema.properties,
               others: Type.Object(
-                { requested: Type.Integer(), denied: Type.Integer(), used: Type.Integer() },
+                {
+                  requested: Type.Integer(),
+                  denied: Type.Integer(),
+                  used: Type.Integer(),
+                  upstreamMs: Type.Optional(Type.Integer()),
+                },
                 { description: 'Upper bound for keys that are not listed.' },
               ),
               fleet: Type.Optional(Fleet),
@@ -149,12 +195,17 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
       if (own === undefined) throw new ProblemError(unknownLimit(limit, deps));
       const report = fleet === 'true' ? await topOfAll(limit, deps) : undefined;
       const top = report ?? own;
-      const { requested, denied, used } = top;
+      const { requested, denied, used, upstreamMs } = top;
       const maxKeys = count === undefined ? DEFAULT_KEYS : Number(count);
       return {
         limit,
         ...topReport(limit, top, maxKeys, deps),
-        others: { requested: requested.floor, denied: denied.floor, used: used.floor },
+        others: {
+          requested: requested.floor,
+          denied: denied.floor,
+          used: used.floor,
+          ...(upstreamMs && { upstreamMs: upstreamMs.floor }),
+        },
         ...(report && { fleet: coverageOf(report) }),
       };
     },

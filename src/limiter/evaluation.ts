@@ -21,6 +21,7 @@ import {
   resultOf,
   waitOf,
 } from './applied-limit.ts';
+import { clientKeyOf } from './client-key.ts';
 import type { Demand, Demands } from './demands.ts';
 
 /** The state that all evaluations of a limiter share. */
@@ -390,6 +391,18 @@ export class Evaluation {
     this.billed ??= [];
     const { name, isMoney } = limit;
     this.billed.push({ limit: name, keyId: key, units, estimatedUnits, isMoney, model });
+  }
+
+  /** Returns the demand whose key identifies the client best, if any key identifies a client. */
+  clientKey(): Demand | undefined {
+    return clientKeyOf(this.limits);
+  }
+
+  /** Counts milliseconds of the upstream in the list of the busiest keys of each limit. */
+  countUpstreamTime(ms: number, now: number): void {
+    for (const { demand } of this.limits) {
+      this.#context.top.spent(demand.limit.name, demand.keyId, ms, now);
+    }
   }
 
   /** Changes the charge of a limit to `units`, even above the limit. Can be called again. */

@@ -1,4 +1,5 @@
 /** Compiles the configuration of a limit into the form that decisions use. */
+
 import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';
@@ -6,6 +7,7 @@ import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/ty
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
+import { clientRankOf } from './client-key.ts';
 import type { Pricing } from './costs/pricing.ts';
 import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';
@@ -24,6 +26,8 @@ export interface Limit {
   /** Whether strategies may lease units for busy keys ahead of demand. */
   readonly lease: boolean;
   readonly key: KeyReader;
+  /** How well the key identifies a client, compared with the keys of other limits. */
+  readonly clientRank: number;
   /** Whether requests without the key are denied. Otherwise, the limit does not apply to them. */
   readonly requiresKey: boolean;
   /** The longest time that a request waits for the limit. It is 0 in shadow mode. */
@@ -75,6 +79,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     shadow,
     lease: config.lease === 'auto',
     key,
+    clientRank: clientRankOf(config.key),
     requiresKey,
     waitMs: shadow ? 0 : config.waitMs,
     follow: config.follow && !shadow,

@@ -68,6 +68,8 @@ export interface CompiledLimits {
   recordId(limit: string, key: string): OverrideId | undefined;
   /** Returns the busiest keys of a limit on this instance, if it exists. Reloads keep them. */
   top(limit: string): TopSummary | undefined;
+  /** Returns the limits whose keys have got upstream time since the last call. */
+  takeLimitsWithNewTime(): readonly string[];
 }
 
 /** What a limiter needs from its process. */
@@ -177,5 +179,6 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
     top(name) {
       return limits.has(name) || name === ALL_LIMITS ? deps.top.of(name) : undefined;
     },
+    takeLimitsWithNewTime: () => deps.top.takeLimitsWithNewTime(),
   };
 }

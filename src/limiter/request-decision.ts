@@ -113,6 +113,16 @@ export interface RequestDecision {
   readonly upstreamThrottled?: ((fields: readonly string[]) => void) | undefined;
   /** The milliseconds that the request has spent in queues, if it has joined one. */
   readonly waitedMs?: number | undefined;
+  /** Who has sent an allowed request, if limits apply to it. */
+  readonly sender?: Sender | undefined;
+}
+
+/** The sender of a request, as the keys of its limits know it. */
+export interface Sender {
+  /** Returns the key that identifies the client best, unless clients share all of the keys. */
+  clientKey(): { readonly limit: { readonly name: string }; readonly keyId: string } | undefined;
+  /** Counts milliseconds of the upstream for each key. `now` is in monotonic milliseconds. */
+  countUpstreamTime(ms: number, now: number): void;
 }
 
 /** The units and permits that an allowed request holds until it ends. */
@@ -143,6 +153,8 @@ export interface Meter {
    * worth reading even if its client has left.
    */
   readonly awaitsUsage: boolean;
+  /** Whether a limit counts the request as a call to an LLM API. */
+  readonly isLlmCall: boolean;
   /**
    * Reports that the server has rejected `body` with 400 or 422.
    *

@@ -41,7 +41,8 @@ export function responseTo(
     case 'allowed': {
       const headers = fieldsOf(evaluation, style).list();
       const keys = deniedKeysOf(evaluation);
-      return { response: undefined, headers, denied, shadowDenied, keys, charges };
+      const sender = evaluation;
+      return { response: undefined, headers, denied, shadowDenied, keys, charges, sender };
     }
     case 'denied':
       return responseToDenial(evaluation, style);

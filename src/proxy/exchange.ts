@@ -603,6 +603,7 @@ export class Exchange implements CarrierUser {
 
   /** Settles the charges and reports the request, which has ended for the client at `now`. */
   #settle(now: number): void {
+    if (this.#forwarding?.usageWait) this.#forwarding.work.end(this.#context.clock.monotonic());
     this.#decision?.charges?.settle(this.#forwarding?.wasSent);
 
     const event = this.#event(now);
@@ -683,6 +684,7 @@ export class Exchange implements CarrierUser {
 
   /** Ends the request if a time limit has passed. `now` is in monotonic milliseconds. */
   tick(now: number): void {
+    this.#forwarding?.work.tick(now);
     if (this.#isOver) {
       this.#forwarding?.usageWait?.endIfFinal();
       return;

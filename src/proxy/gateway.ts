@@ -30,6 +30,8 @@ import { TlsAcceptor } from '../http/tls-acceptor.ts';
 import { countedAddress } from '../request/counted-address.ts';
 import { loggedPath } from '../request/request-target.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
+import type { UpstreamLoad } from '../telemetry/upstream-clients.ts';
+import { UpstreamClients } from '../telemetry/upstream-clients.ts';
 import { ActiveList } from './active-list.ts';
 import type { ExchangeContext } from './exchange.ts';
 import { Exchange } from './exchange.ts';
@@ -78,6 +80,7 @@ export class Gateway {
   readonly #active = new ActiveList();
   readonly #connections = new Set<ClientConnection>();
   readonly #usageWaits = new Set<UsageWait>();
+  readonly #upstreamClients = new UpstreamClients();
   readonly #memory: ConnectionMemory;
   readonly #limits: ConnectionLimits;
   readonly #untrustedProxies: UntrustedProxies;
@@ -237,6 +240,11 @@ export class Gateway {
     return Array.from(this.#snapshot.upstreams.values(), (upstream) => upstream.state(epoch));
   }
 
+  /** Returns how much time the upstreams have recently spent, and on which clients. */
+  upstreamLoads(): readonly UpstreamLoad[] {
+    return this.#upstreamClients.loads(this.#deps.clock.monotonic());
+  }
+
   /** Number of client connections, including idle ones. */
   get connections(): number {
     return this.#connections.size;
@@ -312,6 +320,7 @@ export class Gateway {
       heldWrites: new HeldWrites(clock),
       bodySteps: new StepQueue(clock),
       usageWaits: this.#usageWaits,
+      upstreamClients: this.#upstreamClients,
       register: (client) => this.#register(client),
       httpDate: () => date.text(clock.now()),
       serve: (carrier, request, response) => this.#serve(carrier, request, response),

@@ -1,6 +1,7 @@
 /**
  * The composition root: creates an instance from a configuration, and starts, reloads and stops it.
  */
+
 import { availableParallelism } from 'node:os';
 import { adminRules } from '../admin/access.ts';
 import { createAdmin } from '../admin/admin.ts';
@@ -8,6 +9,7 @@ import type { ReloadReport, StoreReport } from '../admin/admin-deps.ts';
 import { explainRequest } from '../admin/explain.ts';
 import { summarizeLimits } from '../admin/limit-routes.ts';
 import type { Address, RedisConfig } from '../config/config.ts';
+import type { Timer } from '../core/clock.ts';
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
@@ -15,6 +17,7 @@ import { checkRoutes } from '../forward-auth/check-routes.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
 import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
 import { removeUnusedSocket } from '../http/listener.ts';
+import { LeadingClients, REMEMBER_MS } from '../telemetry/leading-clients.ts';
 import type { ConfigSource } from './config-source.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
@@ -42,6 +45,8 @@ export class App {
   readonly #dataPlane: DataPlane;
   readonly #workers: WorkerPool | undefined;
   readonly #reloader: Reloader;
+  readonly #leadingClients: LeadingClients;
+  #leadingClientsTimer: Timer | undefined;
   #admin: Awaited<ReturnType<typeof createAdmin>> | undefined;
   #state: 'starting' | 'ready' | 'draining' = 'starting';
 
@@ -65,6 +70,7 @@ export class App {
     this.#options = options;
     this.#dataPlane = dataPlane;
     this.#workers = workers;
+    this.#leadingClients = new LeadingClients(() => (workers ?? dataPlane.gateway).upstreamLoads());
     dataPlane.envoy?.countInitialLimits();
     this.#reloader = new Reloader({
       clock,
@@ -97,6 +103,9 @@ export class App {
     await removeUnusedSocket(this.#options.config.rateLimitService?.listen);
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
 
+    const { clock } = this.#options;
+    this.#leadingClientsTimer = clock.every(REMEMBER_MS, () => this.#leadingClients.remember());
+
     await this.#reloader.start();
     await this.#dataPlane.envoy?.followXdsServer((description, change) =>
       this.#reloader.amend(description, change),
@@ -122,6 +131,7 @@ export class App {
    */
   async stop(): Promise<boolean> {
     this.#state = 'draining';
+    this.#leadingClientsTimer?.cancel();
     const finished = await (this.#workers?.stop() ?? this.#dataPlane.drain());
     await Promise.all([this.#dataPlane.close(), this.#reloader.close(), this.#closeAdmin()]);
     return finished;
@@ -156,6 +166,7 @@ export class App {
           return explainRequest(gateway.router, request);
         },
         top: (limit) => limiter.top(limit),
+        standsOut: (upstream) => this.#leadingClients.of(upstream),
         fleetTop: limiter.sharing.fleetTop,
         usage: limiter.usage,
         reload: () => this.reload(),

@@ -51,6 +51,7 @@ export class SpaceSaving {
         count: times,
         error: 0,
         denials: undefined,
+        requests: 0,
         index: this.#heap.length,
       };
       this.#entries.set(key, entry);
@@ -74,6 +75,7 @@ export class SpaceSaving {
     least.error = before;
     least.count = before + times;
     least.denials = undefined;
+    least.requests = 0;
     this.#entries.set(key, least);
     this.#sink(least);
     return least;
@@ -82,6 +84,11 @@ export class SpaceSaving {
   /** Returns the count of a key, or undefined if the key is not included. */
   get(key: string): TrackedKey | undefined {
     return this.#entries.get(key);
+  }
+
+  /** Returns at most `max` keys with the highest counts, in descending order. */
+  highest(max: number): readonly Readonly<TrackedKey>[] {
+    return this.#heap.toSorted((a, b) => b.count - a.count).slice(0, max);
   }
 
   /** Returns the included keys, the most frequent first. */
@@ -128,6 +135,8 @@ interface TrackedKey {
   count: number;
   error: number;
   denials: Denials | undefined;
+  /** For a caller that counts time: the requests since the key has entered the heap. */
+  requests: number;
   /** The position in the heap. */
   index: number;
 }

@@ -2,12 +2,12 @@
 import type { Clock } from '../core/clock.ts';
 import { SpaceSaving } from './space-saving.ts';
 import type { Summary, TopSummary } from './top-summary.ts';
-import { MAX_ROUTES, mergeSummaries, mostFirst } from './top-summary.ts';
+import { MAX_ROUTES, mergeSummaries, mergeUpstreamTimes, mostFirst } from './top-summary.ts';
 
 /** Keys counted for each limit: no count is more than 1/256 of all requests too high. */
-const CAPACITY = 256;
+export const CAPACITY = 256;
 /** Results cover one to two periods. */
-const PERIOD_MS = 60_000;
+export const PERIOD_MS = 60_000;
 
 /**
  * In place of the name of a limit, asks for a summary whose keys are the names of limits. It shows
@@ -59,6 +59,20 @@ export class TopKeys {
     if (units > 0 && this.inUnits.has(limit)) this.#countsOf(limit).current.used.add(key, units);
   }
 
+  /** Counts milliseconds that an upstream has spent on a key, until the monotonic time `now`. */
+  spent(limit: string, key: string, ms: number, now: number): void {
+    const counts = this.#countsOf(limit, now);
+    counts.current.upstreamMs.add(key, ms);
+    counts.hasNewTime = true;
+  }
+
+  /** Returns the limits for which {@link spent} was called since the last call of this method. */
+  takeLimitsWithNewTime(): string[] {
+    const changed = [...this.#limits].filter(([, { hasNewTime }]) => hasNewTime);
+    for (const [, counts] of changed) counts.hasNewTime = false;
+    return changed.map(([limit]) => limit);
+  }
+
   /** Returns the summary of the limit with this name, or of {@link ALL_LIMITS}. */
   of(limit: string): TopSummary {
     if (limit === ALL_LIMITS) return this.#ofAllLimits();
@@ -70,6 +84,7 @@ export class TopKeys {
       requested: mergeSummaries(periods.map(({ requested }) => requested.summary())),
       denied: mergeSummaries(periods.map(({ denied }) => denied.summary())),
       used: mergeSummaries(periods.map(({ used }) => used.summary())),
+      ...mergeUpstreamTimes(periods.map(({ upstreamMs }) => upstreamMs.summary())),
     };
   }
 
@@ -91,11 +106,10 @@ export class TopKeys {
   }
 
   /** Returns the counts of a limit, after starting a new period if one is due. */
-  #countsOf(limit: string): LimitCounts {
-    const now = this.#clock.monotonic();
+  #countsOf(limit: string, now = this.#clock.monotonic()): LimitCounts {
     let counts = this.#limits.get(limit);
     if (counts === undefined) {
-      counts = { startedAt: now, current: new Period(), previous: undefined };
+      counts = { startedAt: now, current: new Period(), previous: undefined, hasNewTime: false };
       this.#limits.set(limit, counts);
       return counts;
     }
@@ -116,6 +130,7 @@ interface LimitCounts {
   startedAt: number;
   current: Period;
   previous: Period | undefined;
+  hasNewTime: boolean;
 }
 
 class Period {
@@ -124,6 +139,7 @@ class Period {
   readonly requested = new SpaceSaving(CAPACITY);
   readonly denied = new SpaceSaving(CAPACITY);
   readonly used = new SpaceSaving(CAPACITY);
+  readonly upstreamMs = new SpaceSaving(CAPACITY);
 }
 
 /** Runs one request per name at a time. Callers that need the same name share its response. */

@@ -12,15 +12,11 @@ const KEY = /^[!-~]+$/;
 const HOST = /^[ -~]*$/;
 
 /** Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list. */
-export function writeTop({ host, seconds, requested, denied, used }: SentTop): string {
+export function writeTop({ host, seconds, requested, denied, used, upstreamMs }: SentTop): string {
+  const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
-  return JSON.stringify([
-    FORMAT_VERSION,
-    name,
-    rounded,
-    ...[requested, denied, used].map(sentSummary),
-  ]);
+  return JSON.stringify([FORMAT_VERSION, name, rounded, ...lists.map(sentSummary)]);
 }
 
 /** Returns undefined if `text` is invalid or has another version. */
@@ -28,9 +24,9 @@ export function readTop(text: string): SentTop | undefined {
   const [version, host, seconds, ...lists] = parseArray(text);
   if (version !== FORMAT_VERSION || !isHost(host) || !isCount(seconds)) return undefined;
 
-  const [requested, denied, used] = lists.map(readSummary);
+  const [requested, denied, used, upstreamMs] = lists.map(readSummary);
   if (requested === undefined || denied === undefined || used === undefined) return undefined;
-  return { host, seconds, requested, denied, used };
+  return { host, seconds, requested, denied, used, ...(upstreamMs && { upstreamMs }) };
 }
 
 type SentKey = readonly [

@@ -11,6 +11,8 @@ export interface TopSummary {
   readonly denied: Summary;
   /** In units. Empty if each request costs one. */
   readonly used: Summary;
+  /** The milliseconds that upstreams have spent on each key. It is absent if there are none. */
+  readonly upstreamMs?: Summary;
 }
 
 /** The keys with the highest counts, in descending order. */
@@ -99,7 +101,21 @@ export function mergeTops(all: readonly TopSummary[]): TopSummary {
     requested: mergeSummaries(all.map(({ requested }) => requested)),
     denied: mergeSummaries(all.map(({ denied }) => denied)),
     used: mergeSummaries(all.map(({ used }) => used)),
+    ...mergeUpstreamTimes(all.map(({ upstreamMs }) => upstreamMs)),
   };
+}
+
+/** Adds up summaries of upstream time, and rounds them to whole milliseconds. */
+export function mergeUpstreamTimes(
+  summaries: readonly (Summary | undefined)[],
+): Pick<TopSummary, 'upstreamMs'> {
+  const merged = mergeSummaries(summaries.filter((summary) => summary !== undefined));
+  if (merged.keys.length === 0) return {};
+
+  const keys = merged.keys.map((each) => {
+    return { ...each, count: Math.ceil(each.count), error: Math.ceil(Math.max(0, each.error)) };
+  });
+  return { upstreamMs: { keys, floor: Math.ceil(merged.floor) } };
 }
 
 /**

@@ -125,6 +125,7 @@ export async function startAdmin({
       limits: [],
     }),
     top: () => undefined,
+    standsOut: () => undefined,
     fleetTop: undefined,
     usage: undefined,
     untrustedProxies: () => [],

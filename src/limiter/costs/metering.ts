@@ -134,6 +134,10 @@ export class Metering implements Meter, Charges {
     return memory;
   }
 
+  get isLlmCall(): boolean {
+    return this.#call !== undefined;
+  }
+
   /** Takes over the evaluation that has allowed the request, and returns the request's charges. */
   follow(evaluation: Evaluation): Charges {
     this.#evaluation = evaluation;

@@ -16,7 +16,9 @@ import type {
   UpstreamHandler,
   UpstreamRequest,
 } from '../../http/upstream-client.ts';
+import { isKnownLlmCall } from '../../limiter/costs/llm/llm-request.ts';
 import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
+import type { UpstreamClients } from '../../telemetry/upstream-clients.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
@@ -34,6 +36,7 @@ import {
 import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
+import { UpstreamWork } from './upstream-work.ts';
 import type { UsageWaitContext } from './usage-wait.ts';
 import { UsageWait } from './usage-wait.ts';
 
@@ -89,6 +92,9 @@ const CAUSED_BY_CLIENT: ReadonlySet<HttpError> = new Set([
   HTTP_ERRORS.requestTimeout,
 ]);
 
+/** Matches the types of responses that may stay open while the server has nothing to do. */
+const STREAM_TYPE = /^(?:text\/event-stream|application\/grpc|multipart\/x-mixed-replace)/i;
+
 /** Values of the Via field, by the version of the received message. */
 const VIA: Readonly<Record<HttpVersion, string>> = {
   '1.0': '1.0 sluice',
@@ -111,6 +117,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #route: Route;
   readonly #upstream: Upstream;
   readonly attempts: Attempts;
+  /** The time that the upstream spends on the request. */
+  readonly work: UpstreamWork;
   /** Identifies the client, because clients share the upstream connections. */
   readonly #client: string;
   readonly #request: ClientRequest;
@@ -166,6 +174,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#route = route;
     this.#upstream = upstream;
     this.attempts = new Attempts(upstream, context, exchange.trace, exchange.request);
+    const { name } = upstream.options;
+    this.work = new UpstreamWork(context.upstreamClients, name, decision.sender, client);
     this.#client = client;
     this.#request = exchange.received;
     this.#response = exchange.response;
@@ -290,6 +300,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
 
     this.#call = undefined;
     this.usageWait = usageWait;
+    this.work.run(this.endedAt);
     usageWait.start(this.#upstream.options.usageTimeoutMs);
   }
 
@@ -354,6 +365,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#phase = 'over';
     this.endedAt = this.#context.clock.monotonic();
     this.attempts.ended(this.endedAt, this.status, error?.code);
+    this.work.pause(this.endedAt);
     if (this.#sentAt > 0) this.durationMs = this.endedAt - this.#sentAt;
   }
 
@@ -377,6 +389,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   /** Begins an attempt. With `fresh`, it uses a new connection and need not change the server. */
   #send(now: number, fresh = false): void {
     if (this.#sentAt === 0) this.#sentAt = now;
+    this.work.run(now);
     this.#lastMovedAt = now;
     this.#phase = 'waiting';
     this.#isServerReady = false;
@@ -505,6 +518,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#body?.forget();
     this.#phase = 'streaming';
     this.#lastMovedAt = this.#context.coarseNow;
+    if (this.#isIdleStream(fields)) this.work.end(this.#context.clock.monotonic());
 
     const via = VIA[this.#upstream.options.http2 ? '2' : '1.1'];
     const received = this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
@@ -518,6 +532,13 @@ export class Forwarding implements UpstreamHandler, BodyReader {
         this.#route.responseHeaders,
       ),
     );
+  }
+
+  /** Whether a response is a stream of events. The stream of an LLM call is work until its end. */
+  #isIdleStream(fields: readonly string[]): boolean {
+    const type = fieldValue(fields, 'content-type');
+    if (type === undefined || !STREAM_TYPE.test(type)) return false;
+    return this.#meter?.isLlmCall !== true && !isKnownLlmCall(this.#exchange.request);
   }
 
   /** Reports a 429 to the limits with `follow`, and returns the fields of the limiter for it. */
@@ -574,6 +595,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.attempts.succeeded();
     this.status = SWITCHING_PROTOCOLS;
     this.#phase = 'tunnelling';
+    this.work.end(this.#context.clock.monotonic());
     this.#lastMovedAt = this.#context.coarseNow;
     this.#meter?.begin(SWITCHING_PROTOCOLS, fields);
     const switching = switchingFields(fields, this.#decision.headers, VIA['1.1']);
@@ -623,10 +645,14 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     if (this.#isClientSlow) return;
     this.#isClientSlow = true;
     this.#call?.pause();
+    this.work.pause(this.#context.clock.monotonic());
     this.#response.drained(() => {
       this.#isClientSlow = false;
       this.#lastMovedAt = this.#context.coarseNow;
-      if (this.#phase === 'streaming') this.#call?.resume();
+      if (this.#phase !== 'streaming') return;
+
+      this.work.run(this.#context.clock.monotonic());
+      this.#call?.resume();
     });
   }
 
@@ -641,6 +667,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
 export interface ForwardingContext extends AttemptsContext, UsageWaitContext {
   readonly clock: Clock;
   readonly server: ServerConfig;
+  readonly upstreamClients: UpstreamClients;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
   /** Maximum age of `coarseNow`. */

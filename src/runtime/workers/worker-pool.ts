@@ -20,6 +20,8 @@ import type { MetricsReport } from '../../telemetry/metrics.ts';
 import type { ProcessSnapshot } from '../../telemetry/process-metrics.ts';
 import { readTop } from '../../telemetry/top-messages.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
+import type { UpstreamLoad } from '../../telemetry/upstream-clients.ts';
+import { mergeLoads } from '../../telemetry/upstream-clients.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
@@ -273,6 +275,11 @@ export class WorkerPool {
     } catch (error) {
       this.#errors.reportIfBug('metrics of a worker', error);
     }
+  }
+
+  /** Returns how much time the upstreams have recently spent on the requests of all workers. */
+  upstreamLoads(): readonly UpstreamLoad[] {
+    return mergeLoads(this.#reports.flatMap(({ upstreamLoads }) => upstreamLoads));
   }
 
   /** The busiest keys of a limit, one list for each worker. */

@@ -21,6 +21,7 @@ import { createLogger } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics.ts';
 import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
 import { writeTop } from '../../telemetry/top-messages.ts';
+import type { UpstreamLoad } from '../../telemetry/upstream-clients.ts';
 import { DataPlane } from '../data-plane.ts';
 import { warmUp } from '../warm-up.ts';
 import type { Handlers } from './link.ts';
@@ -58,9 +59,12 @@ export interface WorkerReport {
   /** Upstreams with a server that has failed. */
   readonly upstreams: readonly UpstreamState[];
   readonly untrustedProxies: readonly string[];
+  readonly upstreamLoads: readonly UpstreamLoad[];
 }
 
 const REPORT_MS = 250;
+/** The loads of upstreams change slowly, so they are computed only for every fourth report. */
+const REPORTS_PER_LOAD = 4;
 /**
  * A worker waits this long for its supervisor, in addition to the time that the supervisor may wait
  * for a peer. A pause for garbage collection is much shorter, so limits stay exact under load.
@@ -172,9 +176,15 @@ function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport 
    * longest comes first.
    */
   const changed = new Set<string>();
+  let upstreamLoads: readonly UpstreamLoad[] = [];
+  let reports = 0;
   return () => {
     const report = metrics.takeReport();
     for (const [[limit = '']] of report.changes['limitUsed'] ?? []) changed.add(limit);
+    for (const limit of limiter.limits.takeLimitsWithNewTime()) changed.add(limit);
+
+    reports += 1;
+    if (reports % REPORTS_PER_LOAD === 0) upstreamLoads = gateway.upstreamLoads();
 
     const tops: [limit: string, top: string][] = [];
     const due = changed.size === 0 ? [] : [ALL_LIMITS, ...[...changed].slice(0, MAX_TOPS)];
@@ -191,6 +201,7 @@ function reporter({ metrics, limiter, gateway }: DataPlane): () => WorkerReport 
         .upstreams()
         .filter(({ servers }) => servers.some(({ lastError }) => lastError !== undefined)),
       untrustedProxies: gateway.untrustedProxies,
+      upstreamLoads,
     };
   };
 }

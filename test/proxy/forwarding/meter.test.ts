@@ -31,6 +31,7 @@ function metered(bodies: (string | undefined)[] = [undefined]): {
       return left[0] === undefined ? undefined : Buffer.from(left[0]);
     },
     awaitsUsage: false,
+    isLlmCall: false,
     rejected() {
       left.shift();
       return left.length > 0;

@@ -315,6 +315,7 @@ describe('the call is canceled', () => {
     const meter: Meter = {
       body: undefined,
       awaitsUsage: true,
+      isLlmCall: true,
       rejected: () => false,
       begin: () => {},
       data: (chunk) => chunk,
