@@ -165,6 +165,7 @@ const LimitExplanation = Type.Object({
   key: Type.Optional(
     Type.String({ description: 'As in /v1/limits/{limit}/keys/{key}, not encoded.' }),
   ),
+  name: Type.Optional(Type.String({ description: 'What /v1/top shows for the key, by showKey.' })),
   cost: Type.Optional(Type.Number({ description: 'Left out: it depends on the response.' })),
   override: Type.Optional(Type.String({ description: 'Pattern of the override that applies.' })),
   policies: Type.Array(Type.String()),
@@ -260,6 +261,8 @@ export function summarizeLimits(config: Config): LimitSummary[] {
   return [...config.limits.values()].map((limit) => ({
     name: limit.name,
     key: limit.key.map(formatPart),
+    ...(limit.ipv4Prefix !== undefined && { ipv4Prefix: limit.ipv4Prefix }),
+    ...(limit.ownIpv6Prefix !== undefined && { ipv6Prefix: limit.ownIpv6Prefix }),
     rates: limit.rates.map(formatRate),
     ...(limit.algorithm === 'concurrency' && { max: limit.max }),
     algorithm: limit.algorithm,

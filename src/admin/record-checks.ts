@@ -76,12 +76,13 @@ export function checkOverride(
     sharing,
     calendar,
     key: parts = [],
+    ipv4Prefix,
     ipv6Prefix = 0,
   } = limits.get(name) ?? {};
   const written = key.replace(/^ip=/, '');
   const isByAddress = parts.flat().some(({ kind }) => kind === 'ip');
   const address = isByAddress ? canonicalIp(written.replace(/\/\d+$/, '')) : undefined;
-  const counted = address ? countedAddress(address, ipv6Prefix) : written;
+  const counted = address ? countedAddress(address, ipv6Prefix, ipv4Prefix) : written;
   if (counted !== written)
     throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
 

@@ -63,6 +63,8 @@ export const Quantiles = Type.Object(
 export const LimitSummarySchema = Type.Object({
   name: LimitName,
   key: Type.Array(Type.String(), { description: 'Parts of the key; a|b: the first one present.' }),
+  ipv4Prefix: Type.Optional(Type.Integer({ description: 'Only if the limit sets it.' })),
+  ipv6Prefix: Type.Optional(Type.Integer({ description: 'Only if the limit sets it.' })),
   rates: Type.Array(Type.String(), {
     description: 'count/window. All of them apply. Empty for concurrency.',
   }),

@@ -1,9 +1,12 @@
 /** `GET /v1/top`: the busiest and the most throttled keys of a limit. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import type { LimitConfig } from '../config/config.ts';
 import { customerWith } from '../customers/callers.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
+import { KeyReader } from '../request/key.ts';
+import { readableName } from '../request/key-names.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { FleetTop, Summary, TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -37,6 +40,11 @@ const Query = Type.Object(
 
 const Key = Type.Object({
   key: Type.String({ description: 'As `POST /v1/explain` shows it; a long one by its hash.' }),
+  name: Type.Optional(
+    Type.String({
+      description: 'The key with the values that `showKey` allows. Only for display.',
+    }),
+  ),
   label: Type.Optional(Type.String({ description: 'From the record of the customer.' })),
   count: Type.Integer({ description: 'Upper bound of the requests, units or milliseconds.' }),
   error: Type.Integer({ description: 'Maximum error of count.' }),
@@ -111,8 +119,9 @@ export function topReport(
   const { config, records } = deps;
   const settings = config().limits.get(limit);
   const report = ({ keys }: Summary): Static<typeof DeniedKey>[] =>
-    keys.slice(0, count).map(({ denials, ...rest }) => ({
+    keys.slice(0, count).map(({ denials, name, ...rest }) => ({
       ...rest,
+      ...definedFields({ name: shownName(name, settings) }),
       ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
     }));
@@ -124,6 +133,17 @@ export function topReport(
     used: report(used),
     ...(upstreamMs && { upstreamMs: report(upstreamMs) }),
   };
+}
+
+/**
+ * Returns the name of a key as people read it, as far as the active configuration shows it. The
+ * name can be from before a reload, or from an instance with another configuration.
+ */
+function shownName(name: string | undefined, limit: LimitConfig | undefined): string | undefined {
+  if (name === undefined || limit === undefined) return undefined;
+
+  const allowed = KeyReader.ofLimit(limit).nameOf(name);
+  return allowed === undefined ? undefined : readableName(allowed);
 }
 
 const Fleet = Type.Object(

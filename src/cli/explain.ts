@@ -133,6 +133,7 @@ function limitLines(limit: Explanation['limits'][number]): string[] {
   ];
   if (!limit.applies) lines.push(`  does not apply: ${limit.reason ?? ''}`);
   if (limit.key !== undefined) lines.push(`  key      ${limit.key}`);
+  if (limit.name !== undefined) lines.push(`  name     ${limit.name}`);
   if (limit.override !== undefined) lines.push(`  override ${limit.override}`);
   if (!limit.applies) return lines;
 

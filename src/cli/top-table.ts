@@ -31,6 +31,10 @@ interface Coverage {
 
 interface TopKey {
   readonly key: string;
+  /** The key with the values that its limit shows. */
+  readonly name?: string;
+  /** The label in the record of the customer. */
+  readonly label?: string;
   readonly count: number;
 }
 
@@ -89,9 +93,18 @@ function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[]
   const busyKeys = new Set(busiest.map(({ key }) => key));
   const others = throttled.filter(({ key }) => !busyKeys.has(key));
   return [
-    ...busiest.map(({ key, count }) => ({ key, checked: count, denied: denials.get(key) ?? 0 })),
-    ...others.map(({ key, count }) => ({ key, checked: undefined, denied: count })),
+    ...busiest.map((entry) => ({
+      key: titleOf(entry),
+      checked: entry.count,
+      denied: denials.get(entry.key) ?? 0,
+    })),
+    ...others.map((entry) => ({ key: titleOf(entry), checked: undefined, denied: entry.count })),
   ];
+}
+
+/** Returns the name or the ID of a key, followed by the label of its customer. */
+function titleOf({ key, name = key, label }: TopKey): string {
+  return label === undefined ? name : `${name} (${label})`;
 }
 
 function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet }: Top): string {

@@ -6,6 +6,7 @@ import { formatMoney, withMoneyRate } from '../core/money.ts';
 import { isReplicated, SHARINGS } from '../core/sharings.ts';
 import type { Rate } from '../core/types.ts';
 import { calendarUnitOf, formatRate, withCalendar } from '../core/units.ts';
+import { checkKeySettings } from './check-key-settings.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
 import { countsMoney, datedRate, fairKeyOf, sharingOf } from './config.ts';
@@ -49,6 +50,7 @@ class LimitCheck {
       this.#checkOverride(override, `overrides/${i}`);
     }
 
+    checkKeySettings(this.#limit, this.#path, this.#subject);
     checkOverrideKeys(this.#limit, this.#path, this.#subject);
     if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
   }

@@ -150,7 +150,7 @@ export type LimitConfig = Omit<LimitShape, 'cost'> &
     readonly cost: CostConfig;
     /** The highest priority that a request can have on the routes with this limit. */
     readonly highestPriority: Priority;
-    /** A copy of the top-level setting. */
+    /** The setting of the limit, or else the top-level setting. */
     readonly ipv6Prefix: number;
   };
 
@@ -247,7 +247,7 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
     sharing: sharingOf(limit, file),
     cost: costOf(limit.cost),
-    ipv6Prefix: file.ipv6Prefix,
+    ipv6Prefix: limit.ownIpv6Prefix ?? file.ipv6Prefix,
   };
 }
 

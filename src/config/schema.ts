@@ -966,6 +966,22 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { default: 'skip' },
     'For requests without the key: skip ignores the limit, deny responds with 429.',
   ),
+  showKey: listOrOne(
+    value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
+    { unset: 'none', examples: ['header:x-tenant'] },
+    'Sources in the key that are no secret. Lists of busiest keys show their values, not hashes.',
+  ),
+  ipv4Prefix: integer(
+    { min: 8, max: 32, unset: 'default', examples: [24] },
+    'Bits of an IPv4 address by which this limit counts. If unset: the whole address.',
+  ),
+  ipv6Prefix: readAs(
+    'ownIpv6Prefix',
+    integer(
+      { min: 16, max: 128, unset: 'default', examples: [48] },
+      'Bits of an IPv6 address by which this limit counts. If unset: the top-level ipv6Prefix.',
+    ),
+  ),
   wait: duration(
     { min: 0, max: MAX_WAIT_MS, default: 0, examples: ['10s'] },
     'Longest time that a request waits for the limit before it is denied.',

@@ -10,8 +10,8 @@ export class KeyTextReader {
   readonly #readers = new Map<string, KeyReader>();
 
   constructor(limits: Config['limits']) {
-    for (const [name, { key, ipv6Prefix }] of limits) {
-      this.#readers.set(name, new KeyReader(key, ipv6Prefix));
+    for (const [name, limit] of limits) {
+      this.#readers.set(name, KeyReader.ofLimit(limit));
     }
   }
 

@@ -40,8 +40,9 @@ export class DecisionReporter {
     if (verdict !== 'allowed' && verdict !== 'denied') return;
 
     for (const applied of limits) {
-      const { limit, keyId } = applied.demand;
+      const { limit, key, keyId } = applied.demand;
       this.#top.observe(limit.name, keyId, throttles(applied) ? route : undefined);
+      if (limit.key.hasNames) this.#top.learnName(limit.name, keyId, key, limit.key);
 
       const used = usedRatio(applied);
       if (used !== undefined) this.#telemetry.limitUsed(limit.name, used);

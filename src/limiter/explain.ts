@@ -1,4 +1,5 @@
 /** Explains to operators how a limit applies to a request, for `sluice explain`. */
+import { readableName } from '../request/key-names.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
@@ -42,12 +43,14 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
   const { key, plan } = findPlan(limit, subject, preflight) ?? {};
   const cost = preflight ? 1 : readCost(limit.cost.request, request);
   const rates = caller.isExempt ? [] : ratesOf(plan, preflight);
+  const name = key === undefined ? undefined : limit.key.nameOf(key);
 
   return {
     limit: limit.name,
     applies: rates.length > 0 && cost !== undefined,
     reason: preflight && rates.length > 0 ? undefined : reasonOf(limit, subject, plan, cost),
     key,
+    ...(name !== undefined && { name: readableName(name) }),
     cost: limit.isMetered ? undefined : (cost ?? 0),
     override: plan?.name,
     policies: rates.map((rate) => rate.description),

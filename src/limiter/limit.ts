@@ -59,13 +59,12 @@ export interface Limit {
   readonly needsToken: boolean;
   /** Whether the key or the plan can be in the record of a customer. */
   readonly needsCustomer: boolean;
-  readonly ipv6Prefix: number;
 }
 
 /** Compiles a limit whose counters are in `strategy`. */
 export function compileLimit(config: LimitConfig, strategy: Strategy, deps: PlanDeps): Limit {
   const requiresKey = config.whenMissing === 'deny';
-  const key = new KeyReader(config.key, config.ipv6Prefix, requiresKey);
+  const key = KeyReader.ofLimit(config);
   const shadow = config.mode === 'shadow';
   const fairKey = shadow ? undefined : config.fair;
   const keySources = [...config.key, ...(fairKey ?? [])].flat();
@@ -83,7 +82,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     requiresKey,
     waitMs: shadow ? 0 : config.waitMs,
     follow: config.follow && !shadow,
-    fair: fairKey && new KeyReader(fairKey, config.ipv6Prefix, false),
+    fair: fairKey && new KeyReader(fairKey, config.ipv6Prefix, false, config),
     highestPriority: config.highestPriority,
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
@@ -95,7 +94,6 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     plans: new Plans(config, key, deps),
     needsToken: [...keySources, ...planSources].some(({ kind }) => kind === 'jwt'),
     needsCustomer: config.plans.size > 0 || keySources.some(({ kind }) => kind === 'customer'),
-    ipv6Prefix: config.ipv6Prefix,
   };
   return withCost(limit, config.cost);
 }

@@ -5,6 +5,7 @@
  * a pattern for addresses would also match API keys, which clients choose. The scheme `Bearer` may
  * be left out.
  */
+import { isIPv4 } from 'node:net';
 import { BoundedCache } from '../core/bounded-cache.ts';
 import { CidrSet } from '../core/ip-address.ts';
 import { compileGlob } from '../core/patterns.ts';
@@ -49,7 +50,7 @@ export function overrideLookup<T>(
   const patterns: (Ranked<T> & { readonly matches: Matcher })[] = [];
   let hasAddresses = false;
   for (const [order, { pattern, value }] of rules.entries()) {
-    const matchesAddress = addressMatcher(pattern, reader.addressTags);
+    const matchesAddress = addressMatcher(pattern, reader);
     if (matchesAddress !== undefined) hasAddresses = true;
 
     const matches = matchesAddress ?? globMatcher(pattern, reader);
@@ -95,10 +96,10 @@ function globMatcher(pattern: string, reader: KeyReader): Matcher | undefined {
  */
 function addressMatcher(
   pattern: string,
-  addressTags: readonly (string | undefined)[],
+  { addressTags, hasIpv4Networks }: KeyReader,
 ): Matcher | undefined {
   const parts = addressTags.length === 1 ? [pattern] : pattern.split(',');
-  const blocks = parts.map((part, i) => blockMatcher(part, addressTags[i]));
+  const blocks = parts.map((part, i) => blockMatcher(part, addressTags[i], hasIpv4Networks));
   if (blocks.every((block) => block === undefined)) return undefined;
 
   const matchers = parts.map((part, i): Matcher => blocks[i] ?? compileGlob(part));
@@ -110,12 +111,20 @@ function addressMatcher(
   };
 }
 
-/** Compiles one part of a pattern if it is an IPv6 address or an address block after `tag`. */
-function blockMatcher(part: string, tag: string | undefined): Matcher | undefined {
+/**
+ * Compiles one part of a pattern if it is an IPv6 address or an address block after `tag`. An IPv4
+ * address is compiled only if keys have networks, because it equals the key otherwise.
+ */
+function blockMatcher(
+  part: string,
+  tag: string | undefined,
+  hasIpv4Networks: boolean,
+): Matcher | undefined {
   if (tag === undefined || !part.startsWith(tag)) return undefined;
 
   const address = part.slice(tag.length);
-  if (!/[/:]/.test(address) || address.includes('*')) return undefined;
+  const differsFromKeys = /[/:]/.test(address) || (hasIpv4Networks && isIPv4(address));
+  if (!differsFromKeys || address.includes('*')) return undefined;
 
   const block = new CidrSet([address]);
   return (text, ip) =>

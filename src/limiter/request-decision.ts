@@ -198,6 +198,8 @@ export interface LimitExplanation {
   readonly reason: string | undefined;
   /** The key as in `/v1/limits/{limit}/keys/{key}`, unless it is missing. */
   readonly key: string | undefined;
+  /** What lists of busiest keys show for the key, if the limit shows any of its values. */
+  readonly name?: string;
   /** The cost, unless it depends on the response. */
   readonly cost: number | undefined;
   /** Pattern of the override that applies. */

@@ -1,6 +1,5 @@
 /** Finds the key and the plan by which a limit counts an HTTP request. */
 import type { Caller } from '../customers/callers.ts';
-import { countedAddress } from '../request/counted-address.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { Limit } from './limit.ts';
 import type { Plan } from './plan.ts';
@@ -43,7 +42,7 @@ export function findPlan(
 }
 
 function addressKey(limit: Limit, request: LimitedRequest): string {
-  return `ip=${countedAddress(request.clientIp, limit.ipv6Prefix)}`;
+  return `ip=${limit.key.countedAddress(request.clientIp)}`;
 }
 
 /** Applies `onFailure` to a token that cannot be verified, because no signing key is loaded yet. */

@@ -1,6 +1,10 @@
 /** Reduces a client address to the part by which limits count. */
 import ipaddr from 'ipaddr.js';
 
+/** The prefix length at which each IPv4 address counts separately. */
+export const IPV4_BITS = 32;
+const OCTET_BITS = 8;
+const OCTET_MASK = 0xff;
 const IPV6_BITS = 128;
 const IPV6_GROUPS = 8;
 const GROUP_BITS = 16;
@@ -14,9 +18,17 @@ const MAX_CUT_PREFIX = 64;
  * (RFC 6177). Otherwise, each address of a block would have its own quota.
  *
  * @param address as `canonicalIp` returns it
+ * @param ipv4Prefix fewer bits than 32 turn an IPv4 address into its network: `203.0.113.0/24`
  */
-export function countedAddress(address: string, ipv6Prefix: number): string {
-  if (!address.includes(':') || ipv6Prefix === IPV6_BITS) return address;
+export function countedAddress(
+  address: string,
+  ipv6Prefix: number,
+  ipv4Prefix = IPV4_BITS,
+): string {
+  if (!address.includes(':')) {
+    return ipv4Prefix === IPV4_BITS ? address : ipv4Network(address, ipv4Prefix);
+  }
+  if (ipv6Prefix === IPV6_BITS) return address;
 
   if (ipv6Prefix > MAX_CUT_PREFIX) {
     const network = ipaddr.IPv6.networkAddressFromCIDR(`${address}/${ipv6Prefix}`);
@@ -34,6 +46,17 @@ export function countedAddress(address: string, ipv6Prefix: number): string {
 
   while (groups.at(-1) === '0') groups.pop();
   return `${groups.join(':')}::/${ipv6Prefix}`;
+}
+
+function ipv4Network(address: string, prefix: number): string {
+  // Callers through a Unix socket have a name instead of an address.
+  if (!address.includes('.')) return address;
+
+  const octets = address.split('.').map((octet, index) => {
+    const keptBits = Math.min(OCTET_BITS, Math.max(0, prefix - index * OCTET_BITS));
+    return Number(octet) & ~(OCTET_MASK >> keptBits);
+  });
+  return `${octets.join('.')}/${prefix}`;
 }
 
 /** Returns the eight groups of an IPv6 address. The last group may be empty instead of 0. */

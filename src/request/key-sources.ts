@@ -16,6 +16,12 @@ import { AmbiguousField } from './limited-request.ts';
  */
 export type SourceReader = (request: LimitedRequest, identity?: Identity) => string | undefined;
 
+/** The numbers of bits of a client address that belong to a key. */
+export interface AddressPrefixes {
+  readonly ipv4: number;
+  readonly ipv6: number;
+}
+
 /**
  * Creates a reader like {@link readerOf}, which gives each credential one spelling or rejects it.
  *
@@ -23,12 +29,12 @@ export type SourceReader = (request: LimitedRequest, identity?: Identity) => str
  */
 export function keyReaderOf(
   source: KeySource,
-  ipv6Prefix: number,
+  prefixes: AddressPrefixes,
   isOptional: boolean,
 ): SourceReader {
   if (source.kind === 'body' && isOptional) return optionalBodyReader(source.name);
 
-  const read = readerOf(source, ipv6Prefix);
+  const read = readerOf(source, prefixes.ipv6, prefixes.ipv4);
   if (!isCredential(source) || !('name' in source)) return read;
 
   const hasScheme = isAuthorization(source);
@@ -39,11 +45,11 @@ export function keyReaderOf(
   };
 }
 
-/** Creates the reader of a source. IPv6 addresses are cut to `ipv6Prefix` bits. */
-export function readerOf(source: KeySource, ipv6Prefix: number): SourceReader {
+/** Creates the reader of a source. Addresses are cut to the given numbers of bits. */
+export function readerOf(source: KeySource, ipv6Prefix: number, ipv4Prefix?: number): SourceReader {
   switch (source.kind) {
     case 'ip':
-      return (request) => countedAddress(request.clientIp, ipv6Prefix);
+      return (request) => countedAddress(request.clientIp, ipv6Prefix, ipv4Prefix);
     case 'global':
       return () => 'global';
     case 'method':

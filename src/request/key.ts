@@ -1,14 +1,15 @@
 /** The key of a limit says whose requests are counted together. */
 import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
-import type { KeySource } from '../config/config.ts';
+import type { KeySource, LimitConfig } from '../config/config.ts';
 import { formatKind } from '../config/key-sources.ts';
 import { canonicalIp } from '../core/ip-address.ts';
 import { canonicalAuthorization } from './authorization.ts';
-import { countedAddress } from './counted-address.ts';
+import { countedAddress, IPV4_BITS } from './counted-address.ts';
 import { isAuthorization, isCredential, withoutBearer } from './credential-sources.ts';
 import { HASHED, hashLong, hashText } from './key-hash.ts';
-import type { SourceReader } from './key-sources.ts';
+import { cutForName } from './key-names.ts';
+import type { AddressPrefixes, SourceReader } from './key-sources.ts';
 import { keyReaderOf } from './key-sources.ts';
 import { escapeValue, normalizeEscapes } from './key-text.ts';
 import type { Identity, LimitedRequest } from './limited-request.ts';
@@ -31,6 +32,12 @@ interface Alternative {
 /** The sources of one part of the key. The first source with a value counts. */
 type Part = readonly Alternative[];
 
+/** The settings of a limit that refine its key. */
+type KeySettings = Partial<Pick<LimitConfig, 'ipv4Prefix' | 'showKey'>>;
+
+/** A user agent is never a secret, so it is shown without `showKey`. */
+const USER_AGENT: KeySource = { kind: 'header', name: 'user-agent' };
+
 /** Matches patterns for schemes whose values do not become `Bearer …` in keys. */
 const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
 
@@ -49,23 +56,54 @@ const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
  * cookies and query parameters may be credentials, so the ID has `sha256=` and 128 bits of their
  * hash instead. If it is still too long, it is hashed as a whole. A hash cannot be mistaken for a
  * value, because `=` is encoded in values.
+ *
+ * The *name* of a key is only for display. It has the values that the limit declares to be no
+ * secret, and hashes for all other values that may be credentials.
  */
 export class KeyReader {
+  /** Whether keys can have a name. */
+  readonly hasNames: boolean;
   readonly #parts: readonly Part[];
   readonly #hasCredentials: boolean;
   readonly #hasSchemes: boolean;
-  readonly #ipv6Prefix: number;
+  readonly #prefixes: AddressPrefixes;
+  readonly #shownSources: ReadonlySet<KeySource>;
 
   /**
    * Creates the reader of a key with these sources for each part.
    *
    * @param isRequired whether requests without the key are denied
    */
-  constructor(parts: readonly (readonly KeySource[])[], ipv6Prefix: number, isRequired = false) {
-    this.#parts = parts.map((sources) => partOf(sources, ipv6Prefix, isRequired));
-    this.#ipv6Prefix = ipv6Prefix;
+  constructor(
+    parts: readonly (readonly KeySource[])[],
+    ipv6Prefix: number,
+    isRequired = false,
+    { ipv4Prefix = IPV4_BITS, showKey = [] }: KeySettings = {},
+  ) {
+    this.#prefixes = { ipv4: ipv4Prefix, ipv6: ipv6Prefix };
+    this.#parts = parts.map((sources) => partOf(sources, this.#prefixes, isRequired));
     this.#hasCredentials = parts.flat().some(isSecret);
     this.#hasSchemes = this.#parts.flat().some(keepsScheme);
+
+    const declared = [USER_AGENT, ...showKey.flat()];
+    const shown = parts.flat().filter((source) => declared.some((each) => isAlike(each, source)));
+    this.#shownSources = new Set(shown);
+    this.hasNames = shown.length > 0;
+  }
+
+  /** Creates the reader of the key of a limit. */
+  static ofLimit(limit: LimitConfig): KeyReader {
+    return new KeyReader(limit.key, limit.ipv6Prefix, limit.whenMissing === 'deny', limit);
+  }
+
+  /** Whether several IPv4 addresses share a key. */
+  get hasIpv4Networks(): boolean {
+    return this.#prefixes.ipv4 < IPV4_BITS;
+  }
+
+  /** Returns the part of a client address by which this key counts. */
+  countedAddress(address: string): string {
+    return countedAddress(address, this.#prefixes.ipv6, this.#prefixes.ipv4);
   }
 
   /**
@@ -110,7 +148,7 @@ export class KeyReader {
     if (source.kind === 'ip') {
       const clientIp = canonicalIp(value);
       // Anything but an address, such as the name of a user, may be personal.
-      return clientIp === undefined ? hashText(value) : countedAddress(clientIp, this.#ipv6Prefix);
+      return clientIp === undefined ? hashText(value) : this.countedAddress(clientIp);
     }
 
     const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
@@ -137,6 +175,25 @@ export class KeyReader {
   /** Returns the ID of a key, which may be given as its text or as its ID. */
   idOf(key: string): string {
     return hashLong(this.hashCredentials(key));
+  }
+
+  /**
+   * Returns the name of a key in the notation of texts, or `undefined` if none of its values may
+   * be shown. Long values are cut. `key` can also be a name, whose values are then hidden if
+   * this reader does not show them.
+   */
+  nameOf(key: string): string | undefined {
+    let showsValue = false;
+    const name = this.#mapParts(key, (text, part) => {
+      const used = alternativeOf(text, part);
+      if (used === undefined) return hashText(text);
+
+      if (this.#shownSources.has(used.source)) showsValue = true;
+      else if (isSecret(used.source)) return hashText(text);
+
+      return used.tag + cutForName(text.slice(used.tag.length), this.#parts.length);
+    });
+    return showsValue ? name : undefined;
   }
 
   /**
@@ -193,7 +250,11 @@ export class KeyReader {
   }
 }
 
-function partOf(sources: readonly KeySource[], ipv6Prefix: number, isRequired: boolean): Part {
+function partOf(
+  sources: readonly KeySource[],
+  prefixes: AddressPrefixes,
+  isRequired: boolean,
+): Part {
   // Only sources with a usual name of a credential share counters. If all did, a cookie
   // `visitor=alice` would use up the quota of the user Alice.
   const hasSeveralCredentials = sources.filter(isCredential).length > 1;
@@ -209,7 +270,7 @@ function partOf(sources: readonly KeySource[], ipv6Prefix: number, isRequired: b
     }
 
     const isOptional = !isRequired && i === sources.length - 1;
-    const read = keyReaderOf(source, ipv6Prefix, isOptional);
+    const read = keyReaderOf(source, prefixes, isOptional);
     return { source, read, writtenTag, tag, isShared };
   });
 }
@@ -295,6 +356,12 @@ function withCanonicalScheme(text: string): string {
 /** Returns whether values of this source may be credentials. */
 function isSecret({ kind }: KeySource): boolean {
   return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
+}
+
+/** Returns whether two sources have the same kind and name. Issuers of claims may differ. */
+function isAlike(a: KeySource, b: KeySource): boolean {
+  if (a.kind !== b.kind) return false;
+  return 'name' in a && 'name' in b ? a.name === b.name : true;
 }
 
 function isKeyValue(value: unknown): boolean {

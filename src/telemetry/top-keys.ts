@@ -1,5 +1,7 @@
 /** Tracks the busiest and most throttled keys of each limit, for `GET /v1/top`. */
 import type { Clock } from '../core/clock.ts';
+import type { KeyNamer } from './known-names.ts';
+import { KnownNames } from './known-names.ts';
 import { SpaceSaving } from './space-saving.ts';
 import type { Summary, TopSummary } from './top-summary.ts';
 import { MAX_ROUTES, mergeSummaries, mergeUpstreamTimes, mostFirst } from './top-summary.ts';
@@ -25,6 +27,7 @@ export class TopKeys {
   readonly inUnits = new Set<string>();
   readonly #clock: Clock;
   readonly #limits = new Map<string, LimitCounts>();
+  readonly #names = new Map<string, KnownNames>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -33,6 +36,7 @@ export class TopKeys {
   /** Drops the counts of all other limits. */
   keepOnly(limits: { has(name: string): boolean }): void {
     for (const name of this.#limits.keys()) if (!limits.has(name)) this.#limits.delete(name);
+    for (const name of this.#names.keys()) if (!limits.has(name)) this.#names.delete(name);
   }
 
   /** Counts a request. `route` names where it was denied, and is undefined if it was allowed. */
@@ -73,18 +77,53 @@ export class TopKeys {
     return changed.map(([limit]) => limit);
   }
 
+  /** Remembers the name of a key, which summaries then have next to its ID. */
+  learnName(limit: string, keyId: string, key: string, namer: KeyNamer): void {
+    const names = this.#names.get(limit) ?? this.#startNames(limit);
+    names.learn(keyId, key, namer);
+  }
+
+  #startNames(limit: string): KnownNames {
+    const names = new KnownNames((keyId) => {
+      const counts = this.#limits.get(limit);
+      return [counts?.current, counts?.previous].some((period) => period?.includes(keyId));
+    });
+    this.#names.set(limit, names);
+    return names;
+  }
+
+  /** Returns the name of a recent or listed key, if it has one. */
+  nameOf(limit: string, keyId: string): string | undefined {
+    return this.#names.get(limit)?.get(keyId);
+  }
+
+  /** Adds the names of the keys to a summary. */
+  #named(limit: string, summary: Summary): Summary {
+    if (!this.#names.has(limit)) return summary;
+
+    const keys = summary.keys.map((entry) => {
+      const name = this.nameOf(limit, entry.key);
+      return name === undefined ? entry : { ...entry, name };
+    });
+    return { ...summary, keys };
+  }
+
   /** Returns the summary of the limit with this name, or of {@link ALL_LIMITS}. */
   of(limit: string): TopSummary {
     if (limit === ALL_LIMITS) return this.#ofAllLimits();
     const { startedAt, current, previous } = this.#countsOf(limit);
     const periods = previous === undefined ? [current] : [previous, current];
+    const merged = (lists: readonly SpaceSaving[]): Summary =>
+      this.#named(limit, mergeSummaries(lists.map((list) => list.summary())));
     return {
       seconds:
         (this.#clock.monotonic() - startedAt) / 1_000 + ((periods.length - 1) * PERIOD_MS) / 1_000,
-      requested: mergeSummaries(periods.map(({ requested }) => requested.summary())),
-      denied: mergeSummaries(periods.map(({ denied }) => denied.summary())),
-      used: mergeSummaries(periods.map(({ used }) => used.summary())),
-      ...mergeUpstreamTimes(periods.map(({ upstreamMs }) => upstreamMs.summary())),
+      requested: merged(periods.map(({ requested }) => requested)),
+      denied: merged(periods.map(({ denied }) => denied)),
+      used: merged(periods.map(({ used }) => used)),
+      ...mergeUpstreamTimes(
+        periods.map(({ upstreamMs }) => this.#named(limit, upstreamMs.summary())),
+      ),
     };
   }
 
@@ -140,6 +179,12 @@ class Period {
   readonly denied = new SpaceSaving(CAPACITY);
   readonly used = new SpaceSaving(CAPACITY);
   readonly upstreamMs = new SpaceSaving(CAPACITY);
+
+  /** Returns whether any list has the key. */
+  includes(key: string): boolean {
+    const lists = [this.requested, this.denied, this.used, this.upstreamMs];
+    return lists.some((list) => list.get(key) !== undefined);
+  }
 }
 
 /** Runs one request per name at a time. Callers that need the same name share its response. */

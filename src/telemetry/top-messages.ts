@@ -6,6 +6,10 @@ const FORMAT_VERSION = 1;
 /** Bounds of a message. Keys that are cut off raise the floor. */
 const MAX_KEYS = 100;
 const MAX_KEY_LENGTH = 128;
+const MAX_NAME_LENGTH = 256;
+/** Peers accept messages of 64 KiB, with their envelope. Longer texts get fewer names. */
+const MAX_LENGTH_WITH_ALL_NAMES = 60_000;
+const FEWER_NAMES = 20;
 const MAX_HOST_LENGTH = 253;
 /** Other characters could control the terminal that shows them. */
 const KEY = /^[!-~]+$/;
@@ -16,7 +20,13 @@ export function writeTop({ host, seconds, requested, denied, used, upstreamMs }:
   const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
-  return JSON.stringify([FORMAT_VERSION, name, rounded, ...lists.map(sentSummary)]);
+  const encode = (maxNames: number): string => {
+    const sent = lists.map((list) => sentSummary(list, maxNames));
+    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent]);
+  };
+
+  const text = encode(MAX_KEYS);
+  return text.length <= MAX_LENGTH_WITH_ALL_NAMES ? text : encode(FEWER_NAMES);
 }
 
 /** Returns undefined if `text` is invalid or has another version. */
@@ -33,16 +43,25 @@ type SentKey = readonly [
   key: string,
   count: number,
   error: number,
-  since?: number,
+  since?: number | null,
   routes?: readonly string[],
+  name?: string,
 ];
 
-function sentSummary({ keys, floor }: Summary): readonly [floor: number, keys: readonly SentKey[]] {
-  const sent = keys.slice(0, MAX_KEYS).map(({ key, count, error, denials }): SentKey => {
-    return denials === undefined
-      ? [key, count, error]
-      : [key, count, error, denials.since, denials.routes];
-  });
+function sentSummary(
+  { keys, floor }: Summary,
+  maxNames: number,
+): readonly [floor: number, keys: readonly SentKey[]] {
+  const sent = keys
+    .slice(0, MAX_KEYS)
+    .map(({ key, name, count, error, denials }, rank): SentKey => {
+      if (rank < maxNames && isName(name)) {
+        return [key, count, error, denials?.since ?? null, denials?.routes ?? [], name];
+      }
+      return denials === undefined
+        ? [key, count, error]
+        : [key, count, error, denials.since, denials.routes];
+    });
   return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
 }
 
@@ -57,12 +76,18 @@ function readSummary(list: unknown): Summary | undefined {
 function readKeyCount(sent: unknown): KeyCount | undefined {
   if (!Array.isArray(sent)) return undefined;
 
-  const [key, count, error, since, routes = []]: readonly unknown[] = sent;
+  const [key, count, error, since, routes = [], name]: readonly unknown[] = sent;
   if (!isKey(key) || !isCount(count) || !isCount(error) || error > count) return undefined;
   if (!Array.isArray(routes) || routes.length > MAX_ROUTES) return undefined;
   if (!routes.every(isKey)) return undefined;
 
-  return isCount(since) ? { key, count, error, denials: { since, routes } } : { key, count, error };
+  return {
+    key,
+    count,
+    error,
+    ...(isCount(since) && { denials: { since, routes } }),
+    ...(isName(name) && { name }),
+  };
 }
 
 function isHost(value: unknown): value is string {
@@ -71,6 +96,10 @@ function isHost(value: unknown): value is string {
 
 function isKey(value: unknown): value is string {
   return typeof value === 'string' && value.length <= MAX_KEY_LENGTH && KEY.test(value);
+}
+
+function isName(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= MAX_NAME_LENGTH && KEY.test(value);
 }
 
 function isCount(value: unknown): value is number {

@@ -25,6 +25,8 @@ export interface Summary {
 /** The true count is from `count − error` to `count`. */
 export interface KeyCount {
   readonly key: string;
+  /** What people call the key, if its limit shows that. See `KeyReader.nameOf`. */
+  readonly name?: string;
   readonly count: number;
   readonly error: number;
   /** Only in {@link TopSummary.denied}. */
@@ -47,14 +49,15 @@ export function mergeSummaries(summaries: readonly Summary[]): Summary {
   const floor = summaries.reduce((sum, each) => sum + each.floor, 0);
   const merged = new Map<
     string,
-    { key: string; count: number; error: number; denials?: Denials }
+    { key: string; name?: string; count: number; error: number; denials?: Denials }
   >();
   for (const { keys, floor: ownFloor } of summaries) {
-    for (const { key, count, error, denials } of keys) {
+    for (const { key, name, count, error, denials } of keys) {
       const entry = merged.get(key) ?? { key, count: floor, error: floor };
       // The entry starts with the floors of all streams.
       entry.count += count - ownFloor;
       entry.error += error - ownFloor;
+      if (name !== undefined) entry.name = name;
       if (denials !== undefined) entry.denials = mergeDenials(entry.denials ?? denials, denials);
       merged.set(key, entry);
     }

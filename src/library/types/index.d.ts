@@ -80,6 +80,15 @@ export interface LimitOptions {
    * apply.
    */
   readonly whenMissing?: 'skip' | 'deny';
+  /** Bits of an IPv4 address by which this limit counts, such as 24. Default: the whole address */
+  readonly ipv4Prefix?: number;
+  /** Bits of an IPv6 address by which this limit counts. Default: `ipv6Prefix` of the limiter */
+  readonly ipv6Prefix?: number;
+  /**
+   * Sources in `key` that are no secret, such as `header:x-tenant`. The dashboard of a gateway that
+   * shares the limit shows their values instead of hashes.
+   */
+  readonly showKey?: string | readonly string[];
   /**
    * Adapters: which responses are charged. `{ status: ['2xx', '3xx', '4xx'] }` refunds failures.
    * Default: all

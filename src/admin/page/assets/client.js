@@ -7,7 +7,7 @@ import { byId, setText } from './dom.js';
 import { counterItem } from './explain.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
-/** @typedef {{ readonly key: string, readonly label?: string }} Key */
+/** @typedef {{ readonly key: string, readonly name?: string, readonly label?: string }} Key */
 /** @typedef {{ readonly counters: readonly import('./explain.js').Counter[] }} Quota */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
@@ -44,8 +44,9 @@ export class KeyButton {
    * @param {Limit} limit
    * @param {Key} key
    */
-  show(limit, { key, label }) {
-    const name = label ?? key.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
+  show(limit, { key, name: shownKey = key, label }) {
+    const name =
+      label ?? shownKey.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
     setText(this.element, name);
     this.element.title = key;
     this.#open = () => openClient(name, limit, key);

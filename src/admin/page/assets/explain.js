@@ -9,6 +9,7 @@ import { count, isBudget, money, span } from './format.js';
  * @property {boolean} applies
  * @property {string} [reason]
  * @property {string} [key]
+ * @property {string} [name]
  * @property {number} [cost] It is missing if the cost depends on the response.
  * @property {string} [override]
  * @property {readonly string[]} policies
@@ -160,8 +161,9 @@ function limitDetails(limit, counters) {
  * Shows the key, and the settings that apply to it.
  * @param {ExplainedLimit} limit
  */
-function keyLine({ key = '', cost, override, mode, sharing, onFailure }) {
+function keyLine({ key = '', name, cost, override, mode, sharing, onFailure }) {
   const settings = [];
+  if (name !== undefined && name !== key) settings.push(`shown as: ${name}`);
   if (cost !== 1) settings.push(`cost: ${cost ?? 'depends on the response'}`);
   if (override !== undefined) settings.push(`override: ${override}`);
   if (mode === 'shadow') settings.push('shadow mode');

@@ -7,6 +7,7 @@ import { amount, count, isBudget, money, percent, plural } from './format.js';
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /**
  * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string,
+ *   readonly name?: string,
  *   readonly checked: number | undefined, readonly denied: number, readonly most: number }} Key
  */
 
@@ -26,8 +27,8 @@ class KeyRow {
   );
 
   /** @param {Key} key */
-  show({ limit, key, label, checked, denied, most }) {
-    this.#key.show(limit, { key, ...(label && { label }) });
+  show({ limit, key, name, label, checked, denied, most }) {
+    this.#key.show(limit, { key, ...(name && { name }), ...(label && { label }) });
     const format = isInMoney(limit) ? money : count;
     setText(this.#checked, checked === undefined ? 'few' : format(checked));
     setText(this.#denied, count(denied));
