@@ -89,9 +89,7 @@ export class RedisConnection implements ScriptRunner {
       ...primary,
       lazyConnect: true,
       retryStrategy: (attempt) => reconnectDelay(attempt, options.fleet),
-      // If the server was demoted to a replica, reconnects to find the new primary. Does not retry
-      // the command.
-      reconnectOnError: isReadOnlyError,
+      reconnectOnError: (error) => this.#leavesReplica(error),
     });
     this.#listen(socketTimeout);
   }
@@ -234,6 +232,18 @@ export class RedisConnection implements ScriptRunner {
    */
   #reconnect(): void {
     if (this.#redis.status === 'ready') this.#redis.disconnect(true);
+  }
+
+  /**
+   * Returns whether to reconnect after an error reply: if the server was demoted to a replica, a
+   * new connection may find the new primary. The rejected command is not retried. Calls that fail
+   * until the connection is ready again name the replica as their cause.
+   */
+  #leavesReplica(error: Error): boolean {
+    if (!isReadOnlyError(error)) return false;
+
+    this.#failure = failureOf(error);
+    return true;
   }
 
   #failed(error: unknown): void {

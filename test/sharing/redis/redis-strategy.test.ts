@@ -160,6 +160,22 @@ describe('the redis strategy', { concurrency: false }, () => {
     assert.deepEqual(await eventually('it is connected', run), [4_200, 1, 4_200]);
   });
 
+  it('still names a read-only replica as the cause while it reconnects', async () => {
+    await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
+    await using instance = await instanceOn(replica);
+    const write = { name: 'write', source: "redis.call('SET', 'k', 1)", sha: '' };
+    const run = (): Promise<unknown> => instance.connection.run(write, [], []);
+    await eventually('a write is rejected', () =>
+      run().then(
+        () => false,
+        ({ code }) => code === 'SLUICE_STORE_REPLY',
+      ),
+    );
+
+    // The rejection has closed the connection, so this call cannot reach the server.
+    await assert.rejects(run(), { code: 'SLUICE_STORE_CONNECTION', message: /read-only replica/ });
+  });
+
   it('limits the number of checks that wait for Redis', async () => {
     await using instance = await instanceOn(redis, { timeoutMs: 50 });
     redis.freeze();
