@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -19,6 +18,7 @@ import {
   until,
   values,
 } from '../proxy/helpers.ts';
+import { openSession } from '../support/node-http2.ts';
 import { randomRuns } from '../support/random-runs.ts';
 
 const BALANCER = '127.0.0.1';
@@ -127,8 +127,7 @@ describe('the PROXY protocol', () => {
     const { port, event } = await setup(t);
     const socket = connect(port, BALANCER);
     socket.write('PROXY TCP4 198.51.100.7 203.0.113.1 50000 80\r\n');
-    const session = connectHttp2(`http://127.0.0.1:${port}`, { createConnection: () => socket });
-    t.after(() => session.destroy());
+    const session = openSession(t, `http://127.0.0.1:${port}`, { createConnection: () => socket });
     const request = session.request({ ':path': '/' });
     await once(request, 'response');
     request.resume();

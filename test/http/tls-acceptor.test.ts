@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { connect as connectHttp2 } from 'node:http2';
 import type { RequestOptions } from 'node:https';
 import { request } from 'node:https';
 import { Duplex } from 'node:stream';
@@ -29,6 +28,7 @@ import {
 import type { Certificates, KeyPair } from '../support/certificates.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { freePort } from '../support/free-port.ts';
+import { openSession } from '../support/node-http2.ts';
 
 let files: Certificates;
 let ca: string;
@@ -99,8 +99,7 @@ describe('a TLS listener', () => {
 
   it('serves HTTP/2 to clients that offer it', async (t) => {
     const { port } = await start(t);
-    const session = connectHttp2(`https://127.0.0.1:${port}`, { ca });
-    t.after(() => session.destroy());
+    const session = openSession(t, `https://127.0.0.1:${port}`, { ca });
     const stream = session.request({ ':path': '/b' });
     let body = '';
     for await (const chunk of stream) body += chunk;

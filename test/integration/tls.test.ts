@@ -13,6 +13,7 @@ import type { Certificates, KeyPair } from '../support/certificates.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import { startUpstream } from '../support/http.ts';
+import { destroySession } from '../support/node-http2.ts';
 
 describe('certificates in files', () => {
   let files: Certificates;
@@ -88,7 +89,7 @@ describe('certificates in files', () => {
       );
     }
     kept.destroy();
-    http2.destroy();
+    await destroySession(http2);
   });
 
   it('stay in use if the new ones are invalid, and the log says why', async () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
-import { connect, constants } from 'node:http2';
+import { constants } from 'node:http2';
 import { buffer } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
@@ -15,6 +15,7 @@ import { startGateway } from '../support/gateway-process.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
+import { openSession } from '../support/node-http2.ts';
 
 const MEGABYTE = 1_048_576;
 const PERMIT = { key: 'global', algorithm: 'concurrency', max: 1, wait: '1m', fair: 'none' };
@@ -101,9 +102,7 @@ async function startBusy<I extends Instance & AsyncDisposable>(
 }
 
 function connectHttp2(t: TestContext, port: number): ClientHttp2Session {
-  const session = connect(`http://127.0.0.1:${port}`).on('error', () => {});
-  t.after(() => session.destroy());
-  return session;
+  return openSession(t, `http://127.0.0.1:${port}`);
 }
 
 function post(session: ClientHttp2Session, path = '/'): ClientHttp2Stream {

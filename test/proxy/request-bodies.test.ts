@@ -1,12 +1,12 @@
 /** Request bodies that limits read before they decide. */
 import assert from 'node:assert/strict';
-import { connect as connectHttp2 } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { JsonFields } from '../../src/request/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
+import { openSession } from '../support/node-http2.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from './helpers.ts';
 import {
   DENIED,
@@ -226,8 +226,7 @@ test('frees the memory of bodies that wait for their end', async (t) => {
 
 test('reads bodies of HTTP/2 requests', async (t) => {
   const { port, users } = await startLimited(t);
-  const session = connectHttp2(`http://127.0.0.1:${port}`);
-  t.after(() => session.destroy());
+  const session = openSession(t, `http://127.0.0.1:${port}`);
   const send = async (body: string): Promise<unknown> => {
     const stream = session.request({
       ':method': 'POST',

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
-import { connect } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:net';
 import { describe, test } from 'node:test';
@@ -14,6 +13,7 @@ import {
   settingsFrame,
 } from '../../../src/http/http2/frames.ts';
 import { HpackDecoder, HpackEncoder } from '../../../src/http/http2/hpack.ts';
+import { openSession } from '../../support/node-http2.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { PREFACE } from './raw-client.ts';
 
@@ -254,11 +254,8 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
   await new Promise<void>((resolve) => {
     server.listen(0, '127.0.0.1', resolve);
   });
-  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-  t.after(() => {
-    session.destroy();
-    server.close();
-  });
+  const session = openSession(t, `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  t.after(() => server.close());
   const property = fc.asyncProperty(
     fc.array(headersArbitrary, { minLength: 1, maxLength: 5 }),
     fc.option(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Http2Server, ServerHttp2Session, ServerHttp2Stream, ServerOptions } from 'node:http2';
-import { connect, createServer } from 'node:http2';
+import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -18,6 +18,7 @@ import {
   stoppedClock,
   until,
 } from '../../proxy/helpers.ts';
+import { destroySession, openSession, resetStream } from '../../support/node-http2.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -29,6 +30,8 @@ import {
   RawHttp2Client,
   uint32,
 } from './raw-client.ts';
+
+const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_REFUSED_STREAM } = constants;
 
 type Listener = (
   stream: ServerHttp2Stream,
@@ -131,12 +134,13 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) => {
       const peer = new RawHttp2Client(socket);
       peer.send(frame(FRAMES.settings, 0, 0));
-      void peer
-        .until((text) => text.startsWith(PREFACE))
-        .then((text) => {
-          peer.text = text.slice(PREFACE.length);
-          peers.push(peer);
-        });
+      socket.on('data', function skipPreface() {
+        if (!peer.text.startsWith(PREFACE)) return;
+
+        socket.off('data', skipPreface);
+        peer.text = peer.text.slice(PREFACE.length);
+        peers.push(peer);
+      });
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
     const upload = async (body: string): Promise<RawClient> => {
@@ -245,10 +249,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       setTimeout(() => stream.end(), 20);
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
-    const session = connect(`http://127.0.0.1:${port}`);
-    t.after(() => session.destroy());
-    const trailers = await new Promise<IncomingHttpHeaders>((resolve) => {
-      session.request().on('trailers', resolve).resume();
+    const session = openSession(t, `http://127.0.0.1:${port}`);
+    const trailers = await new Promise<IncomingHttpHeaders>((resolve, reject) => {
+      session.request().on('trailers', resolve).on('error', reject).resume();
     });
     assert.equal(trailers['x-checksum'], '1');
   });
@@ -280,7 +283,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   test('repeats a request of any method that the server has not processed', async (t) => {
     let count = 0;
     const upstream = await startServer(t, (stream) => {
-      if (++count === 1) stream.close(7);
+      if (++count === 1) resetStream(stream, NGHTTP2_REFUSED_STREAM);
       else {
         stream.respond();
         stream.end('ok');
@@ -299,8 +302,8 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     let count = 0;
     const upstream = await startServer(t, (stream) => {
       count++;
-      if (count === 1) stream.close(2);
-      else if (count === 2) stream.session?.destroy();
+      if (count === 1) resetStream(stream, NGHTTP2_INTERNAL_ERROR);
+      else if (count === 2) void destroySession(stream.session);
       else stream.respond({}, { endStream: true });
     });
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
@@ -311,7 +314,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   test('sends the streamed part of a body again', async (t) => {
     let count = 0;
     const upstream = await startServer(t, (stream) => {
-      if (++count === 1) stream.once('data', () => stream.close(7));
+      if (++count === 1) stream.once('data', () => resetStream(stream, NGHTTP2_REFUSED_STREAM));
       else {
         stream.respond();
         stream.pipe(stream);
@@ -333,13 +336,14 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
     const first = exchange(t, port, get('/'));
     await until(() => upstream.sessions.size === 1, 'the connection');
-    for (const session of upstream.sessions) session.close();
+    // After `close()`, Node.js would reset a late stream inside its parser, and could crash.
+    for (const session of upstream.sessions) session.goaway();
     const second = exchange(t, port, get('/'));
     assert.deepEqual([(await first).body, (await second).body], ['ok', 'ok']);
   });
 
   test('explains why a request failed', async (t) => {
-    const upstream = await startServer(t, (stream) => stream.close(2));
+    const upstream = await startServer(t, (stream) => resetStream(stream, NGHTTP2_INTERNAL_ERROR));
     const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
     assert.match(

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
-import { connect } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
@@ -14,6 +13,7 @@ import {
   until,
   values,
 } from '../../proxy/helpers.ts';
+import { openSession } from '../../support/node-http2.ts';
 
 interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };
@@ -57,8 +57,7 @@ async function start(
   options: GatewayOptions,
 ): Promise<RunningGateway & { readonly session: ClientHttp2Session }> {
   const gateway = await startGateway(t, options);
-  const session = connect(`http://127.0.0.1:${gateway.port}`);
-  t.after(() => session.destroy());
+  const session = openSession(t, `http://127.0.0.1:${gateway.port}`);
   return { ...gateway, session };
 }
 

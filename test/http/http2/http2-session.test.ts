@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { connect } from 'node:http2';
 import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { DENIED, limitSet, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
+import { openSession } from '../../support/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {
@@ -56,8 +56,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
       setTimeout(() => response.writeHead(200, fields).end(url), Number(url.slice(-1)) % 3);
     });
     const { port } = await startGateway(t, { servers: [upstream.origin] });
-    const session = connect(`http://127.0.0.1:${port}`);
-    t.after(() => session.destroy());
+    const session = openSession(t, `http://127.0.0.1:${port}`);
     const request = (path: string, isAborted: boolean): Promise<void> =>
       new Promise((resolve, reject) => {
         const stream = session.request({ ':path': path });

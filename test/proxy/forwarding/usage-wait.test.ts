@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { connect, constants, createServer as createHttp2Server } from 'node:http2';
+import { constants, createServer as createHttp2Server } from 'node:http2';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
@@ -17,6 +17,7 @@ import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { formatRequest, request } from '../../support/http.ts';
+import { destroySession, openSession } from '../../support/node-http2.ts';
 import { limitSet, RawClient, startGateway, startUpstream, until } from '../helpers.ts';
 
 const PATH = '/v1/chat/completions';
@@ -226,7 +227,7 @@ describe('a client that leaves', () => {
   for (const how of ['resets its stream', 'loses its connection']) {
     it(`is charged after it ${how} in HTTP/2`, async (t) => {
       const setup = await start(t);
-      const session = connect(setup.app.url);
+      const session = openSession(t, setup.app.url);
       const stream = session.request({ ':method': 'POST', ':path': PATH, ...JSON_TYPE });
       stream.end(setup.post.body);
       const body = (await setup.nextCall()).stream();
@@ -236,12 +237,12 @@ describe('a client that leaves', () => {
         await once(stream, 'close');
         await new Promise((resolve) => session.ping(resolve));
       } else {
-        session.destroy();
+        await destroySession(session);
         await setup.noticed();
       }
       body.end(ENDING);
       await assertChargedExactly(setup);
-      session.destroy();
+      await destroySession(session);
     });
   }
 

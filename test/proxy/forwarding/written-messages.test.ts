@@ -15,6 +15,7 @@ import fc from 'fast-check';
 import type { LimitSet, Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { END_STREAM, FRAMES, frame, headers, RawHttp2Client } from '../../http/http2/raw-client.ts';
+import { openSession } from '../../support/node-http2.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { DENIED, limitSet, RawClient, route, startGateway, until } from '../helpers.ts';
 
@@ -338,9 +339,7 @@ function clientOf(
   version: Version,
 ): (method: string) => Promise<Omit<Parsed, 'start'>> {
   if (version === 'HTTP/2') {
-    const session = http2.connect(`http://127.0.0.1:${port}`);
-    t.after(() => session.destroy());
-    session.on('error', () => {});
+    const session = openSession(t, `http://127.0.0.1:${port}`);
     return async (method) => {
       const stream = session.request({ ':method': method, ':path': '/' });
       let trailer: unknown;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import type { ServerHttp2Stream } from 'node:http2';
-import { createServer as createHttp2Server } from 'node:http2';
+import { constants, createServer as createHttp2Server } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
@@ -10,6 +10,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import type { Logger } from '../../../src/core/logger.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { eventually } from '../../support/eventually.ts';
+import { resetStream } from '../../support/node-http2.ts';
 import type { GatewayOptions } from '../helpers.ts';
 import { exchange, RawClient, startGateway, startRawUpstream, startUpstream } from '../helpers.ts';
 
@@ -177,7 +178,7 @@ describe('health checks', { concurrency: true }, () => {
     let checks = 0;
     const server = await startHttp2Server(t, 0, (stream) => {
       if (checks++ === 0) stream.respond({ ':status': 200 }, { endStream: true });
-      else stream.close(2);
+      else resetStream(stream, constants.NGHTTP2_INTERNAL_ERROR);
     });
     const { isUnhealthy } = await start(t, { servers: [server], upstream: { http2: true } });
     await eventually('the checks fail', () => isUnhealthy());

@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:http';
 import type { ClientHttp2Session } from 'node:http2';
-import { connect, constants } from 'node:http2';
+import { constants } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -26,6 +26,7 @@ import {
   PREFACE,
   uint32,
 } from '../../http/http2/raw-client.ts';
+import { openSession } from '../../support/node-http2.ts';
 import { RawClient, startGateway, startRawUpstream, until } from '../helpers.ts';
 
 /** In random responses: the path of the request, without the slash. */
@@ -127,11 +128,8 @@ function clientOf(
   port: number,
 ): (isHttp2: boolean, method: string, path: string) => Promise<Received> {
   const agent = new Agent({ keepAlive: true });
-  const session = connect(`http://127.0.0.1:${port}`);
-  t.after(() => {
-    agent.destroy();
-    session.destroy();
-  });
+  const session = openSession(t, `http://127.0.0.1:${port}`);
+  t.after(() => agent.destroy());
   return (isHttp2, method, path) =>
     isHttp2 ? receiveHttp2(session, method, path) : receive(port, method, path, agent);
 }
