@@ -4,6 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
+import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
 import type { RedisCluster } from '../support/redis-cluster.ts';
@@ -16,6 +18,7 @@ import {
   counter,
   fleetOn,
   forever,
+  PREFIX,
   reserveIn,
   startLoad,
   stored,
@@ -132,5 +135,31 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     t.diagnostic(summary(load.seen, from, POLICY.limit, healedAt));
     assertDocumentedOutcomes(load.seen);
     assert.equal((await reserveIn(gateway, checkOf('found', POLICY))).allowed, true);
+  });
+
+  it('by a node that the slot map does not name yet (ASK): no loss is reported', async () => {
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    await using fleet = await fleetOn(1, cluster.addresses, { timeoutMs: 20_000 });
+    const [gateway] = fleet.gateways;
+    const marksKey = redisKeys(PREFIX).marks(0);
+    const owner = await cluster.primaryOf(marksKey);
+    const successor = cluster.nodes.find((node) => node !== owner);
+    assert.ok(gateway && successor);
+    await untilDecided(fleet.gateways);
+    const logsBefore = gateway.logs.length;
+    const readMarks = (): Promise<string> =>
+      successor.cli('-c', 'ZRANGE', marksKey, '0', '-1', 'WITHSCORES');
+
+    // After each step of the migration, the mark is renewed on the node that has its key.
+    await cluster.reshard([hashSlot(marksKey)], successor, async () => {
+      const before = await readMarks();
+      const isRenewed = async (): Promise<boolean> => {
+        gateway.strategy.checkForRollbacks();
+        return (await readMarks()) !== before;
+      };
+      await eventually('the mark is renewed', isRenewed, SOON);
+    });
+
+    assert.deepEqual(gateway.logs.slice(logsBefore), []);
   });
 });

@@ -49,41 +49,63 @@ const MIN_SILENCE_MS = 300;
 const FIRST_RECONNECT_MS = 50;
 const MAX_RECONNECT_MS = 1_000;
 
+/** Where a call goes, if the client has several nodes. */
+interface Route {
+  /** The name of the node that serves the keys of the call, according to the slot map. */
+  readonly node?: string | undefined;
+  /** Is called with each socket to which the call is written, also after a redirection. */
+  readonly onWrite?: ((socket: object) => void) | undefined;
+}
+
+/** A call of a script that reports its sockets, because ioredis does not say which node replied. */
+class ScriptCommand extends Command {
+  readonly #onWrite: Route['onWrite'];
+
+  constructor(name: 'eval' | 'evalsha', args: string[], onWrite: Route['onWrite']) {
+    // The constructor of ioredis copies and converts the arguments several times, which takes a few
+    // microseconds per check.
+    super(name, [], { replyEncoding: 'utf8' });
+    this.args = args;
+    this.#onWrite = onWrite;
+  }
+
+  override toWritable(socket: object): string | Buffer {
+    this.#onWrite?.(socket);
+    return super.toWritable(socket);
+  }
+}
+
 /**
  * Calls EVAL the first time, so that no later call overtakes this one, and then EVALSHA. If Redis
  * has lost the script since, calls EVAL again. This never charges twice, because NOSCRIPT means
  * that nothing was executed.
  * @param sent the scripts that the node has received on this connection
- * @param node the name of the node, if the client has several
  * @throws the error of the client
  */
 export function runScript(
-  client: Pick<Redis, 'eval' | 'sendCommand'>,
+  client: Pick<Redis, 'sendCommand'>,
   script: LuaScript,
   keys: readonly string[],
   args: readonly (string | number)[],
   sent: Set<string>,
-  node = '',
+  { node = '', onWrite }: Route = {},
 ): Promise<unknown> {
   const id = node + script.sha;
   // The script that verifies permissions starts with EVALSHA, to verify that permission, too.
   const isSent = sent.has(id) || script.name === 'permissions';
   sent.add(id);
 
-  // `client.evalsha` copies and converts its arguments several times, which takes a few
-  // microseconds per check.
-  const command = new Command(isSent ? 'evalsha' : 'eval', [], { replyEncoding: 'utf8' });
-  command.args = [
-    isSent ? script.sha : script.source,
-    `${keys.length}`,
-    ...keys,
-    ...args.map(String),
-  ];
-  client.sendCommand(command);
+  const send = (name: 'eval' | 'evalsha'): Promise<unknown> => {
+    const code = name === 'eval' ? script.source : script.sha;
+    const commandArgs = [code, `${keys.length}`, ...keys, ...args.map(String)];
+    const command = new ScriptCommand(name, commandArgs, onWrite);
+    client.sendCommand(command);
+    return command.promise;
+  };
 
-  return command.promise.catch((error: unknown) => {
+  return send(isSent ? 'evalsha' : 'eval').catch((error: unknown) => {
     if (replyIn(error)?.startsWith('NOSCRIPT') !== true) throw error;
-    return client.eval(script.source, keys.length, ...keys, ...args);
+    return send('eval');
   });
 }
 

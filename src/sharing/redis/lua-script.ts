@@ -106,12 +106,15 @@ export interface ScriptRunner {
   mayHaveShards?(): boolean;
   /**
    * Runs `script` with at least one key; resolves with the raw reply.
+   * @param onSent is called with each node of a cluster to which the call is sent or redirected.
+   *   The reply comes from the last of these nodes, whatever {@link nodeOf} returns by then.
    * @throws StoreError if the node is unreachable, does not reply in time, or replies with an error
    */
   run(
     script: LuaScript,
     keys: readonly string[],
     args: readonly (string | number)[],
+    onSent?: (node: string) => void,
   ): Promise<unknown>;
   /** Calls `listener` after each reconnect to a node, which may have lost its data. */
   onReconnect(listener: (node: string) => void): void;

@@ -221,6 +221,7 @@ export class RedisClusterConnection implements ScriptRunner {
     script: LuaScript,
     keys: readonly string[],
     args: readonly (string | number)[],
+    onSent?: (node: string) => void,
   ): Promise<unknown> {
     const [firstKey] = keys;
     assert(firstKey !== undefined, 'a script call has at least one key');
@@ -234,8 +235,11 @@ export class RedisClusterConnection implements ScriptRunner {
       // The message is that of ioredis, which `storeError` recognizes as a missing connection.
       if (this.#isGone(slot)) throw new Error(NOT_SENT);
 
-      const run = () =>
-        runScript(this.#cluster, script, keys, args, this.#sentScripts, this.nodeOf(slot));
+      const onWrite = onSent && ((socket: object) => this.#reportNodeOf(socket, onSent));
+      const run = () => {
+        const route = { node: this.nodeOf(slot), onWrite };
+        return runScript(this.#cluster, script, keys, args, this.#sentScripts, route);
+      };
       return await run().catch(async (error: unknown) => {
         // The call was redirected, without being executed, to a node that is not connected yet.
         if (!isClosedAfterRedirection(error) || !this.#isNew(slot)) throw error;
@@ -247,6 +251,12 @@ export class RedisClusterConnection implements ScriptRunner {
       this.#hasFailedSinceRefresh = true;
       throw storeError(error, this.#failure);
     }
+  }
+
+  /** Calls `listener` with the name of the node to which the socket is connected. */
+  #reportNodeOf(socket: object, listener: (node: string) => void): void {
+    const node = this.#cluster.nodes('all').find(({ stream }) => stream === socket);
+    if (node !== undefined) listener(nameOf(node));
   }
 
   /** Disconnects from all nodes without waiting for pending replies. */

@@ -42,14 +42,21 @@ export class RedisMarks implements MarkStore {
 
   renew({ place, process, confirmed }: MarkRequest): Promise<MarkReply> {
     const args = [process, confirmed.at, confirmed.run];
-    return this.#runner.run(this.#script, [this.#keys.marks(place)], args).then(decodeReply);
+    let replyingNode: string | undefined;
+    const onSent = (node: string): void => {
+      replyingNode = node;
+    };
+
+    return this.#runner
+      .run(this.#script, [this.#keys.marks(place)], args, onSent)
+      .then((reply) => decodeReply(reply, replyingNode));
   }
 }
 
-function decodeReply(reply: unknown): MarkReply {
+function decodeReply(reply: unknown, replyingNode: string | undefined): MarkReply {
   const [foundAt, at, run]: unknown[] = Array.isArray(reply) ? reply : [];
   if (typeof foundAt !== 'number' || typeof at !== 'number' || typeof run !== 'string') {
     throw unexpectedReply('mark');
   }
-  return { foundAt, mark: { at, run } };
+  return { foundAt, mark: { at, run }, replyingNode };
 }

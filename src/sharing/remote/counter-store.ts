@@ -105,6 +105,8 @@ export interface MarkRequest {
 export interface MarkReply {
   readonly foundAt: number;
   readonly mark: Mark;
+  /** The node that has replied, after any redirection. Only a cluster names it. */
+  readonly replyingNode: string | undefined;
 }
 
 /** The section of the configuration that has the settings of a store. */

@@ -132,8 +132,7 @@ export class RollbackWatch {
     const confirmed = this.#markIn(place);
     const handled = marks.renew({ place, process, confirmed }).then((reply) => {
       // The call may have been redirected to a node that has taken over the place.
-      const replyingNode = marks.nodeOf(place) ?? node;
-      this.#replied(replyingNode, place, confirmed, reply);
+      this.#replied(marks.nodeOf(place) ?? node, place, confirmed, reply);
     });
     // The checks of requests report a node that fails.
     await replyInTime(this.#options, handled).catch(() => this.#healthyNodes.delete(place));
@@ -154,10 +153,18 @@ export class RollbackWatch {
     return !hadUnmarkedWrites || marksAtEveryTick;
   }
 
-  #replied(node: string, place: number, confirmed: Mark, { foundAt, mark }: MarkReply): void {
+  /**
+   * Records a mark, and reports a rollback of `node`, under whose name the counters are found now.
+   *
+   * Another node may have replied: the slot map lags during a migration, and after a failover, a
+   * node that has not heard of it yet can set the map back. Only the replying node shows whether
+   * another run is a restart or a handover.
+   */
+  #replied(node: string, place: number, confirmed: Mark, reply: MarkReply): void {
+    const { foundAt, mark, replyingNode = node } = reply;
     const isCertain = foundAt < confirmed.at;
     const isOtherRun = mark.run !== confirmed.run && mark.run !== '' && confirmed.run !== '';
-    const isHandover = this.#isHandover(place, node);
+    const isHandover = this.#isHandover(place, replyingNode);
     const isRollback = isCertain || (isOtherRun && !isHandover);
     const isRenewed = mark.at > foundAt;
     if (!isRenewed) this.#unmarked.add(node);
@@ -166,7 +173,7 @@ export class RollbackWatch {
     if (isRollback && this.#markIn(place) !== confirmed) return;
 
     this.#marks.set(place, mark);
-    this.#healthyNodes.set(place, node);
+    this.#healthyNodes.set(place, replyingNode);
     if (!isRollback) return;
     this.#options.onRollback({ node, since: foundAt, until: confirmed.at, isCertain });
   }

@@ -40,6 +40,8 @@ class Scene implements ScriptRunner {
   /** The server that has slot 0. If it is not the known node, a call is redirected. */
   firstServer = 'a';
   hasShards = false;
+  /** Whether an outdated slot map undoes each redirection before the reply arrives. */
+  isMapOutdated = false;
   /** Selects the calls to slot 0 that fail, by the name of their script. */
   refuses: (script: string) => boolean = () => false;
 
@@ -61,11 +63,12 @@ class Scene implements ScriptRunner {
     send();
   }
 
-  readonly run: ScriptRunner['run'] = async (script, keys, args) => {
+  readonly run: ScriptRunner['run'] = async (script, keys, args, onSent) => {
     if (keys.some((key) => this.slotOf(key) === 1)) return this.secondSlot.run(script, keys, args);
     if (this.refuses(script.name)) throw REFUSED;
 
-    this.nodes[0] = this.firstServer;
+    if (!this.isMapOutdated) this.nodes[0] = this.firstServer;
+    onSent?.(this.firstServer);
     const reply = this.firstSlot.run(script, keys, args);
     // The simulated Redis has no INFO, so the name of the server stands in for its run ID.
     return script.name === 'mark' && Array.isArray(reply) ? reply.with(2, this.firstServer) : reply;
@@ -209,17 +212,35 @@ describe('a mark that is redirected to another node', () => {
     assert.deepEqual(scene.warnings, []);
   });
 
-  it('reveals the rollback of that node if writes are missing', async () => {
+  it('is no rollback if the slot map names the previous node again', async () => {
     const scene = new Scene();
     const strategy = await scene.start();
-    const snapshotAt = scene.clock.now();
-    await scene.spend(strategy, FIRST, 10);
-    await scene.pass(SETTLED_MS);
-    scene.firstSlot.undoSince(snapshotAt);
     scene.firstServer = 'c';
+    scene.isMapOutdated = true;
     strategy.checkForRollbacks();
     await scene.pass(SETTLED_MS);
+    scene.isMapOutdated = false;
+    await scene.spend(strategy, FIRST, 1);
+    await scene.pass(SETTLED_MS);
 
-    assert.equal(await used(strategy, FIRST), 10);
+    assert.deepEqual(scene.warnings, []);
   });
+
+  for (const isMapOutdated of [false, true]) {
+    const map = isMapOutdated ? 'an outdated' : 'a current';
+    it(`reveals the rollback of that node if writes are missing, with ${map} map`, async () => {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      const snapshotAt = scene.clock.now();
+      await scene.spend(strategy, FIRST, 10);
+      await scene.pass(SETTLED_MS);
+      scene.firstSlot.undoSince(snapshotAt);
+      scene.firstServer = 'c';
+      scene.isMapOutdated = isMapOutdated;
+      strategy.checkForRollbacks();
+      await scene.pass(SETTLED_MS);
+
+      assert.equal(await used(strategy, FIRST), 10);
+    });
+  }
 });
