@@ -47,7 +47,8 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
 describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, () => {
   it('in turn by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
-    await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
+    // A primary whose mark is late counts as failed, so the timeout must outlast any stall.
+    await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 20_000 });
     const { gateways } = fleet;
     const [gateway] = gateways;
     assert.ok(gateway);
