@@ -13,6 +13,7 @@ import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { LeadingClient } from '../telemetry/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
+import type { SlowUpstream } from '../telemetry/slow-upstreams.ts';
 import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import type { LimitSummary } from './schemas.ts';
 
@@ -75,6 +76,8 @@ export interface AdminDeps {
   store(): StoreReport | undefined;
   /** Returns the upstreams in the order of the configuration. */
   upstreams(): readonly UpstreamState[];
+  /** Describes an upstream that is much slower than usual. Returns undefined for any other. */
+  slowUpstream(name: string): SlowUpstream | undefined;
   /** Describes the peers of this instance, if it is configured to have any. */
   peers(): PeersReport | undefined;
 }

@@ -54,6 +54,7 @@ const FILES = [
   'queues.js',
   'reload.js',
   'requests.js',
+  'response-times.js',
   'status.js',
   'store.js',
   'throttled.js',

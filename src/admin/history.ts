@@ -7,7 +7,7 @@ import { RESULTS } from '../telemetry/metrics.ts';
 import { eachOf } from '../telemetry/series.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { Rates } from './rates.ts';
-import { ratesBetween } from './rates.ts';
+import { quantiles, ratesBetween } from './rates.ts';
 
 /** The time between two samples. */
 export const STEP_SECONDS = 5;
@@ -15,6 +15,10 @@ export const STEP_SECONDS = 5;
 const MAX_STEPS = 180;
 /** The last minute, including both ends. */
 const MAX_SAMPLES = 13;
+
+const QUANTILES = ['p50', 'p99'] as const;
+/** More digits would only make snapshots larger. */
+const LATENCY_DIGITS = 3;
 
 interface Sample {
   /** On the monotonic clock. */
@@ -29,6 +33,8 @@ interface Sample {
 export class History {
   /** Requests per second in each step, the oldest first. */
   readonly requests = eachOf(RESULTS, (): number[] => []);
+  /** The seconds until upstreams have answered in each step, or null for a step without answers. */
+  readonly latency = eachOf(QUANTILES, (): (number | null)[] => []);
   readonly #deps: Pick<AdminDeps, 'clock' | 'metrics'>;
   readonly #samples: Sample[];
   readonly #sampling: Timer;
@@ -68,7 +74,17 @@ export class History {
       rates.push(tenthsPerSecond / 10);
       if (rates.length > MAX_STEPS) rates.shift();
     }
+    this.#addLatency(before.totals, now.totals);
     this.#samples.push(now);
     if (this.#samples.length > MAX_SAMPLES) this.#samples.shift();
+  }
+
+  #addLatency(before: Totals, now: Totals): void {
+    const seconds = quantiles(before.upstreamHeaderSeconds, now.upstreamHeaderSeconds);
+    for (const name of QUANTILES) {
+      const steps = this.latency[name];
+      steps.push(seconds === undefined ? null : Number(seconds[name].toPrecision(LATENCY_DIGITS)));
+      if (steps.length > MAX_STEPS) steps.shift();
+    }
   }
 }

@@ -3,7 +3,7 @@ import type { SharingName } from '../core/types.ts';
 import type { ResponseClass } from '../telemetry/declared-series.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import type { HistogramTotals } from '../telemetry/series.ts';
-import { eachOf } from '../telemetry/series.ts';
+import { eachOf, quantile } from '../telemetry/series.ts';
 
 /** The traffic and the latencies between two readings. */
 export type Rates = ReturnType<typeof ratesBetween>;
@@ -76,24 +76,6 @@ export function quantiles(before: HistogramTotals | undefined, now: HistogramTot
     p50: quantile(now.bounds, counts, total * 0.5),
     p99: quantile(now.bounds, counts, total * 0.99),
   };
-}
-
-/**
- * Like `histogram_quantile` of Prometheus: interpolates within a bucket, and returns the last bound
- * for the last bucket.
- */
-function quantile(bounds: readonly number[], counts: readonly number[], rank: number): number {
-  let below = 0;
-  for (const [i, inBucket] of counts.entries()) {
-    const upper = bounds[i];
-    if (upper === undefined) break;
-    if (inBucket > 0 && below + inBucket >= rank) {
-      const lower = bounds[i - 1] ?? 0;
-      return lower + ((upper - lower) * (rank - below)) / inBucket;
-    }
-    below += inBucket;
-  }
-  return bounds.at(-1) ?? 0;
 }
 
 function sum(numbers: Iterable<number>): number {

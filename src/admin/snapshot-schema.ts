@@ -3,7 +3,7 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { PeersReport } from './peer-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
-import { TopSchema } from './top-routes.ts';
+import { LeadingClientSchema, TopSchema } from './top-routes.ts';
 import { ServerReport } from './upstream-routes.ts';
 
 const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
@@ -31,6 +31,22 @@ const Limit = Type.Object({
   ),
 });
 
+const Slowness = Type.Object(
+  {
+    since: Type.String({ format: 'date-time' }),
+    routes: Type.Array(Type.String(), { description: 'The routes on which it is slow.' }),
+    seconds: Type.Number({
+      description: 'Median wait of the late requests, on the route that has slowed down most.',
+    }),
+    usualSeconds: Type.Number({ description: 'The usual median wait on that route.' }),
+    unanswered: Type.Integer({ description: 'Requests that wait for a response header now.' }),
+    client: Type.Optional(LeadingClientSchema),
+  },
+  { description: 'Only while the upstream is much slower than usual.' },
+);
+
+const SecondsOfSteps = Type.Array(Type.Union([Type.Number(), Type.Null()]));
+
 const Upstream = Type.Object({
   name: Type.String(),
   routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
@@ -42,6 +58,7 @@ const Upstream = Type.Object({
     }),
   ),
   latency: Type.Optional(Quantiles),
+  slow: Type.Optional(Slowness),
   servers: Type.Array(ServerReport),
   serversLeftOut: Type.Integer({ description: 'Servers beyond those listed.' }),
 });
@@ -94,6 +111,10 @@ export const Snapshot = Type.Object(
           description: 'Denied by a limit, or because the client is blocked.',
         }),
         failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx.' }),
+        latency: Type.Object(
+          { p50: SecondsOfSteps, p99: SecondsOfSteps },
+          { description: 'Seconds until the response headers of upstreams. null: no responses.' },
+        ),
       },
       { description: 'Requests per second in the last 15 minutes, the oldest first.' },
     ),

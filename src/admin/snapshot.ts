@@ -11,7 +11,7 @@ import { definedFields, timeText } from './json-values.ts';
 import { peersReport } from './peer-routes.ts';
 import type { Rates } from './rates.ts';
 import type { Snapshot, SnapshotLimit } from './snapshot-schema.ts';
-import { topReport } from './top-routes.ts';
+import { leadingClientReport, topReport } from './top-routes.ts';
 import { serverReport } from './upstream-routes.ts';
 
 /** Limits the size of snapshots, because every open dashboard gets one every few seconds. */
@@ -51,7 +51,7 @@ export function snapshot(
     untrustedProxies: [...deps.untrustedProxies()],
     unsavedFiles: [...deps.unsavedFiles()],
     requests: definedFields({ latency: rates.requestSeconds }),
-    history: { stepSeconds: STEP_SECONDS, ...history.requests },
+    history: { stepSeconds: STEP_SECONDS, ...history.requests, latency: history.latency },
     decisions: decisionsOf(deps, rates),
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
@@ -187,19 +187,32 @@ function snapshotUpstreams(
   const upstreams = deps.upstreams();
   const routes = Map.groupBy(deps.config().routes, ({ upstream }) => upstream);
   const worst = ({ name, servers }: UpstreamState): number =>
-    (rates.upstream(name).failedShare ?? 0) + Math.max(...servers.map(failures));
+    Number(deps.slowUpstream(name) !== undefined) +
+    (rates.upstream(name).failedShare ?? 0) +
+    Math.max(...servers.map(failures));
   const shown = mostFailing(upstreams, MAX_UPSTREAMS, worst).map(({ name, servers }) => {
     const { requests, failedShare, seconds } = rates.upstream(name);
     return {
       name,
       routes: lines((routes.get(name) ?? []).map((route) => route.name)),
       requestsPerSecond: requests,
-      ...definedFields({ failedShare, latency: seconds }),
+      ...definedFields({ failedShare, latency: seconds, slow: slownessOf(deps, name) }),
       servers: mostFailing(servers, MAX_SERVERS, failures).map(serverReport),
       serversLeftOut: Math.max(0, servers.length - MAX_SERVERS),
     };
   });
   return { upstreams: shown, upstreamsLeftOut: Math.max(0, upstreams.length - MAX_UPSTREAMS) };
+}
+
+function slownessOf(deps: AdminDeps, upstream: string): Snapshot['upstreams'][number]['slow'] {
+  const slow = deps.slowUpstream(upstream);
+  if (slow === undefined) return undefined;
+  return {
+    ...slow,
+    since: timeText(slow.since),
+    routes: lines(slow.routes),
+    ...definedFields({ client: leadingClientReport(upstream, deps) }),
+  };
 }
 
 function failures(server: ServerState): number {

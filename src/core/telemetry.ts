@@ -71,6 +71,12 @@ export interface Telemetry {
   /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
   upstreamRetry(upstream: string): void;
+  /**
+   * A request has stopped waiting for its response header at `now`, in monotonic milliseconds.
+   *
+   * @param isAnswered false if it has failed, was given up, or got a status 5xx or 429
+   */
+  upstreamWaited(wait: UpstreamWait, now: number, isAnswered: boolean): void;
   /** A message has been sent or received. `bytes` includes its authentication. */
   peerMessage(traffic: PeerTraffic, direction: 'sent' | 'received', bytes: number): void;
   peerMessageRejected(reason: PeerRejection): void;
@@ -103,6 +109,7 @@ export const silentTelemetry: Telemetry = {
   connectionClosed() {},
   upstreamEjected() {},
   upstreamRetry() {},
+  upstreamWaited() {},
   peerMessage() {},
   peerMessageRejected() {},
   staleness() {},
@@ -147,6 +154,14 @@ export interface RequestEvent {
   readonly upstreamError: UpstreamError | undefined;
   /** The ID of the trace, if requests are traced. */
   readonly traceId: string | undefined;
+}
+
+/** The wait of a request for the response header of its upstream. */
+export interface UpstreamWait {
+  readonly upstream: string;
+  readonly route: string;
+  /** When the request was both forwarded and complete, in monotonic milliseconds. */
+  readonly askedAt: number;
 }
 
 /** The units that a request has added to the usage of one limit. */

@@ -31,7 +31,7 @@ import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { STATUS_CODES } from '../core/http.ts';
 import type { ErrorLog } from '../core/logger.ts';
-import type { RequestEvent, RequestTrace, Tracer } from '../core/telemetry.ts';
+import type { RequestEvent, RequestTrace, Tracer, UpstreamWait } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection, RequestCarrier } from '../http/client-connection.ts';
@@ -178,6 +178,11 @@ export class Exchange implements CarrierUser {
   /** Whether the request is in the queue of a limit. */
   get isWaiting(): boolean {
     return this.#wait?.queuedAt !== undefined;
+  }
+
+  /** The wait for the response header of the upstream, while it lasts. */
+  get upstreamWait(): UpstreamWait | undefined {
+    return this.#forwarding?.wait;
   }
 
   /** Whether the request has ended for its client. Its charges may not be settled yet. */

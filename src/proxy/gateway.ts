@@ -13,7 +13,7 @@ import { sleep } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
-import type { Telemetry, Tracer, UpstreamState } from '../core/telemetry.ts';
+import type { Telemetry, Tracer, UpstreamState, UpstreamWait } from '../core/telemetry.ts';
 import { readingLimits, timeoutCheckIntervalMs } from '../http/arrival-timer.ts';
 import type { ConnectionOwner, RequestCarrier } from '../http/client-connection.ts';
 import { ClientConnection } from '../http/client-connection.ts';
@@ -231,6 +231,15 @@ export class Gateway {
   /** Number of requests in flight. */
   get inFlight(): number {
     return this.#active.size;
+  }
+
+  /** Lists the forwarded requests that wait for their response header. */
+  unanswered(): readonly UpstreamWait[] {
+    const waits: UpstreamWait[] = [];
+    this.#active.each(({ upstreamWait }) => {
+      if (upstreamWait !== undefined) waits.push(upstreamWait);
+    });
+    return waits;
   }
 
   /** The active upstreams, in the order of the configuration. */

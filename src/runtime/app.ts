@@ -18,6 +18,7 @@ import type { Check } from '../forward-auth/forward-auth.ts';
 import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
 import { removeUnusedSocket } from '../http/listener.ts';
 import { LeadingClients, REMEMBER_MS } from '../telemetry/leading-clients.ts';
+import { SlowUpstreams } from '../telemetry/slow-upstreams.ts';
 import type { ConfigSource } from './config-source.ts';
 import type { DataPlaneOptions } from './data-plane.ts';
 import { DataPlane } from './data-plane.ts';
@@ -47,6 +48,7 @@ export class App {
   readonly #reloader: Reloader;
   readonly #leadingClients: LeadingClients;
   #leadingClientsTimer: Timer | undefined;
+  readonly #slowUpstreams: SlowUpstreams;
   #admin: Awaited<ReturnType<typeof createAdmin>> | undefined;
   #state: 'starting' | 'ready' | 'draining' = 'starting';
 
@@ -71,6 +73,8 @@ export class App {
     this.#dataPlane = dataPlane;
     this.#workers = workers;
     this.#leadingClients = new LeadingClients(() => (workers ?? dataPlane.gateway).upstreamLoads());
+    this.#slowUpstreams = new SlowUpstreams(clock, dataPlane.metrics);
+    dataPlane.metrics.watch({ isSlow: (name) => this.#slowUpstreams.get(name) !== undefined });
     dataPlane.envoy?.countInitialLimits();
     this.#reloader = new Reloader({
       clock,
@@ -133,6 +137,7 @@ export class App {
     this.#state = 'draining';
     this.#leadingClientsTimer?.cancel();
     const finished = await (this.#workers?.stop() ?? this.#dataPlane.drain());
+    this.#slowUpstreams.close();
     await Promise.all([this.#dataPlane.close(), this.#reloader.close(), this.#closeAdmin()]);
     return finished;
   }
@@ -171,6 +176,7 @@ export class App {
         usage: limiter.usage,
         reload: () => this.reload(),
         upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),
+        slowUpstream: (name) => this.#slowUpstreams.get(name),
         peers: () => limiter.sharing.reportPeers(),
         lastReload: () => this.#reloader.last,
         untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,

@@ -142,6 +142,7 @@ export class DataPlane {
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,
       upstreams: () => gateway.upstreams(),
+      unanswered: () => gateway.unanswered(),
     });
   }
 

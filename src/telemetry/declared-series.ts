@@ -168,10 +168,13 @@ export type ResponseClass = (typeof RESPONSE_CLASSES)[number];
 
 /** The series of one upstream. */
 export class UpstreamSeries {
+  /** The waits for response headers. */
+  readonly header: Histogram;
   readonly #duration: Histogram;
   readonly #responses: Readonly<Record<ResponseClass, Counter>>;
 
   constructor(families: Families, name: string) {
+    this.header = families.upstreamHeader.series(name);
     this.#duration = families.upstreamDuration.series(name);
     this.#responses = eachOf(RESPONSE_CLASSES, (value) =>
       families.upstreamResponses.series(name, value),

@@ -1,8 +1,9 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
-import type { LeaderStats, UpstreamState } from '../core/telemetry.ts';
+import type { LeaderStats, UpstreamState, UpstreamWait } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { Reading } from './series.ts';
+import type { OpenWaits } from './upstream-waits.ts';
 
 /** The state of the circuit breaker that protects the store. */
 export type CircuitState = 'closed' | 'open' | 'half_open';
@@ -23,6 +24,12 @@ export interface Readings {
   /** Addresses that may be load balancers missing in `trustedProxies`. */
   untrustedProxies?(): number;
   upstreams?(): readonly UpstreamState[];
+  /** The requests of this process that wait for a response header. */
+  unanswered?(): Iterable<UpstreamWait>;
+  /** The requests of the workers that wait for a response header. */
+  workerWaits?(): readonly OpenWaits[];
+  /** Whether an upstream is much slower than usual. */
+  isSlow?(upstream: string): boolean;
   /** The number of workers that serve clients. */
   workers?(): number;
   workerProcesses?: WorkerProcesses;
@@ -95,6 +102,15 @@ export function gaugesOf(state: GaugeState): Reading[] {
             value: isUnhealthy || ejectedUntil !== undefined ? 0 : 1,
           })),
         ),
+    },
+    {
+      name: 'sluice_upstream_slow',
+      help: '1 if the upstream is much slower than it usually is, on at least one route.',
+      read: () =>
+        (state.upstreams?.() ?? []).map(({ name }) => ({
+          labels: { upstream: name },
+          value: state.isSlow?.(name) === true ? 1 : 0,
+        })),
     },
     {
       name: 'sluice_peers',

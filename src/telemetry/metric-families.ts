@@ -6,6 +6,8 @@ import { CounterFamily, HistogramFamily } from './series.ts';
  * and each upstream has all of them.
  */
 const EXCHANGE_SECONDS = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
+/** A language model or a report may take minutes until its response begins. */
+const HEADER_SECONDS = [...EXCHANGE_SECONDS, 60, 300];
 /** These buckets range from a decision in memory (a few µs) to a store that times out. */
 const DECISION_SECONDS = [
   0.000001, 0.000002, 0.000005, 0.00001, 0.00002, 0.00003, 0.00005, 0.0001, 0.0002, 0.0005, 0.001,
@@ -57,6 +59,12 @@ export function createFamilies() {
       'Time from sending a request to an upstream to the end of its response.',
       ['upstream'],
       EXCHANGE_SECONDS,
+    ),
+    upstreamHeader: new HistogramFamily(
+      'sluice_upstream_header_seconds',
+      'Time from the end of a forwarded request to the response header, or to its failure.',
+      ['upstream'],
+      HEADER_SECONDS,
     ),
     upstreamResponses: new CounterFamily(
       'sluice_upstream_responses_total',

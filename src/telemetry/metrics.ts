@@ -12,6 +12,7 @@ import type {
   Telemetry,
   TraceSpansResult,
   UncertainChargeReason,
+  UpstreamWait,
   WaitOutcome,
 } from '../core/telemetry.ts';
 import { UNCERTAIN_CHARGE_REASONS } from '../core/telemetry.ts';
@@ -33,6 +34,8 @@ import type { ProcessSnapshot } from './process-metrics.ts';
 import { ProcessMetrics } from './process-metrics.ts';
 import type { Counter, FamiliesByName, Histogram, SeriesChange } from './series.ts';
 import { eachOf, readFamily, UNDECLARED } from './series.ts';
+import type { EndedWaits, OpenWaits } from './upstream-waits.ts';
+import { countOf, UpstreamWaits } from './upstream-waits.ts';
 
 /** What {@link Metrics} is created from. */
 export interface MetricsOptions {
@@ -83,6 +86,7 @@ export class Metrics implements Telemetry {
   readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED, 'local'));
   readonly #upstreams = new SeriesByName(() => new UpstreamSeries(this.#families, UNDECLARED));
   readonly #queues = new Map<string, QueueSeries>();
+  readonly #waits = new UpstreamWaits();
   readonly #decisionDurations: Readonly<Record<SharingName, Histogram>>;
   readonly #roundtrip: Histogram;
   readonly #batch: Histogram;
@@ -136,6 +140,12 @@ export class Metrics implements Telemetry {
       read: () =>
         Array.from(this.#queueLengths(), ([limit, value]) => ({ labels: { limit }, value })),
     });
+    const unanswered = readFamily('gauge', {
+      name: 'sluice_upstream_unanswered_requests',
+      help: 'Number of forwarded requests that wait for the response header.',
+      read: () =>
+        Array.from(this.#unanswered(), ([upstream, value]) => ({ labels: { upstream }, value })),
+    });
     const { results, ...exposed } = families;
     this.#results = eachOf(RESULTS, (result) => results.series(result));
     this.#exposition = new Exposition(clock, [
@@ -145,6 +155,7 @@ export class Metrics implements Telemetry {
       failedSaves,
       leaderClaims,
       queueLengths,
+      unanswered,
       ...gaugesOf(state).map((gauge) => readFamily('gauge', gauge)),
     ]);
 
@@ -198,6 +209,7 @@ export class Metrics implements Telemetry {
       queueLengths: this.#queueLengths(),
       waitSeconds: new Map(Array.from(this.#queues, ([limit, queue]) => [limit, queue.totals()])),
       requestSeconds: requestDuration.totals(),
+      upstreamHeaderSeconds: this.#families.upstreamHeader.totals(),
       decisionSeconds: decisionDuration.totals(),
       decisionSecondsBySharing: eachOf(SHARING_NAMES, (name) =>
         this.#decisionDurations[name].totals(),
@@ -207,6 +219,26 @@ export class Metrics implements Telemetry {
       storeCircuit: this.#state.circuit,
       fallbacks: [...fallbacks.sumBy('policy').values()].reduce((sum, count) => sum + count, 0),
     };
+  }
+
+  /** Returns the waits for response headers that have ended since the last call or report. */
+  takeEndedWaits(): readonly EndedWaits[] {
+    return this.#waits.takeEnded();
+  }
+
+  /** Returns the requests that wait for a response header, in this process and its workers. */
+  openWaits(): readonly OpenWaits[] {
+    const own = this.#waits.open(this.#state.unanswered?.() ?? [], this.#clock.monotonic());
+    return [...own, ...(this.#state.workerWaits?.() ?? [])];
+  }
+
+  /** Returns the number of unanswered requests for each upstream. */
+  #unanswered(): ReadonlyMap<string, number> {
+    const sums = new Map(this.#state.upstreams?.().map(({ name }) => [name, 0]));
+    for (const { upstream, unanswered } of this.openWaits()) {
+      sums.set(upstream, (sums.get(upstream) ?? 0) + countOf(unanswered));
+    }
+    return sums;
   }
 
   /** Returns the number of waiting requests for each limit, in this process and its workers. */
@@ -239,12 +271,14 @@ export class Metrics implements Telemetry {
       circuit: this.#state.circuit,
       requestsInFlight: this.#state.requestsInFlight?.() ?? 0,
       queueLengths: [...this.#queueLengths()],
+      endedWaits: this.takeEndedWaits(),
+      openWaits: this.openWaits(),
       logLinesDropped: this.#state.logLinesDropped?.() ?? 0,
     };
   }
 
   /** Adds the counts of another process. */
-  addReport({ changes, queueLengths }: MetricsReport): void {
+  addReport({ changes, endedWaits, queueLengths }: MetricsReport): void {
     // Create all series of what the other process has used, not only those that have changed.
     for (const [[name = '']] of changes['requests'] ?? []) this.#routes.get(name);
     for (const [[name = '', sharing]] of changes['decisions'] ?? []) {
@@ -252,6 +286,7 @@ export class Metrics implements Telemetry {
     }
     for (const [[name = '']] of changes['upstreamDuration'] ?? []) this.#upstreams.get(name);
     for (const [limit] of queueLengths) this.#queueOf(limit);
+    for (const waits of endedWaits) this.#waits.add(waits);
     for (const [name, ofFamily] of Object.entries(changes)) {
       this.#reported[name]?.addChanges(ofFamily);
     }
@@ -377,6 +412,11 @@ export class Metrics implements Telemetry {
     this.#families.upstreamRetries.existing(upstream).add(1);
   }
 
+  upstreamWaited(wait: UpstreamWait, now: number, isAnswered: boolean): void {
+    this.#upstreams.get(wait.upstream).header.observe((now - wait.askedAt) / 1_000);
+    this.#waits.ended(wait, now, isAnswered);
+  }
+
   peerMessage(traffic: PeerTraffic, direction: 'sent' | 'received', bytes: number): void {
     this.#families.peerMessages.series(traffic, direction).add(1);
     this.#families.peerBytes.series(traffic, direction).add(bytes);
@@ -453,5 +493,7 @@ export interface MetricsReport {
   readonly circuit: CircuitState;
   readonly requestsInFlight: number;
   readonly queueLengths: QueueLengths;
+  readonly endedWaits: readonly EndedWaits[];
+  readonly openWaits: readonly OpenWaits[];
   readonly logLinesDropped: number;
 }

@@ -129,6 +129,7 @@ export async function startAdmin({
     fleetTop: undefined,
     usage: undefined,
     untrustedProxies: () => [],
+    slowUpstream: () => undefined,
     saveRecords: async () => undefined,
     unsavedFiles: () => [],
     lastReload: () => undefined,

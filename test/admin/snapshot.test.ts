@@ -44,8 +44,10 @@ describe('a snapshot', () => {
       successful: [],
       throttled: [],
       failed: [],
+      latency: { p50: [], p99: [] },
     });
     for (let i = 0; i < 10; i++) metrics.requestFinished(requestEvent());
+    metrics.upstreamWaited({ upstream: 'shop', route: 'api', askedAt: 0 }, 70, true);
     metrics.requestFinished(requestEvent({ outcome: 'error', status: 404 }));
     metrics.requestFinished(
       requestEvent({ outcome: 'error', status: 499, error: 'client_aborted' }),
@@ -63,6 +65,7 @@ describe('a snapshot', () => {
       successful: [2.2, 0],
       throttled: [0, 1],
       failed: [0, 0.4],
+      latency: { p50: [0.075, null], p99: [0.0995, null] },
     });
     clock.advance(3_600_000);
     assert.equal((await instance.snapshot()).history.failed.length, 180);

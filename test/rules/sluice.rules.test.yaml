@@ -217,6 +217,23 @@ tests:
               summary: a is overloaded
               description: Timers fire 492ms late. Run more workers or instances.
 
+  - name: an upstream that is slow for any instance, but not for a moment
+    interval: 1m
+    input_series:
+      - { series: 'sluice_upstream_slow{job="sluice",instance="a",upstream="shop"}', values: '0x4 1x5 0x10' }
+      - { series: 'sluice_upstream_slow{job="sluice",instance="b",upstream="shop"}', values: '0x20' }
+      - { series: 'sluice_upstream_slow{job="sluice",instance="a",upstream="llm"}', values: '0x7 1 0x11' }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: SluiceUpstreamLatencyHigh, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: SluiceUpstreamLatencyHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, upstream: shop }
+            exp_annotations:
+              summary: shop is much slower than usual
+              description: Most requests of a route wait at least three times as long as usual. The dashboard of Sluice names the client that uses the most time, if one stands out.
+      - { eval_time: 12m, alertname: SluiceUpstreamLatencyHigh, exp_alerts: [] }
+
   - name: a server that is unhealthy for all instances
     interval: 1m
     input_series:

@@ -167,6 +167,13 @@ groups:
         annotations:
           summary: '{{ $labels.upstream }} fails {{ $value | humanizePercentage }} of its requests'
           description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+      - alert: SluiceUpstreamLatencyHigh
+        expr: max by (job, upstream) (sluice_upstream_slow) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.upstream }} is much slower than usual'
+          description: Most requests of a route wait at least three times as long as usual. The dashboard of Sluice names the client that uses the most time, if one stands out.
       - alert: SluiceServerUnhealthy
         expr: max by (job, upstream, server) (sluice_upstream_server_healthy) == 0
         for: 5m

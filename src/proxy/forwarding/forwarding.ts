@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import type { ServerConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/http.ts';
+import type { UpstreamWait } from '../../core/telemetry.ts';
 import { grpcTimeout } from '../../http/grpc.ts';
 import type { HttpError } from '../../http/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/http-errors.ts';
@@ -60,6 +61,7 @@ const CONTINUE = 100;
 const SWITCHING_PROTOCOLS = 101;
 const MISDIRECTED_REQUEST = 421;
 const TOO_MANY_REQUESTS = 429;
+const FIRST_SERVER_ERROR = 500;
 /** With these statuses, a server may reject the fields that a meter has added to the body. */
 const BAD_REQUEST = 400;
 const UNPROCESSABLE_CONTENT = 422;
@@ -149,6 +151,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
    */
   #deadline: number | undefined = undefined;
   #bytesOut = 0;
+  /** The wait for the response header, while it lasts. A slow upload is not part of it. */
+  wait: UpstreamWait | undefined = undefined;
   /** Status of the upstream's response; 0 before it. */
   status = 0;
   /** End of the response, in monotonic milliseconds; 0 before. */
@@ -364,9 +368,21 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#wasUnanswered = this.#phase === 'waiting' && this.#call?.isSent === true;
     this.#phase = 'over';
     this.endedAt = this.#context.clock.monotonic();
+    this.#endWait(this.endedAt, false);
     this.attempts.ended(this.endedAt, this.status, error?.code);
     this.work.pause(this.endedAt);
     if (this.#sentAt > 0) this.durationMs = this.endedAt - this.#sentAt;
+  }
+
+  /** Begins the wait for the response header. A retry continues the wait of the first attempt. */
+  #beginWait(now: number): void {
+    this.wait ??= { upstream: this.#upstream.options.name, route: this.#route.name, askedAt: now };
+  }
+
+  #endWait(now: number, isAnswered: boolean): void {
+    if (this.wait === undefined) return;
+    this.#context.telemetry.upstreamWaited(this.wait, now, isAnswered);
+    this.wait = undefined;
   }
 
   /** Sends 100 Continue if the client expects it. */
@@ -399,7 +415,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       this.#fail(HTTP_ERRORS.unreachable);
       return;
     }
-    if (this.#request.complete) server.health.asked(now);
+    if (this.#request.complete) {
+      server.health.asked(now);
+      this.#beginWait(now);
+    }
     const attempt = this.attempts.count;
     const call = server.client.dispatch(this.#requestTo(server, fresh), this, this.#client);
     // The attempt may have failed synchronously. Then the next attempt has already started, or the
@@ -467,7 +486,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   /** Notes that a part of the request body, or its end, has arrived. */
   bodyMoved(): void {
     this.#lastMovedAt = this.#context.coarseNow;
-    if (this.#request.complete) this.attempts.server?.health.asked(this.#lastMovedAt);
+    if (!this.#request.complete) return;
+
+    this.attempts.server?.health.asked(this.#lastMovedAt);
+    if (this.#phase === 'waiting') this.#beginWait(this.#context.clock.monotonic());
   }
 
   /** Begins to stream the request body, because the connection is established. */
@@ -512,6 +534,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     if (status === MISDIRECTED_REQUEST && this.#upstream.options.preserveHost)
       this.attempts.failed('wrong host', 'preserve_host');
 
+    const isRefusal = status >= FIRST_SERVER_ERROR || status === TOO_MANY_REQUESTS;
+    this.#endWait(this.#context.clock.monotonic(), !isRefusal);
     this.status = status;
     this.#completeBody = undefined;
     this.#exchange.request.body = undefined;
@@ -593,6 +617,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       return;
     }
     this.attempts.succeeded();
+    this.#endWait(this.#context.clock.monotonic(), true);
     this.status = SWITCHING_PROTOCOLS;
     this.#phase = 'tunnelling';
     this.work.end(this.#context.clock.monotonic());

@@ -122,6 +122,7 @@ export class WorkerPool {
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
       workerQueues: () => this.#reports.map((report) => report.metrics.queueLengths),
+      workerWaits: () => this.#reports.flatMap((report) => report.metrics.openWaits),
       logLinesDropped: () =>
         options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
       untrustedProxies: () => this.untrustedProxies.length,

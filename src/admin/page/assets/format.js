@@ -133,3 +133,11 @@ export function listed(names) {
 export function causeOf({ cause, hint }) {
   return hint === undefined ? cause : `${cause}: ${hint}`;
 }
+
+/**
+ * Returns the label of a client, or else the name or the ID of its key, with short hashes.
+ * @param {{ readonly key: string, readonly name?: string, readonly label?: string }} client
+ */
+export function clientName({ key, name = key, label }) {
+  return label ?? name.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
+}

@@ -11,6 +11,7 @@ import { Peers } from './peers.js';
 import { Queues } from './queues.js';
 import { Reload } from './reload.js';
 import { Requests } from './requests.js';
+import { ResponseTimes } from './response-times.js';
 import { Status } from './status.js';
 import { Store } from './store.js';
 import { Throttled } from './throttled.js';
@@ -27,6 +28,7 @@ const fleet = new Fleet(() => void update());
 const parts = [
   fleet,
   new Requests(),
+  new ResponseTimes(),
   new Throttled(),
   new Limits(),
   new Latency(),

@@ -1,6 +1,7 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
 import { byId, el, Rows, setText } from './dom.js';
 import { causeOf, listed, plural } from './format.js';
+import { slownessProblems } from './response-times.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
@@ -8,6 +9,7 @@ import { causeOf, listed, plural } from './format.js';
  * @property {'good' | 'warn' | 'bad'} level
  * @property {string} title
  * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
+ * @property {{ readonly href: string, readonly text: string }} [link] leads to a remedy
  */
 
 const MAX_SHOWN = 3;
@@ -20,15 +22,20 @@ const RECENT_MS = 60_000;
 class Row {
   #sign = el('span', { class: 'sign', 'aria-hidden': 'true' });
   #title = el('b');
-  #more = el('span');
-  element = el('li', {}, this.#sign, this.#title, this.#more);
+  #lines = document.createTextNode('');
+  #link = el('a');
+  element = el('li', {}, this.#sign, this.#title, el('span', {}, this.#lines, this.#link));
 
   /** @param {Problem} problem */
-  show({ level, title, more }) {
+  show({ level, title, more, link }) {
     this.element.dataset['level'] = level;
     setText(this.#sign, SIGNS[level]);
     setText(this.#title, title);
-    setText(this.#more, more.filter(Boolean).join('\n'));
+    setText(this.#lines, more.filter(Boolean).join('\n') + (link ? '\n' : ''));
+
+    this.#link.hidden = link === undefined;
+    setText(this.#link, link?.text ?? '');
+    if (link) this.#link.href = link.href;
   }
 }
 
@@ -147,7 +154,10 @@ function readinessPart({ ready, reasons, untrustedProxies }) {
 function upstreamsPart({ upstreams, upstreamsLeftOut, at }) {
   return {
     name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
-    problems: upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
+    problems: [
+      ...upstreams.flatMap((upstream) => slownessProblems(upstream, at)),
+      ...upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
+    ],
   };
 }
 
