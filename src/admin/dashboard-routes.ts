@@ -58,6 +58,7 @@ const FILES = [
   'status.js',
   'store.js',
   'throttled.js',
+  'upstream-time.js',
   'upstreams.js',
 ] as const;
 

@@ -18,6 +18,8 @@ export interface Top {
   readonly denied: readonly TopKey[];
   /** In units. Empty if each request costs one. */
   readonly used: readonly TopKey[];
+  /** In milliseconds. It is absent if no request was forwarded. */
+  readonly upstreamMs?: readonly TopKey[];
   readonly fleet?: Coverage;
 }
 
@@ -58,7 +60,8 @@ interface Row {
 }
 
 /**
- * Returns a line that describes the limit, the names of the columns, and at most `rows` keys.
+ * Returns a line that describes the limit, the names of the columns, and at most `rows` further
+ * lines: the busiest keys, and then the keys with the most upstream time.
  * @param columns the width of the terminal; without one, lines are not cut and have no bars
  */
 export function topLines(
@@ -79,12 +82,39 @@ export function topLines(
   const lineOf = ({ key, checked, denied }: Row): string =>
     `${usedCell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
 
-  const lines = rowsOf(busiest, top.denied).slice(0, rows).map(lineOf);
+  // Each ranking gets half of the lines, and the second one needs a line for its heading.
+  const times = timeLines(top, Math.floor((rows - 1) / 2), columns !== undefined);
+  const lines = rowsOf(busiest, top.denied)
+    .slice(0, rows - times.length)
+    .map(lineOf);
   const names = `${unit.padStart(COLUMN)}${'throttled'.padStart(COLUMN)}  ${bar(0)}key`;
   const body = lines.length === 0 ? ['  no recent requests'] : [names, ...lines];
-  return [printable(describe(limit, top)), ...body].map((line) =>
+  return [printable(describe(limit, top)), ...body, ...times].map((line) =>
     columns === undefined ? line : [...line].slice(0, columns).join(''),
   );
+}
+
+/** Returns a heading and at most `rows` keys with the most upstream time, or no lines at all. */
+function timeLines({ upstreamMs = [] }: Top, rows: number, hasBars: boolean): string[] {
+  const [first] = upstreamMs;
+  if (first === undefined || rows < 1) return [];
+
+  const line = (time: string, ms: number, key: string): string => {
+    const bar = hasBars ? `${barOf(ms / first.count)} ` : '';
+    return `${time.padStart(2 * COLUMN)}  ${bar}${printable(key)}`;
+  };
+  const keys = upstreamMs.slice(0, rows);
+  return [
+    line('upstream time', 0, 'key'),
+    ...keys.map((entry) => line(timeText(entry.count), entry.count, entry.key)),
+  ];
+}
+
+/** Formats milliseconds: `340 ms`, `1,204.5 s`. */
+function timeText(ms: number): string {
+  if (ms < 1_000) return `${ms} ms`;
+  const digits = { minimumFractionDigits: 1, maximumFractionDigits: 1 };
+  return `${(ms / 1_000).toLocaleString('en-GB', digits)} s`;
 }
 
 /** Lists the busiest keys, followed by the throttled keys that are not among them. */

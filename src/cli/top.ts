@@ -104,8 +104,14 @@ async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop
 function plainText(limits: readonly LimitTop[], { json }: TopFlags): string {
   if (json === true) return limits.map(({ top }) => `${JSON.stringify(top)}\n`).join('');
   if (limits.length === 0) return 'no limits are configured\n';
-  const tables = limits.map(({ limit, top }) => topLines(limit, top, PRINTED_KEYS, undefined));
+  const tables = limits.map(({ limit, top }) => topLines(limit, top, rowsOf(top), undefined));
   return `${tables.map((lines) => lines.join('\n')).join('\n\n')}\n`;
+}
+
+/** Returns the lines for {@link PRINTED_KEYS} keys in each ranking, and a heading between them. */
+function rowsOf({ upstreamMs }: Top): number {
+  if (upstreamMs === undefined) return PRINTED_KEYS;
+  return PRINTED_KEYS + 1 + Math.min(PRINTED_KEYS, upstreamMs.length);
 }
 
 /** Fills the terminal, and refreshes it until the user quits. An error keeps the last keys. */

@@ -134,6 +134,8 @@ export interface RequestEvent {
   readonly violated: readonly string[];
   /** Their keys, as far as the request had them. */
   readonly keys?: readonly DeniedKey[] | undefined;
+  /** The ID of the key that identifies the sender of a forwarded request, if a limit has one. */
+  readonly clientKey?: string | undefined;
   /** What the request has added to the usage for invoices. */
   readonly usage?: readonly BilledUnits[] | undefined;
   /** Names the part of the key for which `whenMissing: deny` has denied the request. */

@@ -656,6 +656,7 @@ export class Exchange implements CarrierUser {
       clientIp,
       violated: violated.length === 0 ? shadowed : violated,
       keys: decision?.keys,
+      clientKey: forwarding?.work.limit === undefined ? undefined : forwarding.work.key,
       usage: decision?.charges?.billed,
       missingKeyPart: decision?.response?.missingKeyPart,
       upstream: forwarding === undefined ? undefined : this.#route?.upstream,

@@ -75,11 +75,21 @@ function formatLine(event: RequestEvent, time: string, keys: AccessLogOptions['k
     `{"level":"info","time":"${time}","route":${quote(event.route)},` +
     `"method":${quote(event.method)},"path":${quote(cutIfLong(event.path, MAX_TEXT))},` +
     `"status":${event.status},"outcome":"${event.outcome}"${reason}${usage},` +
-    `"client":${quote(event.clientIp)}${upstreamName}${details},` +
+    `"client":${quote(event.clientIp)}${formatClientKey(event, keys)}${upstreamName}${details},` +
     `"durationMs":${roundMs(event.durationMs)},` +
     `"decisionMs":${roundMs(event.decisionMs)}${waitedTime}${upstreamTime},` +
     `"bytesIn":${event.bytesIn},"bytesOut":${event.bytesOut}${trace},"msg":"request"}\n`
   );
+}
+
+/**
+ * Returns the field with the ID of the client's key, unless that is its address. It is never the
+ * plain key, because every successful request would then log its credential.
+ */
+function formatClientKey(event: RequestEvent, form: AccessLogOptions['keys']): string {
+  const { clientKey, clientIp } = event;
+  if (form === 'none' || clientKey === undefined || clientKey === clientIp) return '';
+  return `,"clientKey":${quote(clientKey)}`;
 }
 
 /** Returns the field with the key ID and the units for each limit, with a comma in front. */

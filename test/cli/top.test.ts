@@ -67,7 +67,7 @@ describe('sluice top', { timeout: 120_000 }, () => {
     );
     assert.match(
       stdout,
-      /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s\n.*\n +8 +0 {2}\/\n$/,
+      /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s\n.*\n +8 +0 {2}\/\n/,
     );
   });
 
@@ -77,7 +77,8 @@ describe('sluice top', { timeout: 120_000 }, () => {
       stdout,
       new RegExp(
         `^per-client: .*; 2 of 2 instances\n.*\n` +
-          ` +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n$`,
+          ` +8 +3 {2}${ALICE}\n +3 +0 {2}${hashText('bob')}\n` +
+          ` +upstream time {2}key\n( +[\\d.,]+ m?s {2}sha256=\\S+\n){2}$`,
       ),
     );
   });
@@ -248,6 +249,22 @@ describe('names and keys in a terminal', () => {
         ['8,000', '0', 'much'],
         ['140', '70', 'often'],
       ],
+    );
+  });
+
+  it('are also ranked by upstream time, within the lines of the terminal', () => {
+    const limit = { name: 'l', key: ['ip'], rates: ['5/1m'], mode: 'enforce' };
+    const requested = [...'abcdef'].map((key) => ({ key, count: 70 }));
+    const upstreamMs = [
+      { key: 'rare\x1b', count: 64_012 },
+      { key: 'a', count: 340 },
+      { key: 'b', count: 2 },
+    ];
+    const top = { limit: 'l', seconds: 60, requested, denied: [], used: [], upstreamMs };
+    const lines = topLines(limit, top, 5, undefined);
+    assert.deepEqual(
+      lines.slice(2).map((line) => line.trim().replaceAll(/ +/g, ' ')),
+      ['70 0 a', '70 0 b', 'upstream time key', '64.0 s rare�', '340 ms a'],
     );
   });
 

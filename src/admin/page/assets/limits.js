@@ -2,6 +2,7 @@
 import { KeyButton } from './client.js';
 import { byId, el, Rows, rebuild, setText, th } from './dom.js';
 import { amount, count, isBudget, money, percent, plural } from './format.js';
+import { UpstreamTimes } from './upstream-time.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -54,6 +55,7 @@ class Card {
     el('thead', {}, el('tr', {}, th('Client'), this.#unit, th('Throttled'))),
     this.#body,
   );
+  #times = new UpstreamTimes();
   #idle = el('p', { class: 'empty' }, 'No requests in the last two minutes.');
   element = el(
     'article',
@@ -62,6 +64,7 @@ class Card {
     this.#rule,
     this.#table,
     this.#idle,
+    this.#times.element,
   );
 
   /** @param {Limit} limit */
@@ -76,6 +79,7 @@ class Card {
     const keys = busiest(limit);
     this.#table.hidden = keys.length === 0;
     this.#idle.hidden = keys.length > 0;
+    this.#times.show(limit);
     this.#rows.show(keys);
   }
 }

@@ -1,0 +1,48 @@
+/** Ranks the clients of a limit by the time that upstreams have spent on them. */
+import { KeyButton } from './client.js';
+import { el, Rows, setText, th } from './dom.js';
+import { secondsText, span } from './format.js';
+
+/** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
+/** @typedef {NonNullable<Limit['top']>['requested'][number]} Entry */
+/** @typedef {{ readonly limit: Limit, readonly entry: Entry, readonly mostMs: number }} Row */
+
+const ROWS = 3;
+/** Longer times are shown in minutes and hours. */
+const MAX_MS_IN_SECONDS = 1_000_000;
+
+class TimeRow {
+  #key = new KeyButton();
+  #bar = el('span', { class: 'bar', 'aria-hidden': 'true' });
+  #time = el('td');
+  element = el('tr', {}, el('th', { scope: 'row' }, this.#key.element, this.#bar), this.#time);
+
+  /** @param {Row} row */
+  show({ limit, entry, mostMs }) {
+    const ms = entry.count;
+    this.#key.show(limit, entry);
+    setText(this.#time, ms < MAX_MS_IN_SECONDS ? secondsText(ms / 1_000) : span(ms));
+    this.#bar.style.width = `${((100 * ms) / mostMs).toFixed(1)}%`;
+    this.#bar.style.setProperty('--throttled-part', '0%');
+  }
+}
+
+/** The table in the card of a limit. It is hidden if no request has been forwarded. */
+export class UpstreamTimes {
+  #body = el('tbody');
+  #rows = new Rows(this.#body, () => new TimeRow());
+  element = el(
+    'table',
+    { class: 'keys upstream-time' },
+    el('thead', {}, el('tr', {}, th('Most upstream time'), th('Time'))),
+    this.#body,
+  );
+
+  /** @param {Limit} limit */
+  show(limit) {
+    const entries = limit.top?.upstreamMs ?? [];
+    const mostMs = Math.max(1, ...entries.map(({ count }) => count));
+    this.element.hidden = entries.length === 0;
+    this.#rows.show(entries.slice(0, ROWS).map((entry) => ({ limit, entry, mostMs })));
+  }
+}

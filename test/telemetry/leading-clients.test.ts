@@ -1,0 +1,67 @@
+/** Who stands out among the clients of an upstream, and who is only a victim. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { LeadingClients, REMEMBER_MS } from '../../src/telemetry/leading-clients.ts';
+import { mergeLoads, UpstreamClients } from '../../src/telemetry/upstream-clients.ts';
+
+/** For each client, the number of its requests in one step, and the milliseconds of each. */
+type Traffic = Readonly<Record<string, readonly [requests: number, ms: number]>>;
+
+const STEPS_PER_MINUTE = 60_000 / REMEMBER_MS;
+
+/** Creates an instance whose two workers get the requests in turn. */
+function instance() {
+  const workers = [new UpstreamClients(), new UpstreamClients()];
+  let now = 0;
+  const leading = new LeadingClients(() => mergeLoads(workers.flatMap((each) => each.loads(now))));
+
+  function run(minutes: number, traffic: Traffic, upstream = 'api'): void {
+    for (let step = 0; step < minutes * STEPS_PER_MINUTE; step++) {
+      now += REMEMBER_MS;
+      for (const [key, [requests, ms]] of Object.entries(traffic)) {
+        const client = { upstream, limit: 'tenant', key };
+        for (let i = 0; i < requests; i++) workers[i % workers.length]?.add(client, ms, 1, now);
+      }
+      leading.remember();
+    }
+  }
+  return { run, leading };
+}
+
+describe('the client that stands out', () => {
+  it('has a few expensive requests', () => {
+    const { run, leading } = instance();
+    run(1, { a: [100, 50], b: [100, 50], globex: [5, 8_000] });
+    assert.deepEqual(leading.of('api'), { limit: 'tenant', key: 'globex', share: 0.8 });
+  });
+
+  it('has begun a flood of ordinary requests', () => {
+    const { run, leading } = instance();
+    run(10, { a: [50, 50], b: [50, 50], globex: [10, 50] });
+    run(1, { a: [50, 900], b: [50, 900], globex: [900, 900] });
+    assert.equal(leading.of('api')?.key, 'globex');
+  });
+
+  it('is not the largest customer in an outage', () => {
+    const { run, leading } = instance();
+    run(10, { large: [800, 50], a: [100, 50], b: [100, 50] });
+    run(1, { large: [800, 5_000], a: [100, 5_000], b: [100, 5_000] });
+    assert.equal(leading.of('api'), undefined);
+  });
+
+  it('is not one of several equal clients, or the only client', () => {
+    const { run, leading } = instance();
+    run(1, { a: [10, 5_000], b: [10, 4_000], c: [500, 5] });
+    assert.equal(leading.of('api'), undefined);
+    run(1, { a: [10, 5_000] }, 'other');
+    assert.equal(leading.of('other'), undefined);
+  });
+
+  it('is not a client of another upstream, or of earlier minutes', () => {
+    const { run, leading } = instance();
+    run(1, { a: [100, 50], globex: [5, 8_000] }, 'llm');
+    assert.equal(leading.of('api'), undefined);
+    run(2, { a: [100, 50], b: [100, 50] });
+    assert.equal(leading.of('llm'), undefined);
+  });
+});
