@@ -50,6 +50,12 @@ const MAX_REDIRECTS = 2;
  */
 const CLAIM_WAIT_SHARE = 0.5;
 
+/**
+ * A partition can lose its leader several times when a network partition begins or heals. This time
+ * covers the 12 seconds after which the last instance withdraws (`reachability.ts`).
+ */
+const RELAPSE_MS = 15_000;
+
 const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key yet' } as const;
 
 /**
@@ -62,6 +68,7 @@ const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key y
  */
 export class PeerStore implements CounterStore {
   readonly section = 'peers';
+  readonly relapseMs = RELAPSE_MS;
   readonly #options: PeerStoreOptions;
   readonly #errors: ErrorLog;
   readonly #calls: PeerCalls;

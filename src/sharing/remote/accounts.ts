@@ -14,6 +14,7 @@ import { ACCOUNT_BYTES, Account, NEVER_RESET } from './account.ts';
 import type { CheckReply, GroupReply, LeaseRequest } from './counter-store.ts';
 import { NO_LEASE_REQUESTED } from './counter-store.ts';
 import { denialAfter, repeatDenial } from './denial.ts';
+import { EndedFallbacks } from './ended-fallbacks.ts';
 import { Lease, leaseBucketOf } from './lease.ts';
 import type { SettleQueue } from './settle-queue.ts';
 
@@ -23,6 +24,8 @@ export interface AccountsOptions {
   readonly telemetry: Telemetry;
   /** The maximum duration of a check. */
   readonly timeoutMs: number;
+  /** A fallback that begins within this time after another continues with the same share. */
+  readonly relapseMs: number;
   readonly maxKeys: number;
   readonly memory: CounterMemory | undefined;
   readonly queue: SettleQueue;
@@ -64,6 +67,7 @@ export class Accounts {
   readonly #leased = new Set<Account>();
   /** The accounts with unsent units or a lost counter, by slot. */
   readonly #pending = new Map<number, Set<Account>>();
+  readonly #endedFallbacks: EndedFallbacks;
   /** The monotonic time of the last reset of which the counters are unknown. */
   #resetAt = Number.NEGATIVE_INFINITY;
   /**
@@ -75,8 +79,10 @@ export class Accounts {
   constructor(options: AccountsOptions) {
     this.#options = options;
     this.#clock = options.clock;
+    this.#endedFallbacks = new EndedFallbacks(options.clock, options.relapseMs);
     const onGone = (account: Account): void => {
-      this.markRepaired(account);
+      this.#removePending(account);
+      this.#endedFallbacks.delete(account);
       this.#leased.delete(account);
     };
     this.#accounts = new CounterMap(options.maxKeys, () => {}, onGone, options.memory);
@@ -452,6 +458,7 @@ export class Accounts {
       this.#leased.delete(account);
     }
     this.#accounts.dropExpired(now, SWEEP_STEPS);
+    this.#endedFallbacks.dropExpired(SWEEP_STEPS);
   }
 
   /** Returns all leased units. */
@@ -509,13 +516,25 @@ export class Accounts {
 
   #startFallback(account: Account): Fallback {
     if (account.fallback === undefined) {
-      const { state, policy } = account;
+      const { policy } = account;
+      const state = this.#firstStateOfFallback(account);
+      this.#endedFallbacks.delete(account);
       const instances = Math.min(this.#instanceCount(), algorithmOf(policy).capacity(policy));
       account.fallback = { instances, state, sent: state, unansweredAt: undefined };
       // Repair removes the fallback after the outage, so it must also find one without units.
       this.#addPending(account);
     }
     return account.fallback;
+  }
+
+  /** Returns the last known state, or that of a recent fallback if that state has less room. */
+  #firstStateOfFallback(account: Account): WindowedState | undefined {
+    const { policy, state, slot } = account;
+    const ended = this.#endedFallbacks.get(account);
+    if (ended === undefined) return state;
+
+    const now = this.#options.timeIn(slot);
+    return usedIn(policy, ended.state, now) > usedIn(policy, state, now) ? ended.state : state;
   }
 
   #keepFallback(account: Account, state: WindowedState, now: number): void {
@@ -562,6 +581,7 @@ export class Accounts {
     now: number,
   ): void {
     account.denial = undefined;
+    this.#refundEndedFallback(account, units, decision);
     if (decision.by === 'local') {
       this.#refundFallback(account, units, decision);
       return;
@@ -575,6 +595,16 @@ export class Accounts {
       isSameBucket(policy, lease.chargedAt, decision.at);
     if (fitsLease) lease.units += units;
     else this.#refund(account, units, decision.at);
+  }
+
+  /** Keeps the unused part of a reservation from reducing the share in the next fallback. */
+  #refundEndedFallback(account: Account, units: number, { by, at }: Decision): void {
+    const ended = this.#endedFallbacks.get(account);
+    if (ended === undefined) return;
+
+    const { policy } = account;
+    const charged = by === 'local' ? units * ended.instances : units;
+    ended.state = algorithmOf(policy).refund(policy, ended.state, charged, at);
   }
 
   /** Charges units as soon as the store is available. */
@@ -691,6 +721,7 @@ export class Accounts {
     account.state = undefined;
     account.denial = undefined;
     account.fallback = undefined;
+    this.#endedFallbacks.delete(account);
     account.isLost = false;
   }
 
@@ -728,8 +759,14 @@ export class Accounts {
     else accounts.add(account);
   }
 
-  /** Notes that nothing has to be sent for the counter anymore. */
+  /** Notes that nothing has to be sent for the counter anymore, and ends its fallback. */
   markRepaired(account: Account): void {
+    this.#endedFallbacks.add(account);
+    account.fallback = undefined;
+    this.#removePending(account);
+  }
+
+  #removePending(account: Account): void {
     const accounts = this.#pending.get(account.slot);
     if (accounts === undefined) return;
     accounts.delete(account);

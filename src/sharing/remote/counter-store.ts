@@ -31,6 +31,12 @@ export interface CounterStore {
    */
   readonly slotsFailSeparately?: boolean;
 
+  /**
+   * If a slot fails again within this many milliseconds after its repair, both failures count as
+   * one outage, in which an instance gets one share. The default is 0.
+   */
+  readonly relapseMs?: number;
+
   /** Returns the slot of the test counter with this number. Test counters cover all slots. */
   slotOfProbe(probeNumber: number): number;
 

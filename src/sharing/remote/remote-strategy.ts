@@ -134,6 +134,7 @@ export class RemoteStrategy implements Strategy {
       clock,
       telemetry,
       timeoutMs,
+      relapseMs: store.relapseMs ?? 0,
       liveInstances,
       maxKeys: options.maxKeys ?? DEFAULT_MAX_KEYS,
       memory: options.memory,

@@ -442,7 +442,6 @@ export class Repair {
     if (this.isRecovering(batch.slot)) return;
     for (const account of batch.accounts) {
       if (this.#needsRepair(account) || this.#isStillSilent(account)) continue;
-      account.fallback = undefined;
       this.#options.accounts.markRepaired(account);
     }
   }

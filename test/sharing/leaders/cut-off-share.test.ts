@@ -6,15 +6,18 @@ import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 
 const QUOTA = 12;
 const INSTANCES = 3;
-const CUT_OFF: HistoryEvent = { at: 10_000, do: 'isolate', all: [0], ms: 60_000 };
+const CUT_OFF = { at: 10_000, do: 'isolate', all: [0], ms: 60_000 } satisfies HistoryEvent;
 
-/** Returns how many requests the first instance allows a new client, from the time `from` on. */
-async function allowedFrom(from: number, disturbances: HistoryEvent[]): Promise<number> {
-  const events = [...disturbances];
-  for (let i = 0; i < 2 * QUOTA; i++) {
-    events.push({ at: from + 100 * i, do: 'request', on: 0, client: 0 });
-  }
+/** Returns requests of one client to the first instance, from the time `from` on. */
+function requestsFrom(from: number, count = 2 * QUOTA): HistoryEvent[] {
+  return Array.from({ length: count }, (_, i) => {
+    return { at: from + 100 * i, do: 'request', on: 0, client: 0 };
+  });
+}
 
+/** Returns how many requests are allowed if the client sends twice its quota after `earlier`. */
+async function allowedFrom(from: number, earlier: HistoryEvent[]): Promise<number> {
+  const events = [...earlier, ...requestsFrom(from)];
   const { requests } = await playHistory({
     seed: 1,
     instances: INSTANCES,
@@ -43,5 +46,30 @@ describe('with leader, an instance that is cut off allows its share', () => {
   it('of the instances that are not known to have stopped', async () => {
     const crash: HistoryEvent = { at: 2_000, do: 'crash', on: 2, ms: 60_000 };
     assert.equal(await allowedFrom(30_000, [crash, CUT_OFF]), QUOTA / (INSTANCES - 1));
+  });
+});
+
+describe('with leader, an instance that reaches the leader of a key and loses it again', () => {
+  const SHARE = QUOTA / INSTANCES;
+
+  /** Returns how many requests are allowed in two splits, of which the first ends at 20 s. */
+  function allowedInTwoSplits(firstRequests: number, secondAt: number): Promise<number> {
+    return allowedFrom(secondAt + 1_000, [
+      { ...CUT_OFF, ms: 10_000 },
+      ...requestsFrom(17_000, firstRequests),
+      { ...CUT_OFF, at: secondAt },
+    ]);
+  }
+
+  it('gets no second share within seconds', async () => {
+    assert.equal(await allowedInTwoSplits(SHARE, 26_000), SHARE);
+  });
+
+  it('keeps the rest of its share', async () => {
+    assert.equal(await allowedInTwoSplits(2, 26_000), SHARE);
+  });
+
+  it('gets a share of the remaining quota in a later outage', async () => {
+    assert.ok((await allowedInTwoSplits(SHARE, 45_000)) > SHARE);
   });
 });
