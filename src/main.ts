@@ -159,6 +159,7 @@ function addTop(program: Command): void {
     )
     .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)')
     .option('--limit <name>', 'only this limit')
+    .option('--crowd', 'show distinct addresses, networks and user agents instead of keys')
     .option('--fleet', 'sum over all instances')
     .option('--once', 'print once and exit')
     .option('--json', 'print JSON, one line for each limit')

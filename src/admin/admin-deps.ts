@@ -14,7 +14,7 @@ import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { LeadingClient } from '../telemetry/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { SlowUpstream } from '../telemetry/slow-upstreams.ts';
-import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
+import type { CrowdSummary, FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import type { LimitSummary } from './schemas.ts';
 
 /** The functions and data of an instance that the admin API needs. */
@@ -59,6 +59,8 @@ export interface AdminDeps {
   top(limit: string): TopSummary | undefined;
   /** Returns the client that uses an unusual share of an upstream's time on this instance. */
   standsOut(upstream: string): LeadingClient | undefined;
+  /** Describes the clients that this instance has had in the last minute. */
+  crowd(): CrowdSummary;
   /**
    * Collects the busiest keys of all instances. It is undefined if this instance shares no limits.
    * @throws StoreError

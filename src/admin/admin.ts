@@ -4,6 +4,7 @@ import type { Address } from '../config/config.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { createServer } from './admin-server.ts';
+import { crowdRoutes } from './crowd-routes.ts';
 import { pageRoutes, snapshotRoutes } from './dashboard-routes.ts';
 import { healthRoutes, metricsRoutes, openApiRoutes } from './health-routes.ts';
 import { explainRoutes, keyRoutes, limitRoutes } from './limit-routes.ts';
@@ -47,6 +48,7 @@ export async function createAdmin(
   upstreamRoutes(app, deps);
   peerRoutes(app, deps);
   topRoutes(app, deps);
+  crowdRoutes(app, deps);
   usageRoutes(app, deps);
   explainRoutes(app, deps);
   reloadRoutes(app, deps);

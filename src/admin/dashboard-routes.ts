@@ -30,7 +30,12 @@ const CSP = [
   "trusted-types 'none'",
 ].join('; ');
 
-const MEDIA_TYPES = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' } as const;
+const MEDIA_TYPES = {
+  js: 'text/javascript',
+  css: 'text/css',
+  svg: 'image/svg+xml',
+  html: 'text/html',
+} as const;
 
 const FILES = [
   'theme.css',
@@ -42,6 +47,7 @@ const FILES = [
   'chart.js',
   'client.js',
   'clients.js',
+  'crowd.js',
   'dom.js',
   'explain.js',
   'fleet.js',
@@ -52,6 +58,8 @@ const FILES = [
   'main.js',
   'peers.js',
   'queues.js',
+  'recipes.css',
+  'recipes.html',
   'reload.js',
   'requests.js',
   'response-times.js',
@@ -99,7 +107,7 @@ export function pageRoutes(app: AdminApp): void {
         ...PAGE,
         tags: ['page'],
         operationId: 'pageFile',
-        summary: 'Scripts and styles of the dashboard',
+        summary: 'Scripts, styles and recipes of the dashboard',
         params: Type.Object({ file: Type.Union(FILES.map((file) => Type.Literal(file))) }),
         response: {
           200: {
@@ -114,6 +122,7 @@ export function pageRoutes(app: AdminApp): void {
     },
     ({ params: { file } }, reply) =>
       reply
+        .header('content-security-policy', CSP)
         .header('content-type', `${mediaType(file)}; charset=utf-8`)
         .serializer(asIs)
         .send(texts.get(file)),
@@ -131,6 +140,7 @@ function read(file: FileName | 'index.html'): string {
 
 function mediaType(file: string): string {
   if (file.endsWith('.css')) return MEDIA_TYPES.css;
+  if (file.endsWith('.html')) return MEDIA_TYPES.html;
   if (file.endsWith('.svg')) return MEDIA_TYPES.svg;
   return MEDIA_TYPES.js;
 }

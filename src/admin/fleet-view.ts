@@ -3,7 +3,7 @@ import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
 import { heartbeatIntervalMs } from '../sharing/remote/fleet-timing.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
-import type { FleetTop, Summary } from '../telemetry/top-summary.ts';
+import type { CrowdSummary, FleetTop, Summary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 /** The number of limits whose busiest keys are in a snapshot. Each one costs a collection. */
@@ -21,6 +21,8 @@ type Collector = NonNullable<AdminDeps['fleetTop']>;
 export interface FleetState {
   /** The busiest keys of at most {@link MAX_TOPS} limits, by the name of the limit. */
   readonly tops: ReadonlyMap<string, FleetTop>;
+  /** The clients of all instances that have responded. */
+  readonly crowd?: CrowdSummary | undefined;
   /** The names of the limits that have denied requests on any instance. */
   readonly denyingLimits: readonly string[];
   /** The number of instances whose keys are included in all of `tops`. */
@@ -96,17 +98,18 @@ export class FleetView {
     const results = [overview, ...tops.values()];
     const instances = Math.min(...results.map((result) => result.instances.length));
     const denyingLimits = overview.denied.keys.map(({ key }) => key);
+    const { crowd } = overview;
 
     const sampledFrom = results.find((result) => result.sampledFrom !== undefined)?.sampledFrom;
     if (sampledFrom !== undefined) {
       const missing = Math.max(...results.map((result) => result.missing.length));
-      return { tops, denyingLimits, instances, missing, sampledFrom };
+      return { tops, crowd, denyingLimits, instances, missing, sampledFrom };
     }
 
     const asked = results.map((result) => result.instances.length + result.missing.length);
     // After a restart, Redis does not list the instances that have not sent a heartbeat yet.
     const known = Math.max(this.#instancesOfStore(), ...asked);
-    return { tops, denyingLimits, instances, missing: known - instances };
+    return { tops, crowd, denyingLimits, instances, missing: known - instances };
   }
 
   /**

@@ -2,10 +2,12 @@
  * The recent past of the metrics of this instance, for the chart and the rates of the dashboard.
  */
 import type { Timer } from '../core/clock.ts';
+import { distinctCount } from '../telemetry/distinct-count.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import { RESULTS } from '../telemetry/metrics.ts';
 import { eachOf } from '../telemetry/series.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { CrowdHistory } from './crowd-history.ts';
 import type { Rates } from './rates.ts';
 import { quantiles, ratesBetween } from './rates.ts';
 
@@ -35,11 +37,12 @@ export class History {
   readonly requests = eachOf(RESULTS, (): number[] => []);
   /** The seconds until upstreams have answered in each step, or null for a step without answers. */
   readonly latency = eachOf(QUANTILES, (): (number | null)[] => []);
-  readonly #deps: Pick<AdminDeps, 'clock' | 'metrics'>;
+  readonly crowd = new CrowdHistory(STEP_SECONDS, MAX_STEPS);
+  readonly #deps: Pick<AdminDeps, 'clock' | 'metrics' | 'crowd'>;
   readonly #samples: Sample[];
   readonly #sampling: Timer;
 
-  constructor(deps: Pick<AdminDeps, 'clock' | 'metrics'>) {
+  constructor(deps: Pick<AdminDeps, 'clock' | 'metrics' | 'crowd'>) {
     this.#deps = deps;
     this.#samples = [this.#sample()];
     this.#sampling = deps.clock.every(STEP_SECONDS * 1_000, () => this.#addStep());
@@ -77,6 +80,8 @@ export class History {
     this.#addLatency(before.totals, now.totals);
     this.#samples.push(now);
     if (this.#samples.length > MAX_SAMPLES) this.#samples.shift();
+
+    this.crowd.addStep(distinctCount(this.#deps.crowd().addresses), this.#deps.clock.now());
   }
 
   #addLatency(before: Totals, now: Totals): void {

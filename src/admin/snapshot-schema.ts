@@ -1,6 +1,7 @@
 /** The schema of `GET /v1/snapshot`: the contract between an instance and its dashboard. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { CrowdSchema } from './crowd-routes.ts';
 import { PeersReport } from './peer-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
 import { LeadingClientSchema, TopSchema } from './top-routes.ts';
@@ -63,6 +64,25 @@ const Upstream = Type.Object({
   serversLeftOut: Type.Integer({ description: 'Servers beyond those listed.' }),
 });
 
+const Surge = Type.Object(
+  {
+    since: Type.String({ format: 'date-time' }),
+    usualAddresses: Type.Integer({ description: 'Addresses in a minute before it began.' }),
+  },
+  { description: 'Only while this instance has a sudden multiple of its usual addresses.' },
+);
+
+const Crowd = Type.Object(
+  {
+    ...CrowdSchema.properties,
+    history: Type.Array(Type.Integer(), {
+      description: 'For each step of `history`: addresses of this instance in the minute before.',
+    }),
+    surge: Type.Optional(Surge),
+  },
+  { description: 'Clients of the instances in `fleet`, or else of this instance.' },
+);
+
 const SharingDecisions = Type.Object({
   sharing: Type.String({ description: 'The sharing strategy.' }),
   perSecond: PerSecond,
@@ -118,6 +138,7 @@ export const Snapshot = Type.Object(
       },
       { description: 'Requests per second in the last 15 minutes, the oldest first.' },
     ),
+    crowd: Crowd,
     decisions: Type.Object({
       fallbackPerSecond: PerSecond,
       latency: Type.Optional(Quantiles),

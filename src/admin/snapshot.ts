@@ -3,6 +3,7 @@ import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import type { Totals } from '../telemetry/metrics.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { crowdReport } from './crowd-routes.ts';
 import type { FleetState } from './fleet-view.ts';
 import { MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
@@ -52,6 +53,7 @@ export function snapshot(
     unsavedFiles: [...deps.unsavedFiles()],
     requests: definedFields({ latency: rates.requestSeconds }),
     history: { stepSeconds: STEP_SECONDS, ...history.requests, latency: history.latency },
+    crowd: crowdOf(deps, history, fleet),
     decisions: decisionsOf(deps, rates),
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
@@ -66,6 +68,19 @@ export function snapshot(
 
 function worstFirst(a: Peer, b: Peer): number {
   return STATES_WORST_FIRST.indexOf(a.state) - STATES_WORST_FIRST.indexOf(b.state);
+}
+
+function crowdOf(
+  deps: AdminDeps,
+  history: History,
+  fleet: FleetState | undefined,
+): Snapshot['crowd'] {
+  const { surge, addresses } = history.crowd;
+  return {
+    ...crowdReport(fleet?.crowd ?? deps.crowd(), MAX_KEYS),
+    history: addresses,
+    ...(surge && { surge: { ...surge, since: timeText(surge.since) } }),
+  };
 }
 
 function decisionsOf(deps: AdminDeps, rates: Rates): Snapshot['decisions'] {

@@ -19,6 +19,14 @@ import { LimitName, PAGE } from './schemas.ts';
 const MAX_KEYS = 100;
 const DEFAULT_KEYS = 10;
 
+/** The schema of the query parameter that asks for all instances. */
+export const FleetFlag = Type.Optional(
+  Type.String({
+    description: 'true: sum over all instances, or over a sample of a large fleet.',
+    pattern: '^(true|false)$',
+  }),
+);
+
 const Query = Type.Object(
   {
     limit: LimitName,
@@ -28,12 +36,7 @@ const Query = Type.Object(
         pattern: '^([1-9][0-9]?|100)$',
       }),
     ),
-    fleet: Type.Optional(
-      Type.String({
-        description: 'true: sum over all instances, or over a sample of a large fleet.',
-        pattern: '^(true|false)$',
-      }),
-    ),
+    fleet: FleetFlag,
   },
   { additionalProperties: false },
 );
@@ -146,7 +149,8 @@ function shownName(name: string | undefined, limit: LimitConfig | undefined): st
   return allowed === undefined ? undefined : readableName(allowed);
 }
 
-const Fleet = Type.Object(
+/** The schema of the instances that a response covers. */
+export const Fleet = Type.Object(
   {
     instances: Type.Array(
       Type.Object({
@@ -232,11 +236,16 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
   );
 }
 
-function coverageOf({ instances, missing, sampledFrom }: FleetTop) {
+/** Describes which instances a result covers. */
+export function coverageOf({ instances, missing, sampledFrom }: FleetTop) {
   return { instances, missing, ...definedFields({ sampledFrom }) };
 }
 
-function topOfAll(limit: string, { fleetTop }: AdminDeps) {
+/**
+ * Collects a summary from all instances.
+ * @throws ProblemError 409 if this instance has no others; 503 if they cannot be asked
+ */
+export function topOfAll(limit: string, { fleetTop }: AdminDeps) {
   if (fleetTop !== undefined) return orUnavailable(fleetTop.collect(limit));
   throw new ProblemError({
     status: 409,

@@ -24,7 +24,7 @@ export interface Top {
 }
 
 /** The instances whose keys are included. */
-interface Coverage {
+export interface Coverage {
   readonly instances: readonly object[];
   readonly missing: readonly string[];
   /** The number of all instances, if only a sample of them was asked. */
@@ -144,7 +144,8 @@ function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet 
   return fleet === undefined ? text : `${text}; ${describeCoverage(fleet)}`;
 }
 
-function describeCoverage({ instances, missing, sampledFrom }: Coverage): string {
+/** Says how many instances are included, and which have not responded. */
+export function describeCoverage({ instances, missing, sampledFrom }: Coverage): string {
   const all = sampledFrom ?? instances.length + missing.length;
   const sample = sampledFrom === undefined ? '' : 'sample of ';
   const text = `${sample}${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}`;

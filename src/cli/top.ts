@@ -5,6 +5,8 @@ import { systemClock } from '../core/clock.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
+import type { Crowd } from './crowd-table.ts';
+import { crowdLines, LINES_AROUND_GROUPS } from './crowd-table.ts';
 import { print, usageError } from './program.ts';
 import { ENTER_FULL_SCREEN, frameText, LEAVE_FULL_SCREEN, listenForQuit } from './terminal.ts';
 import type { ShownLimit, Top } from './top-table.ts';
@@ -14,10 +16,18 @@ import { printable, topLines } from './top-table.ts';
 export interface TopFlags {
   readonly admin?: string;
   readonly limit?: string;
+  readonly crowd?: boolean;
   readonly fleet?: boolean;
   readonly once?: boolean;
   readonly json?: boolean;
   readonly interval: string;
+}
+
+/** One response of the instance, ready to be shown. */
+interface View {
+  plainText(): string;
+  /** Returns the lines for a part of a terminal with this size. */
+  screenLines(columns: number, rows: number): string[];
 }
 
 interface LimitTop {
@@ -49,28 +59,31 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   if (intervalMs === undefined || intervalMs < MIN_INTERVAL_MS) {
     throw usageError(`--interval: at least ${MIN_INTERVAL_MS}ms (${DURATION_HINT})`);
   }
+  if (flags.crowd === true && flags.limit !== undefined) {
+    throw usageError('--crowd covers all requests: remove --limit');
+  }
 
-  let limits: readonly LimitTop[];
+  let view: View;
   try {
-    limits = await fetchTop(url, flags);
+    view = await fetchView(url, flags);
   } catch (error) {
     printError(error);
     return 1;
   }
 
   if (process.stdout.isTTY && flags.once !== true && flags.json !== true) {
-    await showOnScreen(url, limits, flags, intervalMs);
+    await showOnScreen(url, view, flags, intervalMs);
     return 0;
   }
 
-  await print(plainText(limits, flags));
+  await print(view.plainText());
   if (flags.once === true) return 0;
   const outputClosed = new Promise<void>((resolve) =>
     process.stdout.once('error', () => resolve()),
   );
   await repeat(intervalMs, outputClosed, async () => {
     try {
-      await print(plainText(await fetchTop(url, flags), flags));
+      await print((await fetchView(url, flags)).plainText());
     } catch (error) {
       if (error instanceof SluiceError) throw error;
       // The instance may be restarting.
@@ -82,6 +95,34 @@ export async function topCommand(flags: TopFlags): Promise<number> {
 
 function printError(error: unknown): void {
   process.stderr.write(`sluice: ${printable(reasonOf(error))}\n`);
+}
+
+async function fetchView(url: string, flags: TopFlags): Promise<View> {
+  if (flags.crowd === true) return fetchCrowd(url, flags);
+
+  const limits = await fetchTop(url, flags);
+  return {
+    plainText: () => plainText(limits, flags),
+    screenLines: (columns, rows) => limitLines(limits, columns, rows),
+  };
+}
+
+async function fetchCrowd(url: string, { fleet, json }: TopFlags): Promise<View> {
+  const response =
+    fleet === true
+      ? callAdmin(url, '/v1/crowd?fleet=true', { timeoutMs: FLEET_TIMEOUT_MS })
+      : callAdmin(url, '/v1/crowd');
+  const crowd = (await response) as Crowd;
+  if (crowd.networks === undefined) throw new Error(`${url} is not the admin listener of Sluice`);
+
+  return {
+    plainText: () =>
+      `${json === true ? JSON.stringify(crowd) : crowdLines(crowd, PRINTED_KEYS).join('\n')}\n`,
+    screenLines: (columns, rows) => {
+      const rowsPerTable = Math.max(1, Math.floor((rows - LINES_AROUND_GROUPS) / 2));
+      return crowdLines(crowd, rowsPerTable).map((line) => line.slice(0, columns));
+    },
+  };
 }
 
 async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop[]> {
@@ -117,18 +158,18 @@ function rowsOf({ upstreamMs }: Top): number {
 /** Fills the terminal, and refreshes it until the user quits. An error keeps the last keys. */
 async function showOnScreen(
   url: string,
-  first: readonly LimitTop[],
+  first: View,
   flags: TopFlags,
   intervalMs: number,
 ): Promise<void> {
   const { stdout } = process;
-  let limits = first;
+  let view = first;
   let error = '';
   const draw = (): void => {
     const rows = stdout.rows || DEFAULT_ROWS;
     // In a line that fills the last column, the command that clears the rest would delete the last
     // character.
-    const lines = frameLines(url, limits, error, (stdout.columns || DEFAULT_COLUMNS) - 1, rows);
+    const lines = frameLines(url, view, error, (stdout.columns || DEFAULT_COLUMNS) - 1, rows);
     stdout.write(frameText(lines.slice(0, rows)));
   };
 
@@ -139,7 +180,7 @@ async function showOnScreen(
     draw();
     await repeat(intervalMs, keyboard.quit, async () => {
       try {
-        limits = await fetchTop(url, flags);
+        view = await fetchView(url, flags);
         error = '';
       } catch (reason) {
         error = `! ${printable(reasonOf(reason))}`;
@@ -154,7 +195,7 @@ async function showOnScreen(
 
 function frameLines(
   url: string,
-  limits: readonly LimitTop[],
+  view: View,
   error: string,
   columns: number,
   rows: number,
@@ -165,14 +206,15 @@ function frameLines(
   const head = [`sluice top  ${url}  ${time} UTC  q: quit`, error].map((line) =>
     line.slice(0, columns),
   );
-  if (limits.length === 0) return [...head, 'no limits are configured'];
+  return [...head, ...view.screenLines(columns, rows - head.length)];
+}
 
-  const rowsPerLimit = Math.floor((rows - head.length) / limits.length);
+function limitLines(limits: readonly LimitTop[], columns: number, rows: number): string[] {
+  if (limits.length === 0) return ['no limits are configured'];
+
+  const rowsPerLimit = Math.floor(rows / limits.length);
   const keys = Math.max(1, rowsPerLimit - LINES_AROUND_KEYS);
-  return [
-    ...head,
-    ...limits.flatMap(({ limit, top }) => [...topLines(limit, top, keys, columns), '']),
-  ];
+  return limits.flatMap(({ limit, top }) => [...topLines(limit, top, keys, columns), '']);
 }
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -16,6 +16,7 @@ import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import type { Router } from '../proxy/router.ts';
 import { otherSpelling } from '../request/credential-spellings.ts';
+import type { CrowdCounter } from '../request/crowd-counter.ts';
 import { normalizeHost } from '../request/host.ts';
 import type { DescribedRequest, NormalizedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';
@@ -37,14 +38,18 @@ const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
  * Checks and charges a request as if the gateway had received it. Never throws or rejects.
  *
  * @param limits provides the limits for requests without a route, which deny blocked clients
+ * @param crowd counts the client of the request
  */
 export function decideForProxy(
   router: Router,
   original: DescribedRequest,
   limits?: CompiledLimits,
+  crowd?: CrowdCounter,
 ): RequestDecision | Promise<RequestDecision> {
   const { fields } = original;
   const request = normalizeDescribed(original, router.trustedProxies);
+  crowd?.observe(request.clientIp, fields);
+
   const route = router.find(request);
   const applied = route?.limits ?? limits?.set([]);
   const problem = targetProblem(original, request) ?? spellingProblem(request, applied);

@@ -24,7 +24,8 @@ import type { DataFile } from '../sharing/data-file.ts';
 import type { InstanceSharingOptions } from '../sharing/instance-sharing.ts';
 import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import type { TopSummary } from '../telemetry/top-summary.ts';
+import { ALL_LIMITS } from '../telemetry/top-keys.ts';
+import type { CrowdSummary, TopSummary } from '../telemetry/top-summary.ts';
 import { mergeTops } from '../telemetry/top-summary.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
@@ -39,6 +40,8 @@ export interface InstanceLimiterOptions
    * replace the worker's own strategies of the same names.
    */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
+  /** Describes the clients to other instances. Applications that use the library have none. */
+  readonly crowd?: { ofProcess(): CrowdSummary; ofInstance(): CrowdSummary };
 }
 
 /** Loads the modules that the configuration uses, for the constructor of the limiter. */
@@ -84,7 +87,7 @@ export class InstanceLimiter {
     options: InstanceLimiterOptions,
     modules: Awaited<ReturnType<typeof loadSharing>>,
   ) {
-    const { clock, random, logger, supervisorStrategies } = options;
+    const { clock, random, logger, supervisorStrategies, crowd } = options;
     // The supervisor saves the counters of its workers, and sends them the records.
     const isWorker = supervisorStrategies !== undefined;
     const directory = isWorker ? undefined : config.data;
@@ -93,8 +96,8 @@ export class InstanceLimiter {
     const sharingOptions: InstanceSharingOptions = {
       ...options,
       dataDirectory: directory,
-      topOfProcess: (limit) => this.#limits.top(limit),
-      topOfInstance: (limit) => this.top(limit),
+      topOfProcess: (limit) => withCrowd(limit, this.#limits.top(limit), () => crowd?.ofProcess()),
+      topOfInstance: (limit) => withCrowd(limit, this.top(limit), () => crowd?.ofInstance()),
     };
     this.sharing = new InstanceSharing(config, sharingOptions, modules);
     this.strategies = new Map([...this.sharing.strategies, ...(supervisorStrategies ?? [])]);
@@ -257,4 +260,14 @@ export function createOfflineLimiter(
     strategies: new Map(SHARING_NAMES.map((sharing) => [sharing, strategy])),
     headers: 'none',
   });
+}
+
+/** Adds the clients to the overview of all limits, so that they need no collection of their own. */
+function withCrowd(
+  limit: string,
+  top: TopSummary | undefined,
+  readCrowd: () => CrowdSummary | undefined,
+): TopSummary | undefined {
+  const crowd = limit === ALL_LIMITS ? readCrowd() : undefined;
+  return top && crowd ? { ...top, crowd } : top;
 }

@@ -28,6 +28,7 @@ import { listen } from '../http/listener.ts';
 import { ProxyProtocol } from '../http/proxy-protocol.ts';
 import { TlsAcceptor } from '../http/tls-acceptor.ts';
 import { countedAddress } from '../request/counted-address.ts';
+import type { CrowdCounter } from '../request/crowd-counter.ts';
 import { loggedPath } from '../request/request-target.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import type { UpstreamLoad } from '../telemetry/upstream-clients.ts';
@@ -61,6 +62,8 @@ export interface GatewayDeps {
   readonly telemetry: Telemetry;
   /** Requests are traced only if there is a tracer. */
   readonly tracer?: Tracer | undefined;
+  /** Counts the clients of all requests, if it is given. */
+  readonly crowd?: CrowdCounter;
   readonly logger: Logger;
   readonly server: ServerConfig;
   readonly snapshot: ProxySnapshot;
@@ -421,6 +424,7 @@ export class Gateway {
     if (trustedProxies.contains(clientIp))
       this.#untrustedProxies.observeUnnamed(clientIp, trustedProxies.header);
     else this.#untrustedProxies.observe(clientIp, request.head.forwardedFor);
+    this.#deps.crowd?.observe(clientIp, request.head.raw);
     exchange.start();
   }
 

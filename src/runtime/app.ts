@@ -144,7 +144,7 @@ export class App {
 
   #createAdmin(): ReturnType<typeof createAdmin> {
     const { config, version, clock, logs } = this.#options;
-    const { instance, metrics, limiter, gateway } = this.#dataPlane;
+    const { instance, metrics, limiter, gateway, crowd } = this.#dataPlane;
     return createAdmin(
       {
         access: () => adminRules(this.#dataPlane.config.admin),
@@ -172,6 +172,7 @@ export class App {
         },
         top: (limit) => limiter.top(limit),
         standsOut: (upstream) => this.#leadingClients.of(upstream),
+        crowd: () => crowd.ofInstance(),
         fleetTop: limiter.sharing.fleetTop,
         usage: limiter.usage,
         reload: () => this.reload(),
@@ -183,7 +184,8 @@ export class App {
         store: () => this.#store(),
       },
       (admin) => {
-        const check: Check = (original) => decideForProxy(gateway.router, original, limiter.limits);
+        const check: Check = (original) =>
+          decideForProxy(gateway.router, original, limiter.limits, crowd);
         return checkRoutes(admin, denyingAfterErrors(check, new ErrorLog(clock, logs.logger)));
       },
     );

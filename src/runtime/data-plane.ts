@@ -29,8 +29,10 @@ import type { CompiledLimits } from '../limiter/limiter.ts';
 import { Gateway } from '../proxy/gateway.ts';
 import type { Route } from '../proxy/router.ts';
 import type { ProxySnapshot } from '../proxy/snapshot.ts';
+import { CrowdCounter } from '../request/crowd-counter.ts';
 import type { Strategy } from '../sharing/strategy.ts';
 import { createAccessLog } from '../telemetry/access-log.ts';
+import { distinctCount } from '../telemetry/distinct-count.ts';
 import type { LogSink } from '../telemetry/log.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
@@ -67,6 +69,7 @@ export class DataPlane {
   readonly metrics: Metrics;
   readonly limiter: InstanceLimiter;
   readonly gateway: Gateway;
+  readonly crowd: CrowdCounter;
   /** Exists if the configuration has `rateLimitService`. */
   readonly envoy: EnvoyService | undefined;
   readonly #clock: Clock;
@@ -89,11 +92,13 @@ export class DataPlane {
     const memory = memoryBudget(availableMemory() / processes);
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
     await loadPriceCatalog(config);
+    const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,
       counterBytes: memory.counters,
       supervisorStrategies,
+      crowd,
     });
 
     let tracing: TracingEngine | undefined;
@@ -105,17 +110,18 @@ export class DataPlane {
     const gateway = new Gateway({
       ...deps,
       tracer: tracing,
+      crowd,
       server: config.server,
       snapshot: snapshotOf(config, routesOf(config, limiter.limits), options.isSupervisor),
       connectionBytes: memory.connections,
       ticketKeys: options.ticketKeys,
     });
-    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway, envoy });
+    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway, crowd, envoy });
   }
 
   private constructor(
     { config, clock, logs, isSupervisor }: DataPlaneOptions,
-    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway' | 'envoy'> & {
+    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway' | 'crowd' | 'envoy'> & {
       readonly tracing: TracingEngine | undefined;
     },
   ) {
@@ -124,6 +130,7 @@ export class DataPlane {
     this.metrics = metrics;
     this.limiter = limiter;
     this.gateway = gateway;
+    this.crowd = parts.crowd;
     this.envoy = parts.envoy;
     this.#tracing = tracing;
     this.#clock = clock;
@@ -141,6 +148,7 @@ export class DataPlane {
       failedSaves: () => limiter.sharing.dataStatus.failedSaves,
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,
+      clientAddresses: () => distinctCount(this.crowd.ofInstance().addresses),
       upstreams: () => gateway.upstreams(),
       unanswered: () => gateway.unanswered(),
     });
@@ -179,9 +187,10 @@ export class DataPlane {
 
   /** Answers the proxies that ask whether to allow a request, which is called forward auth. */
   async #listenForChecks(address: Address): Promise<void> {
-    const { gateway, limiter } = this;
+    const { gateway, limiter, crowd } = this;
     const deps = { clock: this.#clock, logger: this.#logger };
-    const check: Check = (original) => decideForProxy(gateway.router, original, limiter.limits);
+    const check: Check = (original) =>
+      decideForProxy(gateway.router, original, limiter.limits, crowd);
     const safeCheck = denyingAfterErrors(check, new ErrorLog(this.#clock, this.#logger));
     const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
 
@@ -211,6 +220,7 @@ export class DataPlane {
   async close(): Promise<void> {
     this.envoy?.close();
     await Promise.all([this.#tracing?.stop(), this.limiter.close()]);
+    this.crowd.close();
     this.metrics.close();
   }
 
@@ -233,6 +243,7 @@ export class DataPlane {
     this.envoy?.apply(config);
     limiter.apply(config, limits);
     this.gateway.apply(snapshot);
+    this.crowd.ipv6Prefix = config.ipv6Prefix;
     this.#config = config;
     this.#forwardAuthRules = forwardAuthRules(config);
   }

@@ -23,6 +23,8 @@ export interface Readings {
   logLinesDropped?(): number;
   /** Addresses that may be load balancers missing in `trustedProxies`. */
   untrustedProxies?(): number;
+  /** Distinct client addresses of the last minute. */
+  clientAddresses?(): number;
   upstreams?(): readonly UpstreamState[];
   /** The requests of this process that wait for a response header. */
   unanswered?(): Iterable<UpstreamWait>;
@@ -86,6 +88,11 @@ export function gaugesOf(state: GaugeState): Reading[] {
       name: 'sluice_counters',
       help: 'Number of counters in the memory of this instance.',
       read: () => state.countersHeld?.() ?? 0,
+    },
+    {
+      name: 'sluice_client_addresses',
+      help: 'Estimated number of distinct client addresses in the last minute.',
+      read: () => state.clientAddresses?.() ?? 0,
     },
     {
       name: 'sluice_untrusted_proxies',

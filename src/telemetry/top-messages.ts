@@ -1,4 +1,5 @@
 /** The text in which an instance sends its busiest keys to other instances. */
+import { readCrowd, writeCrowd } from './crowd-messages.ts';
 import type { KeyCount, SentTop, Summary } from './top-summary.ts';
 import { MAX_ROUTES } from './top-summary.ts';
 
@@ -16,13 +17,15 @@ const KEY = /^[!-~]+$/;
 const HOST = /^[ -~]*$/;
 
 /** Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list. */
-export function writeTop({ host, seconds, requested, denied, used, upstreamMs }: SentTop): string {
+export function writeTop(top: SentTop): string {
+  const { host, seconds, requested, denied, used, upstreamMs, crowd } = top;
   const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
+  const clients = crowd === undefined ? [] : [writeCrowd(crowd)];
   const encode = (maxNames: number): string => {
     const sent = lists.map((list) => sentSummary(list, maxNames));
-    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent]);
+    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent, ...clients]);
   };
 
   const text = encode(MAX_KEYS);
@@ -36,7 +39,11 @@ export function readTop(text: string): SentTop | undefined {
 
   const [requested, denied, used, upstreamMs] = lists.map(readSummary);
   if (requested === undefined || denied === undefined || used === undefined) return undefined;
-  return { host, seconds, requested, denied, used, ...(upstreamMs && { upstreamMs }) };
+
+  // The clients are the last element, if the instance has sent them.
+  const crowd = readCrowd(lists.at(-1));
+  const optional = { ...(upstreamMs && { upstreamMs }), ...(crowd && { crowd }) };
+  return { host, seconds, requested, denied, used, ...optional };
 }
 
 type SentKey = readonly [

@@ -1,4 +1,6 @@
 /** Summaries of the busiest keys, and how those of periods, workers and instances are added up. */
+import type { Sketch } from './distinct-count.ts';
+import { unionOf } from './distinct-count.ts';
 
 /** The maximum number of routes that are remembered for each throttled key. */
 export const MAX_ROUTES = 3;
@@ -13,6 +15,8 @@ export interface TopSummary {
   readonly used: Summary;
   /** The milliseconds that upstreams have spent on each key. It is absent if there are none. */
   readonly upstreamMs?: Summary;
+  /** Only in the overview of all limits that instances send each other. */
+  readonly crowd?: CrowdSummary;
 }
 
 /** The keys with the highest counts, in descending order. */
@@ -75,6 +79,27 @@ export function mostFirst(a: KeyCount, b: KeyCount): number {
   return b.count - a.count || a.error - b.error || (a.key < b.key ? -1 : 1);
 }
 
+/** The time that a {@link CrowdSummary} covers, once its process has run for that long. */
+export const CROWD_SECONDS = 60;
+
+/** The clients of the last minute. Numbers of requests are estimated from a sample. */
+export interface CrowdSummary {
+  readonly addresses: Sketch;
+  readonly requests: number;
+  readonly networks: Summary;
+  readonly userAgents: Summary;
+}
+
+/** Adds up summaries. An address that is in several summaries counts once. */
+export function mergeCrowds(all: readonly CrowdSummary[]): CrowdSummary {
+  return {
+    addresses: unionOf(all.map(({ addresses }) => addresses)),
+    requests: all.reduce((sum, { requests }) => sum + requests, 0),
+    networks: mergeSummaries(all.map(({ networks }) => networks)),
+    userAgents: mergeSummaries(all.map(({ userAgents }) => userAgents)),
+  };
+}
+
 /** The summary of another instance. */
 export interface SentTop extends TopSummary {
   /** Name of its machine. */
@@ -131,8 +156,10 @@ export function addUpTops(
   found: ReadonlyMap<string, SentTop>,
   missing: readonly string[],
 ): FleetTop {
+  const crowds = [...found.values()].flatMap(({ crowd }) => crowd ?? []);
   return {
     ...mergeTops([...found.values()]),
+    ...(crowds.length > 0 && { crowd: mergeCrowds(crowds) }),
     instances: [...found].map(([id, { host, seconds }]) => ({ id, host, seconds })),
     missing,
   };

@@ -27,6 +27,7 @@ describe('the OpenAPI document', () => {
       'GET /v1/blocked',
       'GET /v1/blocked/{client}',
       'GET /v1/check',
+      'GET /v1/crowd',
       'GET /v1/customers',
       'GET /v1/customers/{client}',
       'GET /v1/exempt',

@@ -14,12 +14,14 @@ import { availableMemory } from '../../core/memory-budget.ts';
 import type { ServerState, UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
+import { readCrowd } from '../../telemetry/crowd-messages.ts';
 import type { CircuitState } from '../../telemetry/gauges.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics.ts';
 import type { ProcessSnapshot } from '../../telemetry/process-metrics.ts';
 import { readTop } from '../../telemetry/top-messages.ts';
-import type { TopSummary } from '../../telemetry/top-summary.ts';
+import type { CrowdSummary, TopSummary } from '../../telemetry/top-summary.ts';
+import { CROWD_SECONDS } from '../../telemetry/top-summary.ts';
 import type { UpstreamLoad } from '../../telemetry/upstream-clients.ts';
 import { mergeLoads } from '../../telemetry/upstream-clients.ts';
 import type { DataPlane } from '../data-plane.ts';
@@ -54,6 +56,8 @@ interface WorkerState {
   snapshotWait: Promise<void> | undefined;
   /** The busiest keys of each limit, with the monotonic time of the report. */
   readonly tops: Map<string, { readonly at: number; readonly top: TopSummary }>;
+  /** The clients of the worker, with the monotonic time of the report. */
+  clients: { readonly at: number; readonly crowd: CrowdSummary } | undefined;
 }
 
 /** How a worker has ended. */
@@ -119,6 +123,7 @@ export class WorkerPool {
       for (const { link } of this.#workers.values()) link.notify('recordsSynced');
     });
     limiter.addTopSource((limit) => this.#topsOf(limit));
+    options.dataPlane.crowd.watchWorkers(() => this.#crowds());
     metrics.watch({
       requestsInFlight: () => this.#sum(({ requestsInFlight }) => requestsInFlight),
       workerQueues: () => this.#reports.map((report) => report.metrics.queueLengths),
@@ -292,6 +297,14 @@ export class WorkerPool {
     });
   }
 
+  /** The clients of each worker. The report of a frozen worker expires. */
+  #crowds(): readonly CrowdSummary[] {
+    const oldest = this.#options.clock.monotonic() - CROWD_SECONDS * 1_000;
+    return Array.from(this.#workers.values()).flatMap(({ clients }) =>
+      clients === undefined || clients.at < oldest ? [] : [clients.crowd],
+    );
+  }
+
   /**
    * Runs a worker, and starts a replacement each time it exits.
    *
@@ -329,6 +342,10 @@ export class WorkerPool {
       // Node.js drops messages that arrive before the worker has loaded its modules.
       loaded: () => void this.#startWorker(worker, state, started),
       report: (report: WorkerReport) => this.#received(state, report),
+      crowd: (sent: unknown) => {
+        const crowd = readCrowd(sent);
+        state.clients = crowd && { at: clock.monotonic(), crowd };
+      },
     };
     const link: Link = new Link(
       clock,
@@ -344,6 +361,7 @@ export class WorkerPool {
       snapshot: [],
       snapshotWait: undefined,
       tops: new Map(),
+      clients: undefined,
     };
     worker.on('message', (message) => link.receive(message));
 

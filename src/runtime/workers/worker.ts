@@ -16,6 +16,7 @@ import { systemRandom } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { RecordVersion } from '../../customers/records/record-format.ts';
+import { writeCrowd } from '../../telemetry/crowd-messages.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import { createLogger } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics.ts';
@@ -65,6 +66,8 @@ export interface WorkerReport {
 const REPORT_MS = 250;
 /** The loads of upstreams change slowly, so they are computed only for every fourth report. */
 const REPORTS_PER_LOAD = 4;
+/** The clients of a worker are reported less often, because that takes about a millisecond. */
+const CROWD_REPORT_MS = 1_000;
 /**
  * A worker waits this long for its supervisor, in addition to the time that the supervisor may wait
  * for a peer. A pause for garbage collection is much shorter, so limits stay exact under load.
@@ -126,6 +129,9 @@ function run(): void {
 
       const createReport = reporter(dataPlane);
       systemClock.every(REPORT_MS, () => link.notify('report', createReport()));
+      systemClock.every(CROWD_REPORT_MS, () =>
+        link.notify('crowd', writeCrowd(dataPlane.crowd.ofProcess())),
+      );
       running.resolve({ dataPlane, logs });
       return address;
     },

@@ -2,6 +2,7 @@
 import { callApi } from './api.js';
 import { clientDialog } from './client.js';
 import { Clients } from './clients.js';
+import { Crowd } from './crowd.js';
 import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
@@ -30,6 +31,7 @@ const parts = [
   new Requests(),
   new ResponseTimes(),
   new Throttled(),
+  new Crowd(),
   new Limits(),
   new Latency(),
   new Queues(),

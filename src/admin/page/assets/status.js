@@ -1,4 +1,5 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
+import { crowdProblems } from './crowd.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { causeOf, listed, plural } from './format.js';
 import { slownessProblems } from './response-times.js';
@@ -130,6 +131,7 @@ function partsOf(snapshot) {
   return [
     readinessPart(snapshot),
     upstreamsPart(snapshot),
+    { problems: crowdProblems(snapshot) },
     redisPart(snapshot),
     instancesPart(snapshot),
     configurationPart(snapshot),

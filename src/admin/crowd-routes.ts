@@ -1,0 +1,87 @@
+/** `GET /v1/crowd`: the number of client addresses, and the busiest networks and user agents. */
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+import { problems } from '../http/openapi-problems.ts';
+import { MAX_CROWD_NAMES, MAX_NAME_LENGTH } from '../telemetry/crowd-messages.ts';
+import { distinctCount } from '../telemetry/distinct-count.ts';
+import { ALL_LIMITS } from '../telemetry/top-keys.ts';
+import type { CrowdSummary, Summary } from '../telemetry/top-summary.ts';
+import type { AdminDeps } from './admin-deps.ts';
+import type { AdminApp } from './admin-server.ts';
+import { PAGE } from './schemas.ts';
+import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';
+
+const Group = Type.Object({
+  name: Type.String(),
+  requests: Type.Integer({ description: 'Estimated from a sample.' }),
+});
+
+/** The schema of the clients of the last minute. */
+export const CrowdSchema = Type.Object({
+  addresses: Type.Integer({
+    description: 'Distinct client addresses, with a standard error of 3.3% (HyperLogLog).',
+  }),
+  requests: Type.Integer({ description: 'Of all clients, estimated from a sample.' }),
+  networks: Type.Array(Group, { description: 'The busiest IPv4 /24 and IPv6 /48 networks.' }),
+  userAgents: Type.Array(Group, {
+    description: `The busiest user agents, cut to ${MAX_NAME_LENGTH} characters.`,
+  }),
+});
+
+/**
+ * Converts a summary to its form in responses.
+ * @param count the maximum number of networks, and of user agents
+ */
+export function crowdReport(crowd: CrowdSummary, count: number): Static<typeof CrowdSchema> {
+  return {
+    addresses: distinctCount(crowd.addresses),
+    requests: crowd.requests,
+    networks: busiest(crowd.networks).slice(0, count),
+    userAgents: busiest(crowd.userAgents).slice(0, count),
+  };
+}
+
+/**
+ * Lists names with the requests that were certainly theirs. A name whose count is mostly error is
+ * left out: among thousands of equally busy names, it is in the summary by chance.
+ */
+function busiest({ keys }: Summary): Static<typeof Group>[] {
+  return keys
+    .filter(({ count, error }) => count - error > error)
+    .map(({ key, count, error }) => ({ name: key, requests: count - error }))
+    .sort((a, b) => b.requests - a.requests);
+}
+
+/** Adds `GET /v1/crowd`. */
+export function crowdRoutes(app: AdminApp, deps: AdminDeps): void {
+  app.get(
+    '/v1/crowd',
+    {
+      config: { access: 'page' },
+      schema: {
+        ...PAGE,
+        tags: ['limits'],
+        operationId: 'crowd',
+        summary: 'Distinct client addresses, and the busiest networks and user agents',
+        description:
+          'Over the last minute, on this instance or on all that share limits with it. ' +
+          'Includes throttled requests and routes without limits.',
+        querystring: Type.Object({ fleet: FleetFlag }, { additionalProperties: false }),
+        response: {
+          200: Type.Object(
+            { ...CrowdSchema.properties, fleet: Type.Optional(Fleet) },
+            { description: 'The lists are in descending order.' },
+          ),
+          ...problems(400, 401, 409, 503),
+        },
+      },
+    },
+    async ({ query }) => {
+      if (query.fleet !== 'true') return crowdReport(deps.crowd(), MAX_CROWD_NAMES);
+
+      const overview = await topOfAll(ALL_LIMITS, deps);
+      const crowd = overview.crowd ?? deps.crowd();
+      return { ...crowdReport(crowd, MAX_CROWD_NAMES), fleet: coverageOf(overview) };
+    },
+  );
+}

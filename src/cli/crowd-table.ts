@@ -1,0 +1,51 @@
+/** Formats the clients of an instance as the tables that `sluice top --crowd` shows. */
+import type { Coverage } from './top-table.ts';
+import { describeCoverage, printable } from './top-table.ts';
+
+/** The response to `GET /v1/crowd`. */
+export interface Crowd {
+  readonly addresses: number;
+  readonly requests: number;
+  readonly networks: readonly Group[];
+  readonly userAgents: readonly Group[];
+  readonly fleet?: Coverage;
+}
+
+/** A network or a user agent. */
+interface Group {
+  readonly name: string;
+  readonly requests: number;
+}
+
+/** The description, and for each table an empty line, the names of the columns, and the rest. */
+export const LINES_AROUND_GROUPS = 7;
+const REQUESTS_WIDTH = 10;
+const SHARE_WIDTH = 7;
+
+/** Returns the number of addresses, and two tables with at most `rows` names each. */
+export function crowdLines(crowd: Crowd, rows: number): string[] {
+  const { addresses, requests, networks, userAgents, fleet } = crowd;
+  const coverage = fleet === undefined ? '' : `; ${describeCoverage(fleet)}`;
+  const count = addresses.toLocaleString('en-GB');
+  const description = printable(`client addresses: about ${count}; last minute${coverage}`);
+  if (requests === 0) return [description, '  no recent requests'];
+
+  return [
+    description,
+    ...tableLines('network', networks.slice(0, rows), requests),
+    ...tableLines('user agent', userAgents.slice(0, rows), requests),
+  ];
+}
+
+function tableLines(title: string, groups: readonly Group[], total: number): string[] {
+  const rest = groups.reduce((left, { requests }) => left - requests, total);
+  const shown = rest > 0 ? [...groups, { name: '(all others)', requests: rest }] : groups;
+  const lines = shown.map(({ name, requests }) =>
+    line(requests.toLocaleString('en-GB'), `${Math.round((100 * requests) / total)}%`, name),
+  );
+  return ['', line('requests', 'share', title), ...lines];
+}
+
+function line(requests: string, share: string, name: string): string {
+  return `${requests.padStart(REQUESTS_WIDTH)}${share.padStart(SHARE_WIDTH)}  ${printable(name)}`;
+}
