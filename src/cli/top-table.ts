@@ -106,7 +106,7 @@ function timeLines({ upstreamMs = [] }: Top, rows: number, hasBars: boolean): st
   const keys = upstreamMs.slice(0, rows);
   return [
     line('upstream time', 0, 'key'),
-    ...keys.map((entry) => line(timeText(entry.count), entry.count, entry.key)),
+    ...keys.map((entry) => line(timeText(entry.count), entry.count, titleOf(entry))),
   ];
 }
 

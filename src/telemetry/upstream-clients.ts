@@ -4,6 +4,14 @@ import { CAPACITY, PERIOD_MS } from './top-keys.ts';
 
 /** The number of clients that are reported for each upstream and limit. */
 const REPORTED_CLIENTS = 8;
+/** After this many requests to an upstream in one period, its ordinary requests are sampled. */
+const UNSAMPLED_REQUESTS = 10_000;
+/** One of this many ordinary requests is then counted, with this weight. */
+const SAMPLE_WEIGHT = 8;
+/** A request is ordinary if it takes less than this many times the mean. */
+const ORDINARY_FACTOR = 4;
+/** The fractions of its multiples are spread evenly, even for clients that take turns. */
+const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** The recent work of an upstream: in total, and for the clients that take the most time. */
 export interface UpstreamLoad extends Work {
@@ -18,7 +26,7 @@ export interface Work {
   readonly requests: number;
 }
 
-/** The work for one client. Both numbers are lower bounds, so that nobody is blamed by mistake. */
+/** The work for one client, without the part that may belong to other clients. */
 export interface ClientLoad extends Work {
   /** The limit whose key identifies the client. Without a limit, `key` is an address. */
   readonly limit?: string | undefined;
@@ -65,13 +73,16 @@ export class UpstreamClients {
     counts.ms += ms;
     counts.requests += requests;
 
+    const weight = requests === 0 ? 1 : weightOf(ms, counts);
+    if (weight === 0) return;
+
     let clients = counts.byLimit.get(limit);
     if (clients === undefined) {
       clients = new SpaceSaving(CAPACITY);
       counts.byLimit.set(limit, clients);
     }
-    const client = clients.add(key, ms);
-    if (client !== undefined) client.requests += requests;
+    const client = clients.add(key, weight * ms);
+    if (client !== undefined) client.requests += weight * requests;
   }
 
   /** Returns the load of each upstream that has worked recently. */
@@ -90,6 +101,18 @@ export class UpstreamClients {
     this.#current = new Map();
     this.#startedAt = isNext ? this.#startedAt + PERIOD_MS : now;
   }
+}
+
+/**
+ * Returns for how many requests the latest one counts, or 0 to skip it. Sampling saves time on a
+ * busy instance. Expensive requests always count, because their client may send only a few.
+ */
+function weightOf(ms: number, all: Work): number {
+  const isOrdinary = ms < (ORDINARY_FACTOR * all.ms) / all.requests;
+  if (all.requests <= UNSAMPLED_REQUESTS || !isOrdinary) return 1;
+
+  const position = all.requests * GOLDEN_RATIO;
+  return position - Math.floor(position) < 1 / SAMPLE_WEIGHT ? SAMPLE_WEIGHT : 0;
 }
 
 function loadOf(upstream: string, { ms, requests, byLimit }: Counts): UpstreamLoad {

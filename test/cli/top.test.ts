@@ -256,7 +256,7 @@ describe('names and keys in a terminal', () => {
     const limit = { name: 'l', key: ['ip'], rates: ['5/1m'], mode: 'enforce' };
     const requested = [...'abcdef'].map((key) => ({ key, count: 70 }));
     const upstreamMs = [
-      { key: 'rare\x1b', count: 64_012 },
+      { key: 'id', name: 'rare\x1b', count: 64_012 },
       { key: 'a', count: 340 },
       { key: 'b', count: 2 },
     ];

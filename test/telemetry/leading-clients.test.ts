@@ -35,6 +35,12 @@ describe('the client that stands out', () => {
     assert.deepEqual(leading.of('api'), { limit: 'tenant', key: 'globex', share: 0.8 });
   });
 
+  it('is found among so many requests that the ordinary ones are sampled', () => {
+    const { run, leading } = instance();
+    run(1, { a: [10_000, 5], b: [10_000, 5], globex: [50, 8_000] });
+    assert.deepEqual(leading.of('api'), { limit: 'tenant', key: 'globex', share: 0.8 });
+  });
+
   it('has begun a flood of ordinary requests', () => {
     const { run, leading } = instance();
     run(10, { a: [50, 50], b: [50, 50], globex: [10, 50] });
