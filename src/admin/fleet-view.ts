@@ -23,6 +23,8 @@ export interface FleetState {
   readonly tops: ReadonlyMap<string, FleetTop>;
   /** The clients of all instances that have responded. */
   readonly crowd?: CrowdSummary | undefined;
+  /** The requests and denials of each limit, with its name as the key. Missing after an error. */
+  readonly overview?: FleetTop;
   /** The names of the limits that have denied requests on any instance. */
   readonly denyingLimits: readonly string[];
   /** The number of instances whose keys are included in all of `tops`. */
@@ -103,13 +105,13 @@ export class FleetView {
     const sampledFrom = results.find((result) => result.sampledFrom !== undefined)?.sampledFrom;
     if (sampledFrom !== undefined) {
       const missing = Math.max(...results.map((result) => result.missing.length));
-      return { tops, crowd, denyingLimits, instances, missing, sampledFrom };
+      return { tops, crowd, overview, denyingLimits, instances, missing, sampledFrom };
     }
 
     const asked = results.map((result) => result.instances.length + result.missing.length);
     // After a restart, Redis does not list the instances that have not sent a heartbeat yet.
     const known = Math.max(this.#instancesOfStore(), ...asked);
-    return { tops, crowd, denyingLimits, instances, missing: known - instances };
+    return { tops, crowd, overview, denyingLimits, instances, missing: known - instances };
   }
 
   /**
@@ -144,7 +146,7 @@ export class FleetView {
 }
 
 /** Returns a function that looks up the count of a key. Keys that are not listed count as 0. */
-function countsIn({ keys }: Summary): (key: string) => number {
+export function countsIn({ keys }: Summary): (key: string) => number {
   const counts = new Map(keys.map(({ key, count }) => [key, count]));
   return (key) => counts.get(key) ?? 0;
 }

@@ -13,7 +13,15 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { orUnavailable } from './problems.ts';
 import type { LimitSummary } from './schemas.ts';
-import { LimitName, LimitSummarySchema, Mode, OnFailure, PAGE, Sharing } from './schemas.ts';
+import {
+  LimitName,
+  LimitSummarySchema,
+  Mode,
+  OnFailure,
+  Override,
+  PAGE,
+  Sharing,
+} from './schemas.ts';
 
 /** An error response repeats at most this many characters of an unknown name. */
 const MAX_QUOTED_NAME_LENGTH = 100;
@@ -92,6 +100,7 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
               counters: Type.Array(Counter, {
                 description: 'One for each rate; none if the key is unlimited.',
               }),
+              override: Type.Optional(Override),
             },
             { description: 'The key’s counters.' },
           ),
@@ -102,7 +111,10 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
     async ({ params: { limit, key } }) => {
       const counters = await orUnavailable(deps.keys.peek(limit, key));
       if (counters === undefined) throw new ProblemError(unknownLimit(limit, deps));
-      return { limit, key, counters: [...counters] };
+
+      const id = deps.recordId(limit, key);
+      const override = id && deps.records.read(id);
+      return { limit, key, counters: [...counters], ...(override && { override }) };
     },
   );
 

@@ -20,23 +20,15 @@ import type { AdminApp } from './admin-server.ts';
 import { unknownLimit } from './limit-routes.ts';
 import { orUnavailable } from './problems.ts';
 import { checkOverride, idOfClient } from './record-checks.ts';
-import { PAGE } from './schemas.ts';
+import { Expires, Override, PAGE } from './schemas.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
 const Text = Type.Optional(Type.String({ maxLength: 500 }));
-const Flag = Type.Optional(Type.Boolean());
-const Count = Type.Optional(Type.Integer({ minimum: 1 }));
 const Day = Type.Optional(Type.Integer({ minimum: 1, maximum: 31 }));
-const Rate = Type.Optional(Type.Union([Type.String(), Type.Array(Type.String())]));
-const expires = Type.Optional(Type.String({ format: 'date-time' }));
 const closed = { additionalProperties: false };
-const Listed = Type.Object({ reason: Text, expires }, closed);
+const Listed = Type.Object({ reason: Text, expires: Expires }, closed);
 const Customer = Type.Object(
-  { plan: Text, label: Text, team: Text, firstDay: Day, expires },
-  closed,
-);
-const Override = Type.Object(
-  { rate: Rate, burst: Count, max: Count, unlimited: Flag, deny: Flag, expires },
+  { plan: Text, label: Text, team: Text, firstDay: Day, expires: Expires },
   closed,
 );
 

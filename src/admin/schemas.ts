@@ -84,3 +84,25 @@ export const LimitSummarySchema = Type.Object({
 
 /** The settings of a limit, as the admin API shows them. */
 export type LimitSummary = Static<typeof LimitSummarySchema>;
+
+const Count = Type.Optional(Type.Integer({ minimum: 1 }));
+const Flag = Type.Optional(Type.Boolean());
+
+/** The time at which a record ends by itself. */
+export const Expires = Type.Optional(Type.String({ format: 'date-time' }));
+
+/** The schema of the record that gives one key of a limit other numbers. */
+export const Override = Type.Object(
+  {
+    rate: Type.Optional(Type.Union([Type.String(), Type.Array(Type.String())])),
+    burst: Count,
+    max: Count,
+    unlimited: Flag,
+    deny: Flag,
+    expires: Expires,
+  },
+  { additionalProperties: false },
+);
+
+/** An override, as the admin API shows it. */
+export type OverrideValue = Static<typeof Override>;

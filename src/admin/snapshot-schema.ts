@@ -23,6 +23,12 @@ const Limit = Type.Object({
   deniedPerSecond: PerSecond,
   shadowDeniedPerSecond: PerSecond,
   queue: Type.Optional(Queue),
+  totals: Type.Optional(
+    Type.Object(
+      { requested: Type.Integer(), denied: Type.Integer() },
+      { description: 'Requests of all keys, in the time and on the instances that `top` covers.' },
+    ),
+  ),
   top: Type.Optional(
     Type.Object(TopSchema.properties, {
       description:

@@ -2,10 +2,12 @@
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import type { Totals } from '../telemetry/metrics.ts';
+import { ALL_LIMITS } from '../telemetry/top-keys.ts';
+import type { TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { crowdReport } from './crowd-routes.ts';
 import type { FleetState } from './fleet-view.ts';
-import { MAX_TOPS } from './fleet-view.ts';
+import { countsIn, MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
 import { STEP_SECONDS } from './history.ts';
 import { definedFields, timeText } from './json-values.ts';
@@ -159,11 +161,13 @@ function snapshotLimits(
       b.decisions - a.decisions,
   );
   const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
+  const ownOverview = deps.top(ALL_LIMITS);
   const shown = new Set(first.slice(0, MAX_LIMITS));
   const withTop = new Set(first.slice(0, MAX_TOPS));
   const report = (each: (typeof limits)[number]): SnapshotLimit => {
     const { limit, now } = each;
     const top = withTop.has(each) ? topOf(limit.name) : undefined;
+    const overview = each.hasFleetTop ? fleet?.overview : ownOverview;
     return {
       ...limit,
       routes: lines(limit.routes),
@@ -171,6 +175,7 @@ function snapshotLimits(
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
       ...definedFields({ queue: queueOf(limit.name, totals, rates) }),
+      ...definedFields({ totals: top && overview && totalsOf(limit.name, top, overview) }),
       ...definedFields({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };
   };
@@ -178,6 +183,20 @@ function snapshotLimits(
     limits: limits.filter((each) => shown.has(each)).map(report),
     limitsLeftOut: limits.length - shown.size,
   };
+}
+
+/**
+ * Counts the requests and denials of all keys of a limit. A summary that has every key is added up,
+ * so that both agree exactly. Otherwise the total is that of `overview`, the summary of
+ * {@link ALL_LIMITS}, which may be a moment older.
+ */
+function totalsOf(limit: string, top: TopSummary, overview: TopSummary): SnapshotLimit['totals'] {
+  const totalOf = (list: 'requested' | 'denied'): number => {
+    const { keys, floor } = top[list];
+    const certain = keys.reduce((sum, { count, error }) => sum + count - error, 0);
+    return floor === 0 ? certain : Math.max(certain, countsIn(overview[list])(limit));
+  };
+  return { requested: totalOf('requested'), denied: totalOf('denied') };
 }
 
 /** Describes the queues of a limit, unless they have been empty for the time of `rates`. */

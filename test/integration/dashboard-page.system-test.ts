@@ -295,10 +295,12 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         const { page, errors } = watched;
         isFailing = true;
         const problem = page.locator('#problems li[data-level=bad]', {
-          hasText: /^✕app fails \d+% of its requests/,
+          hasText: /^⚠app fails \d+% of its requests/,
         });
         await problem.waitFor();
         const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
+        const server = page.locator('#upstreams .server');
+        assert.match(await server.innerText(), /in use, but the upstream fails requests/);
         assert.ok(y + height < 200, `it ends at ${y + height}`);
         assert.match(
           await problem.innerText(),

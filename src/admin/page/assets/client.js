@@ -1,14 +1,21 @@
 /**
- * The dialog of a client: its remaining quota, and buttons to reset, explain, block and exempt it.
+ * The dialog of a client. It shows the remaining quota, and can reset it, give the client another
+ * rate, and block or exempt the client.
  */
 import { callApi } from './api.js';
 import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
 import { counterItem } from './explain.js';
+import { expiryAfter } from './format.js';
+import { OwnRate } from './own-rate.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {{ readonly key: string, readonly name?: string, readonly label?: string }} Key */
-/** @typedef {{ readonly counters: readonly import('./explain.js').Counter[] }} Quota */
+/**
+ * @typedef {object} Quota
+ * @property {readonly import('./explain.js').Counter[]} counters
+ * @property {import('../../schemas.ts').OverrideValue} [override]
+ */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
 const ofKey = byId('client-key');
@@ -16,8 +23,10 @@ const quota = byId('client-quota');
 const error = byId('client-error');
 const client = /** @type {HTMLInputElement} */ (byId('c-client'));
 const address = /** @type {HTMLInputElement} */ (byId('x-address'));
+const ownRate = new OwnRate(changeKey);
 
-const HOUR_MS = 3_600_000;
+/** Matches a key that is an IPv4 network, or an IPv6 network wider than the /56 of a home. */
+const NETWORK = /^(ip=)?([\d.]+\/\d+|[\da-f:]+\/([1-4]?\d|5[0-5]))$/;
 /** Matches the sources of a key by which a client can be blocked or exempted. */
 const SOURCE_OF_CLIENT = /^(ip|header|cookie|query|jwt|certificate)\b/;
 /** Matches the source `ip`, and the usual places of an API key. */
@@ -63,22 +72,37 @@ export function clientDialog() {
     byId('x-url').focus();
   });
   byId('client-reset').addEventListener('click', () => {
-    void attempt(async () => {
-      await callApi(path, undefined, 'DELETE');
-      await showQuota();
-    });
+    changeKey(() => callApi(path, undefined, 'DELETE'));
   });
+
+  // The form has no submit button, so that the Enter key blocks nobody.
   const form = /** @type {HTMLFormElement} */ (byId('client-form'));
-  form.addEventListener('submit', (event) => {
-    event.preventDefault();
-    const { client, reason, hours } = Object.fromEntries(new FormData(form));
-    const expires = hours
-      ? new Date(Date.now() + Number(hours) * HOUR_MS).toISOString()
-      : undefined;
-    void attempt(async () => {
-      await changeList(event.submitter?.dataset['list'], client, { reason, expires });
-      dialog.close();
+  for (const button of form.querySelectorAll('button')) {
+    button.addEventListener('click', () => {
+      if (form.reportValidity()) void attempt(() => addToList(button.dataset['list'], form));
     });
+  }
+}
+
+/**
+ * @param {string | undefined} list
+ * @param {HTMLFormElement} form
+ */
+async function addToList(list, form) {
+  const { client, reason, hours } = Object.fromEntries(new FormData(form));
+  await changeList(list, client, { reason, expires: expiryAfter(String(hours)) });
+  dialog.close();
+}
+
+/**
+ * Runs a change of the key that is shown, and then shows its quota and the warning of the change.
+ * @param {() => Promise<unknown>} change
+ */
+function changeKey(change) {
+  void attempt(async () => {
+    const outcome = /** @type {{ warning?: string } | undefined} */ (await change());
+    await showQuota();
+    if (outcome?.warning !== undefined) setText(error, outcome.warning);
   });
 }
 
@@ -98,6 +122,7 @@ function openClient(title, limit, key = '') {
     ip = /^(?:ip=)?([\d.]+|[\da-f:]+:[\da-f:]*)(?:\/\d+)?$/.exec(key)?.[1] ?? '';
     byId('client-explain').hidden = ip === '';
     quota.replaceChildren();
+    ownRate.open(limit, key);
     void attempt(showQuota);
   }
   dialog.showModal();
@@ -105,8 +130,13 @@ function openClient(title, limit, key = '') {
 }
 
 async function showQuota() {
-  const { counters } = /** @type {Quota} */ (await callApi(path));
+  const requested = path;
+  const { counters, override } = /** @type {Quota} */ (await callApi(requested));
+  // The user has opened another key in the meantime.
+  if (requested !== path) return;
+
   quota.replaceChildren(...counters.map(counterItem));
+  ownRate.show(counters, override);
 }
 
 /**
@@ -130,7 +160,7 @@ async function attempt(action) {
  */
 function clientOf({ key: parts }, key) {
   const [part] = parts;
-  if (!part || parts.length > 1) return undefined;
+  if (!part || parts.length > 1 || NETWORK.test(key)) return undefined;
 
   const [first = '', ...alternatives] = part.split('|');
   const isHash = key.startsWith('sha256=');

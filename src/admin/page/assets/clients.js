@@ -1,6 +1,7 @@
 /** Lists who is blocked and exempt. */
 import { callApi } from './api.js';
 import { byId, el, th } from './dom.js';
+import { untilText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
@@ -86,7 +87,7 @@ function row({ client, list, reason, expires, source }) {
       end.disabled = false;
     }
   });
-  const until = expires && `until ${expires.slice(0, 16).replace('T', ' ')} UTC`;
+  const until = expires && untilText(expires);
   const status = [list, until, source ? 'by the configuration file' : reason]
     .filter(Boolean)
     .join(' · ');

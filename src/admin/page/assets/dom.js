@@ -1,6 +1,8 @@
 /** Creates elements from text only, so that text from clients cannot become markup. */
 
 const SVG = 'http://www.w3.org/2000/svg';
+/** Matches a port, together with its host if that is an IPv4 address. */
+const WITH_PORT = /((?:\b\d{1,3}(?:\.\d{1,3}){3})?:\d+\b)/;
 
 /**
  * @template {keyof HTMLElementTagNameMap} Tag
@@ -57,6 +59,21 @@ export function byId(id) {
  */
 export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
+}
+
+/**
+ * Sets a text that may contain addresses. Lines break neither in a port nor in its IPv4 address.
+ * @param {HTMLElement} element
+ * @param {string} text
+ */
+export function setAddressText(element, text) {
+  if (element.textContent === text) return;
+
+  // `split` puts what the pattern has matched at the odd positions.
+  const pieces = text.split(WITH_PORT);
+  element.replaceChildren(
+    ...pieces.map((piece, i) => (i % 2 === 0 ? piece : el('span', { class: 'whole' }, piece))),
+  );
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
 import { callApi } from './api.js';
 import { byId, el, setText } from './dom.js';
-import { count, isBudget, money, span } from './format.js';
+import { count, isBudget, money, secondsText, span } from './format.js';
 
 /**
  * @typedef {object} ExplainedLimit
@@ -17,6 +17,10 @@ import { count, isBudget, money, span } from './format.js';
  * @property {string} mode
  * @property {string} onFailure
  * @property {readonly string[]} counters
+ * @property {number} [waitMs]
+ * @property {boolean} [follow]
+ * @property {string} [fairClient]
+ * @property {string} [priority] that of the customer's plan
  */
 /**
  * @typedef {object} Explanation
@@ -25,6 +29,7 @@ import { count, isBudget, money, span } from './format.js';
  * @property {string} path
  * @property {string} clientIp
  * @property {string} [route]
+ * @property {string} [priority]
  * @property {string} [upstream]
  * @property {string} [response]
  * @property {readonly ExplainedLimit[]} limits
@@ -115,13 +120,15 @@ async function countersOf({ limit, applies, key }) {
  * @param {Explanation} explanation
  * @param {readonly (readonly Counter[])[]} counters
  */
-function shown({ method, host, path, clientIp, route, upstream, response, limits }, counters) {
+function shown(explanation, counters) {
+  const { method, host, path, clientIp, route, priority, upstream, response, limits } = explanation;
   const facts = el(
     'dl',
     { class: 'facts' },
     fact('Request', `${method} ${host}${path}`),
     fact('Client', clientIp),
     fact('Route', route ?? 'none (404)'),
+    ...(priority === undefined ? [] : [fact('Priority', priority)]),
     ...(upstream === undefined ? [] : [fact('Upstream', upstream)]),
     ...(response === undefined ? [] : [fact('Response', response)]),
   );
@@ -152,7 +159,7 @@ function limitDetails(limit, counters) {
     return [title, el('p', { class: 'quiet' }, `does not apply: ${reason}`)];
   }
 
-  const details = [title, keyLine(limit), quotaList(limit, counters)];
+  const details = [title, keyLine(limit), waitingFacts(limit), quotaList(limit, counters)];
   if (limit.counters.length > 0) details.push(counterNamesLine(limit.counters));
   return details;
 }
@@ -170,6 +177,20 @@ function keyLine({ key = '', name, cost, override, mode, sharing, onFailure }) {
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
 
   return el('p', {}, 'Key ', el('code', {}, key), ` · ${settings.join(' · ')}`);
+}
+
+/**
+ * Shows how long the request would wait, and what decides its turn.
+ * @param {ExplainedLimit} limit
+ */
+function waitingFacts({ waitMs, fairClient, priority, follow }) {
+  const facts = [];
+  if (waitMs !== undefined) facts.push(fact('Wait', `at most ${secondsText(waitMs / 1_000)}`));
+  if (fairClient !== undefined) facts.push(fact('Fair', `takes turns as client ${fairClient}`));
+  if (priority !== undefined) facts.push(fact('Priority', `${priority}, unless the route has one`));
+  if (follow) facts.push(fact('Follow', 'a 429 of the upstream pauses this key'));
+
+  return el('dl', { class: 'facts', hidden: facts.length === 0 ? '' : undefined }, ...facts);
 }
 
 /**

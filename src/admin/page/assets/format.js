@@ -1,6 +1,7 @@
 /** Formats numbers. A narrow no-break space precedes the unit. */
 
 const GAP = '\u202f';
+const HOUR_MS = 3_600_000;
 const whole = new Intl.NumberFormat('en-GB', { maximumFractionDigits: 0 });
 
 /**
@@ -140,4 +141,20 @@ export function causeOf({ cause, hint }) {
  */
 export function clientName({ key, name = key, label }) {
   return label ?? name.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
+}
+
+/**
+ * @param {string} hours the choice in a form; empty for no end
+ * @returns {string | undefined} the value of `expires` for a record
+ */
+export function expiryAfter(hours) {
+  return hours === '' ? undefined : new Date(Date.now() + Number(hours) * HOUR_MS).toISOString();
+}
+
+/**
+ * @param {string} iso
+ * @returns {string} until 2026-12-24 18:00 UTC
+ */
+export function untilText(iso) {
+  return `until ${new Date(iso).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
 }

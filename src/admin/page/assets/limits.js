@@ -2,6 +2,7 @@
 import { KeyButton } from './client.js';
 import { byId, el, Rows, rebuild, setText, th } from './dom.js';
 import { amount, count, isBudget, money, percent, plural } from './format.js';
+import { remainderText, throttledWords, totalsText } from './limit-totals.js';
 import { UpstreamTimes } from './upstream-time.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -44,15 +45,16 @@ class KeyRow {
 class Card {
   #title = el('h3');
   #rule = el('p', { class: 'quiet' });
-  #rate = el('span');
-  #scope = el('span', { class: 'scope' }, ' on this instance');
+  #totals = el('p', { class: 'quiet' });
+  #remainder = el('p', { class: 'quiet remainder' });
+  #throttled = th('Throttled');
   #unit = th('Requests');
   #body = el('tbody');
   #rows = new Rows(this.#body, () => new KeyRow());
   #table = el(
     'table',
     { class: 'keys' },
-    el('thead', {}, el('tr', {}, th('Client'), this.#unit, th('Throttled'))),
+    el('thead', {}, el('tr', {}, th('Client'), this.#unit, this.#throttled)),
     this.#body,
   );
   #times = new UpstreamTimes();
@@ -60,9 +62,10 @@ class Card {
   element = el(
     'article',
     { class: 'panel limit' },
-    el('div', { class: 'head' }, this.#title, el('p', { class: 'quiet' }, this.#rate, this.#scope)),
+    el('div', { class: 'head' }, this.#title, this.#totals),
     this.#rule,
     this.#table,
+    this.#remainder,
     this.#idle,
     this.#times.element,
   );
@@ -71,16 +74,15 @@ class Card {
   show(limit) {
     setText(this.#title, limit.name);
     setText(this.#rule, ruleOf(limit));
-    setText(
-      this.#rate,
-      `${trafficOf(limit).join(', ')} ${limit.mode === 'shadow' ? 'over the limit' : 'throttled'}`,
-    );
+    setText(this.#totals, totalsText(limit));
+    setText(this.#throttled, limit.mode === 'shadow' ? 'Would be throttled' : 'Throttled');
     setText(this.#unit, unitOf(limit));
     const keys = busiest(limit);
     this.#table.hidden = keys.length === 0;
     this.#idle.hidden = keys.length > 0;
     this.#times.show(limit);
     this.#rows.show(keys);
+    setText(this.#remainder, remainderText(limit, keys));
   }
 }
 
@@ -119,10 +121,12 @@ export class Limits {
  * Requests per second, and the throttled share.
  * @param {Limit} limit
  */
-function trafficOf({ allowedPerSecond, deniedPerSecond, shadowDeniedPerSecond }) {
+function trafficOf(limit) {
+  const { allowedPerSecond, deniedPerSecond, shadowDeniedPerSecond, mode } = limit;
   const denied = deniedPerSecond + shadowDeniedPerSecond;
   const all = allowedPerSecond + denied;
-  return [`${amount(all)}/s`, percent(denied / (all || 1))];
+  const share = percent(denied / (all || 1));
+  return [`${amount(all)}/s`, mode === 'shadow' ? `${share} ${throttledWords(limit)}` : share];
 }
 
 /** @param {Limit} limit */

@@ -1,5 +1,5 @@
 /** Peers and leaders. */
-import { byId, el, rebuild, setText, th } from './dom.js';
+import { byId, el, rebuild, setAddressText, setText, th } from './dom.js';
 import { ago, count } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -36,7 +36,7 @@ export class Peers {
     ];
     rebuild(this.#table, rows, () => {
       const lines = rows.map(([name = '', ...cells]) =>
-        el('tr', {}, th(name, 'name', 'row'), ...cells.map((cell) => el('td', {}, cell))),
+        el('tr', {}, addressCell(name), ...cells.map((cell) => el('td', {}, cell))),
       );
       return [
         el(
@@ -49,6 +49,13 @@ export class Peers {
       ];
     });
   }
+}
+
+/** @param {string} address */
+function addressCell(address) {
+  const cell = th('', 'name', 'row');
+  setAddressText(cell, address);
+  return cell;
 }
 
 /** @param {Snapshot['peers']['peers'][number]} peer */

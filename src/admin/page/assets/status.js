@@ -3,6 +3,7 @@ import { crowdProblems } from './crowd.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { causeOf, listed, plural } from './format.js';
 import { slownessProblems } from './response-times.js';
+import { MAX_FAILED } from './upstreams.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
@@ -14,9 +15,7 @@ import { slownessProblems } from './response-times.js';
  */
 
 const MAX_SHOWN = 3;
-const SIGNS = { good: '✓', warn: '!', bad: '✕' };
-/** An upstream that fails at least this share of its requests is a problem. */
-const MAX_FAILED = 0.05;
+const SIGNS = { good: '✓', warn: '!', bad: '⚠' };
 /** How long an error is the likely cause of failed requests. */
 const RECENT_MS = 60_000;
 

@@ -1,11 +1,18 @@
 /** Traffic and latency of the upstreams, and the state and last error of their servers. */
-import { byId, el, Rows, setText, th } from './dom.js';
+import { byId, el, Rows, setAddressText, setText, th } from './dom.js';
 import { ago, amount, causeOf, percent, plural, secondsText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
-/** @typedef {{ readonly server: Upstream['servers'][number], readonly at: string }} ServerAt */
+/**
+ * @typedef {object} ServerAt
+ * @property {Upstream['servers'][number]} server
+ * @property {string} at
+ * @property {string | undefined} trouble what is wrong with its upstream as a whole
+ */
 
+/** An upstream that fails at least this share of its requests is a problem. */
+export const MAX_FAILED = 0.05;
 /** How long the last error of a recovered server is shown. */
 const PAST_MS = 600_000;
 const COLUMNS = 5;
@@ -21,12 +28,12 @@ class ServerRow {
   );
 
   /** @param {ServerAt} item */
-  show({ server: { server, state, ejectedUntil, failures, lastError }, at }) {
-    setText(this.#server, server);
-    this.element.dataset['level'] = state === 'healthy' ? 'good' : 'bad';
+  show({ server: { server, state, ejectedUntil, failures, lastError }, at, trouble }) {
+    setAddressText(this.#server, server);
+    this.element.dataset['level'] = levelOf(state, trouble);
     const left = ejectedUntil === undefined ? 0 : Date.parse(ejectedUntil) - Date.parse(at);
     const texts = {
-      healthy: 'healthy',
+      healthy: trouble === undefined ? 'healthy' : `in use, but ${trouble}`,
       failing: `failing: ${plural(failures, 'consecutive error')}`,
       ejected:
         left > 0
@@ -38,8 +45,28 @@ class ServerRow {
     const isOld =
       lastError === undefined ||
       (state === 'healthy' && Date.parse(at) - Date.parse(lastError.at) > PAST_MS);
-    setText(this.#error, isOld ? '' : `${ago(lastError.at, at)}: ${causeOf(lastError)}`);
+    setAddressText(this.#error, isOld ? '' : `${ago(lastError.at, at)}: ${causeOf(lastError)}`);
   }
+}
+
+/**
+ * A server that responds with errors stays in use, so it only looks good if its upstream does.
+ * @param {ServerAt['server']['state']} state
+ * @param {string | undefined} trouble
+ */
+function levelOf(state, trouble) {
+  if (state !== 'healthy') return 'bad';
+  return trouble === undefined ? 'good' : 'warn';
+}
+
+/** @param {Upstream} upstream */
+function isFailing({ failedShare }) {
+  return failedShare !== undefined && failedShare >= MAX_FAILED;
+}
+
+/** @param {Upstream} upstream */
+function troubleOf(upstream) {
+  return isFailing(upstream) ? 'the upstream fails requests' : undefined;
 }
 
 /** An upstream and its servers. */
@@ -51,10 +78,8 @@ class Group {
   #servers = new Rows(this.element, () => new ServerRow());
 
   /** @param {{ readonly upstream: Upstream, readonly at: string }} item */
-  show({
-    upstream: { name, requestsPerSecond, failedShare, latency, servers, serversLeftOut },
-    at,
-  }) {
+  show({ upstream, at }) {
+    const { name, requestsPerSecond, failedShare, latency, servers, serversLeftOut } = upstream;
     setText(
       this.#name,
       serversLeftOut === 0 ? name : `${name} (${plural(serversLeftOut, 'more server')})`,
@@ -67,8 +92,10 @@ class Group {
       ...times,
     ];
     for (const [i, cell] of this.#numbers.entries()) setText(cell, texts[i] ?? '');
-    this.#numbers[1]?.classList.toggle('failed', (failedShare ?? 0) > 0);
-    this.#servers.show(servers.map((server) => ({ server, at })));
+    this.#numbers[1]?.classList.toggle('failed', isFailing(upstream));
+
+    const trouble = troubleOf(upstream);
+    this.#servers.show(servers.map((server) => ({ server, at, trouble })));
   }
 }
 
