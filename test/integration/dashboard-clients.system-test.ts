@@ -104,6 +104,17 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
+  it('does not offer to block a whole network', async () => {
+    await using app = await startWith({ key: 'ip', ipv4Prefix: 24, rate: '5/1h' });
+    await send(app, 'ada', 1);
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page } = watched;
+
+    await page.click('.limit .key');
+    assert.equal(await textOf(page, '#client-id'), 'api: 127.0.0.0/24');
+    assert.equal(await page.inputValue('#c-client'), '');
+  });
+
   it('explains how long a request would wait, and what decides its turn', async () => {
     const limit = { key: 'global', rate: '5/1s', wait: '3s', fair: 'ip' };
     await using app = await startWith(limit, { priority: 'high' });

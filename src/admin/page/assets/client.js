@@ -25,8 +25,6 @@ const client = /** @type {HTMLInputElement} */ (byId('c-client'));
 const address = /** @type {HTMLInputElement} */ (byId('x-address'));
 const ownRate = new OwnRate(changeKey);
 
-/** Matches a key that is an IPv4 network, or an IPv6 network wider than the /56 of a home. */
-const NETWORK = /^(ip=)?([\d.]+\/\d+|[\da-f:]+\/([1-4]?\d|5[0-5]))$/;
 /** Matches the sources of a key by which a client can be blocked or exempted. */
 const SOURCE_OF_CLIENT = /^(ip|header|cookie|query|jwt|certificate)\b/;
 /** Matches the source `ip`, and the usual places of an API key. */
@@ -158,9 +156,10 @@ async function attempt(action) {
  * @param {Limit} limit
  * @param {string} key
  */
-function clientOf({ key: parts }, key) {
+function clientOf(limit, key) {
+  const parts = limit.key;
   const [part] = parts;
-  if (!part || parts.length > 1 || NETWORK.test(key)) return undefined;
+  if (!part || parts.length > 1 || isNetwork(limit, key)) return undefined;
 
   const [first = '', ...alternatives] = part.split('|');
   const isHash = key.startsWith('sha256=');
@@ -171,4 +170,14 @@ function clientOf({ key: parts }, key) {
   if (isHash && !alternatives.every((source) => IP_OR_CREDENTIAL.test(source))) return undefined;
   if (!SOURCE_OF_CLIENT.test(first)) return undefined;
   return first === 'ip' ? key : `${first}=${key}`;
+}
+
+/**
+ * Tells whether a key is one of the networks by which its limit counts, and so has many clients.
+ * @param {Limit} limit
+ * @param {string} key
+ */
+function isNetwork({ ipv4Prefix, ipv6Prefix }, key) {
+  const prefix = key.includes(':') ? ipv6Prefix : ipv4Prefix;
+  return prefix !== undefined && key.endsWith(`/${prefix}`);
 }

@@ -66,7 +66,8 @@ function isFailing({ failedShare }) {
 
 /** @param {Upstream} upstream */
 function troubleOf(upstream) {
-  return isFailing(upstream) ? 'the upstream fails requests' : undefined;
+  if (isFailing(upstream)) return 'the upstream fails requests';
+  return upstream.slow === undefined ? undefined : 'the upstream is slow';
 }
 
 /** An upstream and its servers. */
