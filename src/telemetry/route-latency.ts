@@ -75,8 +75,8 @@ export const IDLE: Period = {
 
 /** How slow a route is. */
 export interface Slowness {
-  /** The seconds since the route was found to be slow. */
-  readonly forSeconds: number;
+  /** When the route was found to be slow, in milliseconds since the Unix epoch. */
+  readonly since: number;
   /** The median wait of the late requests. Unanswered requests count with their age. */
   readonly seconds: number;
   /** The median wait before the route became slow. */
@@ -97,6 +97,7 @@ interface Baseline extends Tally {
 
 interface Incident {
   readonly baseline: Baseline;
+  readonly since: number;
   forSeconds: number;
   /** The number of overtaken requests before the first of the recent seconds. */
   overtakenBefore: number;
@@ -118,12 +119,12 @@ export class RouteLatency {
   /** Describes the problem, or is undefined if the route is as fast as usual. */
   get slowness(): Slowness | undefined {
     if (this.#incident === undefined) return undefined;
-    const { forSeconds, lateMedianSeconds, baseline } = this.#incident;
-    return { forSeconds, seconds: lateMedianSeconds, usualSeconds: baseline.medianSeconds };
+    const { since, lateMedianSeconds, baseline } = this.#incident;
+    return { since, seconds: lateMedianSeconds, usualSeconds: baseline.medianSeconds };
   }
 
-  /** Adds the second that has just passed, and judges the route again. */
-  addSecond(second: Period): void {
+  /** Adds the second that has ended at `now` (Unix milliseconds), and judges the route again. */
+  addSecond(second: Period, now: number): void {
     this.#recent.push(this.#withOvertakenOfAllWorkers(second));
     this.#calmSeconds = hasLate(second, LATE_MARGIN_SECONDS) ? 0 : this.#calmSeconds + 1;
 
@@ -132,7 +133,7 @@ export class RouteLatency {
       return;
     }
     this.#learn(this.#recent.length - KEPT_SECONDS);
-    if (this.#calmSeconds < RECOVERY.seconds) this.#detect();
+    if (this.#calmSeconds < RECOVERY.seconds) this.#detect(now);
   }
 
   /** A worker knows only its own answers. The ages show what other workers have overtaken. */
@@ -153,7 +154,7 @@ export class RouteLatency {
   }
 
   /** Begins an incident if one of the windows is much slower than the time before it. */
-  #detect(): void {
+  #detect(now: number): void {
     for (const { seconds, lateShare } of WINDOWS) {
       const start = Math.max(0, this.#recent.length - seconds);
       const before = this.#recent.slice(0, start).reduce(join, this.#usual);
@@ -166,6 +167,7 @@ export class RouteLatency {
       this.#learn(start);
       this.#incident = {
         baseline,
+        since: now,
         forSeconds: 0,
         overtakenBefore: before.overtaken,
         lateMedianSeconds: lateMedian(window.reduce(join), baseline),

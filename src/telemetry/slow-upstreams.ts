@@ -68,7 +68,7 @@ export class SlowUpstreams {
 
     const open = this.#open.filter((waits) => waits.upstream === upstream);
     return {
-      since: this.#clock.now() - 1_000 * Math.max(...slow.map(({ forSeconds }) => forSeconds)),
+      since: Math.min(...slow.map(({ since }) => since)),
       routes: slow.map(({ route }) => route).filter((route) => route !== OTHER_ROUTES),
       seconds: worst.seconds,
       usualSeconds: worst.usualSeconds,
@@ -86,9 +86,10 @@ export class SlowUpstreams {
     for (const ended of this.#source.takeEndedWaits()) this.#collect({ ...IDLE, ...ended });
     for (const open of this.#open) this.#collect({ ...IDLE, ...open });
 
+    const now = this.#clock.now();
     for (const routes of this.#byUpstream.values()) {
       for (const [name, route] of routes) {
-        route.latency.addSecond(route.second);
+        route.latency.addSecond(route.second, now);
         route.idleSeconds = route.second === IDLE ? route.idleSeconds + 1 : 0;
         route.second = IDLE;
         if (route.idleSeconds > MAX_IDLE_SECONDS) {

@@ -1,6 +1,8 @@
 /** A real upstream stops answering, and the dashboard and the metrics say so. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { request } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
@@ -18,6 +20,37 @@ describe('a slow upstream', { timeout: 240_000 }, () => {
     browser = await startBrowser();
   });
   after(() => browser.close());
+
+  it('is waited for from the end of an upload to the start of a download', async (t) => {
+    const arrived = Promise.withResolvers<ServerResponse>();
+    const upstream = await startUpstream((received, response) => {
+      received.resume();
+      arrived.resolve(response);
+    });
+    t.after(() => upstream.close());
+    await using gateway = await startApp({
+      upstreams: { app: { servers: [upstream.url], timeout: '5m' } },
+      routes: [{ upstream: 'app', limits: [] }],
+    });
+    const unanswered = async () => {
+      const metrics = await (await fetch(new URL('/metrics', gateway.adminUrl))).text();
+      return Number(/^sluice_upstream_unanswered_requests\S* (\d+)$/m.exec(metrics)?.[1]);
+    };
+
+    const upload = request(`http://127.0.0.1:${gateway.port}/`, { method: 'POST', agent: false });
+    upload.write('the first part');
+    const response = await arrived.promise;
+    assert.equal(await unanswered(), 0);
+
+    upload.end();
+    await eventually('an unanswered request', async () => (await unanswered()) === 1);
+
+    response.write('the first part');
+    const [download] = await once(upload, 'response');
+    assert.equal(await unanswered(), 0);
+    response.end();
+    await once(download.resume(), 'end');
+  });
 
   for (const workers of [1, 2]) {
     it(`is a problem while its requests are unanswered, with ${workers} workers`, async (t) => {
@@ -69,6 +102,7 @@ describe('a slow upstream', { timeout: 240_000 }, () => {
         });
         const link = await watched.page.locator('#problems a:visible').getAttribute('href');
         assert.equal(link, 'page/recipes.html#noisy-tenant');
+        assert.match(await read(link), /id="noisy-tenant"/);
         assert.match(await textOf(watched.page, '#response-times'), /12 unanswered requests/);
         assert.deepEqual(watched.errors, []);
 

@@ -161,7 +161,7 @@ describe('an upstream is slow', () => {
     const since = instance.slow?.since;
     instance.run(1_800, 20, () => 7_700);
     assert.ok(instance.slow && since);
-    assert.ok(Math.abs(instance.slow.since - since) < 1_000, 'it is still the same problem');
+    assert.equal(instance.slow.since, since, 'it is still the same problem');
     assert.ok(instance.slow.seconds > 7 && instance.slow.seconds < 10);
     assert.ok(instance.slow.usualSeconds > 0.03 && instance.slow.usualSeconds < 0.05);
 
