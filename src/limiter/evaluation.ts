@@ -21,7 +21,6 @@ import {
   resultOf,
   waitOf,
 } from './applied-limit.ts';
-import { clientKeyOf } from './client-key.ts';
 import type { Demand, Demands } from './demands.ts';
 
 /** The state that all evaluations of a limiter share. */
@@ -395,7 +394,14 @@ export class Evaluation {
 
   /** Returns the demand whose key identifies the client best, if any key identifies a client. */
   clientKey(): Demand | undefined {
-    return clientKeyOf(this.limits);
+    let best: Demand | undefined;
+    let bestRank = 0;
+    for (const { demand } of this.limits) {
+      if (demand.limit.clientRank <= bestRank) continue;
+      best = demand;
+      bestRank = demand.limit.clientRank;
+    }
+    return best;
   }
 
   /** Counts milliseconds of the upstream in the list of the busiest keys of each limit. */

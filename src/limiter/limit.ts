@@ -7,7 +7,7 @@ import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/ty
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import { clientRankOf } from './client-key.ts';
+import { clientRankOf } from './client-rank.ts';
 import type { Pricing } from './costs/pricing.ts';
 import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';

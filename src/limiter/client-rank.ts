@@ -1,7 +1,5 @@
-/** Chooses the key that says best who has sent a request. */
+/** Says how well the key of a limit tells who has sent a request. */
 import type { KeySource } from '../config/config.ts';
-import type { AppliedLimit } from './applied-limit.ts';
-import type { Demand } from './demands.ts';
 
 /** How well the key of a limit identifies a client. A higher number is better. */
 const RANKS = { nobody: 0, address: 1, partOfClient: 2, client: 3 } as const;
@@ -9,7 +7,10 @@ const RANKS = { nobody: 0, address: 1, partOfClient: 2, client: 3 } as const;
 /** Matches the names of fields that say what is requested, and not by whom. */
 const ABOUT_REQUEST = /model|^(?:user-agent|accept|content-type|origin|referer)/i;
 
-/** Returns how well a key with these parts identifies a client, for {@link clientKeyOf}. */
+/**
+ * Returns how well a key with these parts identifies a client. The rank is 0 if clients share the
+ * key, as they share `global`, a path and a model.
+ */
 export function clientRankOf(parts: readonly (readonly KeySource[])[]): number {
   const naming = parts.filter((sources) => sources.some(namesClient));
   if (naming.length === parts.length) return RANKS.client;
@@ -21,16 +22,4 @@ export function clientRankOf(parts: readonly (readonly KeySource[])[]): number {
 
 function namesClient(source: KeySource): boolean {
   return 'name' in source ? !ABOUT_REQUEST.test(source.name) : source.kind === 'certificate';
-}
-
-/**
- * Returns the demand whose key identifies the client best, or the first of several equal demands.
- * Returns undefined if all keys are shared by clients, as `global`, a path and a model are.
- */
-export function clientKeyOf(limits: readonly AppliedLimit[]): Demand | undefined {
-  let best: Demand | undefined;
-  for (const { demand } of limits) {
-    if (demand.limit.clientRank > (best?.limit.clientRank ?? RANKS.nobody)) best = demand;
-  }
-  return best;
 }
