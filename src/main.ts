@@ -192,18 +192,20 @@ function addBlock(program: Command): void {
     });
 }
 
+const PATTERN_HELP =
+  'for other logs than those of nginx, Apache, Caddy, Traefik, HAProxy, Envoy and AWS: ' +
+  'a regular expression with named groups, such as time, client, method and path';
+
 function addReplay(program: Command): void {
   program
     .command('replay')
     .description('show which requests of an access log a limit or a configuration would throttle')
-    .argument(
-      '[logs...]',
-      'access logs, oldest first (combined or JSON, optionally gzip; -: standard input)',
-    )
+    .argument('[logs...]', 'access logs, oldest first (optionally gzip; -: standard input)')
     .option('-l, --limit <rate>', 'rate for each client address, such as 100/1m')
     .option('-c, --config <file>', 'configuration file, instead of --limit')
     .option('--against <file>', 'second configuration, for comparison')
     .option('--log <file>', 'access log, same as an argument; repeatable', collect, [])
+    .option('--pattern <regex>', PATTERN_HELP)
     .option('--hosts <number>', 'compare with this number of instances without shared counters')
     .option(
       '--spread <how>',
@@ -231,10 +233,13 @@ function addSuggest(program: Command): void {
       'propose a limit for each client address, from access logs (formats: as for replay)',
     )
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
-    .action(async (logs: readonly string[], flags: { readonly trustedProxies?: string }) => {
-      const { suggestCommand } = await import('./cli/suggest.ts');
-      exit(await suggestCommand(logs, flags.trustedProxies));
-    });
+    .option('--pattern <regex>', PATTERN_HELP)
+    .action(
+      async (logs: readonly string[], flags: { trustedProxies?: string; pattern?: string }) => {
+        const { suggestCommand } = await import('./cli/suggest.ts');
+        exit(await suggestCommand(logs, flags.trustedProxies, flags.pattern));
+      },
+    );
 }
 
 function exit(code: number): never {

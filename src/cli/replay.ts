@@ -17,6 +17,7 @@ export interface ReplayFlags {
   readonly limit?: string;
   readonly against?: string;
   readonly log: readonly string[];
+  readonly pattern?: string;
   readonly hosts?: string;
   readonly spread: string;
   readonly host?: string;
@@ -55,6 +56,7 @@ export async function replayCommand(flags: ReplayFlags): Promise<number> {
     config,
     against,
     logs,
+    pattern: flags.pattern,
     host,
     seed,
     fleet: hosts === undefined ? undefined : { hosts, spread },

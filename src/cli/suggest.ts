@@ -1,10 +1,13 @@
 /** `sluice suggest`: proposes a limit for each client address, from access logs. */
+import assert from 'node:assert/strict';
 import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
 import { showPart, showWhole } from '../replay/numbers.ts';
 import { progressLines } from '../replay/progress.ts';
+import type { ReplayResult } from '../replay/replay.ts';
 import { replay } from '../replay/replay.ts';
 import { aligned, logLines } from '../replay/replay-text.ts';
+import { StaticFiles } from '../replay/static-files.ts';
 import type { LimitReport } from '../replay/tally.ts';
 import { configFromFlags } from './configs.ts';
 import { EXIT_CODE_OF_USAGE, print, usageError } from './program.ts';
@@ -18,6 +21,7 @@ const COUNTS = [10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000] as const
 const MAX_THROTTLED_SHARE = 0.01;
 const MIN_CLIENTS = 20;
 const MIN_SECONDS = 60;
+const DIRECTORIES_SHOWN = 5;
 
 /**
  * Prints what each limit would have throttled. Returns the exit code: 2 if `--trusted-proxies` has
@@ -28,6 +32,7 @@ const MIN_SECONDS = 60;
 export async function suggestCommand(
   logs: readonly string[],
   trustedProxies: string | undefined,
+  pattern?: string,
 ): Promise<number> {
   const loaded = configFromFlags({
     limit: '1/1m',
@@ -37,28 +42,77 @@ export async function suggestCommand(
   });
   if (loaded === undefined) return EXIT_CODE_OF_USAGE;
 
+  const candidates = { name: 'suggest', config: withCandidates(loaded.config) };
+  const staticFiles = new StaticFiles();
   const result = await replay({
-    config: { name: 'suggest', config: withCandidates(loaded.config) },
+    config: candidates,
+    against: candidates,
+    hideFromAgainst: (entry) => staticFiles.record(entry),
     logs,
+    pattern,
     seed: 0,
     progress: progressLines('suggest', systemClock, process.stderr),
   });
-  const { limits } = result.result;
-  const clients = limits[0]?.keys ?? 0;
-  checkSample(Math.floor((result.untilMs - result.fromMs) / 1_000), clients);
+  assert(result.against !== undefined);
+  const all = result.result.limits;
+  const withoutStatic = result.against.limits;
+  checkSample(result, clientsOf(all));
 
-  const maxThrottled = Math.max(1, clients * MAX_THROTTLED_SHARE);
-  const proposal = limits.find(({ deniedKeys }) => deniedKeys <= maxThrottled) ?? limits.at(-1);
+  const tables =
+    staticFiles.requests === 0
+      ? [...tableLines(all), '', 'The log has no requests for static files.']
+      : [
+          'With static files:',
+          ...tableLines(all),
+          '',
+          ...withoutStaticLines(withoutStatic, staticFiles),
+        ];
+  const proposal = lowestAcceptable(sparingBrowsers(all, withoutStatic)) ?? proposalAmong(all);
   const proxies = trustedProxies === undefined ? '' : ` --trusted-proxies ${trustedProxies}`;
-  const text = [
-    ...logLines(result),
-    '',
-    ...tableLines(limits, clients),
-    '',
-    `Proposal: --limit ${proposal?.limit}${proxies}`,
-  ];
+  const text = [...logLines(result), '', ...tables, '', `Proposal: --limit ${proposal}${proxies}`];
   await print(`${text.join('\n')}\n`);
   return 0;
+}
+
+function clientsOf(limits: readonly LimitReport[]): number {
+  return limits[0]?.keys ?? 0;
+}
+
+/** Returns the name of the lowest limit that throttles few enough clients, if there is one. */
+function lowestAcceptable(limits: readonly LimitReport[]): string | undefined {
+  const maxThrottled = Math.max(1, clientsOf(limits) * MAX_THROTTLED_SHARE);
+  return limits.find(({ deniedKeys }) => deniedKeys <= maxThrottled)?.limit;
+}
+
+function proposalAmong(limits: readonly LimitReport[]): string | undefined {
+  return lowestAcceptable(limits) ?? limits.at(-1)?.limit;
+}
+
+/** Returns the limits that throttle no client only because the client loads static files. */
+function sparingBrowsers(
+  all: readonly LimitReport[],
+  withoutStatic: readonly LimitReport[],
+): LimitReport[] {
+  return all.filter(({ deniedKeys }, i) => deniedKeys === withoutStatic[i]?.deniedKeys);
+}
+
+/** Shows what the limits would throttle if static files did not count, and where the files are. */
+function withoutStaticLines(limits: readonly LimitReport[], files: StaticFiles): string[] {
+  if (clientsOf(limits) === 0) return ['Without static files, no request remains.'];
+
+  const directories = files
+    .directories()
+    .slice(0, DIRECTORIES_SHOWN)
+    .map(({ pattern, requests }) => [`  ${pattern}`, showPart(requests / files.requests)]);
+  return [
+    `Without static files (${showWhole(files.requests)} requests for images, styles, scripts, ` +
+      'fonts and media):',
+    ...tableLines(limits),
+    '',
+    `If static files get routes of their own, ${proposalAmong(limits)} is enough for the rest ` +
+      '(see docs/replay.md#static-files).',
+    ...(directories.length === 0 ? [] : aligned([['  path', 'static files'], ...directories])),
+  ];
 }
 
 /**
@@ -82,7 +136,13 @@ function withCandidates(config: Config): Config {
 }
 
 /** @throws SluiceError SLUICE_USAGE if the logs show too little traffic for a proposal */
-function checkSample(seconds: number, clients: number): void {
+function checkSample(result: ReplayResult, clients: number): void {
+  if (result.withoutClient === result.lines.requests) {
+    const hint = 'in Envoy, set use_remote_address: true; in --pattern, add the group client';
+    throw usageError(`a proposal needs client addresses, but the log has none (${hint})`);
+  }
+
+  const seconds = Math.floor((result.untilMs - result.fromMs) / 1_000);
   if (seconds < MIN_SECONDS) {
     const need = 'a proposal needs a log of at least a minute, better of a busy day';
     throw usageError(`${need}; this one has ${seconds} s`);
@@ -95,7 +155,8 @@ function checkSample(seconds: number, clients: number): void {
 }
 
 /** Lists the candidates up to the first that throttles no request. */
-function tableLines(limits: readonly LimitReport[], clients: number): string[] {
+function tableLines(limits: readonly LimitReport[]): string[] {
+  const clients = clientsOf(limits);
   const shown = limits.filter((_, i) => limits[i - 1]?.denied !== 0);
   const rows = shown.map(({ limit, denied, deniedKeys }) => [
     `  ${limit}`,

@@ -8,7 +8,8 @@ import { createGunzip } from 'node:zlib';
 import { unreadableReason } from '../config/pem-files.ts';
 import { SluiceError } from '../core/errors.ts';
 import { LineSplitter, MAX_LINE } from './line-splitter.ts';
-import { parseLogLine } from './log-formats.ts';
+import type { ParsedLine } from './log-entry.ts';
+import { lineParser } from './log-formats.ts';
 import { showCount } from './numbers.ts';
 import type { Progress } from './progress.ts';
 import type { TimedRequest } from './request-sorter.ts';
@@ -33,6 +34,7 @@ const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
  */
 export class AccessLog {
   readonly #files: readonly string[];
+  readonly #parseLine: (line: string) => ParsedLine;
   readonly #sorter = new RequestSorter();
   /** Up to two addresses of clients, which is enough to tell whether there are several. */
   readonly #clients = new Set<string>();
@@ -41,9 +43,14 @@ export class AccessLog {
   /** What the logs contain. Complete once everything was read. */
   readonly report;
 
-  /** @param files `-` is standard input */
-  constructor(files: readonly string[]) {
+  /**
+   * @param files `-` is standard input
+   * @param pattern describes the lines, if their format is not a known one
+   * @throws SluiceError SLUICE_USAGE if the pattern is invalid
+   */
+  constructor(files: readonly string[], pattern?: string) {
     this.#files = files;
+    this.#parseLine = lineParser(pattern);
     this.report = {
       logs: files,
       lines: {
@@ -65,6 +72,8 @@ export class AccessLog {
       wholeSeconds: 0,
       /** Requests for which the log has no host. */
       withoutHost: 0,
+      /** Requests for which the log has no client address. */
+      withoutClient: 0,
       /** Requests with status 429 in the log. */
       loggedDenials: 0,
       /** All requests come from one address and have an X-Forwarded-For field. */
@@ -154,7 +163,9 @@ export class AccessLog {
     const { lines } = report;
     lines.read += 1;
     const parsed =
-      text.length > MAX_LINE ? { error: `longer than ${MAX_LINE / 1024} KiB` } : parseLogLine(text);
+      text.length > MAX_LINE
+        ? { error: `longer than ${MAX_LINE / 1024} KiB` }
+        : this.#parseLine(text);
     if (parsed === 'other') {
       lines.other += 1;
       return NONE;
@@ -162,12 +173,11 @@ export class AccessLog {
     if ('error' in parsed) {
       lines.bad += 1;
       if (lines.firstBad.length < BAD_LINES_SHOWN) {
-        // Control characters could change the terminal that shows the report.
-        const plain = text.slice(0, BAD_TEXT_SHOWN).replace(/[^\P{C}]/gu, '?');
+        const plain = harmless(text.slice(0, BAD_TEXT_SHOWN));
         lines.firstBad.push({
           file,
           line,
-          reason: parsed.error,
+          reason: harmless(parsed.error),
           text: text.length > BAD_TEXT_SHOWN ? `${plain}…` : plain,
         });
       }
@@ -179,7 +189,8 @@ export class AccessLog {
     if (entry.wholeSecond) report.wholeSeconds += 1;
     if (entry.host === undefined) report.withoutHost += 1;
     if (entry.status === 429) report.loggedDenials += 1;
-    if (this.#clients.size < 2) this.#clients.add(entry.client);
+    if (entry.client === undefined) report.withoutClient += 1;
+    else if (this.#clients.size < 2) this.#clients.add(entry.client);
     if (entry.headers['x-forwarded-for'] !== undefined) this.#isForwarded = true;
     return this.#sorter.push({ entry, file, line });
   }
@@ -192,16 +203,32 @@ export class AccessLog {
   }
 
   #whyEmpty(): string {
-    const { read, firstBad } = this.report.lines;
-    const names = this.#files.map((file) => (file === '-' ? 'standard input' : file)).join(', ');
+    const { read, firstBad, broken } = this.report.lines;
+    if (broken.length > 0)
+      return broken.map(({ file, reason }) => `${nameOf(file)}: ${reason}`).join('; ');
+
+    const names = this.#files.map(nameOf).join(', ');
     const [bad] = firstBad;
-    if (bad === undefined)
-      return `${names}: no request in ${read === 1 ? '1 line' : `${read} lines`}`;
-    return `${names}: no line is a valid request (line ${bad.line}: ${bad.reason})`;
+    if (read === 0) return `${names}: no request in 0 lines`;
+
+    const problem =
+      bad === undefined
+        ? `no request in ${read === 1 ? '1 line' : `${read} lines`}`
+        : `no line is a valid request (line ${bad.line}: ${bad.reason})`;
+    return `${names}: ${problem}; for formats and --pattern, see docs/replay.md#log-formats`;
   }
 }
 
 const NONE: readonly never[] = [];
+
+/** Removes queries, which may be secret, and control characters, which can change a terminal. */
+function harmless(text: string): string {
+  return text.replace(/\?[^\s"]+/g, '?…').replace(/\p{C}/gu, '?');
+}
+
+function nameOf(file: string): string {
+  return file === '-' ? 'standard input' : file;
+}
 
 /** Bytes of all files together; undefined if one is a stream. */
 function sizeOf(files: readonly string[]): number | undefined {
@@ -225,7 +252,7 @@ function statOf(file: string): Stats {
 }
 
 function unreadable(file: string, error: unknown): SluiceError {
-  const name = file === '-' ? 'standard input' : file;
+  const name = nameOf(file);
   return new SluiceError('SLUICE_USAGE', `${name} cannot be read: ${unreadableReason(error)}`, {
     cause: error,
   });

@@ -22,8 +22,7 @@ const MAX_QUOTED = 40;
 export function parseCombinedLine(line: string): ParsedLine {
   const open = line.indexOf(' [');
   const close = line.indexOf('] "', open);
-  if (open === -1 || close === -1)
-    return { error: 'neither JSON nor the combined format: [time] "request" is missing' };
+  if (open === -1 || close === -1) return { error: 'unknown format' };
 
   // After a virtual host, the address is the second word. The user's name, at the end, may contain
   // spaces.

@@ -3,11 +3,11 @@
  * The names of fields differ between servers, so each value has a list of names, which are tried
  * in order.
  */
-import { canonicalIp } from '../core/ip-address.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 import type { LogTime } from './log-time.ts';
 import { logTimeOf, parseLogTime } from './log-time.ts';
+import { addressOf, lastForwarded } from './log-values.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -38,8 +38,24 @@ const CLIENT_FIELDS = [
   'remote',
   'ip',
 ];
-const METHOD_FIELDS = ['request_method', 'method', 'RequestMethod', 'http_method', 'verb'];
-const TARGET_FIELDS = ['request_uri', 'RequestPath', 'uri', 'path', 'url'];
+const METHOD_FIELDS = [
+  'request_method',
+  'method',
+  'RequestMethod',
+  'http_method',
+  'verb',
+  ':method',
+];
+const TARGET_FIELDS = [
+  'request_uri',
+  'RequestPath',
+  'uri',
+  'path',
+  'url',
+  'request_path',
+  ':path',
+  'x-envoy-origin-path',
+];
 const HOST_FIELDS = [
   'http_host',
   'RequestHost',
@@ -54,19 +70,21 @@ const HEADERS_FIELDS = ['request_headers', 'req_headers', 'headers'];
 /** The fields that hold a common header under another name. */
 const HEADER_OF_FIELD: Readonly<Record<string, string>> = {
   user_agent: 'user-agent',
+  'user-agent': 'user-agent',
   http_user_agent: 'user-agent',
   referer: 'referer',
   http_referrer: 'referer',
   x_forwarded_for: 'x-forwarded-for',
+  'x-forwarded-for': 'x-forwarded-for',
 };
 /** What Caddy and Traefik write instead of a hidden value. */
 const MASK = /^(?:REDACTED|\[REDACTED\]|<redacted>)$/i;
 const JSON_REQUEST_LINE = /^(\S+) (\S+)(?: HTTP\/\S+)?$/;
 
 const NO_CLIENT =
-  'client address is missing ' +
+  'client address is missing or invalid ' +
   '(known fields: remote_addr, remote_ip, client_ip, client, ClientHost, …)';
-const NO_TIME = 'time is missing (known fields: time, ts, msec, timestamp, StartUTC, …)';
+const NO_TIME = 'time is missing or invalid (known fields: time, ts, msec, timestamp, StartUTC, …)';
 
 /** Parses a line that begins with `{`. Never throws. */
 export function parseJsonLine(line: string): ParsedLine {
@@ -77,7 +95,13 @@ export function parseJsonLine(line: string): ParsedLine {
     return { error: 'invalid JSON' };
   }
   if (!isFields(parsed)) return { error: 'not a JSON object' };
-  return wasRejectedBeforeLimits(parsed) ? 'other' : requestOf(parsed);
+  if (wasRejectedBeforeLimits(parsed)) return 'other';
+  // The default fields of Envoy do not include the address of the connection.
+  return parseFields(parsed, { needsClient: !isFromEnvoy(parsed) });
+}
+
+function isFromEnvoy(fields: Fields): boolean {
+  return Object.hasOwn(fields, 'start_time') || Object.hasOwn(fields, 'response_flags');
 }
 
 /**
@@ -88,7 +112,11 @@ function wasRejectedBeforeLimits({ route, error }: Fields): boolean {
   return route === '' && error !== undefined && error !== 'no_route';
 }
 
-function requestOf(logged: Fields): ParsedLine {
+/**
+ * Reads a request from the fields of a line. Unless the format `needsClient`, the last address of
+ * X-Forwarded-For replaces a missing client address, and the client may remain unknown.
+ */
+export function parseFields(logged: Fields, { needsClient }: { needsClient: boolean }): ParsedLine {
   // The field `request` is an object in the logs of Caddy, and the request line in those of nginx.
   const { request } = logged;
   const isCaddy = isFields(request);
@@ -102,7 +130,7 @@ function requestOf(logged: Fields): ParsedLine {
   if (method === undefined || target === undefined) return { error: 'method or path is missing' };
 
   const client = clientOf(fields);
-  if (client === undefined) return { error: NO_CLIENT };
+  if (client === undefined && needsClient) return { error: NO_CLIENT };
 
   const durationMs = durationOf(fields, isCaddy);
   const time = startTimeOf(fields, durationMs);
@@ -116,7 +144,7 @@ function requestOf(logged: Fields): ParsedLine {
       atMs: time.ms,
       wholeSecond: time.wholeSecond,
       durationMs: withoutWait(durationMs, fields['waitedMs']),
-      client,
+      client: client ?? lastForwarded(headers['x-forwarded-for']),
       method: method.toUpperCase(),
       // The gateway sees a target as bytes, one for each character.
       target: Buffer.from(target).toString('latin1'),
@@ -151,6 +179,8 @@ function startTimeOf(fields: Fields, durationMs: number | undefined): LogTime | 
   if (started !== undefined) return started;
 
   const logged = timeOf(fields, LOG_TIME_FIELDS);
+  // Envoy logs the start, under whatever name.
+  if (isFromEnvoy(fields)) return logged;
   // A time in whole seconds is not precise enough to subtract milliseconds from it.
   if (logged === undefined || logged.wholeSecond || durationMs === undefined) return logged;
   return { ms: logged.ms - durationMs, wholeSecond: false };
@@ -181,17 +211,10 @@ function clientOf(fields: Fields): string | undefined {
   for (const name of CLIENT_FIELDS) {
     const text = textOf(fields, [name]);
     if (text === undefined) continue;
-    const address = canonicalIp(withoutPort(text));
+    const address = addressOf(text);
     if (address !== undefined) return address;
   }
   return undefined;
-}
-
-/** Removes the port from `1.2.3.4:5678`, and the brackets and the port from `[::1]:5678`. */
-function withoutPort(address: string): string {
-  const inBrackets = /^\[(.+)\](?::\d+)?$/.exec(address)?.[1];
-  if (inBrackets !== undefined) return inBrackets;
-  return /^[\d.]+:\d+$/.test(address) ? address.slice(0, address.indexOf(':')) : address;
 }
 
 /**
@@ -222,8 +245,7 @@ function durationOf(fields: Fields, isCaddy: boolean): number | undefined {
 
   // The unit of `duration` depends on the server: Caddy writes seconds, and Envoy milliseconds.
   if (isCaddy) return read('duration', 1_000);
-  const isEnvoy = Object.hasOwn(fields, 'start_time');
-  return isEnvoy ? read('duration', 1) : undefined;
+  return isFromEnvoy(fields) ? read('duration', 1) : undefined;
 }
 
 /** Subtracts the time in a queue, which Sluice logs, because a replay has queues of its own. */

@@ -112,6 +112,8 @@ export class LimitGaps {
         return entry.hasQuery ? undefined : `query ${source.name}`;
       case 'host':
         return entry.host !== undefined || this.#isHostKnown ? undefined : 'host';
+      case 'ip':
+        return entry.client === undefined ? 'client addresses' : undefined;
       case 'certificate':
         return 'client certificates';
       case 'body':

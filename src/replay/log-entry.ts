@@ -11,7 +11,7 @@ export interface LogEntry {
   /** How long the request took, without any time in a queue of Sluice. */
   readonly durationMs: number | undefined;
   /** Address of the connection, in canonical spelling. */
-  readonly client: string;
+  readonly client: string | undefined;
   readonly method: string;
   /** Path and query, as sent. */
   readonly target: string;

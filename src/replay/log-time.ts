@@ -11,10 +11,10 @@ export interface LogTime {
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec'];
 /**
  * `10/Oct/2000:13:55:36 -0700`, as `%t` of Apache and `$time_local` of nginx; some add a fraction
- * of the second.
+ * of the second, and HAProxy leaves out the zone.
  */
 const COMMON_LOG_TIME =
-  /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2})(\.\d{1,9})? ([+-])(\d{2})(\d{2})$/;
+  /^(\d{2})\/([A-Z][a-z]{2})\/(\d{4}):(\d{2}):(\d{2}):(\d{2})(\.\d{1,9})?(?: ([+-])(\d\d)(\d\d))?$/;
 const ISO_TIME =
   /^(\d{4}-\d{2}-\d{2})[T ](\d{2}:\d{2}(?::\d{2})?)([.,]\d{1,9})?\s*(Z|[+-]\d{2}:?\d{2})?$/i;
 const UNIX_TIME = /^\d{9,20}(?:\.\d{1,9})?$/;
@@ -67,7 +67,7 @@ function parseCommonLogTime(text: string): LogTime | undefined {
     Number(minute),
     Number(second),
   );
-  const [sign, zoneHours, zoneMinutes] = zone;
+  const [sign, zoneHours = '0', zoneMinutes = '0'] = zone;
   const offsetMinutes = (Number(zoneHours) * 60 + Number(zoneMinutes)) * (sign === '-' ? -1 : 1);
   const fractionMs = fraction === undefined ? 0 : Number(fraction) * 1_000;
   const ms = wallClockMs - offsetMinutes * 60_000 + fractionMs;

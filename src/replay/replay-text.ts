@@ -48,6 +48,9 @@ export function logLines(result: ReplayResult): string[] {
     wholeSeconds > 0 &&
       `  times in whole seconds (${counted(wholeSeconds, 'request')}): ` +
         'distributed evenly over each second, so shorter bursts are not visible',
+    result.withoutClient > 0 &&
+      `  ${counted(result.withoutClient, 'request')} without a client address: ` +
+        'limits by address skip them (in Envoy, set use_remote_address: true)',
     loggedDenials > 0 && `  ${counted(loggedDenials, 'request')} with status 429 in the log`,
   ]);
 }

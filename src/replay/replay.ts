@@ -8,6 +8,7 @@ import { AccessLog } from './access-log.ts';
 import { Difference } from './difference.ts';
 import type { Spread } from './fleet.ts';
 import { Fleet } from './fleet.ts';
+import type { LogEntry } from './log-entry.ts';
 import type { Progress } from './progress.ts';
 import { ReplayTime } from './replay-time.ts';
 import { Tally } from './tally.ts';
@@ -26,8 +27,12 @@ export interface ReplayOptions {
   readonly config: NamedConfig;
   /** Another configuration to compare with. */
   readonly against?: NamedConfig | undefined;
+  /** Is called once for each request, and returns true if `against` must not receive it. */
+  readonly hideFromAgainst?: (entry: LogEntry) => boolean;
   /** Files, oldest first; `-` is standard input. */
   readonly logs: readonly string[];
+  /** A regular expression with named groups, for logs in an unknown format. */
+  readonly pattern?: string | undefined;
   /** Host of requests that are logged without one. */
   readonly host?: string | undefined;
   readonly seed: number;
@@ -53,7 +58,7 @@ export async function replay(options: ReplayOptions) {
   const second = against && new ConfigReplay(against.name, { ...deps, config: against.config });
   const difference = second && new Difference();
   const fleet = options.fleet && new Fleet({ ...deps, ...options.fleet, config });
-  const log = new AccessLog(logs);
+  const log = new AccessLog(logs, options.pattern);
 
   // Requests that wait are decided out of order. The statistics need the order of their arrival.
   let allCounted = Promise.resolve();
@@ -62,7 +67,7 @@ export async function replay(options: ReplayOptions) {
       const { entry, at } = request;
       await time.moveTo(at);
       const replayed = first.instance.receive(entry);
-      const other = second?.instance.receive(entry);
+      const other = options.hideFromAgainst?.(entry) ? undefined : second?.instance.receive(entry);
       const compared = fleet?.receive(entry, replayed);
 
       const decided = Promise.all([replayed.decision, other?.decision, compared, allCounted]);

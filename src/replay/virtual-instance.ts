@@ -127,11 +127,11 @@ export class VirtualInstance {
 
   /** Lets a request arrive at the current time of the clock, and charges its limits. */
   receive(entry: LogEntry): Replayed {
-    const { method, target, headers, client } = entry;
+    const { method, target, headers, client = '' } = entry;
     const host = entry.host ?? this.#host;
     const fields = fieldsOf({ ...headers, host });
     const request = normalizeDescribed(
-      { method, target, fields, peer: client },
+      { method, target, fields, peer: entry.client },
       this.#router.trustedProxies,
     );
     const route = this.#router.find(request);

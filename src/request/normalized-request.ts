@@ -248,8 +248,11 @@ export interface DescribedRequest {
   readonly target: string;
   /** Flat, with names in lower case. Only HTTP/1.0 allows a request without Host. */
   readonly fields: readonly string[];
-  /** Address of the connection on which the request was received. */
-  readonly peer: string;
+  /**
+   * Address of the connection on which the request was received. If a log does not contain the
+   * address, it is undefined, and the request has no value for the key `ip`.
+   */
+  readonly peer: string | undefined;
 }
 
 /** Normalizes a described request as if the gateway had received it. Problems are in `error`. */
@@ -259,12 +262,12 @@ export function normalizeDescribed(
 ): NormalizedRequest {
   const { method, target } = described;
   const head = new RequestHead(described.fields);
-  const peer = canonicalIp(described.peer);
+  const peer = described.peer === undefined ? undefined : canonicalIp(described.peer);
   const isPeerTrusted = peer !== undefined && trustedProxies.contains(peer);
   const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, head) : (peer ?? '');
   const version = head.hostCount === 0 ? '1.0' : '1.1';
   const request = new NormalizedRequest({ method, target, version, head }, clientIp);
-  if (peer === undefined) request.error ??= CLIENT_ERROR;
+  if (peer === undefined && described.peer !== undefined) request.error ??= CLIENT_ERROR;
   request.isPeerTrusted = isPeerTrusted;
   request.peerIp = peer ?? '';
   return request;

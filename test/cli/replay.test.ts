@@ -291,7 +291,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     assert.deepEqual(
       read.firstBad.map(({ line, reason }) => [line, reason.split(':')[0]]),
       [
-        [2, 'neither JSON nor the combined format'],
+        [2, 'unknown format'],
         [4, 'invalid JSON'],
         [6, 'longer than 64 KiB'],
       ],
@@ -301,7 +301,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     assert.equal(code, 0);
     assert.match(
       stdout,
-      /^ {2}3 invalid lines skipped\n {4}\S+:2: neither JSON.*: what is this\n/m,
+      /^ {2}3 invalid lines skipped\n {4}\S+:2: unknown format: what is this\n/m,
     );
     assert.match(stdout, /1 lines? out of order, sorted by time/);
   });
@@ -373,7 +373,7 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
     [{ log: [dir] }, /is a directory$/],
     [
       { log: [file('one\ntwo\n')] },
-      /: no line is a valid request \(line 1: neither JSON nor .*\)$/,
+      /: no line is a valid request \(line 1: unknown format\); .* --pattern, see /,
     ],
     [{ log: [file('')] }, /: no request in 0 lines$/],
     [{ log: ['-', '-'] }, /^- may be given only once/],

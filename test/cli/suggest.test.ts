@@ -70,6 +70,45 @@ it('proposes the lowest limit that throttles up to 1 % of clients, as in a repla
   assert.ok(replayed.stdout.includes(`limit each: ${rows[1]?.[3]} of `), replayed.stdout);
 });
 
+it('shows both results, and proposes no limit that throttles a browser for images', async () => {
+  // Each of 100 clients loads two pages. One of them opens a gallery with 60 images.
+  const line = (second: number, client: number, path: string): string =>
+    `${1_780_000_000 + second}|192.0.2.${client}|${path}`;
+  const pages = Array.from({ length: 200 }, (_, i) => line(i, i % 100, '/list.json?of=a.png'));
+  const images = Array.from({ length: 60 }, (_, i) => line(200, 7, `/img/${i}.JPG?v=1`));
+  const site = join(dir, 'site.log');
+  writeFileSync(site, [...pages, ...images].join('\n'));
+
+  const pattern = String.raw`^(?<time>\d+)\|(?<client>[^|]+)\|(?<path>.+)`;
+  const { code, stdout, stderr } = await runSluice(['suggest', '--pattern', pattern, site]);
+
+  assert.deepEqual([code, stderr], [0, '']);
+  assert.match(stdout, /^With static files:\n.*\n {2}10\/1m +1 /m);
+  assert.match(stdout, /^Without static files \(60 requests .*\n.*\n {2}10\/1m +0 /m);
+  assert.match(stdout, /routes of their own, 10\/1m is enough .*\n.*\n {2}\/img\/\* +100 %$/m);
+  assert.match(stdout, /^Proposal: --limit 100\/1m$/m);
+});
+
+it('names the cause if a gzip file is damaged before its first request', async () => {
+  const damaged = join(dir, 'damaged.log.gz');
+  writeFileSync(damaged, Buffer.from('\x1f\x8bnot compressed', 'latin1'));
+
+  const message = /damaged\.log\.gz: truncated or damaged gzip: \w+/;
+  await assert.rejects(suggestCommand([damaged], undefined), { code: 'SLUICE_USAGE', message });
+});
+
+it('does not take requests without an address for one client', async () => {
+  const envoy = join(dir, 'envoy.log');
+  const line = '[2026-07-01T12:00:05.000Z] "GET / HTTP/1.1" 200 - 0 0 3 - "-" "-" "id" "a" "-"\n';
+  writeFileSync(envoy, line.repeat(3));
+
+  const { stdout } = await runSluice(['replay', '--limit', '1/1m', envoy]);
+  assert.match(stdout, /3 requests without a client address/);
+  assert.match(stdout, /0 of 3 requests throttled/);
+  assert.match(stdout, /skipped for 3 requests: the log does not contain client addresses/);
+  await assert.rejects(suggestCommand([envoy], undefined), /needs client addresses/);
+});
+
 it('proposes nothing for a short log, or one with only a load balancer’s address', async () => {
   const short = join(dir, 'short.log');
   writeFileSync(short, lines.slice(0, 1_000).join('\n'));

@@ -104,7 +104,7 @@ describe('the combined format', () => {
   });
 
   it('has an error for each invalid line', () => {
-    assert.match(errorOf('hello'), /neither JSON nor the combined format/);
+    assert.match(errorOf('hello'), /unknown format/);
     assert.match(errorOf(common.replace('192.0.2.7', 'client.example')), /client address/);
     assert.match(errorOf(common.replace('Jul', 'Jux')), /invalid time: \[01\/Jux/);
     assert.match(
