@@ -6,7 +6,7 @@ import { callApi } from './api.js';
 import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
 import { counterItem } from './explain.js';
-import { expiryAfter } from './format.js';
+import { clientName, expiryAfter } from './format.js';
 import { OwnRate } from './own-rate.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -49,11 +49,11 @@ export class KeyButton {
 
   /**
    * @param {Limit} limit
-   * @param {Key} key
+   * @param {Key} client
    */
-  show(limit, { key, name: shownKey = key, label }) {
-    const name =
-      label ?? shownKey.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
+  show(limit, client) {
+    const { key } = client;
+    const name = clientName(client);
     setText(this.element, name);
     this.element.title = key;
     this.#open = () => openClient(name, limit, key);
