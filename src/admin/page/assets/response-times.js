@@ -46,7 +46,6 @@ export class ResponseTimes {
  * because screen readers announce each change of a title.
  * @param {Upstream} upstream
  * @param {string} at the time of the snapshot
- * @returns {import('./status.js').Problem[]}
  */
 export function slownessProblems({ name, slow }, at) {
   if (slow === undefined) return [];
@@ -56,7 +55,7 @@ export function slownessProblems({ name, slow }, at) {
   const waiting = unanswered > 0 ? `; ${unansweredText(unanswered)}` : '';
   return [
     {
-      level: 'bad',
+      level: /** @type {const} */ ('bad'),
       title: `${name} is much slower than usual`,
       more: [
         `Requests wait ${times}, since ${timeOf(since, at)}${waiting}`,
