@@ -43,6 +43,18 @@ const TITLES = [...PAGE.text.matchAll(/^## (.*)$/gm)].map(([, title = '']) => ti
 const QUEUE_LENGTH = /^sluice_queue_length/;
 const tested = new Set<string>();
 
+/** Returns a configuration with one of the limits that a recipe offers for an incident. */
+function withRemedy(title: string, limit: string): string {
+  const [, section = ''] = PAGE.text.split(`\n## ${title}\n`);
+  const [, yaml = ''] = /```yaml partial\n(.*?)```/s.exec(section) ?? [];
+  const { limits } = parse(yaml.replaceAll('wait: 5s', 'wait: 60s').replace('30/1m', '30/1d'));
+  return [
+    'upstreams: { app: { servers: [http://127.0.0.1:3000] } }',
+    `routes: [{ upstream: app, limits: [${limit}] }]`,
+    `limits: { ${limit}: ${JSON.stringify(limits[limit])} }`,
+  ].join('\n');
+}
+
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
 describe('docs/recipes.md', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
@@ -231,7 +243,7 @@ describe('docs/recipes.md', () => {
   });
 
   /** Starts a recipe in front of an application that responds only when the test lets it. */
-  async function startWithSlowApp(title: string) {
+  async function startWithSlowApp(title: string, remedy?: string) {
     const stack = new AsyncDisposableStack();
     const inProgress: ServerResponse[] = [];
     const paths: unknown[] = [];
@@ -242,7 +254,7 @@ describe('docs/recipes.md', () => {
       else response.end();
     });
     const app = await start(title, undefined, (text) =>
-      `trustedProxies: [127.0.0.1/32]\n${text}`
+      `trustedProxies: [127.0.0.1/32]\n${remedy === undefined ? text : withRemedy(title, remedy)}`
         .replace('http://127.0.0.1:3000', upstream.url)
         .replace('wait: 5s', 'wait: 60s'),
     );
@@ -300,6 +312,45 @@ describe('docs/recipes.md', () => {
 
     app.finishAll();
     for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
+  });
+
+  it('Noisy tenant: the remedy leaves workers for other tenants', async () => {
+    await using app = await startWithSlowApp('Noisy tenant', 'per-tenant');
+    const replies = Array.from({ length: 10 }, () => app.send('/noisy', { 'X-Tenant': 'noisy' }));
+    await app.untilSettled(10);
+
+    replies.push(app.send('/quiet', { 'X-Tenant': 'quiet' }));
+    await eventually('the quiet tenant is served', () => app.paths.includes('/quiet'));
+    assert.deepEqual(app.paths, ['/noisy', '/noisy', '/quiet']);
+
+    app.finishAll();
+    await Promise.all(replies);
+  });
+
+  for (const remedy of ['by-user-agent', 'by-session']) {
+    it(`Scrapers: ${remedy} serves a visitor who arrives during the flood`, async () => {
+      await using app = await startWithSlowApp('Scrapers from thousands of addresses', remedy);
+      const replies = Array.from({ length: 40 }, (_, i) =>
+        app.send('/scraped', { 'X-Forwarded-For': `10.${i}.0.1`, 'User-Agent': 'Bot' }),
+      );
+      await app.untilSettled(40);
+
+      replies.push(app.send('/visited', { 'User-Agent': 'Firefox', Cookie: 'session=1' }));
+      await eventually('the visitor is served', () => app.paths.includes('/visited'));
+
+      app.finishAll();
+      await Promise.all(replies);
+    });
+  }
+
+  it('Scrapers: by-network throttles only the network of the flood', async () => {
+    await using app = await startWithSlowApp('Scrapers from thousands of addresses', 'by-network');
+    const from = (address: string): Promise<Reply> => app.send('/', { 'X-Forwarded-For': address });
+    app.finishAll();
+
+    await Promise.all(Array.from({ length: 40 }, (_, i) => from(`198.51.100.${i}`)));
+    assert.equal(app.paths.length, 10);
+    assert.equal((await from('192.0.2.1')).status, 200);
   });
 
   /** Starts the recipe for outgoing calls. The provider responds to `/exhausted` with a 429. */
