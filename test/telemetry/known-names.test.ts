@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { MAX_MESSAGE } from '../../src/cluster/transport/tcp-transport.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { TopKeys } from '../../src/telemetry/top-keys.ts';
+import { readTop, writeTop } from '../../src/telemetry/top-messages.ts';
+
+const NAMER = { nameOf: (key: string) => key };
+
+it('keeps the names of listed keys in a flood of keys, and forgets other names', () => {
+  const clock = new VirtualClock();
+  const top = new TopKeys(clock);
+  const send = (name: string): void => {
+    top.observe('l', `id-${name}`, undefined);
+    top.learnName('l', `id-${name}`, name, NAMER);
+  };
+
+  send('expensive');
+  top.spent('l', 'id-expensive', 8_000, clock.monotonic());
+  for (let i = 0; i < 20_000; i++) send(`flood-${i}`);
+
+  assert.equal(top.of('l').upstreamMs?.keys[0]?.name, 'expensive');
+  assert.equal(top.nameOf('l', 'id-flood-0'), undefined);
+});
+
+it('sends fewer names if all of them would not fit into a message to a peer', () => {
+  const keys = Array.from({ length: 100 }, (_, i) => {
+    return { key: `${i}`.padEnd(64, 'k'), name: 'n'.repeat(200), count: 1_000, error: 0 };
+  });
+  const list = { keys, floor: 0 };
+  const lists = { requested: list, denied: list, used: list, upstreamMs: list };
+  const text = writeTop({ host: 'h', seconds: 60, ...lists });
+
+  assert.ok(text.length < MAX_MESSAGE);
+  assert.equal(readTop(text)?.requested.keys.length, 100);
+  assert.deepEqual(readTop(text)?.requested.keys[0], keys[0]);
+});
