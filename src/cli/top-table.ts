@@ -5,6 +5,8 @@ import { formatMoney } from '../core/money.ts';
 export interface ShownLimit {
   readonly name: string;
   readonly key: readonly string[];
+  readonly ipv4Prefix?: number;
+  readonly ipv6Prefix?: number;
   readonly rates: readonly string[];
   readonly max?: number;
   readonly mode: string;
@@ -137,10 +139,21 @@ function titleOf({ key, name = key, label }: TopKey): string {
   return label === undefined ? name : `${name} (${label})`;
 }
 
-function describe({ name, key, rates, max, mode }: ShownLimit, { seconds, fleet }: Top): string {
+/** Describes what a limit counts by, such as `ip (IPv4 /24)`. */
+function describeKey({ key, ipv4Prefix, ipv6Prefix }: ShownLimit): string {
+  const prefixes = [];
+  if (ipv4Prefix !== undefined) prefixes.push(`IPv4 /${ipv4Prefix}`);
+  if (ipv6Prefix !== undefined) prefixes.push(`IPv6 /${ipv6Prefix}`);
+
+  const parts = key.join(' + ');
+  return prefixes.length === 0 ? parts : `${parts} (${prefixes.join(', ')})`;
+}
+
+function describe(limit: ShownLimit, { seconds, fleet }: Top): string {
+  const { name, rates, max, mode } = limit;
   const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
-  const text = `${name}: ${rule} by ${key.join(' + ')}${shadow}; last ${Math.round(seconds)} s`;
+  const text = `${name}: ${rule} by ${describeKey(limit)}${shadow}; last ${Math.round(seconds)} s`;
   return fleet === undefined ? text : `${text}; ${describeCoverage(fleet)}`;
 }
 

@@ -130,10 +130,13 @@ function trafficOf(limit) {
 }
 
 /** @param {Limit} limit */
-function ruleOf({ rates, max, key, overrides, algorithm, sharing, mode }) {
+function ruleOf(limit) {
+  const { rates, max, key, overrides, algorithm, sharing, mode, ipv4Prefix, ipv6Prefix } = limit;
   const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
   const algorithms = new Set(rates.map((rate) => (rate.endsWith('/1mo') ? 'calendar' : algorithm)));
   const parts = [`${rule} by ${key.join(' + ')}`, ...algorithms, sharing];
+  if (ipv4Prefix !== undefined) parts.push(`IPv4 /${ipv4Prefix}`);
+  if (ipv6Prefix !== undefined) parts.push(`IPv6 /${ipv6Prefix}`);
   if (overrides > 0) parts.push(plural(overrides, 'override'));
   if (mode === 'shadow') parts.push('shadow mode');
   return parts.join(' · ');
