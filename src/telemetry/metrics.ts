@@ -451,6 +451,8 @@ function sampleLag(lag: Histogram, clock: Clock): Timer {
  */
 function declareFixedLabels(families: Families): void {
   families.workerExits.series();
+  families.rollbacks.series();
+  families.restored.series();
   for (const traffic of [...PEER_SHARINGS, 'membership', 'top', 'records']) {
     for (const direction of ['sent', 'received']) {
       families.peerMessages.series(traffic, direction);
