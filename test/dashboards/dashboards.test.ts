@@ -64,6 +64,10 @@ describe('the Grafana dashboards', () => {
       }
     });
 
+    it(`${board.uid}: panels have unique titles, by which the check in Grafana finds them`, () => {
+      assert.equal(new Set(panels.map(({ title }) => title)).size, panels.length);
+    });
+
     it(`${board.uid}: panels do not overlap`, () => {
       const occupied = new Set<string>();
       for (const { title, gridPos } of board.panels) {
@@ -77,6 +81,31 @@ describe('the Grafana dashboards', () => {
       }
     });
   }
+
+  const expressions = BOARDS.flatMap(({ rows }) => rows)
+    .flatMap(({ panels }) => panels)
+    .flatMap(({ queries }) => queries.map(({ expr }) => expr));
+
+  it('show slow upstreams, queues, crowds and uncertain charges', () => {
+    for (const metric of [
+      'sluice_upstream_slow',
+      'sluice_upstream_header_seconds',
+      'sluice_upstream_unanswered_requests',
+      'sluice_queue_length',
+      'sluice_queue_wait_seconds',
+      'sluice_client_addresses',
+      'sluice_uncertain_charges_total',
+    ]) {
+      assert.ok(
+        expressions.some((expr) => expr.includes(metric)),
+        metric,
+      );
+    }
+  });
+
+  it('never add the distinct addresses of instances, which can overlap', () => {
+    for (const expr of expressions) assert.doesNotMatch(expr, /sum.*sluice_client_addresses/);
+  });
 
   it('have unique IDs', () =>
     assert.equal(new Set(BOARDS.map(({ uid }) => uid)).size, BOARDS.length));

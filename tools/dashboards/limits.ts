@@ -105,6 +105,16 @@ export const limits: Board = {
             },
           ],
         },
+        {
+          kind: 'graph',
+          title: 'Waiting requests by instance',
+          description: 'Each instance has its own queues. A single long one indicates uneven load.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            { expr: `sum by (instance) (sluice_queue_length{${CHOSEN}})`, legend: '{{instance}}' },
+          ],
+        },
       ],
     },
     {

@@ -2,6 +2,11 @@
 import type { Board } from './board.ts';
 import { CHOSEN, divide, quantile, rate, sum } from './board.ts';
 
+const IS_SLOW = `max by (upstream) (sluice_upstream_slow{${CHOSEN}})`;
+const UNANSWERED = `sum by (upstream) (sluice_upstream_unanswered_requests{${CHOSEN}})`;
+/** One address can reach several instances, so these series must never be added. */
+const ADDRESSES = `sluice_client_addresses{${CHOSEN}}`;
+
 export const overview: Board = {
   uid: 'sluice-overview',
   title: 'Sluice: overview',
@@ -49,6 +54,37 @@ export const overview: Board = {
           unit: 'short',
           queries: [{ expr: `sum(sluice_build_info{${CHOSEN}})`, legend: 'instances' }],
         },
+        {
+          kind: 'stat',
+          title: 'Slow upstreams',
+          description:
+            'Upstreams that are much slower than usual for any instance. Should be zero. ' +
+            'If one client stands out, the dashboard on the admin listener names it.',
+          unit: 'short',
+          queries: [{ expr: sum(IS_SLOW), legend: 'slow' }],
+        },
+        {
+          kind: 'stat',
+          title: 'Unanswered requests',
+          description: 'Forwarded requests that wait for the response header of their upstream.',
+          unit: 'short',
+          queries: [{ expr: sum(UNANSWERED), legend: 'unanswered' }],
+        },
+        {
+          kind: 'stat',
+          title: 'Waiting requests',
+          description: 'Requests in the queues of all limits with wait.',
+          unit: 'short',
+          queries: [{ expr: sum(`sluice_queue_length{${CHOSEN}}`), legend: 'waiting' }],
+        },
+        {
+          kind: 'stat',
+          title: 'Client addresses, at least',
+          description:
+            'Estimated distinct addresses in the last minute, on the instance that saw the most.',
+          unit: 'short',
+          queries: [{ expr: `max(${ADDRESSES})`, legend: 'addresses' }],
+        },
       ],
     },
     {
@@ -72,6 +108,29 @@ export const overview: Board = {
           unit: 'reqps',
           min: 0,
           queries: [{ expr: rate('sluice_requests_total', 'route'), legend: '{{route}}' }],
+        },
+        {
+          kind: 'graph',
+          title: 'Client addresses',
+          description:
+            'Estimated distinct addresses in the last minute. Instances can see the same ' +
+            'addresses, so do not add the lines. The dashboard on the admin listener shows the ' +
+            'busiest networks and user agents.',
+          unit: 'short',
+          min: 0,
+          queries: [{ expr: `max by (instance) (${ADDRESSES})`, legend: '{{instance}}' }],
+        },
+        {
+          kind: 'graph',
+          title: 'Waiting requests by limit',
+          description:
+            'Requests in the queues of each limit with wait. ' +
+            'The dashboard of the limits shows how long they wait.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            { expr: `sum by (limit) (sluice_queue_length{${CHOSEN}})`, legend: '{{limit}}' },
+          ],
         },
         {
           kind: 'graph',
@@ -104,6 +163,53 @@ export const overview: Board = {
     {
       title: 'Upstreams',
       panels: [
+        {
+          kind: 'graph',
+          title: 'Upstream latency',
+          description:
+            'Median and 99th percentile of the time until the response header, without ' +
+            'uploads, downloads and queues. A request counts when it is answered or given up.',
+          unit: 's',
+          min: 0,
+          queries: [0.5, 0.99].map((q) => ({
+            expr: quantile(q, 'sluice_upstream_header_seconds', 'upstream'),
+            legend: `{{upstream}} p${q * 100}`,
+          })),
+        },
+        {
+          kind: 'graph',
+          title: 'Slower than usual',
+          description: '1 while any instance finds the upstream much slower than it usually is.',
+          unit: 'short',
+          min: 0,
+          max: 1,
+          queries: [{ expr: IS_SLOW, legend: '{{upstream}}' }],
+        },
+        {
+          kind: 'graph',
+          title: 'Unanswered requests by upstream',
+          description:
+            'Forwarded requests that wait for the response header. ' +
+            'If an upstream hangs, this number rises before its latency does.',
+          unit: 'short',
+          min: 0,
+          queries: [{ expr: UNANSWERED, legend: '{{upstream}}' }],
+        },
+        {
+          kind: 'graph',
+          title: 'Upstream time',
+          description:
+            'Seconds per second that finished requests have waited for the response header. ' +
+            'For the clients with the most upstream time, use sluice top.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            {
+              expr: rate('sluice_upstream_header_seconds_sum', 'upstream'),
+              legend: '{{upstream}}',
+            },
+          ],
+        },
         {
           kind: 'graph',
           title: 'Upstream errors',

@@ -1,6 +1,6 @@
 /** The Grafana dashboard of Redis and of the peers, through which counters are shared. */
 import type { Board } from './board.ts';
-import { CHOSEN, quantile, rate } from './board.ts';
+import { CHOSEN, quantile, rate, sum } from './board.ts';
 
 export const stores: Board = {
   uid: 'sluice-stores',
@@ -146,6 +146,36 @@ export const stores: Board = {
               expr: rate('sluice_leader_claims_total', 'sharing, result'),
               legend: '{{sharing}} {{result}}',
             },
+          ],
+        },
+      ],
+    },
+    {
+      title: 'Accuracy of counters',
+      panels: [
+        {
+          kind: 'graph',
+          title: 'Uncertain charges',
+          description:
+            'Charges in Redis or at a leader that may be wrong, by reason. Should be zero. ' +
+            'Reserved units can stay charged until their window ends, or the key is reset.',
+          unit: 'ops',
+          min: 0,
+          queries: [
+            { expr: rate('sluice_uncertain_charges_total', 'reason'), legend: '{{reason}}' },
+          ],
+        },
+        {
+          kind: 'graph',
+          title: 'Data lost by Redis',
+          description:
+            'How often a process found that Redis had lost data, restarted or failed over, ' +
+            'and the counters that were restored. Other counters may be too low.',
+          unit: 'ops',
+          min: 0,
+          queries: [
+            { expr: sum(rate('sluice_store_rollbacks_total', 'job')), legend: 'rollbacks' },
+            { expr: sum(rate('sluice_counters_restored_total', 'job')), legend: 'restored' },
           ],
         },
       ],
