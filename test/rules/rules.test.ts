@@ -59,6 +59,17 @@ describe('alerts and recording rules', () => {
     }
   });
 
+  it('follow the symptoms in the runbook', () => {
+    const runbook = readFileSync(`${ROOT}docs/runbook.md`, 'utf8');
+    const headings = Array.from(runbook.matchAll(/^## (.+)$/gm), ([, heading]) => heading);
+    assert.deepEqual(headings.slice(0, -alerts.length), [
+      'The service is slow',
+      'Customers report 429s',
+      'The limit is exceeded',
+      'Traffic has jumped',
+    ]);
+  });
+
   it('query only metrics that an instance exports or another rule records', async () => {
     const metrics = new Metrics({ version: '1' });
     const body = await scrapeText(metrics);
