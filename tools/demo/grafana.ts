@@ -1,11 +1,12 @@
 /**
- * Starts the Grafana of this machine, if installed, with our data source and dashboards. Its own
- * configuration is not changed.
+ * Starts Grafana with our data source and dashboards: the one of this machine, whose own
+ * configuration is not changed, or the official image.
  */
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { freePort } from '../../test/support/free-port.ts';
 import { respondsOk, startReadyServer } from '../../test/support/ready-server.ts';
 import { findServer } from '../../test/support/servers.ts';
 import type { Ports } from './ports.ts';
@@ -15,6 +16,10 @@ const DASHBOARDS = fileURLToPath(new URL('../../helm/sluice/dashboards', import.
 const READY_WITHIN_MS = 60_000;
 /** The path in the packages for Debian and Red Hat. GF_PATHS_HOME overrides it. */
 const HOME = '/usr/share/grafana';
+/** The first minor version with schema 42, which the dashboards have. */
+const IMAGE = 'grafana/grafana:12.2.1';
+/** Includes the download of the image. */
+const IMAGE_READY_WITHIN_MS = 300_000;
 
 /** The running Grafana of the demo. Disposing of it stops it. */
 export interface Grafana extends AsyncDisposable {
@@ -41,7 +46,7 @@ export async function startGrafana(
     program,
     args: ['--homepath', home],
     dir,
-    env: settings(dir, port),
+    env: { ...paths(dir), ...settings(port) },
     ready: () => respondsOk(`${url}/api/health`),
     withinMs: READY_WITHIN_MS,
     stopSignal: 'SIGTERM',
@@ -50,15 +55,53 @@ export async function startGrafana(
 }
 
 /**
- * Grafana reads any setting from GF_SECTION_KEY. Everything is visible without a login, so it
- * listens on loopback only.
+ * Starts the official image with Docker. The container uses the network of the host, because
+ * Prometheus listens on loopback only.
+ *
+ * @throws Error with the end of Docker's output if Grafana does not become ready
  */
-function settings(dir: string, port: number): Record<string, string> {
+export async function startGrafanaImage(prometheusUrl: string): Promise<Grafana> {
+  const port = await freePort();
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-grafana-'));
+  provision(dir, prometheusUrl);
+
+  const url = `http://127.0.0.1:${port}`;
+  const server = await startReadyServer({
+    name: IMAGE,
+    program: 'docker',
+    args: [
+      'run',
+      '--rm',
+      '--network=host',
+      `--volume=${join(dir, 'provisioning')}:/etc/grafana/provisioning:ro`,
+      `--volume=${DASHBOARDS}:${DASHBOARDS}:ro`,
+      ...Object.entries(settings(port)).map(([name, value]) => `--env=${name}=${value}`),
+      IMAGE,
+    ],
+    dir,
+    ready: () => respondsOk(`${url}/api/health`),
+    withinMs: IMAGE_READY_WITHIN_MS,
+    stopSignal: 'SIGTERM',
+  });
+  return { url, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
+}
+
+/** Keeps the files of an installed Grafana in `dir`. */
+function paths(dir: string): Record<string, string> {
   return {
     GF_PATHS_DATA: join(dir, 'data'),
     GF_PATHS_LOGS: join(dir, 'logs'),
     GF_PATHS_PLUGINS: join(dir, 'plugins'),
     GF_PATHS_PROVISIONING: join(dir, 'provisioning'),
+  };
+}
+
+/**
+ * Grafana reads any setting from GF_SECTION_KEY. Everything is visible without a login, so it
+ * listens on loopback only.
+ */
+function settings(port: number): Record<string, string> {
+  return {
     GF_SERVER_HTTP_ADDR: '127.0.0.1',
     GF_SERVER_HTTP_PORT: String(port),
     GF_AUTH_ANONYMOUS_ENABLED: 'true',

@@ -14,7 +14,6 @@ import { Screen } from './screen.ts';
 import type { Stack } from './stack.ts';
 import { SERVERS, startStack } from './stack.ts';
 import { Story } from './story.ts';
-import type { Wave } from './traffic.ts';
 import { Traffic, waveAgainst } from './traffic.ts';
 
 const EXIT = { success: 0, failure: 1, usage: 2 } as const;
@@ -93,15 +92,11 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
   const wave = waveAgainst(stack.limits, options.perSecond);
   if (options.check && stack.prometheus !== undefined) {
     const checked = checkPanels(stack.prometheus, (line) => screen.print(line));
-    const hasPassed = await Promise.race([checked, attackForever(traffic, wave)]);
+    const hasPassed = await Promise.race([checked, traffic.playForever(wave)]);
     return hasPassed ? EXIT.success : EXIT.failure;
   }
 
   return await new Story(stack, traffic, screen, wave).tell();
-}
-
-async function attackForever(traffic: Traffic, wave: Wave): Promise<never> {
-  for (;;) await traffic.playRound(wave);
 }
 
 /** Without Grafana, the rest of the demo is still useful. */

@@ -79,6 +79,11 @@ export class Traffic implements AsyncDisposable {
     setMaxListeners(Number.POSITIVE_INFINITY, stop);
   }
 
+  /** Plays one round after another. Rejects when the traffic is stopped. */
+  async playForever(wave: Wave): Promise<never> {
+    for (;;) await this.playRound(wave);
+  }
+
   /** Plays one round of at least `ROUND_SECONDS`. Rejects when the traffic is stopped. */
   async playRound(wave: Wave): Promise<Round> {
     const { decisionTimes } = this.#stack;
