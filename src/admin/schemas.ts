@@ -103,6 +103,3 @@ export const Override = Type.Object(
   },
   { additionalProperties: false },
 );
-
-/** An override, as the admin API shows it. */
-export type OverrideValue = Static<typeof Override>;

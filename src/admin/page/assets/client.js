@@ -14,7 +14,7 @@ import { OwnRate } from './own-rate.js';
 /**
  * @typedef {object} Quota
  * @property {readonly import('./explain.js').Counter[]} counters
- * @property {import('../../schemas.ts').OverrideValue} [override]
+ * @property {import('../../../customers/records/record.ts').OverrideRecord} [override]
  */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));

@@ -4,7 +4,7 @@ import { byId, setText } from './dom.js';
 import { expiryAfter, untilText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
-/** @typedef {import('../../schemas.ts').OverrideValue} Override */
+/** @typedef {import('../../../customers/records/record.ts').OverrideRecord} Override */
 /** @typedef {import('./explain.js').Counter} Counter */
 
 /** Separates rates. A comma without a space can be part of a number. */
