@@ -51,6 +51,7 @@ function addRun(program: Command): void {
     .option('-u, --upstream <url>', 'service to protect, such as http://localhost:3000')
     .option('-l, --limit <rate>', 'rate, such as 100/1m')
     .option('-k, --key <part>', 'key of the limit: ip, route, global, … (default: ip)')
+    .option('--show-key <source>', 'source in --key to show unhashed, such as header:x-tenant')
     .option(
       '-r, --redis <url>',
       'Redis, to share the limit with other instances (also: SLUICE_REDIS_URL)',

@@ -26,6 +26,7 @@ export interface RunFlags {
   readonly upstream?: string;
   readonly limit?: string;
   readonly key?: string;
+  readonly showKey?: string;
   readonly redis?: string;
   readonly peers?: string;
   readonly trustedProxies?: string;

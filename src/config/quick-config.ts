@@ -18,6 +18,8 @@ export interface QuickFlags {
   readonly limit?: string | readonly string[] | undefined;
   /** Parts of the key. Default `ip`. */
   readonly key?: string | readonly string[] | undefined;
+  /** Sources in the key whose values the lists of busiest keys show instead of hashes. */
+  readonly showKey?: string | readonly string[] | undefined;
   /** Default `SLUICE_REDIS_URL`. If set, the limit is shared through Redis. */
   readonly redis?: string | undefined;
   /**
@@ -88,6 +90,7 @@ interface QuickProxy {
   readonly servers: readonly string[];
   readonly rates: readonly string[];
   readonly key: readonly string[];
+  readonly showKey: readonly string[] | undefined;
 }
 
 /** Returns undefined if the instance only serves Envoy. */
@@ -99,7 +102,9 @@ function proxyOf(flags: QuickFlags): QuickProxy | undefined {
 
   const hasProxyFlags = servers.length > 0 || rates.length > 0;
   if (flags.envoyConfig !== undefined && !hasProxyFlags) return undefined;
-  return { servers, rates, key: entries(flags.key ?? 'ip') };
+
+  const showKey = flags.showKey === undefined ? undefined : entries(flags.showKey);
+  return { servers, rates, key: entries(flags.key ?? 'ip'), showKey };
 }
 
 function missingFlags({ tlsCert, tlsKey }: QuickFlags, proxy: QuickProxy | undefined): string[] {
@@ -149,7 +154,7 @@ function peersSettings({ peers, env }: QuickFlags): unknown {
   return { secret, listen: first, discovery: { hosts } };
 }
 
-function proxySettings({ servers, rates, key }: QuickProxy): object {
+function proxySettings({ servers, rates, key, showKey }: QuickProxy): object {
   const { upstream, route, limit } = QUICK_NAMES;
   // Public services reject other hosts than their own.
   const preserveHost = !servers.some((server) => HTTPS_NAME.test(server));
@@ -157,7 +162,7 @@ function proxySettings({ servers, rates, key }: QuickProxy): object {
   return {
     upstreams: { [upstream]: { servers, preserveHost } },
     routes: [{ name: route, upstream, limits: [limit] }],
-    limits: { [limit]: { key, rate: rates } },
+    limits: { [limit]: { key, showKey, rate: rates } },
   };
 }
 
@@ -196,6 +201,7 @@ function sourceOf(path: string, flags: QuickFlags): string {
     case 'trustedProxies':
       return '--trusted-proxies';
     default:
+      if (path.startsWith(`limits/${QUICK_NAMES.limit}/showKey`)) return '--show-key';
       return path.startsWith(`limits/${QUICK_NAMES.limit}/key`) ? '--key' : '--limit';
   }
 }

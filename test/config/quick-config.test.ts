@@ -68,6 +68,20 @@ test('a key that clients can invent causes a warning', () => {
   ]);
 });
 
+test('--show-key sets showKey of the limit', () => {
+  const sources = 'header:x-tenant,query:region';
+  const { limits } = configOf({ ...DROP_IN, key: sources, showKey: sources });
+  assert.deepEqual(limits.get('per-client')?.showKey, [
+    [{ kind: 'header', name: 'x-tenant' }],
+    [{ kind: 'query', name: 'region' }],
+  ]);
+});
+
+test('--show-key rejects a credential, and the error names the flag', () => {
+  const errors = errorsOf({ ...DROP_IN, key: 'header:x-api-key', showKey: 'header:x-api-key' });
+  assert.match(errors.join('\n'), /^--show-key: header:x-api-key cannot be shown/);
+});
+
 test('key, several rates, Redis and addresses are applied', () => {
   const config = configOf({
     ...DROP_IN,
