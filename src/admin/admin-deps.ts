@@ -58,7 +58,7 @@ export interface AdminDeps {
   /** Returns the busiest keys on this instance, or undefined if the limit is unknown. */
   top(limit: string): TopSummary | undefined;
   /** Returns the client that uses an unusual share of an upstream's time on this instance. */
-  standsOut(upstream: string): LeadingClient | undefined;
+  leadingClient(upstream: string): LeadingClient | undefined;
   /** Describes the clients that this instance has had in the last minute. */
   crowd(): CrowdSummary;
   /**

@@ -1,9 +1,10 @@
 /** The recent numbers of distinct client addresses, and whether they have suddenly multiplied. */
+import { medianOf } from '../telemetry/median.ts';
 import { CROWD_SECONDS } from '../telemetry/top-summary.ts';
 
 /** A surge begins at this multiple of the usual number of addresses. */
 const SURGE_FACTOR = 5;
-/** Fewer addresses are never a surge, so that some visitors after a quiet night are no problem. */
+/** Fewer addresses are never a surge, such as the first visitors after a quiet night. */
 const MIN_SURGE_ADDRESSES = 200;
 /** A surge ends below this part of the number at which it begins, so that it does not flap. */
 const END_SHARE = 0.6;
@@ -80,10 +81,4 @@ export class CrowdHistory {
 
 function thresholdFor(usualAddresses: number): number {
   return Math.max(MIN_SURGE_ADDRESSES, SURGE_FACTOR * usualAddresses);
-}
-
-/** Returns the middle value, or the lower one of the two in the middle. `values` is not empty. */
-function medianOf(values: readonly number[]): number {
-  const upperHalf = values.toSorted((a, b) => a - b).slice((values.length - 1) >> 1);
-  return Math.min(...upperHalf);
 }

@@ -2,7 +2,7 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { problems } from '../http/openapi-problems.ts';
-import { MAX_CROWD_NAMES, MAX_NAME_LENGTH } from '../telemetry/crowd-messages.ts';
+import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../telemetry/crowd-messages.ts';
 import { distinctCount } from '../telemetry/distinct-count.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { CrowdSummary, Summary } from '../telemetry/top-summary.ts';
@@ -24,7 +24,7 @@ export const CrowdSchema = Type.Object({
   requests: Type.Integer({ description: 'Of all clients, estimated from a sample.' }),
   networks: Type.Array(Group, { description: 'The busiest IPv4 /24 and IPv6 /48 networks.' }),
   userAgents: Type.Array(Group, {
-    description: `The busiest user agents, cut to ${MAX_NAME_LENGTH} characters.`,
+    description: `The busiest user agents, cut to ${MAX_CROWD_NAME_LENGTH} characters.`,
   }),
 });
 

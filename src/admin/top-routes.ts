@@ -93,7 +93,7 @@ export function leadingClientReport(
   upstream: string,
   deps: AdminDeps,
 ): Static<typeof LeadingClientSchema> | undefined {
-  const client = deps.standsOut(upstream);
+  const client = deps.leadingClient(upstream);
   // The address of a load balancer stands for many clients.
   if (client === undefined || deps.untrustedProxies().includes(client.key)) return undefined;
 

@@ -44,6 +44,7 @@ export async function suggestCommand(
 
   const candidates = { name: 'suggest', config: withCandidates(loaded.config) };
   const staticFiles = new StaticFiles();
+  // One pass over the logs runs the candidates twice: `against` does not see static files.
   const result = await replay({
     config: candidates,
     against: candidates,

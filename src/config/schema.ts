@@ -969,7 +969,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   showKey: listOrOne(
     value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
     { unset: 'none', examples: ['header:x-tenant'] },
-    'Sources in the key that are no secret. Lists of busiest keys show their values, not hashes.',
+    'Sources in the key that are not secret. Lists of busiest keys show their values, not hashes.',
   ),
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },

@@ -1,8 +1,11 @@
-/** Says how well the key of a limit tells who has sent a request. */
+/** Ranks the keys of limits by how well they identify the sender of a request. */
 import type { KeySource } from '../config/config.ts';
 
-/** How well the key of a limit identifies a client. A higher number is better. */
-const RANKS = { nobody: 0, address: 1, partOfClient: 2, client: 3 } as const;
+/**
+ * How well the key of a limit identifies a client. A higher number is better. `partOfClient` is a
+ * key that splits the requests of one client, such as an API key together with a model.
+ */
+const RANKS = { shared: 0, address: 1, partOfClient: 2, client: 3 } as const;
 
 /** Matches the names of fields that say what is requested, and not by whom. */
 const ABOUT_REQUEST = /model|^(?:user-agent|accept|content-type|origin|referer)/i;
@@ -17,7 +20,7 @@ export function clientRankOf(parts: readonly (readonly KeySource[])[]): number {
   if (naming.length > 0) return RANKS.partOfClient;
 
   const isAddress = parts.flat().every(({ kind }) => kind === 'ip');
-  return isAddress ? RANKS.address : RANKS.nobody;
+  return isAddress ? RANKS.address : RANKS.shared;
 }
 
 function namesClient(source: KeySource): boolean {

@@ -1,5 +1,4 @@
 /** Compiles the configuration of a limit into the form that decisions use. */
-
 import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';

@@ -608,6 +608,7 @@ export class Exchange implements CarrierUser {
 
   /** Settles the charges and reports the request, which has ended for the client at `now`. */
   #settle(now: number): void {
+    // The upstream has kept working during the wait for the usage.
     if (this.#forwarding?.usageWait) this.#forwarding.work.end(this.#context.clock.monotonic());
     this.#decision?.charges?.settle(this.#forwarding?.wasSent);
 
@@ -656,7 +657,7 @@ export class Exchange implements CarrierUser {
       clientIp,
       violated: violated.length === 0 ? shadowed : violated,
       keys: decision?.keys,
-      clientKey: forwarding?.work.limit === undefined ? undefined : forwarding.work.key,
+      clientKey: forwarding?.work.clientKey,
       usage: decision?.charges?.billed,
       missingKeyPart: decision?.response?.missingKeyPart,
       upstream: forwarding === undefined ? undefined : this.#route?.upstream,

@@ -4,7 +4,7 @@ import { fieldValue } from '../core/http.ts';
 import { UNIX_PEER } from '../core/ip-address.ts';
 import type { Random } from '../core/random.ts';
 import { detached } from '../http/http-syntax.ts';
-import { MAX_NAME_LENGTH } from '../telemetry/crowd-messages.ts';
+import { MAX_CROWD_NAME_LENGTH } from '../telemetry/crowd-messages.ts';
 import { addHash, emptySketch } from '../telemetry/distinct-count.ts';
 import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { CrowdSummary } from '../telemetry/top-summary.ts';
@@ -19,7 +19,8 @@ const STEPS = CROWD_SECONDS / STEP_SECONDS;
 const CAPACITY = 64;
 /** Within a step, the probability of a sample halves after this many samples. */
 const SAMPLES_PER_WEIGHT = 200;
-/** The smallest IPv6 network that is routed on the Internet, as /24 is for IPv4. */
+/** The prefix lengths of the smallest networks that are routed on the Internet. */
+const IPV4_NETWORK_PREFIX = 24;
 const IPV6_NETWORK_PREFIX = 48;
 const NO_USER_AGENT = '(none)';
 const NOT_PRINTABLE = /[^ -~]/g;
@@ -119,13 +120,12 @@ class Step {
 /** Returns the /24 of an IPv4 address, or the /48 of an IPv6 address. */
 function networkOf(address: string): string {
   if (address === UNIX_PEER) return address;
-  if (address.includes(':')) return countedAddress(address, IPV6_NETWORK_PREFIX);
-  return `${address.slice(0, address.lastIndexOf('.'))}.0/24`;
+  return countedAddress(address, IPV6_NETWORK_PREFIX, IPV4_NETWORK_PREFIX);
 }
 
 /** Returns the start of the user agent in printable ASCII, as a copy that may be stored. */
 function userAgentOf(fields: readonly string[]): string {
   const sent = fieldValue(fields, 'user-agent');
   if (sent === undefined || sent === '') return NO_USER_AGENT;
-  return detached(sent.slice(0, MAX_NAME_LENGTH).replace(NOT_PRINTABLE, '?'));
+  return detached(sent.slice(0, MAX_CROWD_NAME_LENGTH).replace(NOT_PRINTABLE, '?'));
 }

@@ -171,7 +171,7 @@ export class App {
           return explainRequest(gateway.router, request);
         },
         top: (limit) => limiter.top(limit),
-        standsOut: (upstream) => this.#leadingClients.of(upstream),
+        leadingClient: (upstream) => this.#leadingClients.of(upstream),
         crowd: () => crowd.ofInstance(),
         fleetTop: limiter.sharing.fleetTop,
         usage: limiter.usage,

@@ -5,7 +5,7 @@ import { MAX_RANK, REGISTERS } from './distinct-count.ts';
 import type { CrowdSummary, KeyCount, Summary } from './top-summary.ts';
 
 /** User agents are cut to this length. Crawlers often put their name after that of a browser. */
-export const MAX_NAME_LENGTH = 200;
+export const MAX_CROWD_NAME_LENGTH = 200;
 /** The number of networks, and of user agents, that a message has at most. */
 export const MAX_CROWD_NAMES = 20;
 /** Other characters could control the terminal that shows them. */
@@ -66,7 +66,7 @@ function isNameCount(sent: unknown): sent is KeyCount {
   if (!isObject(sent)) return false;
 
   const { key, count, error } = sent;
-  const isName = typeof key === 'string' && key.length <= MAX_NAME_LENGTH && NAME.test(key);
+  const isName = typeof key === 'string' && key.length <= MAX_CROWD_NAME_LENGTH && NAME.test(key);
   return isName && isCount(count) && isCount(error) && error <= count;
 }
 

@@ -1,4 +1,5 @@
 /** Finds the client that stands out among those that keep an upstream busy. */
+import { medianOf } from './median.ts';
 import type { ClientLoad, UpstreamLoad } from './upstream-clients.ts';
 import { clientId } from './upstream-clients.ts';
 
@@ -59,9 +60,10 @@ export class LeadingClients {
   /** Compares with the median of the earlier shares, which a short pause does not change. */
   #hasGrown(client: ClientLoad, upstream: string, share: number): boolean {
     const loads = this.#earlier.flat().filter((load) => load.upstream === upstream);
-    const shares = loads.map((load) => shareOf(client, load)).sort((a, b) => a - b);
-    const usual = shares[Math.floor((shares.length - 1) / 2)];
-    return usual !== undefined && share >= FAR_MORE * usual;
+    if (loads.length === 0) return false;
+
+    const usualShare = medianOf(loads.map((load) => shareOf(client, load)));
+    return share >= FAR_MORE * usualShare;
   }
 }
 

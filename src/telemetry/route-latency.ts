@@ -4,7 +4,7 @@
  * A request is late if it waits for its response header several times as long as the usual median.
  * Some late requests are normal on a route with mixed work, so the route is slow only if their
  * share in a recent window is far above their share before that window. The G-test (Sokal and
- * Rohlf, Biometry, chapter 17) tells that apart from chance, with few requests as with many.
+ * Rohlf, Biometry, chapter 17) distinguishes that from chance, with few requests as with many.
  *
  * Quick answers arrive before the slow answers to requests of the same moment. Each request
  * therefore counts for the time at which it was sent: a request that a later one has overtaken
@@ -29,9 +29,9 @@ const LATE_FACTOR = 3;
 const LATE_MARGIN_SECONDS = 0.25;
 /** The number of answers from which the usual median is known. */
 const MIN_USUAL_ANSWERS = 10;
-/** Fewer late requests are no problem, however unusual they are. */
+/** Fewer late requests are not reported, however unusual they are. */
 const MIN_LATE_REQUESTS = 5;
-/** Requests must be late in this many seconds of a window, so that a short pause is no problem. */
+/** Requests must be late in this many seconds of a window, so that a short pause is ignored. */
 const MIN_LATE_SECONDS = 4;
 /** The log-likelihood ratio that chance reaches in about one of 10 million comparisons. */
 const MIN_EVIDENCE = 14;
@@ -51,7 +51,7 @@ const KEPT_SECONDS = Math.max(...WINDOWS.map(({ seconds }) => seconds));
 /** A route is slow until it falls below this lower share, so that the problem does not flicker. */
 const RECOVERY = { seconds: 20, lateShare: 0.25 } as const;
 
-/** The usual waits are those of about an hour. A route that is slow for longer starts anew. */
+/** The usual waits are those of about an hour. A route that is slow for longer starts again. */
 const MEMORY_SECONDS = 3_600;
 /** A quiet route remembers this many answers, however old they are. */
 const REMEMBERED_ANSWERS = 1_000;
@@ -83,6 +83,7 @@ export interface Slowness {
   readonly usualSeconds: number;
 }
 
+/** The numbers of late and of punctual requests in some period. */
 interface Tally {
   readonly late: number;
   readonly punctual: number;
@@ -95,6 +96,7 @@ interface Baseline extends Tally {
   readonly lateSeconds: number;
 }
 
+/** A time in which a route is slow. It is judged by the baseline from before it began. */
 interface Incident {
   readonly baseline: Baseline;
   readonly since: number;
@@ -113,7 +115,7 @@ export class RouteLatency {
   #incident: Incident | undefined;
   /** An upper bound for the seconds since an answered request was sent. */
   #lastAnsweredAge = Number.POSITIVE_INFINITY;
-  /** The seconds since a request has waited for so long that it may have been late. */
+  /** The seconds since a request has waited for longer than {@link LATE_MARGIN_SECONDS}. */
   #calmSeconds = Number.POSITIVE_INFINITY;
 
   /** Describes the problem, or is undefined if the route is as fast as usual. */
@@ -218,7 +220,7 @@ function median(counts: WaitCounts): number {
   return quantile(WAIT_BOUNDS, counts, countOf(counts) / 2);
 }
 
-/** Returns what is normal, or undefined if the period has too few answers to tell. */
+/** Returns what is normal, or undefined if the period has too few answers. */
 function baselineOf({ answered, failed, overtaken }: Period): Baseline | undefined {
   const answers = countOf(answered);
   if (answers < MIN_USUAL_ANSWERS) return undefined;
@@ -248,7 +250,7 @@ function lateMedian(window: Period, { lateSeconds }: Baseline): number {
   return median(allWaits(window).map((count, bucket) => (bucket > lastPunctual ? count : 0)));
 }
 
-/** Counts the requests of a window. Quick failures and young requests are no evidence of speed. */
+/** Counts the requests of a window. Quick failures and young requests do not prove speed. */
 function tallyOf(window: Period, overtakenBefore: number, { lateSeconds }: Baseline): Tally {
   return {
     late: Math.max(0, countAbove(allWaits(window), lateSeconds) - overtakenBefore),

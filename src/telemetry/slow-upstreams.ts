@@ -41,8 +41,8 @@ interface WatchedRoute {
 
 /**
  * Judges each route once per second, in the main process of an instance. Routes are judged apart,
- * so that more traffic on a route that is always slow is no problem. A reload keeps what is known
- * about a route, unless the route gets another upstream.
+ * so that more traffic on a route that is always slow is not reported. A reload keeps what is
+ * known about a route, unless the route gets another upstream.
  */
 export class SlowUpstreams {
   readonly #clock: Clock;

@@ -16,16 +16,20 @@ const MAX_HOST_LENGTH = 253;
 const KEY = /^[!-~]+$/;
 const HOST = /^[ -~]*$/;
 
-/** Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list. */
+/**
+ * Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list:
+ * `[version, host, seconds, requested, denied, used, upstreamMs?, crowd?]`. Lists are arrays and
+ * the crowd is an object, so either optional element can be left out.
+ */
 export function writeTop(top: SentTop): string {
   const { host, seconds, requested, denied, used, upstreamMs, crowd } = top;
   const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
-  const clients = crowd === undefined ? [] : [writeCrowd(crowd)];
+  const sentCrowd = crowd === undefined ? [] : [writeCrowd(crowd)];
   const encode = (maxNames: number): string => {
     const sent = lists.map((list) => sentSummary(list, maxNames));
-    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent, ...clients]);
+    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent, ...sentCrowd]);
   };
 
   const text = encode(MAX_KEYS);
@@ -40,7 +44,7 @@ export function readTop(text: string): SentTop | undefined {
   const [requested, denied, used, upstreamMs] = lists.map(readSummary);
   if (requested === undefined || denied === undefined || used === undefined) return undefined;
 
-  // The clients are the last element, if the instance has sent them.
+  // The crowd is the last element, if the instance has sent it.
   const crowd = readCrowd(lists.at(-1));
   const optional = { ...(upstreamMs && { upstreamMs }), ...(crowd && { crowd }) };
   return { host, seconds, requested, denied, used, ...optional };

@@ -1,6 +1,9 @@
 /**
  * Measures how long the requests of each route wait for the response header of their upstream.
  * Each process measures its own requests. `SlowUpstreams` judges the waits of the whole instance.
+ *
+ * Waits show whether an upstream is slow. `UpstreamWork` shows which client keeps it busy, and
+ * therefore also includes the time for the bodies.
  */
 import type { UpstreamWait } from '../core/telemetry.ts';
 
@@ -72,7 +75,10 @@ interface RouteWaits {
   ended: { readonly answered: number[]; readonly failed: number[] } | undefined;
 }
 
-/** The waits of one process. Its size depends on the configuration, and not on traffic. */
+/**
+ * The waits of one process. It keeps a small entry for each pair of upstream and route that has had
+ * a request, even if a reload has removed the route.
+ */
 export class UpstreamWaits {
   readonly #byUpstream = new Map<string, Map<string, RouteWaits>>();
   readonly #changed: RouteWaits[] = [];

@@ -126,7 +126,7 @@ export async function startAdmin({
       limits: [],
     }),
     top: () => undefined,
-    standsOut: () => undefined,
+    leadingClient: () => undefined,
     crowd: () => mergeCrowds([]),
     fleetTop: undefined,
     usage: undefined,

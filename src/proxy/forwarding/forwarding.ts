@@ -558,7 +558,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     );
   }
 
-  /** Whether a response is a stream of events. The stream of an LLM call is work until its end. */
+  /**
+   * Whether a response may stay open while the server is idle, so that its duration is not upstream
+   * time. The stream of an LLM call is work until its end.
+   */
   #isIdleStream(fields: readonly string[]): boolean {
     const type = fieldValue(fields, 'content-type');
     if (type === undefined || !STREAM_TYPE.test(type)) return false;

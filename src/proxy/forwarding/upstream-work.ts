@@ -19,10 +19,15 @@ export class UpstreamWork implements UpstreamClient {
   readonly #sender: Sender | undefined;
   /** The start of the time that has not been counted yet. It is undefined unless the watch runs. */
   #since: number | undefined = undefined;
+  /** Whether a part has been counted. Only the first part counts as a request. */
   #isCounted = false;
   #isOver = false;
 
-  /** @param address identifies the client if no key of a limit does */
+  /**
+   * Creates a watch that does not run yet.
+   *
+   * @param address identifies the client if no key of a limit does
+   */
   constructor(
     clients: UpstreamClients,
     upstream: string,
@@ -35,6 +40,11 @@ export class UpstreamWork implements UpstreamClient {
     this.key = clientKey?.keyId ?? address;
     this.#clients = clients;
     this.#sender = sender;
+  }
+
+  /** The ID of the key that identifies the client, unless no limit has such a key. */
+  get clientKey(): string | undefined {
+    return this.limit === undefined ? undefined : this.key;
   }
 
   /** Starts or continues the watch, unless it has ended. */

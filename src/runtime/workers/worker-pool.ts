@@ -57,7 +57,7 @@ interface WorkerState {
   /** The busiest keys of each limit, with the monotonic time of the report. */
   readonly tops: Map<string, { readonly at: number; readonly top: TopSummary }>;
   /** The clients of the worker, with the monotonic time of the report. */
-  clients: { readonly at: number; readonly crowd: CrowdSummary } | undefined;
+  crowd: { readonly at: number; readonly summary: CrowdSummary } | undefined;
 }
 
 /** How a worker has ended. */
@@ -300,8 +300,8 @@ export class WorkerPool {
   /** The clients of each worker. The report of a frozen worker expires. */
   #crowds(): readonly CrowdSummary[] {
     const oldest = this.#options.clock.monotonic() - CROWD_SECONDS * 1_000;
-    return Array.from(this.#workers.values()).flatMap(({ clients }) =>
-      clients === undefined || clients.at < oldest ? [] : [clients.crowd],
+    return Array.from(this.#workers.values()).flatMap(({ crowd }) =>
+      crowd === undefined || crowd.at < oldest ? [] : [crowd.summary],
     );
   }
 
@@ -343,8 +343,8 @@ export class WorkerPool {
       loaded: () => void this.#startWorker(worker, state, started),
       report: (report: WorkerReport) => this.#received(state, report),
       crowd: (sent: unknown) => {
-        const crowd = readCrowd(sent);
-        state.clients = crowd && { at: clock.monotonic(), crowd };
+        const summary = readCrowd(sent);
+        state.crowd = summary && { at: clock.monotonic(), summary };
       },
     };
     const link: Link = new Link(
@@ -361,7 +361,7 @@ export class WorkerPool {
       snapshot: [],
       snapshotWait: undefined,
       tops: new Map(),
-      clients: undefined,
+      crowd: undefined,
     };
     worker.on('message', (message) => link.receive(message));
 
