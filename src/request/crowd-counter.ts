@@ -1,7 +1,6 @@
 /** Counts the addresses, networks and user agents of all requests, whatever their limits are. */
 import type { Clock, Timer } from '../core/clock.ts';
 import { fieldValue } from '../core/http.ts';
-import { UNIX_PEER } from '../core/ip-address.ts';
 import type { Random } from '../core/random.ts';
 import { detached } from '../http/http-syntax.ts';
 import { MAX_CROWD_NAME_LENGTH } from '../telemetry/crowd-messages.ts';
@@ -22,6 +21,7 @@ const SAMPLES_PER_WEIGHT = 200;
 /** The prefix lengths of the smallest networks that are routed on the Internet. */
 const IPV4_NETWORK_PREFIX = 24;
 const IPV6_NETWORK_PREFIX = 48;
+const NO_ADDRESS = '(unknown)';
 const NO_USER_AGENT = '(none)';
 const NOT_PRINTABLE = /[^ -~]/g;
 
@@ -119,7 +119,8 @@ class Step {
 
 /** Returns the /24 of an IPv4 address, or the /48 of an IPv6 address. */
 function networkOf(address: string): string {
-  if (address === UNIX_PEER) return address;
+  // A forward auth check can lack the address, and other processes reject an empty name.
+  if (address === '') return NO_ADDRESS;
   return countedAddress(address, IPV6_NETWORK_PREFIX, IPV4_NETWORK_PREFIX);
 }
 

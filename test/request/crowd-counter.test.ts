@@ -76,6 +76,12 @@ describe('CrowdCounter', () => {
     assert.equal(report().userAgents[0]?.name, `a b??${'x'.repeat(195)}`);
   });
 
+  it('sends a valid summary although a request has no address', () => {
+    const { counter } = startCounter();
+    counter.observe('', []);
+    assert.equal(readCrowd(writeCrowd(counter.ofProcess()))?.networks.keys[0]?.key, '(unknown)');
+  });
+
   it('counts an address once that several workers have seen', () => {
     const workers = [startCounter().counter, startCounter().counter];
     for (const worker of workers) for (let i = 0; i < 100; i++) worker.observe(addressOf(i), []);
