@@ -9,8 +9,11 @@ export const REMEMBER_MS = 10_000;
 const REMEMBERED_LOADS = (15 * 60_000) / REMEMBER_MS;
 /** The shares of fewer requests are a matter of chance, and are not remembered. */
 const MIN_REQUESTS = 20;
-/** A client leads if it has this share of the time, and far more time than the next client. */
-const MIN_SHARE = 0.2;
+/**
+ * A client leads by far if it has this share of the time, and far more time than the next client.
+ * The share is low, because the waiting of many victims adds up to most of the time.
+ */
+const MIN_SHARE = 0.05;
 /** "Far more" means this many times as much. */
 const FAR_MORE = 2;
 
@@ -26,6 +29,9 @@ export interface LeadingClient extends Pick<ClientLoad, 'limit' | 'key'> {
  * The victims of a slow upstream wait too, so the largest customer has the most time in any outage.
  * A client therefore stands out only if it leads by far, and its lead is unusual: its requests take
  * far longer than other requests, or its share is far higher than it was earlier.
+ *
+ * As the queue of the upstream grows, all requests take about equally long, and that evidence
+ * fades. A client that took the lead with expensive requests stands out until it loses the lead.
  */
 export class LeadingClients {
   readonly #loads: () => readonly UpstreamLoad[];
@@ -46,25 +52,45 @@ export class LeadingClients {
   /** Returns the client that stands out for an upstream, if there is one. */
   of(upstream: string): LeadingClient | undefined {
     const load = this.#loads().find((each) => each.upstream === upstream);
-    const [first, second] = load?.clients ?? [];
-    // The only client of an upstream is not unusual.
-    if (load === undefined || first === undefined || second === undefined) return undefined;
+    const first = load?.clients[0];
+    if (load === undefined || first === undefined) return undefined;
 
     const share = first.ms / load.ms;
-    if (share < MIN_SHARE || first.ms < FAR_MORE * second.ms) return undefined;
-
-    const isUnusual = hasExpensiveRequests(first, load) || this.#hasGrown(first, upstream, share);
-    return isUnusual ? { limit: first.limit, key: first.key, share } : undefined;
+    const earlier = this.#earlier.flat().filter((each) => each.upstream === upstream);
+    const isUnusual = hasExpensiveRequests(first, load) || hasGrown(first, share, earlier);
+    const standsOut = (hasClearLeader(load) && isUnusual) || tookLeadByExpense(first, earlier);
+    return standsOut ? { limit: first.limit, key: first.key, share } : undefined;
   }
+}
 
-  /** Compares with the median of the earlier shares, which a short pause does not change. */
-  #hasGrown(client: ClientLoad, upstream: string, share: number): boolean {
-    const loads = this.#earlier.flat().filter((load) => load.upstream === upstream);
-    if (loads.length === 0) return false;
+/** Tells whether the first client leads by far. The only client of an upstream does not lead. */
+function hasClearLeader({ clients: [first, second], ms }: UpstreamLoad): boolean {
+  if (first === undefined || second === undefined) return false;
+  return first.ms >= MIN_SHARE * ms && first.ms >= FAR_MORE * second.ms;
+}
 
-    const usualShare = medianOf(loads.map((load) => shareOf(client, load)));
-    return share >= FAR_MORE * usualShare;
-  }
+/** Compares with the median of the earlier shares, which a short pause does not change. */
+function hasGrown(client: ClientLoad, share: number, earlier: readonly UpstreamLoad[]): boolean {
+  if (earlier.length === 0) return false;
+
+  const usualShare = medianOf(earlier.map((load) => shareOf(client, load)));
+  return share >= FAR_MORE * usualShare;
+}
+
+/**
+ * Tells whether the client has overtaken another client, and has since led by far with expensive
+ * requests. That excludes the largest customer, which has always been the first.
+ */
+function tookLeadByExpense(client: ClientLoad, earlier: readonly UpstreamLoad[]): boolean {
+  const lastBehind = earlier.findLastIndex(
+    ({ clients: [first] }) => first !== undefined && clientId(first) !== clientId(client),
+  );
+  if (lastBehind === -1) return false;
+
+  return earlier.slice(lastBehind + 1).some((load) => {
+    const [first] = load.clients;
+    return first !== undefined && hasClearLeader(load) && hasExpensiveRequests(first, load);
+  });
 }
 
 function hasExpensiveRequests(client: ClientLoad, all: UpstreamLoad): boolean {

@@ -48,10 +48,39 @@ describe('the client that stands out', () => {
     assert.equal(leading.of('api')?.key, 'globex');
   });
 
+  it('is still found when the waiting of its many victims outweighs its own time', () => {
+    const { run, leading } = instance();
+    const victims = (ms: number): Traffic =>
+      Object.fromEntries(Array.from({ length: 20 }, (_, i) => [`victim-${i}`, [10, ms]]));
+    run(5, victims(50));
+
+    run(1, { ...victims(3_000), globex: [10, 11_000] });
+    assert.equal(leading.of('api')?.key, 'globex');
+    run(5, { ...victims(20_000), globex: [10, 28_000] });
+    assert.equal(leading.of('api')?.key, 'globex');
+
+    run(3, victims(20_000));
+    assert.equal(leading.of('api'), undefined);
+  });
+
+  it('is not the largest customer in an outage after its expensive requests', () => {
+    const { run, leading } = instance();
+    run(5, { large: [800, 50], a: [100, 50], b: [100, 50] });
+    run(2, { large: [800, 500], a: [100, 50], b: [100, 50] });
+    run(3, { large: [800, 5_000], a: [100, 5_000], b: [100, 5_000] });
+    assert.equal(leading.of('api'), undefined);
+  });
+
   it('is not the largest customer in an outage', () => {
     const { run, leading } = instance();
     run(10, { large: [800, 50], a: [100, 50], b: [100, 50] });
     run(1, { large: [800, 5_000], a: [100, 5_000], b: [100, 5_000] });
+    assert.equal(leading.of('api'), undefined);
+  });
+
+  it('is not a larger client while too few requests are known for a comparison', () => {
+    const { run, leading } = instance();
+    run(1, { large: [2, 50], a: [1, 50] });
     assert.equal(leading.of('api'), undefined);
   });
 
