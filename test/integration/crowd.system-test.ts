@@ -65,7 +65,7 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
     assert.match(await textOf(page, '#network-rows'), /10\.0\.\d+\.0\/24.*Other networks/);
     assert.deepEqual(await accessibilityErrors(page), []);
     await page.locator('#problems a').click();
-    assert.match(await textOf(page, 'section:target'), /^Scrapers.*fair: ip/);
+    assert.match(await textOf(page, 'section:target'), /^Scrapers.*fair: header:user-agent/);
     assert.deepEqual(errors, []);
   });
 
