@@ -62,6 +62,7 @@ const FILES = [
   'queues.js',
   'recipes.css',
   'recipes.html',
+  'recipes.js',
   'reload.js',
   'requests.js',
   'response-times.js',

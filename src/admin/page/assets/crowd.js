@@ -2,14 +2,10 @@
 import { TimeChart } from './chart.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { amount, count, percent, timeOf } from './format.js';
+import { SCRAPERS_RECIPE } from './recipes.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['crowd']['networks'][number]} Group */
-
-const RECIPE = {
-  text: 'Recipe: scrapers from thousands of addresses',
-  href: 'page/recipes.html#scrapers-from-thousands-of-addresses',
-};
 
 class GroupRow {
   #name = el('span', { class: 'name' });
@@ -20,6 +16,7 @@ class GroupRow {
   /** @param {{ readonly name: string, readonly share: number, readonly isRest: boolean }} row */
   show({ name, share, isRest }) {
     setText(this.#name, name);
+    this.#name.title = name;
     this.#name.className = isRest ? 'quiet' : 'name';
     this.#bar.style.width = isRest ? '0' : `${(100 * share).toFixed(1)}%`;
     setText(this.#share, percent(share));
@@ -41,7 +38,7 @@ export class Crowd {
   #userAgents = new Rows(byId('agent-rows'), () => new GroupRow());
 
   constructor() {
-    const link = el('a', { href: RECIPE.href }, RECIPE.text);
+    const link = el('a', { href: SCRAPERS_RECIPE.href }, SCRAPERS_RECIPE.text);
     byId('addresses').append(this.#chart.element, el('p', { class: 'quiet' }, this.#inFleet, link));
   }
 
@@ -83,7 +80,7 @@ function rowsOf(groups, total, kind) {
 /**
  * Warns about a sudden multiple of client addresses. It may also be a rush of real visitors.
  * @param {Snapshot} snapshot
- * @returns {{ level: 'warn', title: string, more: (string | undefined)[], link: typeof RECIPE }[]}
+ * @returns {import('./status.js').Problem[]}
  */
 export function crowdProblems({ crowd, at }) {
   const { surge, networks, userAgents, requests, addresses } = crowd;
@@ -98,7 +95,7 @@ export function crowdProblems({ crowd, at }) {
     majorityText('user agent', userAgents, requests),
     majorityText('network', networks, requests),
   ];
-  return [{ level: 'warn', title: 'Sudden crowd of clients', more, link: RECIPE }];
+  return [{ level: 'warn', title: 'Sudden crowd of clients', more, link: SCRAPERS_RECIPE }];
 }
 
 /**

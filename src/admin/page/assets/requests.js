@@ -38,7 +38,8 @@ export class Requests {
  */
 function factsOf({ latency }, isInFleet) {
   if (latency !== undefined) {
-    return `Response time: median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
+    const times = `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
+    return `Response time in the last minute: ${times}`;
   }
   if (isInFleet) return 'This instance got no requests in the last minute.';
   return 'No requests in the last minute. Check that clients use the address of Sluice.';

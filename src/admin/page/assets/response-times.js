@@ -2,14 +2,10 @@
 import { TimeChart } from './chart.js';
 import { byId, el, setText } from './dom.js';
 import { clientName, listed, percent, plural, secondsText, timeOf } from './format.js';
+import { SCRAPERS_RECIPE, TENANT_RECIPE } from './recipes.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
-
-const RECIPE = {
-  href: 'page/recipes.html#noisy-tenant',
-  text: 'Recipe: keep one client from occupying the upstream',
-};
 
 /** The chart of the time until the response headers of upstreams. */
 export class ResponseTimes {
@@ -45,24 +41,28 @@ export class ResponseTimes {
  * Returns the problem of an upstream that is much slower than usual. Its title has no numbers,
  * because screen readers announce each change of a title.
  * @param {Upstream} upstream
- * @param {string} at the time of the snapshot
+ * @param {Snapshot} snapshot
+ * @returns {import('./status.js').Problem[]}
  */
-export function slownessProblems({ name, slow }, at) {
+export function slownessProblems({ name, slow }, { at, crowd }) {
   if (slow === undefined) return [];
 
   const { seconds, usualSeconds, since, unanswered, routes, client } = slow;
   const times = `${secondsText(seconds)} instead of ${secondsText(usualSeconds)}`;
   const waiting = unanswered > 0 ? `; ${unansweredText(unanswered)}` : '';
+  // A limit for each client does not help against a crowd.
+  const suspectsCrowd = client === undefined && crowd.surge !== undefined;
   return [
     {
-      level: /** @type {const} */ ('bad'),
+      level: 'bad',
       title: `${name} is much slower than usual`,
       more: [
         `Requests wait ${times}, since ${timeOf(since, at)}${waiting}`,
         client && clientText(client),
+        suspectsCrowd ? 'A sudden crowd of clients may be the cause' : undefined,
         routes.length > 0 ? `Affected routes: ${listed(routes)}` : undefined,
       ],
-      link: RECIPE,
+      link: suspectsCrowd ? SCRAPERS_RECIPE : TENANT_RECIPE,
     },
   ];
 }

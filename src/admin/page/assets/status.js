@@ -152,11 +152,12 @@ function readinessPart({ ready, reasons, untrustedProxies }) {
  * @param {Snapshot} snapshot
  * @returns {Part}
  */
-function upstreamsPart({ upstreams, upstreamsLeftOut, at }) {
+function upstreamsPart(snapshot) {
+  const { upstreams, upstreamsLeftOut, at } = snapshot;
   return {
     name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
     problems: [
-      ...upstreams.flatMap((upstream) => slownessProblems(upstream, at)),
+      ...upstreams.flatMap((upstream) => slownessProblems(upstream, snapshot)),
       ...upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
     ],
   };

@@ -1,6 +1,6 @@
 /** Traffic and latency of the upstreams, and the state and last error of their servers. */
 import { byId, el, Rows, setAddressText, setText, th } from './dom.js';
-import { ago, amount, causeOf, percent, plural, secondsText } from './format.js';
+import { ago, amount, causeOf, count, percent, plural, secondsText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
@@ -107,7 +107,8 @@ export class Upstreams {
 
   /** @param {Snapshot} snapshot */
   show({ upstreams, upstreamsLeftOut, at }) {
-    setText(this.#note, upstreamsLeftOut === 0 ? '' : `and ${plural(upstreamsLeftOut, 'more')}`);
+    const leftOut = upstreamsLeftOut === 0 ? '' : `; ${count(upstreamsLeftOut)} more not listed`;
+    setText(this.#note, `Last minute${leftOut}`);
     this.#rows.show(upstreams.map((upstream) => ({ upstream, at })));
   }
 }
