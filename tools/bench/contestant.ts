@@ -12,11 +12,13 @@ export interface Setting {
   readonly counters: 'local' | 'redis' | undefined;
   /** Requests per key and hour. */
   readonly limit: number;
-  /** Clients use HTTP/2. A proxy that supports it for upstreams uses it there, too. */
+  /** Clients use HTTP/2. */
   readonly http2: boolean;
+  /** Sluice uses HTTP/2 to the upstream, which nginx cannot. By default, all use HTTP/1.1. */
+  readonly upstreamHttp2?: boolean;
   /** Clients use TLS. */
   readonly tls: boolean;
-  /** It writes a line for each request. */
+  /** It writes a line of JSON for each request to `access.log` in `dir`, with a buffer. */
   readonly accessLog?: boolean;
   /** Port at which Sluice answers forward auth. */
   readonly forwardAuth?: number;
@@ -32,6 +34,8 @@ export interface Running {
   readonly port: number;
   /** The started processes. Their children may do the work. */
   readonly pids: readonly number[];
+  /** Whether it is meant to use HTTP/2 to the upstream. */
+  readonly usesHttp2Upstream?: boolean;
   stop(): Promise<void>;
 }
 
@@ -44,7 +48,5 @@ export interface Upstream extends Running {
 /** Resolves when the proxy responds to requests. */
 export type StartProxy = (setting: Setting) => Promise<Running>;
 
-/**
- * The window of all limits. It is longer than a run, so that no run includes the end of a window.
- */
+/** The window of all limits. It is long, so that few runs include the end of a window. */
 export const WINDOW_SECONDS = 3_600;

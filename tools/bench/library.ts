@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util';
 import { end, spawnOwned } from '../../test/support/child.ts';
 import { startRedis } from '../../test/support/redis.ts';
 import type { Algorithm, LibrarySetting, Load, LoadResult, Started } from './library-process.ts';
+import { describeMachine } from './machine.ts';
 import { median } from './results.ts';
 
 const ALGORITHMS: Readonly<Record<LibrarySetting['library'], readonly Algorithm[]>> = {
@@ -218,3 +219,4 @@ async function compareAccuracy(): Promise<void> {
 
 await compareCosts();
 await compareAccuracy();
+process.stdout.write(`\nMachine: ${describeMachine()}.\n`);

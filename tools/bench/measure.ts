@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { KeyPair } from '../../test/support/certificates.ts';
 import type { Redis } from '../../test/support/redis.ts';
 import type { StartProxy, Upstream } from './contestant.ts';
+import { assertNegotiated } from './negotiation.ts';
 import { cpuMicroseconds } from './process.ts';
 import { runLoad } from './run-load.ts';
 import type { Scenario } from './scenarios.ts';
@@ -101,6 +102,13 @@ export async function prepare(
   for (let i = 0; i < MAX_WARM_UPS && warmUps < WARM_UP_REQUESTS; i++) {
     warmUps += (await runLoad({ ...load, rate: undefined }, WARM_UP_SECONDS)).requests;
   }
+  try {
+    await assertNegotiated(proxy, setting);
+  } catch (error) {
+    await proxy.stop();
+    throw error;
+  }
+
   const cpuTimes = (): [number, number] => [
     proxy.pids.reduce((sum, pid) => sum + cpuMicroseconds(pid), 0),
     cpuMicroseconds(redis.pid),

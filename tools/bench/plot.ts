@@ -2,8 +2,10 @@
  * Draws the results as an SVG image for the documentation: one bar per proxy, as long as its CPU
  * time per request.
  */
-import type { Results } from './results.ts';
-import { summarize } from './results.ts';
+import type { Report } from './results.ts';
+import { machineLetters } from './results.ts';
+
+const TITLE = 'CPU time per request (lower is better)';
 
 const WIDTH = 760;
 const BARS = { left: 180, width: 440 };
@@ -11,6 +13,7 @@ const LINE = 22;
 
 const STYLE = `
   text { font: 13px system-ui, sans-serif; fill: #1f2328 }
+  .heading { font-size: 17px; font-weight: 600 }
   .title { font-weight: 600 }
   .name { text-anchor: end }
   rect { fill: #9aa4b0 }
@@ -22,22 +25,27 @@ const STYLE = `
   }`;
 
 /** Draws the CPU time per request of each proxy as a bar chart in SVG. */
-export function formatPlot(results: Results): string {
-  const scenarios = results.scenarios.map((scenario) => ({
-    title: scenario.title,
-    proxies: summarize(scenario),
-  }));
+export function formatPlot(scenarios: readonly Report[]): string {
+  const letters = machineLetters(scenarios);
   const longest = Math.max(
     ...scenarios.flatMap(({ proxies }) => proxies.map(({ micros }) => micros)),
   );
   const elements: string[] = [];
-  let y = 0;
+  let y = LINE;
   const text = (x: number, kind: string, content: string): void => {
-    elements.push(`<text x="${x}" y="${y}" class="${kind}">${content}</text>`);
+    const escaped = content.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+    elements.push(`<text x="${x}" y="${y}" class="${kind}">${escaped}</text>`);
   };
-  for (const { title, proxies } of scenarios) {
+
+  text(0, 'heading', TITLE);
+  for (const [machine, letter] of letters) {
+    y += LINE;
+    text(0, 'machine', `Machine ${letter}: ${machine}`);
+  }
+
+  for (const { title, machine, proxies } of scenarios) {
     y += LINE * 1.5;
-    text(0, 'title', title);
+    text(0, 'title', `${title} (machine ${letters.get(machine)})`);
     for (const [i, { name, micros, ratio }] of proxies.entries()) {
       y += LINE;
       const length = (micros / longest) * BARS.width;
@@ -59,7 +67,7 @@ export function formatPlot(results: Results): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" ` +
       `width="${WIDTH}" height="${height}" role="img">`,
-    '<title>CPU time per request</title>',
+    `<title>${TITLE}</title>`,
     `<style>${STYLE}\n</style>`,
     ...elements,
     '</svg>\n',

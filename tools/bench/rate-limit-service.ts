@@ -29,6 +29,7 @@ import {
 import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';
 import { requireServer } from '../../test/support/servers.ts';
+import { describeMachine } from './machine.ts';
 import { cpuMicroseconds } from './process.ts';
 import { quantile, upperMedian } from './quantile.ts';
 
@@ -225,3 +226,4 @@ try {
     await redis.stop();
   }
 }
+process.stdout.write(`\nMachine: ${describeMachine()}.\n`);

@@ -1,6 +1,10 @@
 /** The results of a run: every sample, and the table of medians. */
 import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Sample } from './measure.ts';
+
+/** The file to which a run writes its samples by default. */
+export const LATEST_RESULTS = join(import.meta.dirname, 'results/latest.json');
 
 /** All samples of a run, as they are written to a JSON file. */
 export interface Results {
@@ -27,11 +31,19 @@ export interface Summary {
   /** Medians over the rounds. CPU time is that of the proxy, its limiter and Redis. */
   readonly micros: number;
   readonly p99Ms: number;
-  /** CPU time and p99 relative to the first proxy in the same round. */
+  /** CPU time relative to the first proxy in the same round. */
   readonly ratio: number;
-  readonly p99Ratio: number;
   readonly minRatio: number;
   readonly maxRatio: number;
+}
+
+/** The rows of one scenario, which all come from the same run. */
+export interface Report {
+  readonly id: string;
+  readonly title: string;
+  readonly machine: string;
+  readonly rounds: number;
+  readonly proxies: readonly Summary[];
 }
 
 /** Compares each proxy with the first, and leaves out proxies that failed in every round. */
@@ -54,7 +66,6 @@ export function summarize({ proxies }: ScenarioResult): Summary[] {
         micros: median(samples.map(totalMicros)),
         p99Ms: median(samples.map(({ p99Ms }) => p99Ms)),
         ratio: median(ratios),
-        p99Ratio: median(relative(({ p99Ms }) => p99Ms)),
         minRatio: Math.min(...ratios),
         maxRatio: Math.max(...ratios),
       },
@@ -62,26 +73,50 @@ export function summarize({ proxies }: ScenarioResult): Summary[] {
   });
 }
 
-/** Returns a table with a row for each proxy in each scenario. */
-export function formatTable(results: Results): string {
-  const rows = results.scenarios.flatMap((scenario) =>
-    summarize(scenario).map(({ name, micros, ratio, minRatio, maxRatio, p99Ms }, i) => [
-      i === 0 ? scenario.title : '',
+/** Reduces the samples of a run to one report for each scenario. */
+export function reportsOf({ machine, scenarios }: Results): Report[] {
+  return scenarios.map((scenario) => ({
+    id: scenario.id,
+    title: scenario.title,
+    machine,
+    rounds: Math.max(...Object.values(scenario.proxies).map((samples) => samples.length)),
+    proxies: summarize(scenario),
+  }));
+}
+
+/** Returns the machines of the reports, each with a letter by which results refer to it. */
+export function machineLetters(reports: readonly Report[]): Map<string, string> {
+  const machines = [...new Set(reports.map(({ machine }) => machine))];
+  const first = 'A'.charCodeAt(0);
+  return new Map(machines.map((machine, i) => [machine, String.fromCharCode(first + i)]));
+}
+
+/** Returns a table with a row for each proxy in each scenario, and a list of the machines. */
+export function formatTable(reports: readonly Report[]): string {
+  const letters = machineLetters(reports);
+  const rows = reports.flatMap(({ title, machine, rounds, proxies }) =>
+    proxies.map(({ name, micros, ratio, minRatio, maxRatio, p99Ms }, i) => [
+      i === 0 ? title : '',
       name,
       micros.toFixed(1),
       i === 0 ? '1' : `**${ratio.toFixed(2)}** (${minRatio.toFixed(2)} to ${maxRatio.toFixed(2)})`,
       p99Ms.toFixed(1),
+      i === 0 ? rounds : '',
+      letters.get(machine),
     ]),
   );
   const head = [
-    ['', 'proxy', 'CPU µs per request', 'ratio', 'p99 in ms'],
-    ['---', '---', '---:', '---', '---:'],
+    ['', 'proxy', 'CPU µs per request', 'ratio', 'p99 in ms', 'rounds', 'machine'],
+    ['---', '---', '---:', '---', '---:', '---:', '---'],
   ];
-  return [...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+
+  const table = [...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`);
+  const legend = [...letters].map(([machine, letter]) => `- Machine ${letter}: ${machine}.`);
+  return [...table, '', ...legend].join('\n');
 }
 
-/** Writes one line per sample. */
-export function writeResults(file: string, results: Results): void {
+/** Writes samples or reports as JSON, with four significant digits. */
+export function writeResults(file: string, results: Results | readonly Report[]): void {
   const rounded = (_key: string, value: unknown): unknown =>
     typeof value === 'number' ? Number(value.toPrecision(4)) : value;
   writeFileSync(file, `${JSON.stringify(results, rounded, 2)}\n`);

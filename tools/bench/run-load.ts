@@ -4,6 +4,19 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { requireServer } from '../../test/support/servers.ts';
+import { TLS } from './negotiation.ts';
+
+/** wrk has no options for TLS, but its OpenSSL reads this file, and then accepts nothing else. */
+const OPENSSL_CONFIG = `openssl_conf = init
+[init]
+ssl_conf = ssl
+[ssl]
+system_default = pinned
+[pinned]
+MinProtocol = ${TLS.version}
+Ciphersuites = ${TLS.cipher}
+Groups = ${TLS.group}
+`;
 
 /** The requests that a load generator sends. */
 export interface Load {
@@ -44,12 +57,16 @@ export async function runLoad(load: Load, seconds: number): Promise<LoadResult> 
 }
 
 async function runWrk(
-  { urls, connections, rate, bodyBytes = 0 }: Load,
+  { dir, urls, connections, rate, bodyBytes = 0 }: Load,
   list: string,
   duration: number,
 ): Promise<LoadResult> {
   const pauseMs = rate === undefined ? 0 : Math.round((connections / rate) * 1_000);
-  const { stdout } = await promisify(execFile)(requireServer('wrk'), [
+  const opensslConfig = join(dir, 'openssl.cnf');
+  writeFileSync(opensslConfig, OPENSSL_CONFIG);
+  const env = { ...process.env, OPENSSL_CONF: opensslConfig };
+
+  const args = [
     '--threads=1',
     `--connections=${connections}`,
     `--duration=${duration}s`,
@@ -60,7 +77,8 @@ async function runWrk(
     String(pauseMs),
     String(connections),
     String(bodyBytes),
-  ]);
+  ];
+  const { stdout } = await promisify(execFile)(requireServer('wrk'), args, { env });
   const numbers = /^BENCH (.*)$/m.exec(stdout)?.[1]?.split(' ').map(Number) ?? [];
   const [requests = 0, microseconds = 0, denied = 0, failed = 0, p50 = 0, p99 = 0] = numbers;
   return {
@@ -82,6 +100,8 @@ async function runH2load(
   writeFileSync(log, '');
   await promisify(execFile)(requireServer('h2load'), [
     `--clients=${connections}`,
+    `--tls13-ciphers=${TLS.cipher}`,
+    `--groups=${TLS.group}`,
     '--max-concurrent-streams=10',
     `--duration=${seconds}`,
     `--log-file=${log}`,

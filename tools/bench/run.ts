@@ -11,7 +11,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { cpus, tmpdir } from 'node:os';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { createCertificates } from '../../test/support/certificates.ts';
@@ -19,11 +19,12 @@ import { startRedis } from '../../test/support/redis.ts';
 import type { Setting } from './contestant.ts';
 import { startUpstream } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
+import { describeMachine } from './machine.ts';
 import type { Bench, Prepared } from './measure.ts';
 import { prepare } from './measure.ts';
 import { formatPlot } from './plot.ts';
 import type { Results, ScenarioResult } from './results.ts';
-import { formatTable, writeResults } from './results.ts';
+import { formatTable, LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import type { Scenario } from './scenarios.ts';
 import { SCENARIOS } from './scenarios.ts';
 
@@ -35,7 +36,7 @@ const { values } = parseArgs({
     duration: { type: 'string', default: '2' },
     only: { type: 'string', default: '' },
     before: { type: 'string' },
-    json: { type: 'string', default: join(HERE, 'results/latest.json') },
+    json: { type: 'string', default: LATEST_RESULTS },
     plot: { type: 'string' },
   },
 });
@@ -149,9 +150,7 @@ async function main(): Promise<void> {
     try {
       const bench: Bench = { dir, certificate, redis, upstream, seconds };
       const results: Results = {
-        machine:
-          `${cpus().length} × ${cpus()[0]?.model ?? 'unknown CPU'}, ` +
-          `Node.js ${process.version}`,
+        machine: describeMachine(),
         seconds,
         scenarios: scenarios.map(({ id, title, proxies }) => ({
           id,
@@ -167,8 +166,9 @@ async function main(): Promise<void> {
         if (result !== undefined) await runScenario(bench, scenario, rounds, result);
         writeResults(values.json, results);
       }
-      process.stdout.write(`${formatTable(results)}\n`);
-      if (values.plot !== undefined) writeFileSync(values.plot, formatPlot(results));
+      const reports = reportsOf(results);
+      process.stdout.write(`${formatTable(reports)}\n`);
+      if (values.plot !== undefined) writeFileSync(values.plot, formatPlot(reports));
     } finally {
       await upstream.stop();
     }

@@ -30,6 +30,10 @@ function logging(start: StartProxy): StartProxy {
   return (setting) => start({ ...setting, accessLog: true });
 }
 
+/** nginx has no counterpart, so this setting gets a row of its own. */
+const startSluiceWithHttp2Upstream: StartProxy = (setting) =>
+  startSluice({ ...setting, upstreamHttp2: true });
+
 export const SCENARIOS: readonly Scenario[] = [
   {
     id: 'redis',
@@ -48,7 +52,12 @@ export const SCENARIOS: readonly Scenario[] = [
     counters: 'redis',
     http2: true,
     connections: 10,
-    proxies: { 'nginx + Lua': startNginx, Sluice: startSluice, 'Envoy + ratelimit': startEnvoy },
+    proxies: {
+      'nginx + Lua': startNginx,
+      Sluice: startSluice,
+      'Sluice, HTTP/2 upstream': startSluiceWithHttp2Upstream,
+      'Envoy + ratelimit': startEnvoy,
+    },
   },
   {
     id: 'redis-throttled',
@@ -111,7 +120,11 @@ export const SCENARIOS: readonly Scenario[] = [
     title: 'No limit, HTTP/2',
     http2: true,
     connections: 10,
-    proxies: { nginx: startNginx, Sluice: startSluice },
+    proxies: {
+      nginx: startNginx,
+      Sluice: startSluice,
+      'Sluice, HTTP/2 upstream': startSluiceWithHttp2Upstream,
+    },
   },
   {
     id: 'https',
@@ -125,7 +138,11 @@ export const SCENARIOS: readonly Scenario[] = [
     http2: true,
     tls: true,
     connections: 10,
-    proxies: { nginx: startNginx, Sluice: startSluice },
+    proxies: {
+      nginx: startNginx,
+      Sluice: startSluice,
+      'Sluice, HTTP/2 upstream': startSluiceWithHttp2Upstream,
+    },
   },
   {
     id: 'large',

@@ -15,7 +15,7 @@ const HTTP2 = { explicit_http_config: { http2_protocol_options: {} } };
  */
 export async function startEnvoy(setting: Setting): Promise<Running> {
   installServers(['envoy', 'ratelimit']);
-  const { dir, upstream, http2 } = setting;
+  const { dir, upstream } = setting;
   const limiter = setting.counters === 'redis' ? await startRatelimit(setting) : undefined;
   const port = await freePort();
   const router = {
@@ -64,7 +64,7 @@ export async function startEnvoy(setting: Setting): Promise<Running> {
           },
         ],
         clusters: [
-          cluster('backend', http2 ? upstream.http2Port : upstream.port, http2),
+          cluster('backend', upstream.port, false),
           ...(limiter === undefined ? [] : [cluster('limiter', limiter.grpcPort, true)]),
         ],
       },

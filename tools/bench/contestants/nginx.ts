@@ -4,9 +4,29 @@ import { join } from 'node:path';
 import { freePort } from '../../../test/support/free-port.ts';
 import { requireServer } from '../../../test/support/servers.ts';
 import type { Running, Setting, Upstream } from '../contestant.ts';
+import { PROBE_PATH, TLS } from '../negotiation.ts';
 import { startServer } from '../process.ts';
 
 const CHECK_IN_LUA = 'access_by_lua_block { limiter:check(ngx.var.http_x_api_key) }';
+
+/** The counterparts of the fields in the access log of Sluice. */
+const LOG_FORMAT = JSON.stringify({
+  level: 'info',
+  time: '$time_iso8601',
+  route: '$proxy_host',
+  method: '$request_method',
+  path: '$uri',
+  status: '$status',
+  outcome: '$limit_req_status',
+  client: '$remote_addr',
+  durationMs: '$request_time',
+  bytesIn: '$request_length',
+  bytesOut: '$bytes_sent',
+  msg: 'request',
+});
+
+/** What the upstream tells `assertNegotiated` about a request. */
+const RECEIVED = '{"protocol":"$server_protocol","requestsOnConnection":$connection_requests}';
 
 /** Counts in memory with `limit_req`, and in Redis with Lua. */
 export async function startNginx(setting: Setting): Promise<Running> {
@@ -29,13 +49,15 @@ export async function startNginx(setting: Setting): Promise<Running> {
     port,
     `
     ${tls ? `ssl_certificate ${certificate.cert}; ssl_certificate_key ${certificate.key};` : ''}
+    ssl_protocols ${TLS.version};
+    log_format json escape=json '${LOG_FORMAT}';
     ${counters === 'local' ? limitReq(limit) : ''}
     ${counters === 'redis' ? lua(setting) : ''}
     ${upstreamBlock('backend', upstream.port)}
     ${forwardAuth === undefined ? '' : upstreamBlock('sluice', forwardAuth)}
     server {
       ${forwardAuth === undefined ? '' : AUTH_REQUEST}
-      ${accessLog ? `access_log ${dir}/access.log;` : ''}
+      ${accessLog ? `access_log ${dir}/access.log json buffer=64k flush=1s;` : ''}
       listen 127.0.0.1:${port};
       listen 127.0.0.1:${loadPort} backlog=4096 ${tls ? 'ssl' : ''} ${http2 ? 'http2' : ''};
       location / {
@@ -122,6 +144,7 @@ export async function startUpstream(dir: string): Promise<Upstream> {
       listen 127.0.0.1:${http2Port} http2;
       default_type text/plain;
       location / { return 200 "hello from upstream\\n"; }
+      location = ${PROBE_PATH} { return 200 '${RECEIVED}'; }
       location = /64k { root ${dir}; }
     }`,
   );

@@ -13,15 +13,16 @@ export async function startSluice(setting: Setting): Promise<Running> {
     certificate,
     counters,
     limit,
-    http2,
+    upstreamHttp2 = false,
     tls,
     accessLog = false,
     checkout = ROOT,
   } = setting;
   const { forwardAuth } = setting;
+  const redirection = accessLog ? outputTo(join(setting.dir, 'access.log')) : [];
   const gateway = await startGateway({
     env: { NODE_ENV: 'production' },
-    program: [process.execPath, join(checkout, 'src/main.ts')],
+    program: [...redirection, process.execPath, join(checkout, 'src/main.ts')],
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
@@ -33,8 +34,8 @@ export async function startSluice(setting: Setting): Promise<Running> {
         : {}),
       upstreams: {
         backend: {
-          servers: [`http://127.0.0.1:${http2 ? upstream.http2Port : upstream.port}`],
-          http2,
+          servers: [`http://127.0.0.1:${upstreamHttp2 ? upstream.http2Port : upstream.port}`],
+          http2: upstreamHttp2,
         },
       },
       routes: [{ upstream: 'backend', limits: counters === undefined ? [] : ['per-key'] }],
@@ -55,8 +56,14 @@ export async function startSluice(setting: Setting): Promise<Running> {
     origin: gateway.url,
     port: gateway.port,
     pids: [gateway.pid],
+    usesHttp2Upstream: upstreamHttp2,
     stop: async () => {
       await gateway.stop();
     },
   };
+}
+
+/** Returns the start of a command line that redirects standard output and keeps the process ID. */
+function outputTo(file: string): string[] {
+  return ['/bin/sh', '-c', 'exec "$@" >> "$0"', file];
 }

@@ -1,0 +1,12 @@
+/** Describes the machine of a measurement, because even ratios differ between machines. */
+import { availableParallelism, cpus, totalmem } from 'node:os';
+
+const BYTES_PER_GIB = 2 ** 30;
+
+/** Returns a text such as `2 cores of AMD EPYC (x64), 23 GiB, Node.js 24.18.1`. */
+export function describeMachine(): string {
+  const model = cpus()[0]?.model ?? 'an unknown CPU';
+  const processor = `${availableParallelism()} cores of ${model} (${process.arch})`;
+  const memory = `${Math.round(totalmem() / BYTES_PER_GIB)} GiB`;
+  return `${processor}, ${memory}, Node.js ${process.versions.node}`;
+}

@@ -1,0 +1,52 @@
+/**
+ * Puts the results of runs into the table and the chart of the documentation.
+ *
+ * usage: npm run bench:publish -- [FILE...]
+ *
+ * Each file is the JSON file of a run, by default of the latest run. Its scenarios replace the
+ * published ones as a whole, because ratios hold only within a run. Other scenarios stay.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { formatPlot } from './plot.ts';
+import { PUBLISHED_FILES, pageWith, readPublished } from './published.ts';
+import type { Report, Results } from './results.ts';
+import { LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
+import { SCENARIOS } from './scenarios.ts';
+
+/** @throws Error if a round has failed, or if the run lacks the baseline of a scenario. */
+function readRun(file: string): Report[] {
+  const results: Results = JSON.parse(readFileSync(file, 'utf8'));
+  for (const { id, proxies } of results.scenarios) {
+    const scenario = SCENARIOS.find((each) => each.id === id);
+    if (scenario === undefined) throw new Error(`${file}: there is no scenario "${id}"`);
+
+    const [baseline] = Object.keys(scenario.proxies);
+    if (Object.keys(proxies)[0] !== baseline) {
+      throw new Error(`${file}: "${id}" lacks ${baseline}; measure it again with that proxy`);
+    }
+    if (Object.values(proxies).flat().includes(null)) {
+      throw new Error(`${file}: a round of "${id}" has failed; measure it again`);
+    }
+  }
+  return reportsOf(results);
+}
+
+function publish(files: readonly string[]): void {
+  const all = [...readPublished(), ...files.flatMap(readRun)];
+  const reports = SCENARIOS.flatMap(({ id }) => all.findLast((each) => each.id === id) ?? []);
+
+  // The page shows the numbers as they are stored, which is rounded.
+  writeResults(PUBLISHED_FILES.reports, reports);
+  const stored = readPublished();
+  writeFileSync(PUBLISHED_FILES.page, pageWith(stored));
+  writeFileSync(PUBLISHED_FILES.chart, formatPlot(stored));
+}
+
+try {
+  const files = process.argv.slice(2);
+  publish(files.length > 0 ? files : [LATEST_RESULTS]);
+  process.stdout.write('Published. Check the figures in the text of the page and in README.md.\n');
+} catch (error) {
+  process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`);
+  process.exitCode = 1;
+}
