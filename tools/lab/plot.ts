@@ -89,7 +89,7 @@ const PANELS: readonly Panel[] = [
   },
 ];
 
-const TITLE = 'Latency, messages and accuracy by the number of instances';
+const TITLE = 'Latency, messages and accuracy by the number of instances (lower is better)';
 
 // All sizes are in pixels.
 const PADDING = 20;
