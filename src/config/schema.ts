@@ -178,7 +178,13 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
     'access',
     { default: 1, examples: [1, 0.01, 'off'] },
     'Fraction of allowed requests in the access log, or off. ' +
-      'Throttled and failed requests are always logged, unless off.',
+      'Throttled and failed requests do not depend on the fraction.',
+  ),
+  denials: value(
+    'denials',
+    { min: 1, max: 10_000, default: 100, examples: [100, 'all'] },
+    'Maximum number of throttled requests in the access log per second and process, or all. ' +
+      'One line per second counts the rest.',
   ),
   keys: word(
     ['hashed', 'plain', 'none'],

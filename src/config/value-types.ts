@@ -427,19 +427,9 @@ const TYPES = {
       return invalid('wrong-type', `expected off or a number from 0 to 1, found ${shown}`, hint);
     },
   } satisfies TypeDefinition<number | 'off'>,
-  workers: {
-    noun: 'auto, or a whole number',
-    schema: ({ min = 1, max = 1 }) => ({
-      anyOf: [{ type: 'integer', minimum: min, maximum: max }, written('auto')],
-    }),
-    read: (given, rule) => {
-      if (given.value === 'auto') return { value: 'auto' };
-      const reading = number('a whole number', 'integer').read(given, rule);
-      if (!('error' in reading) || reading.error.code !== 'wrong-type') return reading;
-      const hint = 'auto starts one process for each core';
-      return invalid('wrong-type', `expected auto or a whole number, found ${given.shown}`, hint);
-    },
-  } satisfies TypeDefinition<number | 'auto'>,
+  /** The number of denials to log per second. */
+  denials: integerOr('all', 'all logs every throttled request, 100 up to a hundred per second'),
+  workers: integerOr('auto', 'auto starts one process for each core'),
   /** The name of an upstream or limit. check-config.ts checks that it exists. */
   reference: text('a name', { read: (value) => ({ value }) }),
   name: text('a name', { pattern: NAME, read: readName }),
@@ -696,4 +686,22 @@ function readStatusRange({ value, shown }: Given): Reading<StatusRange> {
   const from = Number(status.replace('xx', '00'));
   const to = Number(status.replace('xx', '99'));
   return { value: { from, to } };
+}
+
+/** Defines a type whose values are whole numbers or one word. `hint` explains the word. */
+function integerOr<Word extends string>(word: Word, hint: string): TypeDefinition<number | Word> {
+  return {
+    noun: `${word}, or a whole number`,
+    schema: ({ min = 1, max = 1 }) => ({
+      anyOf: [{ type: 'integer', minimum: min, maximum: max }, written(word)],
+    }),
+    read: (given, rule) => {
+      if (given.value === word) return { value: word };
+      const reading = number('a whole number', 'integer').read(given, rule);
+      if (!('error' in reading) || reading.error.code !== 'wrong-type') return reading;
+
+      const message = `expected ${word} or a whole number, found ${given.shown}`;
+      return invalid('wrong-type', message, hint);
+    },
+  };
 }

@@ -7,6 +7,7 @@ import { pipeline } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { unreadableReason } from '../config/pem-files.ts';
 import { SluiceError } from '../core/errors.ts';
+import { denialsLeftOutBy } from './json-format.ts';
 import { LineSplitter, MAX_LINE } from './line-splitter.ts';
 import type { ParsedLine } from './log-entry.ts';
 import { lineParser } from './log-formats.ts';
@@ -76,6 +77,8 @@ export class AccessLog {
       withoutClient: 0,
       /** Requests with status 429 in the log. */
       loggedDenials: 0,
+      /** Denials that Sluice has counted instead of logging them, because of `log.denials`. */
+      missingDenials: 0,
       /** All requests come from one address and have an X-Forwarded-For field. */
       behindOneProxy: false,
     };
@@ -162,6 +165,13 @@ export class AccessLog {
     const { report } = this;
     const { lines } = report;
     lines.read += 1;
+    const leftOut = denialsLeftOutBy(text);
+    if (leftOut > 0) {
+      report.missingDenials += leftOut;
+      lines.other += 1;
+      return NONE;
+    }
+
     const parsed =
       text.length > MAX_LINE
         ? { error: `longer than ${MAX_LINE / 1024} KiB` }

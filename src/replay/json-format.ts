@@ -3,6 +3,7 @@
  * The names of fields differ between servers, so each value has a list of names, which are tried
  * in order.
  */
+import { DENIALS_LEFT_OUT } from '../telemetry/access-log.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 import type { LogTime } from './log-time.ts';
@@ -98,6 +99,24 @@ export function parseJsonLine(line: string): ParsedLine {
   if (wasRejectedBeforeLimits(parsed)) return 'other';
   // The default fields of Envoy do not include the address of the connection.
   return parseFields(parsed, { needsClient: !isFromEnvoy(parsed) });
+}
+
+/**
+ * Returns the number of denials that Sluice has left out of its log according to this line, which
+ * is 0 for any line but such a summary. Never throws.
+ */
+export function denialsLeftOutBy(line: string): number {
+  if (!line.includes(DENIALS_LEFT_OUT)) return 0;
+
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(line);
+  } catch {
+    return 0;
+  }
+  if (!isFields(parsed) || parsed['msg'] !== DENIALS_LEFT_OUT) return 0;
+  const { leftOut } = parsed;
+  return typeof leftOut === 'number' && leftOut > 0 ? leftOut : 0;
 }
 
 function isFromEnvoy(fields: Fields): boolean {

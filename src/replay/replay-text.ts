@@ -52,6 +52,9 @@ export function logLines(result: ReplayResult): string[] {
       `  ${counted(result.withoutClient, 'request')} without a client address: ` +
         'limits by address skip them (in Envoy, set use_remote_address: true)',
     loggedDenials > 0 && `  ${counted(loggedDenials, 'request')} with status 429 in the log`,
+    result.missingDenials > 0 &&
+      `  ${counted(result.missingDenials, 'throttled request')} missing from the log: ` +
+        'the busiest clients sent more than this report shows (set log.denials: all)',
   ]);
 }
 

@@ -6,48 +6,87 @@ import { explainMissingKey } from '../core/missing-key.ts';
 import { decimalDollars } from '../core/money.ts';
 import type { Random } from '../core/random.ts';
 import type { BilledUnits, RequestEvent, UpstreamError } from '../core/telemetry.ts';
+import type { LeftOutDenials } from './denial-sampler.ts';
+import { DenialSampler } from './denial-sampler.ts';
+
+/** The message of the line that counts the denials without a line of their own. */
+export const DENIALS_LEFT_OUT = 'denials left out';
 
 /** The settings and dependencies of {@link createAccessLog}. */
 export interface AccessLogOptions {
-  /**
-   * `off`, or the fraction of allowed requests to log. Denied and failed requests are always
-   * logged.
-   */
+  /** `off`, or the fraction of allowed requests to log. Failed requests are always logged. */
   readonly access: number | 'off';
+  /** The maximum number of denials to log per second. Denials with billed usage do not count. */
+  readonly denials: number | 'all';
   readonly keys: 'hashed' | 'plain' | 'none';
   /** Takes one line with its newline. It is undefined if the log is silent. */
   readonly write: ((line: string) => void) | undefined;
-  readonly clock: Pick<Clock, 'now'>;
+  readonly clock: Pick<Clock, 'now' | 'after'>;
   readonly random: Random;
 }
 
-/**
- * Writes one line of JSON for a finished request: neither headers nor query, and keys as
- * configured.
- */
-export type AccessLog = (event: RequestEvent) => void;
+/** Logs finished requests as JSON: neither headers nor query, and keys as configured. */
+export interface AccessLog {
+  /** Logs a request, unless the settings leave it out. A denial may be written a second later. */
+  record(event: RequestEvent): void;
+  /** Writes the lines that wait for the end of the second. Call it before the process ends. */
+  flush(): void;
+}
 
 /** Returns undefined if the access log is off. */
-export function createAccessLog({
-  access,
-  keys,
-  write,
-  clock,
-  random,
-}: AccessLogOptions): AccessLog | undefined {
+export function createAccessLog(options: AccessLogOptions): AccessLog | undefined {
+  const { access, denials, keys, write, clock, random } = options;
   if (access === 'off' || write === undefined) return undefined;
-  let writtenAt = Number.NaN;
+
+  let formattedMs = Number.NaN;
   let time = '';
-  return (event) => {
-    const mayBeSkipped = event.outcome === 'allowed' && event.error === undefined;
-    if (mayBeSkipped && access < 1 && random.next() >= access) return;
-    const now = clock.now();
-    if (now !== writtenAt) {
-      writtenAt = now;
-      time = new Date(now).toISOString();
+  const writeRequest = (event: RequestEvent, atMs: number): void => {
+    if (atMs !== formattedMs) {
+      formattedMs = atMs;
+      time = new Date(atMs).toISOString();
     }
     write(formatLine(event, time, keys));
   };
+  const sampler =
+    denials === 'all'
+      ? undefined
+      : new DenialSampler({
+          maxPerSecond: denials,
+          clock,
+          writeDenial: writeRequest,
+          writeSummary: (leftOut) => write(formatSummary(leftOut, clock.now())),
+        });
+
+  return {
+    record(event) {
+      if (sampler !== undefined && isUnbilledDenial(event)) {
+        sampler.add(event);
+        return;
+      }
+
+      const mayBeSkipped = event.outcome === 'allowed' && event.error === undefined;
+      if (mayBeSkipped && access < 1 && random.next() >= access) return;
+      writeRequest(event, clock.now());
+    },
+    flush: () => sampler?.flush(),
+  };
+}
+
+/** Invoices are checked against the log, so a denial with usage must keep its line. */
+function isUnbilledDenial({ outcome, usage }: RequestEvent): boolean {
+  return outcome === 'denied' && (usage === undefined || usage.length === 0);
+}
+
+/** Returns the line that counts the denials without a line. `sluice replay` reads it. */
+function formatSummary({ total, byLimit }: LeftOutDenials, atMs: number): string {
+  const fields = {
+    level: 'info',
+    time: new Date(atMs).toISOString(),
+    leftOut: total,
+    leftOutByLimit: Object.fromEntries(byLimit),
+    msg: DENIALS_LEFT_OUT,
+  };
+  return `${JSON.stringify(fields)}\n`;
 }
 
 /**

@@ -307,9 +307,10 @@ export class Metrics implements Telemetry {
     this.#state.logLinesDroppedByExited += last.logLinesDropped;
   }
 
-  /** Stops sampling the event loop. */
+  /** Stops sampling the event loop, and writes the last lines of the access log. */
   close(): void {
     this.#lagSampling.cancel();
+    this.#accessLog?.flush();
   }
 
   // The following methods are documented in `Telemetry`.
@@ -321,7 +322,7 @@ export class Metrics implements Telemetry {
     else if (error !== 'client_aborted') this.#results.successful.add(1);
     this.#routes.get(event.route).finished(event);
     if (event.upstream !== undefined) this.#upstreams.get(event.upstream).finished(event);
-    this.#accessLog?.(event);
+    this.#accessLog?.record(event);
   }
 
   decision(limit: string, sharing: SharingName, decision: LimitDecision): void {

@@ -29,9 +29,10 @@ function recorder() {
       keys: AccessLogOptions['keys'] = 'hashed',
     ): AccessLogOptions => ({
       access,
+      denials: 'all',
       keys,
       write: (line) => void texts.push(line),
-      clock: { now: () => NOW },
+      clock: { now: () => NOW, after: () => assert.fail('no line waits') },
       random: seededRandom(7),
     }),
   };
@@ -40,7 +41,7 @@ function recorder() {
 describe('the access log', () => {
   it('has the outcome of a request, with milliseconds and bytes', () => {
     const out = recorder();
-    createAccessLog(out.options(1))?.(requestEvent({ durationMs: 12.345678, violated: [] }));
+    createAccessLog(out.options(1))?.record(requestEvent({ durationMs: 12.345678, violated: [] }));
     assert.deepEqual(out.lines, [
       {
         route: 'orders',
@@ -92,7 +93,7 @@ describe('the access log', () => {
     fc.assert(
       fc.property(event, (changes) => {
         const out = recorder();
-        createAccessLog(out.options(1))?.(requestEvent(changes));
+        createAccessLog(out.options(1))?.record(requestEvent(changes));
         const [fields] = out.lines;
         const { path, client, keys } = fields ?? {};
         assert.deepEqual([path, client], [changes.path, changes.clientIp]);
@@ -107,17 +108,17 @@ describe('the access log', () => {
   it('samples allowed requests, and has all denied and failed ones', () => {
     const out = recorder();
     const log = createAccessLog(out.options(0.1));
-    for (let i = 0; i < 2000; i++) log?.(requestEvent());
+    for (let i = 0; i < 2000; i++) log?.record(requestEvent());
     assert.ok(
       out.lines.length > 120 && out.lines.length < 290,
       `${out.lines.length} of 2000 at 0.1`,
     );
     out.texts.length = 0;
     for (let i = 0; i < 20; i++) {
-      log?.(requestEvent({ outcome: 'denied', status: 429, violated: ['per-client'] }));
-      log?.(requestEvent({ outcome: 'shadow_denied', violated: ['per-client'] }));
-      log?.(requestEvent({ outcome: 'error', status: 504, error: 'upstream_timeout' }));
-      log?.(requestEvent({ error: 'client_aborted' }));
+      log?.record(requestEvent({ outcome: 'denied', status: 429, violated: ['per-client'] }));
+      log?.record(requestEvent({ outcome: 'shadow_denied', violated: ['per-client'] }));
+      log?.record(requestEvent({ outcome: 'error', status: 504, error: 'upstream_timeout' }));
+      log?.record(requestEvent({ error: 'client_aborted' }));
     }
     assert.equal(out.lines.length, 80);
     assert.deepEqual(out.lines[0]?.['limits'], ['per-client']);
@@ -131,7 +132,7 @@ describe('the access log', () => {
       cause: 'connect ECONNREFUSED 10.0.0.1:3000',
       hint: 'start the server, or correct upstreams.shop.servers',
     };
-    createAccessLog(out.options(1))?.(
+    createAccessLog(out.options(1))?.record(
       requestEvent({ outcome: 'error', status: 502, error: 'upstream_unreachable', upstreamError }),
     );
     const { server, cause, hint } = out.lines[0] ?? {};
@@ -152,8 +153,8 @@ describe('the access log', () => {
       'headers_too_large',
       'body_too_large',
     ];
-    for (const error of errors) log?.(requestEvent({ outcome: 'error', status: 503, error }));
-    log?.(requestEvent({ outcome: 'denied', status: 503, violated: ['per-client'] }));
+    for (const error of errors) log?.record(requestEvent({ outcome: 'error', status: 503, error }));
+    log?.record(requestEvent({ outcome: 'denied', status: 503, violated: ['per-client'] }));
     assert.equal(out.lines.length, errors.length + 1);
     for (const { cause, hint } of out.lines) assert.ok(cause !== undefined && hint !== undefined);
   });
@@ -162,7 +163,7 @@ describe('the access log', () => {
     const count = (access: number | 'off', outcome: 'allowed' | 'denied') => {
       const out = recorder();
       const log = createAccessLog(out.options(access));
-      for (let i = 0; i < 50; i++) log?.(requestEvent({ outcome }));
+      for (let i = 0; i < 50; i++) log?.record(requestEvent({ outcome }));
       return out.lines.length;
     };
     assert.equal(count(1, 'allowed'), 50);
@@ -182,7 +183,7 @@ describe('the access log', () => {
     });
     const shown = (['hashed', 'plain', 'none'] as const).map((keys) => {
       const out = recorder();
-      createAccessLog(out.options(1, keys))?.(event);
+      createAccessLog(out.options(1, keys))?.record(event);
       return out.lines[0]?.['keys'];
     });
     assert.deepEqual(shown, [{ 'per-key': 'sha256=x' }, { 'per-key': 'abc' }, undefined]);
@@ -191,7 +192,7 @@ describe('the access log', () => {
   it('truncates a long path', () => {
     const out = recorder();
     const log = createAccessLog(out.options(1));
-    log?.(requestEvent({ path: `/${'a'.repeat(10_000)}` }));
+    log?.record(requestEvent({ path: `/${'a'.repeat(10_000)}` }));
     assert.equal(String(out.lines[0]?.['path']).length, 257);
   });
 });

@@ -51,7 +51,7 @@ describe('metrics', () => {
     const metrics: Metrics = new Metrics({
       version: '1',
       clock: new VirtualClock(),
-      accessLog: () => counted.push(metrics.totals().requests.successful),
+      accessLog: { record: () => counted.push(metrics.totals().requests.successful), flush() {} },
     });
     open.push(metrics);
     metrics.requestFinished(requestEvent({ outcome: 'allowed' }));
