@@ -85,8 +85,8 @@ export interface LimitOptions {
   /** Bits of an IPv6 address by which this limit counts. Default: `ipv6Prefix` of the limiter */
   readonly ipv6Prefix?: number;
   /**
-   * Sources in `key` that are not secret, such as `header:x-tenant`. The dashboard of a gateway that
-   * shares the limit shows their values instead of hashes.
+   * Sources in `key` that are not secret, such as `header:x-tenant`. The dashboard of a gateway
+   * that shares the limit shows their values instead of hashes.
    */
   readonly showKey?: string | readonly string[];
   /**
