@@ -9,6 +9,7 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
 import type { OpenConnection } from './connection-limits.ts';
+import type { HandshakeQueue } from './handshake-queue.ts';
 import type { HttpError } from './http-errors.ts';
 import { rawErrorResponse } from './http-errors.ts';
 import type { ClientRequest, ClientResponse, ResponseContext } from './http-message.ts';
@@ -174,6 +175,8 @@ export interface ConnectionOwner extends ResponseContext {
   readonly telemetry: Telemetry;
   readonly errors: ErrorLog;
   readonly limits: ReadingLimits;
+  /** All listeners of a process share this queue, because they share the event loop. */
+  readonly handshakes: HandshakeQueue;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
   /** Counts a new connection toward the connection limits. */

@@ -14,6 +14,7 @@ import type {
 } from './client-connection.ts';
 import { HTTP_ERRORS } from './http-errors.ts';
 import { HeldBytes } from './http2/held-bytes.ts';
+import { PendingHello } from './pending-hello.ts';
 
 /**
  * All cipher suites of TLS 1.3, and the suites of TLS 1.2 that have forward secrecy and are allowed
@@ -73,7 +74,7 @@ export class TlsAcceptor {
   }
 
   /**
-   * Begins a handshake.
+   * Begins a handshake, as soon as the ClientHello has arrived and it is the client's turn.
    * @param startHttp1 called after the handshake, unless the client chose HTTP/2
    */
   accept(
@@ -86,11 +87,13 @@ export class TlsAcceptor {
     const handshake = new TlsHandshake(client, owner, startHttp1, () => {
       if (this.#handshakes.get(addresses) === handshake) this.#handshakes.delete(addresses);
     });
-    client.protocol = handshake;
-    this.#handshakes.set(addresses, handshake);
     // Close the connection if the client disconnects during the handshake.
     socket.allowHalfOpen = false;
-    this.#server.emit('connection', socket);
+    PendingHello.read(client, owner, handshake, () => {
+      client.protocol = handshake;
+      this.#handshakes.set(addresses, handshake);
+      this.#server.emit('connection', socket);
+    });
   }
 }
 
@@ -165,16 +168,7 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
   };
 }
 
-/**
- * OpenSSL reports these errors if the first bytes are not TLS, but for example an HTTP/1.x request
- * or a PROXY header.
- */
-const NOT_TLS_ERROR_CODES: ReadonlySet<string | undefined> = new Set([
-  'ERR_SSL_HTTP_REQUEST',
-  'ERR_SSL_WRONG_VERSION_NUMBER',
-]);
-
-/** The stage of a connection before it speaks HTTP. */
+/** The stage of a connection in which OpenSSL performs the handshake. */
 class TlsHandshake implements ConnectionProtocol {
   readonly idle = true;
   readonly buffered = 0;
@@ -218,10 +212,7 @@ class TlsHandshake implements ConnectionProtocol {
   failed(error: Error & { readonly code?: string }): void {
     this.closed();
     // Health checks of load balancers and port scanners disconnect without a handshake.
-    if (error.code === 'ECONNRESET') return;
-    if (NOT_TLS_ERROR_CODES.has(error.code))
-      this.#client.reject(HTTP_ERRORS.plainHttp, this.#owner);
-    else this.#owner.telemetry.connectionClosed('tls');
+    if (error.code !== 'ECONNRESET') this.#owner.telemetry.connectionClosed('tls');
   }
 
   checkTimeouts(now: number, slackMs: number): void {

@@ -19,6 +19,7 @@ import type { ConnectionOwner, RequestCarrier } from '../http/client-connection.
 import { ClientConnection } from '../http/client-connection.ts';
 import type { OpenConnection } from '../http/connection-limits.ts';
 import { ConnectionLimits, ConnectionMemory } from '../http/connection-limits.ts';
+import { HandshakeQueue } from '../http/handshake-queue.ts';
 import { HeldWrites } from '../http/held-writes.ts';
 import type { HttpError } from '../http/http-errors.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
@@ -86,6 +87,7 @@ export class Gateway {
   readonly #upstreamClients = new UpstreamClients();
   readonly #memory: ConnectionMemory;
   readonly #limits: ConnectionLimits;
+  readonly #handshakes: HandshakeQueue;
   readonly #untrustedProxies: UntrustedProxies;
   readonly #context: ExchangeContext & ConnectionOwner;
   #snapshot: Snapshot;
@@ -123,6 +125,7 @@ export class Gateway {
     this.#untrustedProxies = new UntrustedProxies(deps.clock, deps.logger);
     const holders = { [Symbol.iterator]: () => this.#holdersOfMemory() };
     this.#memory = new ConnectionMemory(deps.connectionBytes, holders, deps.telemetry);
+    this.#handshakes = new HandshakeQueue(deps.clock);
     this.#context = this.#makeContext();
     const { clock, logger, telemetry, server } = deps;
     const { maxConnections, maxConnectionsPerClient } = server;
@@ -329,6 +332,7 @@ export class Gateway {
       keepAliveFields: keepAliveFields(server.keepAliveTimeoutMs),
       limits: readingLimits(server),
       memory: this.#memory,
+      handshakes: this.#handshakes,
       heldWrites: new HeldWrites(clock),
       bodySteps: new StepQueue(clock),
       usageWaits: this.#usageWaits,
