@@ -91,6 +91,13 @@ export async function prepare(
     tls,
   };
   const proxy = await start(setting);
+  try {
+    await assertNegotiated(proxy, setting);
+  } catch (error) {
+    await proxy.stop();
+    throw error;
+  }
+
   const load = {
     dir,
     urls: paths(scenario).map((path) => proxy.origin + path),
@@ -102,13 +109,6 @@ export async function prepare(
   for (let i = 0; i < MAX_WARM_UPS && warmUps < WARM_UP_REQUESTS; i++) {
     warmUps += (await runLoad({ ...load, rate: undefined }, WARM_UP_SECONDS)).requests;
   }
-  try {
-    await assertNegotiated(proxy, setting);
-  } catch (error) {
-    await proxy.stop();
-    throw error;
-  }
-
   const cpuTimes = (): [number, number] => [
     proxy.pids.reduce((sum, pid) => sum + cpuMicroseconds(pid), 0),
     cpuMicroseconds(redis.pid),

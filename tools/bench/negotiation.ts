@@ -37,21 +37,27 @@ const PROBE_HEADERS = { 'x-api-key': 'probe' };
 const PROBE_TIMEOUT_MS = 10_000;
 
 /**
- * Sends one request through a proxy that has been warmed up, and checks both of its connections.
+ * Sends two requests through a proxy, and checks its connections to the client and the upstream.
  *
  * @throws AssertionError if a protocol differs from the setting, or if the proxy does not reuse
  *   its connections to the upstream.
  */
 export async function assertNegotiated(proxy: Running, setting: Setting): Promise<void> {
-  const socket = await open(Number(new URL(proxy.origin).port), setting);
+  // The first request leaves a connection to the upstream, which the second must find.
+  await probe(proxy, setting);
+  const received = await probe(proxy, setting);
+
+  const expected = proxy.usesHttp2Upstream === true ? 'HTTP/2.0' : 'HTTP/1.1';
+  assertSame('the protocol to the upstream', received.protocol, expected);
+  assert(received.requestsOnConnection > 1, 'connections to the upstream are not reused');
+}
+
+async function probe({ origin }: Running, setting: Setting): Promise<Received> {
+  const socket = await open(Number(new URL(origin).port), setting);
   socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy(new Error('the probe timed out')));
   try {
-    const probe = setting.http2 ? probeHttp2 : probeHttp1;
-    const received = (await probe(proxy.origin, socket)) as Received;
-
-    const expected = proxy.usesHttp2Upstream === true ? 'HTTP/2.0' : 'HTTP/1.1';
-    assertSame('the protocol to the upstream', received.protocol, expected);
-    assert(received.requestsOnConnection > 1, 'connections to the upstream are not reused');
+    const send = setting.http2 ? probeHttp2 : probeHttp1;
+    return (await send(origin, socket)) as Received;
   } finally {
     socket.destroy();
   }
