@@ -75,7 +75,7 @@ export function cpuMicroseconds(pid: number): number {
 }
 
 /** The process and its descendants, parents first; empty if it has ended. */
-function processTree(pid: number): number[] {
+export function processTree(pid: number): number[] {
   try {
     const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1')
       .split(' ')

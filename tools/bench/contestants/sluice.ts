@@ -6,7 +6,7 @@ import { WINDOW_SECONDS } from '../contestant.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
-/** Runs `src/main.ts` of `setting.checkout`, by default of this repository. */
+/** Runs `bin/sluice.cjs` of `setting.checkout`, by default of this repository. */
 export async function startSluice(setting: Setting): Promise<Running> {
   const {
     upstream,
@@ -21,8 +21,9 @@ export async function startSluice(setting: Setting): Promise<Running> {
   const { forwardAuth } = setting;
   const redirection = accessLog ? outputTo(join(setting.dir, 'access.log')) : [];
   const gateway = await startGateway({
-    env: { NODE_ENV: 'production' },
-    program: [...redirection, process.execPath, join(checkout, 'src/main.ts')],
+    // Tests skip the warm-up at the start, but users have it, and it affects code and memory.
+    env: { NODE_ENV: 'production', SLUICE_WARM_UP: 'on' },
+    program: [...redirection, process.execPath, join(checkout, 'bin/sluice.cjs')],
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
