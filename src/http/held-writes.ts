@@ -13,6 +13,7 @@ import type { Clock } from '../core/clock.ts';
 export class HeldWrites {
   readonly #clock: Clock;
   #sockets: Socket[] = [];
+  #callbacks: (() => void)[] = [];
   /** Number of releases: what was held under the current number has not been sent. */
   released = 0;
 
@@ -26,10 +27,23 @@ export class HeldWrites {
     if (this.#sockets.push(socket) === 1) this.#clock.endOfTurn(this.#release);
   }
 
+  /**
+   * Runs `callback` at the end of this turn, after the writes that are held now. This costs less
+   * than a task of the event loop for each request.
+   */
+  afterRelease(callback: () => void): void {
+    if (this.#sockets.length === 0) this.#clock.endOfTurn(callback);
+    else this.#callbacks.push(callback);
+  }
+
   readonly #release = (): void => {
     const sockets = this.#sockets;
+    const callbacks = this.#callbacks;
     this.#sockets = [];
+    this.#callbacks = [];
     this.released++;
+
     for (const socket of sockets) socket.uncork();
+    for (const callback of callbacks) callback();
   };
 }

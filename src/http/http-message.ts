@@ -227,7 +227,7 @@ export interface ClientResponse {
   readonly bufferBytes: number;
   /**
    * Sends a complete response.
-   * @param fields names and values, alternating, with Content-Length
+   * @param fields names and values, alternating, with Content-Length; must not be changed later
    * @param body Latin-1
    * @param trailers only for HTTP/2
    */

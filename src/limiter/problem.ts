@@ -11,32 +11,44 @@ import { UNLIMITED } from './request-decision.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
-/** The default body of a 429, without the retry time in its middle. */
-interface QuotaBody {
-  readonly before: string;
-  readonly after: string;
-}
-
 /** In practice, few combinations of policies deny together. */
-const MAX_QUOTA_BODIES = 1_024;
-/** The bodies by their policies. The cache saves writing JSON for each request of a flood. */
-const quotaBodies = new BoundedCache<string, QuotaBody>(MAX_QUOTA_BODIES);
+const MAX_POLICY_COMBINATIONS = 128;
+/** `formatWait` has about 250 results for waits of up to a day. */
+const MAX_WAITS = 512;
+/** The responses by their policies and their wait. A flood needs few of them, again and again. */
+const quotaResponses = new BoundedCache<string, BoundedCache<string, ProblemResponse>>(
+  MAX_POLICY_COMBINATIONS,
+);
 
 /**
- * Creates the 429 for an exceeded limit.
+ * Returns the 429 for an exceeded limit. Requests may share the object.
  *
  * @param policies names as in RateLimit-Policy, at least one
  * @param retryAfter the seconds until a retry can succeed
  */
 export function quotaExceeded(policies: readonly string[], retryAfter: number): ProblemResponse {
-  const { before, after } = quotaBody(policies);
   const time = formatWait(retryAfter);
-  return {
-    status: 429,
-    detail: `${QUOTA_EXCEEDED}${time}.`,
-    body: before + time + after,
+  const responses = quotaResponsesOf(policies);
+  const cached = responses.get(time);
+  if (cached !== undefined) return cached;
+
+  const members = { 'violated-policies': policies };
+  const response = {
+    ...problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}${time}.`, members),
     page: () => htmlPage('Rate limit exceeded', `Retry in ${time}.`),
   };
+  responses.set(time, response);
+  return response;
+}
+
+function quotaResponsesOf(policies: readonly string[]): BoundedCache<string, ProblemResponse> {
+  const key = policies.join('\n');
+  let responses = quotaResponses.get(key);
+  if (responses === undefined) {
+    responses = new BoundedCache(MAX_WAITS);
+    quotaResponses.set(key, responses);
+  }
+  return responses;
 }
 
 /**
@@ -55,20 +67,6 @@ export function budgetExceeded(
   const detail = `Budget exceeded: ${rest}. Retry in ${formatWait(retryAfter)}.`;
   const members = { 'violated-policies': policies };
   return problem(429, PROBLEMS.quotaExceeded, detail, members, 'Budget exceeded');
-}
-
-function quotaBody(policies: readonly string[]): QuotaBody {
-  const key = policies.join('\n');
-  const cached = quotaBodies.get(key);
-  if (cached !== undefined) return cached;
-
-  const { body } = problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}.`, {
-    'violated-policies': policies,
-  });
-  const end = body.indexOf(QUOTA_EXCEEDED) + QUOTA_EXCEEDED.length;
-  const parts = { before: body.slice(0, end), after: body.slice(end) };
-  quotaBodies.set(key, parts);
-  return parts;
 }
 
 /** Waits up to these lengths are written in seconds and in minutes. */

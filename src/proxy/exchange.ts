@@ -37,6 +37,7 @@ import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection, RequestCarrier } from '../http/client-connection.ts';
 import type { ConnectionMemory } from '../http/connection-limits.ts';
 import { grpcResponse, grpcTrailers, isGrpc } from '../http/grpc.ts';
+import type { HeldWrites } from '../http/held-writes.ts';
 import type { HttpError } from '../http/http-errors.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
@@ -79,6 +80,7 @@ export interface ExchangeContext extends ForwardingContext {
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
   readonly memory: ConnectionMemory;
+  readonly heldWrites: HeldWrites;
 }
 
 /** One request and its response. Its methods follow in the order of the phases. */
@@ -550,22 +552,17 @@ export class Exchange implements CarrierUser {
       (content && grpcResponse(content, added, raw)) ??
       ownResponse(content ?? { status, body: '' }, added, raw);
 
-    const { body } = response;
+    const body = utf8Bytes(response.body);
     if (content !== undefined) {
-      fields.push(
-        'Content-Type',
-        response.contentType,
-        'Content-Length',
-        String(Buffer.byteLength(body)),
-      );
+      fields.push('Content-Type', response.contentType, 'Content-Length', String(body.length));
     }
-    fields.push(...response.fields, ...added);
+    for (const text of response.fields) fields.push(text);
+    for (const text of added) fields.push(text);
     const changed = changedFields(fields, this.#route?.responseHeaders);
 
     this.#status = status;
     this.#responseBytes = body.length;
-    // Responses are written as Latin-1 text, with one character for each byte of UTF-8.
-    res.send(response.status, changed, Buffer.from(body).toString('latin1'));
+    res.send(response.status, changed, body);
     this.#finishWhenFlushed();
   }
 
@@ -580,9 +577,9 @@ export class Exchange implements CarrierUser {
       return;
     }
     this.#unflushed = { bytes, since: this.#context.coarseNow };
-    // TLS completes its writes at the end of the turn. To be notified of it would take another
+    // Held writes and TLS complete at the end of the turn. To be notified of it would take another
     // write.
-    this.#context.clock.endOfTurn(() => {
+    this.#context.heldWrites.afterRelease(() => {
       if (res.unflushed === 0) this.#finish();
       else res.flushed(() => this.#finish());
     });
@@ -772,4 +769,10 @@ export class Exchange implements CarrierUser {
     if (trailers === undefined) response.destroy();
     else response.end(trailers);
   }
+}
+
+/** Encodes a text as responses are written: in Latin-1, with a character for each byte of UTF-8. */
+function utf8Bytes(text: string): string {
+  const isAscii = Buffer.byteLength(text) === text.length;
+  return isAscii ? text : Buffer.from(text).toString('latin1');
 }

@@ -2,7 +2,6 @@
 
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import { STATUS_CODES } from '../../core/http.ts';
 import { lastChunkText } from '../chunked.ts';
 import type {
   ClientRequest,
@@ -12,6 +11,7 @@ import type {
 } from '../http-message.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { isBodiless, NO_CONTENT } from '../statuses.ts';
+import { ResponseTexts, startText } from './response-texts.ts';
 
 /**
  * Bodies of up to this size are sent in one string with the header, because a single write is
@@ -25,6 +25,9 @@ const STRING_BODY_BYTES = 16_384;
 const DRAIN_BYTES = 65_536;
 const CLOSE_FIELDS = 'Connection: close\r\n\r\n';
 const CRLF = '\r\n';
+
+/** All connections share the texts, because a flood arrives on many connections. */
+const responseTexts = new ResponseTexts();
 
 /**
  * A response over HTTP/1.x. If the body is complete when the header is written, both are sent in
@@ -92,8 +95,14 @@ export class Http1Response implements ClientResponse {
     if (!canDiscardRest || (version === '1.0' && status === NO_CONTENT))
       this.shouldKeepAlive = false;
 
-    const text = startText(status, fields) + this.#endText(false);
-    this.#finish(this.#hasNoBody(status) ? text : text + body);
+    const text = responseTexts.textOf({
+      status,
+      fields,
+      date: this.#context.httpDate(),
+      connectionFields: this.#commitHeader(),
+      body: this.#hasNoBody(status) ? '' : body,
+    });
+    this.#finish(text);
   }
 
   begin(head: ResponseHead): void {
@@ -229,17 +238,20 @@ export class Http1Response implements ClientResponse {
 
     if (!complete || this.#isCloseDelimited || (version === '1.0' && length === undefined))
       this.shouldKeepAlive = false;
-    return text + this.#endText(head.hasDate);
+    if (!head.hasDate) text += `Date: ${this.#context.httpDate()}\r\n`;
+    return text + this.#commitHeader();
   }
 
-  /** Returns the end of a header: the date, the fields about the connection, and the empty line. */
-  #endText(hasDate: boolean): string {
+  /**
+   * Marks the response as started, and decides whether the connection is kept. Returns the end of
+   * the header: the fields about the connection, and the empty line.
+   */
+  #commitHeader(): string {
     this.started = true;
     // After a final response instead of 100 Continue, the client may or may not send the body, so
     // the next bytes are ambiguous.
     if (this.awaitsContinue || this.#context.draining) this.shouldKeepAlive = false;
-    const end = this.shouldKeepAlive ? this.#context.keepAliveFields : CLOSE_FIELDS;
-    return hasDate ? end : `Date: ${this.#context.httpDate()}\r\n${end}`;
+    return this.shouldKeepAlive ? this.#context.keepAliveFields : CLOSE_FIELDS;
   }
 
   /**
@@ -292,15 +304,4 @@ export class Http1Response implements ClientResponse {
 /** Returns the Content-Length of a header. A 204 must not have one (RFC 9110, section 8.6). */
 function declaredLength(head: ResponseHead): number | undefined {
   return head.status === NO_CONTENT ? undefined : head.contentLength;
-}
-
-/**
- * Returns the status line and the header fields as text.
- *
- * @param fields alternating names and values
- */
-function startText(status: number, fields: readonly string[]): string {
-  let text = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? 'unknown'}\r\n`;
-  for (let i = 0; i < fields.length; i += 2) text += `${fields[i]}: ${fields[i + 1]}\r\n`;
-  return text;
 }
