@@ -114,7 +114,9 @@ export function reducedCapacity(limits: readonly string[]): ProblemResponse {
 export function keyMissing(limit: string, missing: string): ProblemResponse {
   const detail = `Missing from the request: ${missing}.`;
   const members = { 'violated-policies': [limit] };
-  const response = problem(429, PROBLEMS.quotaExceeded, detail, members, 'Request denied');
+  // Clients recognize the 429 of a limit by its type. The usual title would name a wrong cause.
+  const type = { ...PROBLEMS.quotaExceeded, title: 'Request lacks the key of a rate limit' };
+  const response = problem(429, type, detail, members, 'Request denied');
   return { ...response, missingKeyPart: missing };
 }
 

@@ -127,6 +127,7 @@ describe('a request under one limit', () => {
     const denial = sync(set.decide(facts()));
     assert.equal(denial.response?.status, 429);
     assert.deepEqual(denial.headers, []);
+    assert.equal(problemOf(denial)['title'], 'Request lacks the key of a rate limit');
     assert.equal(problemOf(denial)['detail'], 'Missing from the request: header x-api-key.');
     assert.deepEqual(denial.denied, ['per-client']);
     assert.deepEqual(events, ['decision per-client local denied']);
