@@ -18,7 +18,7 @@ describe('a request under one limit', () => {
   it('passes until the limit is reached, then gets the documented 429 response', () => {
     const { set, local } = bench([limit()]);
     for (const remaining of [2, 1, 0]) {
-      const { charges: _, ...passed } = sync(set.decide(facts()));
+      const { charges: _charges, sender: _sender, ...passed } = sync(set.decide(facts()));
       assert.deepEqual(passed, {
         response: undefined,
         headers: [
