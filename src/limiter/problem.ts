@@ -13,10 +13,10 @@ const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
 /** In practice, few combinations of policies deny together. */
 const MAX_POLICY_COMBINATIONS = 128;
-/** `formatWait` has about 250 results for waits of up to a day. */
+/** `roundWait` has about 250 results for waits of up to a day. */
 const MAX_WAITS = 512;
 /** The responses by their policies and their wait. A flood needs few of them, again and again. */
-const quotaResponses = new BoundedCache<string, BoundedCache<string, ProblemResponse>>(
+const quotaResponses = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
   MAX_POLICY_COMBINATIONS,
 );
 
@@ -27,22 +27,25 @@ const quotaResponses = new BoundedCache<string, BoundedCache<string, ProblemResp
  * @param retryAfter the seconds until a retry can succeed
  */
 export function quotaExceeded(policies: readonly string[], retryAfter: number): ProblemResponse {
-  const time = formatWait(retryAfter);
+  const wait = roundWait(retryAfter);
   const responses = quotaResponsesOf(policies);
-  const cached = responses.get(time);
+  const cached = responses.get(wait);
   if (cached !== undefined) return cached;
 
+  const time = formatWait(wait);
   const members = { 'violated-policies': policies };
   const response = {
     ...problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}${time}.`, members),
     page: () => htmlPage('Rate limit exceeded', `Retry in ${time}.`),
   };
-  responses.set(time, response);
+  responses.set(wait, response);
   return response;
 }
 
-function quotaResponsesOf(policies: readonly string[]): BoundedCache<string, ProblemResponse> {
-  const key = policies.join('\n');
+function quotaResponsesOf(policies: readonly string[]): BoundedCache<number, ProblemResponse> {
+  // Most denials have a single policy, whose name saves the call of `join`.
+  const [first] = policies;
+  const key = first !== undefined && policies.length === 1 ? first : policies.join('\n');
   let responses = quotaResponses.get(key);
   if (responses === undefined) {
     responses = new BoundedCache(MAX_WAITS);
@@ -72,6 +75,14 @@ export function budgetExceeded(
 /** Waits up to these lengths are written in seconds and in minutes. */
 const MAX_WAIT_IN_SECONDS = 120;
 const MAX_WAIT_IN_MINUTES = 120;
+
+/** Rounds seconds up to the unit in which `formatWait` writes them, and returns seconds. */
+function roundWait(seconds: number): number {
+  if (seconds <= MAX_WAIT_IN_SECONDS) return seconds;
+
+  const unit = seconds <= MAX_WAIT_IN_MINUTES * 60 ? 60 : 3_600;
+  return Math.ceil(seconds / unit) * unit;
+}
 
 /** Formats a duration and rounds it up: `4 seconds`, `90 seconds`, `5 minutes`. */
 function formatWait(seconds: number): string {

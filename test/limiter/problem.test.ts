@@ -31,6 +31,8 @@ describe('the response to a request over the limit', () => {
       [1_000, '1 second'],
       [90_000, '90 seconds'],
       [121_000, '3 minutes'],
+      [7_200_000, '120 minutes'],
+      [7_201_000, '3 hours'],
       [86_400_000, '24 hours'],
     ] as const) {
       const { set, local } = bench([limit({ rates: [{ count: 1, windowMs: 86_400_000 }] })]);
