@@ -12,6 +12,7 @@ import { createProgram, runProgram } from './cli/program.ts';
 import type { ReplayFlags } from './cli/replay.ts';
 import type { RunFlags } from './cli/run.ts';
 import type { TopFlags } from './cli/top.ts';
+import { restartWithSmallSemiSpace } from './runtime/semi-space.ts';
 
 const { version } = manifest;
 
@@ -247,4 +248,12 @@ function exit(code: number): never {
   process.exit(code);
 }
 
+/** Whether the arguments choose `run`, which is the default command, and not only its help. */
+function startsGateway(args: readonly string[]): boolean {
+  const [first = 'run'] = args;
+  const onlyPrints = args.some((word) => ['-h', '--help', '-V', '--version'].includes(word));
+  return (first === 'run' || first.startsWith('-')) && !onlyPrints;
+}
+
+if (startsGateway(process.argv.slice(2))) restartWithSmallSemiSpace();
 void runProgram(commandLine(), exit);

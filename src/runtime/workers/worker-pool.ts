@@ -25,6 +25,7 @@ import { CROWD_SECONDS } from '../../telemetry/top-summary.ts';
 import type { UpstreamLoad } from '../../telemetry/upstream-clients.ts';
 import { mergeLoads } from '../../telemetry/upstream-clients.ts';
 import type { DataPlane } from '../data-plane.ts';
+import { semiSpaceOptions } from '../semi-space.ts';
 import type { Handlers } from './link.ts';
 import { Link } from './link.ts';
 import { StrategyServer } from './supervisor-strategy.ts';
@@ -148,7 +149,11 @@ export class WorkerPool {
     const { count } = this.#options;
     cluster.schedulingPolicy = cluster.SCHED_NONE;
     const execArgv = process.execArgv.filter((flag) => !HEAP_PERCENTAGE.test(flag));
-    cluster.setupPrimary({ exec: WORKER_FILE, args: [], execArgv });
+    cluster.setupPrimary({
+      exec: WORKER_FILE,
+      args: [],
+      execArgv: [...semiSpaceOptions(), ...execArgv],
+    });
     this.#isRunning = true;
 
     const starting = Array.from({ length: count }, () => {

@@ -1,0 +1,87 @@
+/**
+ * Limits the semi-space, the part of the heap in which V8 creates objects. Under load, Node.js 24
+ * lets each of its two halves grow to 64 MiB, which saves a gateway no CPU time.
+ *
+ * V8 reads the limit only when a process starts. Its growth factor can be changed later, but that
+ * gives no bound: the semi-space can double several times before a callback sees its size.
+ */
+import { isSea } from 'node:sea';
+import { availableMemory } from '../core/memory-budget.ts';
+
+const LIMIT_OPTION = '--max-semi-space-size=16';
+/** Earlier versions of Node.js never choose more than 16 MiB. */
+const FIRST_VERSION_WITH_LARGER_DEFAULT = 24;
+/** With up to this much memory, Node.js chooses 16 MiB or less, which the option would raise. */
+const SMALL_MEMORY_BYTES = 1024 ** 3;
+
+/** Matches the options that determine the size. V8 accepts underscores in place of hyphens. */
+const SIZE_OPTION = /-(?:(?:max|min)[-_]semi[-_]space|max[-_]heap)[-_]size/;
+/** A restart would disconnect a debugger, and the permission model forbids it. */
+const OPTION_AGAINST_RESTART = /--(?:inspect|permission)/;
+/** Matches the path of an inherited file descriptor, which a shell passes for `<(command)`. */
+const DESCRIPTOR_PATH = /\/(?:dev|proc\/\w+)\/fd\//;
+
+/** The facts that determine the size of the semi-space of a process. */
+export interface HeapConditions {
+  /** The options of Node.js, from `NODE_OPTIONS` and from the command line. */
+  readonly options: string;
+  /** The major version of Node.js. */
+  readonly nodeVersion: number;
+  /** The memory of the container or machine. */
+  readonly memoryBytes: number;
+}
+
+/**
+ * Returns the options of Node.js that limit the semi-space. The list is empty if the user has set a
+ * size, or if Node.js stays within the limit anyway.
+ */
+export function semiSpaceOptions(conditions = conditionsOfProcess()): readonly string[] {
+  const { options, nodeVersion, memoryBytes } = conditions;
+  const hasLargerDefault =
+    nodeVersion >= FIRST_VERSION_WITH_LARGER_DEFAULT && memoryBytes > SMALL_MEMORY_BYTES;
+  return hasLargerDefault && !SIZE_OPTION.test(options) ? [LIMIT_OPTION] : [];
+}
+
+/**
+ * Starts this program again with a limited semi-space, in the same process: its ID, its standard
+ * streams and the signals that reach it stay the same. Returns only if the limit is not needed, or
+ * if a restart is not safe.
+ *
+ * Call it before the standard streams are used. Node.js changes their modes, and the restarted
+ * program would not restore them at its end.
+ */
+export function restartWithSmallSemiSpace(): void {
+  const added = semiSpaceOptions();
+  if (added.length === 0 || !canRestart()) return;
+
+  // A single executable takes options only from the variable, and its arguments name no script.
+  const options = [...added, process.env['NODE_OPTIONS'] ?? ''].join(' ').trim();
+  const args = isSea() ? process.argv.slice(2) : [...process.execArgv, ...process.argv.slice(1)];
+  process.execve?.(process.execPath, [process.argv0, ...args], {
+    ...process.env,
+    NODE_OPTIONS: options,
+  });
+}
+
+/** Whether the system can restart this process, and nothing that it needs would be lost. */
+function canRestart(): boolean {
+  if (process.platform === 'win32' || OPTION_AGAINST_RESTART.test(optionsOfProcess())) return false;
+
+  // A restart closes all descriptors but the standard streams, including the channel to a parent
+  // such as pm2.
+  const hasChannel = process.send !== undefined;
+  const texts = [...process.execArgv, ...process.argv, ...Object.values(process.env)];
+  return !hasChannel && !DESCRIPTOR_PATH.test(texts.join(' '));
+}
+
+function conditionsOfProcess(): HeapConditions {
+  return {
+    options: optionsOfProcess(),
+    nodeVersion: Number.parseInt(process.versions.node, 10),
+    memoryBytes: availableMemory(),
+  };
+}
+
+function optionsOfProcess(): string {
+  return [process.env['NODE_OPTIONS'] ?? '', ...process.execArgv].join(' ');
+}

@@ -1,0 +1,95 @@
+/** The size of the semi-space that V8 applies in the processes of a real gateway. */
+import assert from 'node:assert/strict';
+import { execFileSync, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { startGateway } from '../support/gateway-process.ts';
+
+const COMMAND = join(import.meta.dirname, '../../bin/sluice.cjs');
+const CONFIG = {
+  listen: '127.0.0.1:0',
+  admin: { listen: '127.0.0.1:0' },
+  routes: [{ respond: {} }],
+};
+
+const folder = mkdtempSync(join(tmpdir(), 'sluice-semi-space-'));
+after(() => rmSync(folder, { recursive: true }));
+const configFile = join(folder, 'sluice.yaml');
+writeFileSync(configFile, JSON.stringify(CONFIG));
+
+/** The limit of the heap is the size of the old space plus three times that of the semi-space. */
+const OLD_SPACE = '--max-old-space-size=500';
+const SEMI_SPACE_MIB =
+  "(require('node:v8').getHeapStatistics().heap_size_limit / 2 ** 20 - 500) / 3";
+
+const preload = join(folder, 'preload.cjs');
+writeFileSync(
+  preload,
+  `require('node:fs').writeFileSync(__dirname + '/' + process.pid, String(${SEMI_SPACE_MIB}));
+  if (require('node:cluster').isWorker) console.error('worker', process.pid);`,
+);
+const REPORTING = `${OLD_SPACE} --require ${preload}`;
+
+const defaultMiB = Number(
+  execFileSync(process.execPath, [OLD_SPACE, '--print', `String(${SEMI_SPACE_MIB})`], { env: {} }),
+);
+const limitedMiB = Math.min(defaultMiB, 16);
+
+/** Starts a gateway with two workers, and returns the semi-spaces of its processes in MiB. */
+async function sizesWith(flags: readonly string[], variable = '', env = {}): Promise<number[]> {
+  await using gateway = await startGateway({
+    config: { ...CONFIG, workers: 2 },
+    program: [process.execPath, ...flags, COMMAND],
+    env: { ...env, NODE_OPTIONS: `${REPORTING} ${variable}` },
+  });
+  const workers = Array.from(gateway.stderr().matchAll(/^worker (\d+)$/gm), ([, pid]) => pid);
+  const pids = [gateway.pid, ...new Set(workers)];
+  return pids.map((pid) => Number(readFileSync(join(folder, String(pid)), 'utf8')));
+}
+
+describe('the semi-space of a gateway and its workers', () => {
+  it('is at most 16 MiB, and the process keeps its ID', async () => {
+    assert.deepEqual(await sizesWith([]), [limitedMiB, limitedMiB, limitedMiB]);
+  });
+
+  it('has the size from NODE_OPTIONS', async () => {
+    assert.deepEqual(await sizesWith([], '--max-semi-space-size=32'), [32, 32, 32]);
+  });
+
+  it('has the size from the command line', async () => {
+    assert.deepEqual(await sizesWith(['--max_semi_space_size=4']), [4, 4, 4]);
+  });
+
+  it('is limited in workers even if the supervisor cannot restart', async () => {
+    const sizes = await sizesWith([], '', { SECRET_FILE: '/dev/fd/3' });
+    assert.deepEqual(sizes, [defaultMiB, limitedMiB, limitedMiB]);
+  });
+});
+
+describe('a gateway keeps what it has inherited', () => {
+  it('a file descriptor with its configuration', async () => {
+    const script = `exec "$0" "$1" run --config /dev/fd/3 3< "${configFile}"`;
+    const program = ['/bin/sh', '-c', script, process.execPath, COMMAND];
+    await using gateway = await startGateway({ program });
+    assert.equal((await fetch(gateway.url)).status, 200);
+  });
+
+  it('the channel to its parent', async (t) => {
+    const answering = join(folder, 'answering.cjs');
+    writeFileSync(answering, "process.on('message', (message) => process.send(message));");
+    const child = fork(COMMAND, ['run', configFile], {
+      execArgv: ['--require', answering],
+      env: { SLUICE_WARM_UP: 'off' },
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+    });
+    t.after(() => child.kill('SIGKILL'));
+    await once(child.stderr ?? assert.fail('no pipe'), 'data');
+
+    child.send('ping');
+    const [answer] = await once(child, 'message');
+    assert.equal(answer, 'ping');
+  });
+});
