@@ -73,6 +73,11 @@ export class TlsAcceptor {
     this.#server = server;
   }
 
+  /** Issues and accepts only session tickets that are encrypted with these 48 bytes. */
+  useTicketKeys(keys: Buffer): void {
+    this.#server.setTicketKeys(keys);
+  }
+
   /**
    * Begins a handshake, as soon as the ClientHello has arrived and it is the client's turn.
    * @param startHttp1 called after the handshake, unless the client chose HTTP/2

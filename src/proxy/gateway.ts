@@ -3,7 +3,6 @@
  * time limits, and take over the routes and upstreams of a reload.
  */
 import type { Buffer } from 'node:buffer';
-import { randomBytes } from 'node:crypto';
 import type { Server } from 'node:net';
 import { createServer } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
@@ -27,6 +26,7 @@ import { Http1ServerConnection } from '../http/http1/http1-server-connection.ts'
 import { Http2ServerConnection } from '../http/http2/http2-server-connection.ts';
 import { listen } from '../http/listener.ts';
 import { ProxyProtocol } from '../http/proxy-protocol.ts';
+import { createTicketKeys } from '../http/ticket-keys.ts';
 import { TlsAcceptor } from '../http/tls-acceptor.ts';
 import { countedAddress } from '../request/counted-address.ts';
 import type { CrowdCounter } from '../request/crowd-counter.ts';
@@ -49,8 +49,6 @@ import { StepQueue } from './step-queue.ts';
 
 /** The number of connections over the limit that get a 503. Further ones are closed immediately. */
 const OVER_LIMIT_CONNECTIONS = 64;
-/** The size of the keys of TLS session tickets, as Node.js requires it. */
-const TICKET_KEY_BYTES = 48;
 /** The delay of TCP keep-alive probes, without which load balancers forget idle connections. */
 const TCP_KEEP_ALIVE_MS = 15_000;
 /** Captures the method and the target from the first bytes of a request that is not valid. */
@@ -98,7 +96,7 @@ export class Gateway {
   /** The listeners that {@link serveAt} has opened. */
   readonly #services: Server[] = [];
   /** Kept when certificates change, so that clients can resume their sessions. */
-  readonly #ticketKeys: Buffer;
+  #ticketKeys: Buffer;
   /**
    * One timer checks all time limits, which is cheaper than a timer for each request. The time
    * limits of requests are therefore accurate to one period.
@@ -117,7 +115,7 @@ export class Gateway {
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
-    this.#ticketKeys = deps.ticketKeys ?? randomBytes(TICKET_KEY_BYTES);
+    this.#ticketKeys = deps.ticketKeys ?? createTicketKeys();
     this.#snapshot = new Snapshot(deps.snapshot, deps, undefined);
     this.#tls = this.#acceptorFor(deps.snapshot.tls);
     this.#periodMs = tickPeriod(deps.server, deps.snapshot);
@@ -203,6 +201,7 @@ export class Gateway {
       const current = tls?.();
       if (current !== options) acceptor = this.#acceptorFor(current);
       options = current;
+      acceptor?.useTicketKeys(this.#ticketKeys);
       startTls(client, context, acceptor);
     });
     this.#services.push(server);
@@ -222,6 +221,15 @@ export class Gateway {
     if (periodMs !== this.#periodMs) this.#startTimer(periodMs);
     old.close(this.#snapshot);
     this.#untrustedProxies.trust(this.#snapshot.router.trustedProxies);
+  }
+
+  /**
+   * Replaces the keys of TLS session tickets on all listeners. Open connections continue, but
+   * earlier sessions can no longer be resumed.
+   */
+  useTicketKeys(keys: Buffer): void {
+    this.#ticketKeys = keys;
+    this.#tls?.useTicketKeys(keys);
   }
 
   /** Addresses of possible load balancers that are missing in `trustedProxies`. */

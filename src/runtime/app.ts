@@ -17,6 +17,7 @@ import { checkRoutes } from '../forward-auth/check-routes.ts';
 import type { Check } from '../forward-auth/forward-auth.ts';
 import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
 import { removeUnusedSocket } from '../http/listener.ts';
+import { createTicketKeys, TICKET_KEY_ROTATION_MS } from '../http/ticket-keys.ts';
 import { LeadingClients, REMEMBER_MS } from '../telemetry/leading-clients.ts';
 import { SlowUpstreams } from '../telemetry/slow-upstreams.ts';
 import type { ConfigSource } from './config-source.ts';
@@ -48,6 +49,7 @@ export class App {
   readonly #reloader: Reloader;
   readonly #leadingClients: LeadingClients;
   #leadingClientsTimer: Timer | undefined;
+  #ticketKeysTimer: Timer | undefined;
   readonly #slowUpstreams: SlowUpstreams;
   #admin: Awaited<ReturnType<typeof createAdmin>> | undefined;
   #state: 'starting' | 'ready' | 'draining' = 'starting';
@@ -109,6 +111,9 @@ export class App {
 
     const { clock } = this.#options;
     this.#leadingClientsTimer = clock.every(REMEMBER_MS, () => this.#leadingClients.remember());
+    this.#ticketKeysTimer = clock.every(TICKET_KEY_ROTATION_MS, () =>
+      (this.#workers ?? this.#dataPlane.gateway).useTicketKeys(createTicketKeys()),
+    );
 
     await this.#reloader.start();
     await this.#dataPlane.envoy?.followXdsServer((description, change) =>
@@ -136,6 +141,7 @@ export class App {
   async stop(): Promise<boolean> {
     this.#state = 'draining';
     this.#leadingClientsTimer?.cancel();
+    this.#ticketKeysTimer?.cancel();
     const finished = await (this.#workers?.stop() ?? this.#dataPlane.drain());
     this.#slowUpstreams.close();
     await Promise.all([this.#dataPlane.close(), this.#reloader.close(), this.#closeAdmin()]);

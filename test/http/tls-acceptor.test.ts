@@ -152,6 +152,40 @@ describe('a TLS listener', () => {
     assert.equal((await handshake(t, port)).getPeerCertificate().subject.CN, 'new');
   });
 
+  it('resumes only sessions that began after its ticket keys were replaced', async (t) => {
+    const tls = tlsWith([files, await files.issue('other', 'DNS:other.test')]);
+    const { port, gateway, snapshot } = await start(t, { tls });
+    const address = { host: '127.0.0.1', port: 0 };
+    const service = await gateway.serveAt(address, () => {}, 'listen', { tls: () => tls });
+    const clients: (ConnectionOptions & { port: number })[] = [
+      { port, maxVersion: 'TLSv1.2' },
+      { port, maxVersion: 'TLSv1.3' },
+      { port, servername: 'other.test' },
+      { port: service.port },
+    ];
+
+    for (const client of clients) {
+      const newSession = async (): Promise<Buffer> => {
+        const socket = connect({ host: '127.0.0.1', ca, ...client });
+        t.after(() => socket.destroy());
+        const [session] = await once(socket, 'session');
+        return session;
+      };
+      const resumes = async (session: Buffer): Promise<boolean> =>
+        (await handshake(t, client.port, { ...client, session })).isSessionReused();
+
+      const earlier = await newSession();
+      assert.equal(await resumes(earlier), true);
+
+      gateway.useTicketKeys(randomBytes(48));
+      assert.equal(await resumes(earlier), false);
+
+      const later = await newSession();
+      gateway.apply(snapshot({ tls }));
+      assert.equal(await resumes(later), true);
+    }
+  });
+
   it('explains to clients without TLS that they need it', async (t) => {
     const { port, event } = await start(t);
     const request = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { Worker } from 'node:cluster';
 import cluster from 'node:cluster';
-import { randomBytes } from 'node:crypto';
 import { getCompileCacheDir } from 'node:module';
 import { dirname } from 'node:path';
 import type { Address, Config, LogConfig } from '../../config/config.ts';
@@ -13,6 +12,7 @@ import { ErrorLog } from '../../core/logger.ts';
 import { availableMemory } from '../../core/memory-budget.ts';
 import type { ServerState, UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
+import { createTicketKeys } from '../../http/ticket-keys.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
 import { readCrowd } from '../../telemetry/crowd-messages.ts';
 import type { CircuitState } from '../../telemetry/gauges.ts';
@@ -90,8 +90,6 @@ const TOP_AGE_MS = 120_000;
 const MAX_HEAP_MIB = 4_096;
 /** Workers do not inherit this option, because each of them would take the whole percentage. */
 const HEAP_PERCENTAGE = /--max-old-space-size-percentage\S*/;
-/** The size that Node.js requires of the keys for TLS session tickets. */
-const TICKET_KEY_BYTES = 48;
 /** The instance reports the worst state that the circuit breaker of any worker has. */
 const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
 
@@ -106,9 +104,9 @@ export class WorkerPool {
   /** The strategies whose counters the workers share through this process. */
   readonly #strategies: ReadonlyMap<SharingName, Strategy>;
   readonly #workers = new Map<Worker, WorkerState>();
-  readonly #ticketKeys = randomBytes(TICKET_KEY_BYTES).toString('hex');
   readonly #errors: ErrorLog;
   #config: Config;
+  #ticketKeys = createTicketKeys();
   #isRunning = false;
 
   constructor(options: WorkerPoolOptions) {
@@ -192,6 +190,15 @@ export class WorkerPool {
       }),
     );
     for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  /**
+   * Replaces the keys of TLS session tickets in all workers, including those that start later. It
+   * waits for no reply, so a frozen worker does not delay the others.
+   */
+  useTicketKeys(keys: Buffer): void {
+    this.#ticketKeys = keys;
+    for (const { link } of this.#workers.values()) link.notify('ticketKeys', keys.toString('hex'));
   }
 
   /**
@@ -415,7 +422,7 @@ export class WorkerPool {
       version,
       logLevel: logs.logger.level as LogConfig['level'],
       processes: count + 1,
-      ticketKeys: this.#ticketKeys,
+      ticketKeys: this.#ticketKeys.toString('hex'),
       sharings: [...this.#strategies.keys()],
       records: [...this.#options.dataPlane.limiter.records.replica.versions()],
       awaitsRecords: this.#options.dataPlane.limiter.records.awaitsFirstSync,

@@ -144,6 +144,8 @@ function run(): void {
     },
     apply: async (config: SentConfig) =>
       (await running.promise).dataPlane.apply(receivedConfig(config)),
+    ticketKeys: async (keys: string) =>
+      (await running.promise).dataPlane.gateway.useTicketKeys(Buffer.from(keys, 'hex')),
     processSnapshot: async () => (await running.promise).dataPlane.metrics.takeProcessSnapshot(),
     stop: async (): Promise<boolean> => {
       const { dataPlane, logs } = await running.promise;
