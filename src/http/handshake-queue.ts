@@ -30,11 +30,15 @@ export class HandshakeQueue {
     this.#clock = clock;
   }
 
-  /** Calls `begin` when it is the turn of `address`, at the earliest at the end of this turn. */
+  /** Calls `begin` when it is the turn of `address`, which is at once if the queue is idle. */
   add(address: string, begin: BeginHandshake): void {
-    const handshakes = this.#waiting.get(address) ?? new Set();
-    this.#waiting.set(address, handshakes.add(begin));
-    if (!this.#isScheduled) this.#schedule();
+    if (this.#isScheduled) {
+      const handshakes = this.#waiting.get(address) ?? new Set();
+      this.#waiting.set(address, handshakes.add(begin));
+    } else {
+      this.#schedule();
+      begin();
+    }
   }
 
   /** Abandons a handshake, if it is waiting. */

@@ -19,6 +19,8 @@ describe('HandshakeQueue', () => {
   async function turnsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
     const { clock, skip } = stoppedClock();
     const queue = new HandshakeQueue(clock);
+    // The first handshake of a turn does not wait.
+    queue.add('first', () => {});
     let served = '';
     for (const address of addresses) {
       queue.add(address, () => {
@@ -48,16 +50,16 @@ describe('HandshakeQueue', () => {
     assert.deepEqual(await counts(100), [10, 2]);
   });
 
-  it('skips abandoned handshakes, and continues after it was empty', async () => {
+  it('begins a handshake at once if it is idle, and skips abandoned ones', async () => {
     const queue = new HandshakeQueue(stoppedClock().clock);
     const begun: string[] = [];
     const abandoned = (): void => void begun.push('abandoned');
+    queue.add('a', () => begun.push('first'));
     queue.add('a', abandoned);
     queue.remove('a', abandoned);
     await nextTurn();
     queue.add('a', () => begun.push('later'));
-    await nextTurn();
-    assert.deepEqual(begun, ['later']);
+    assert.deepEqual(begun, ['first', 'later']);
   });
 });
 
@@ -116,10 +118,16 @@ describe('a burst of TLS handshakes', () => {
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
       server: { headersTimeoutMs: 100 },
     });
+    // The first handshake does not wait, and its turn never ends.
+    const first = await RawClient.open(t, port);
+    first.socket.end(hello);
+    await first.closed();
+    await until(() => gateway.connections === 0, 'the end of the first connection');
+
     const leaving = await RawClient.open(t, port);
     const waiting = await RawClient.open(t, port);
     for (const { socket } of [leaving, waiting]) socket.write(hello);
-    await until(() => queued().length === 2, 'both hellos');
+    await until(() => queued().length === 3, 'all hellos');
 
     leaving.socket.end();
     await until(() => gateway.connections === 1, 'the end of one connection');
