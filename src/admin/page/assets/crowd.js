@@ -80,7 +80,7 @@ function rowsOf(groups, total, kind) {
 /**
  * Warns about a sudden multiple of client addresses. It may also be a rush of real visitors.
  * @param {Snapshot} snapshot
- * @returns {import('./status.js').Problem[]}
+ * @returns {import('./problem.js').Problem[]}
  */
 export function crowdProblems({ crowd, at }) {
   const { surge, networks, userAgents, requests, addresses } = crowd;

@@ -76,6 +76,14 @@ export function secondsText(seconds) {
 }
 
 /**
+ * @param {number} seconds
+ * @returns {string} 1,260 s
+ */
+export function wholeSeconds(seconds) {
+  return `${count(seconds)}${GAP}s`;
+}
+
+/**
  * @param {number} ms
  * @returns {string} rounded down, with two units from one hour on: 12 s, 4 min, 3 h 12 min, 5 d 2 h
  */

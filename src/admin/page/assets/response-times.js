@@ -42,7 +42,7 @@ export class ResponseTimes {
  * because screen readers announce each change of a title.
  * @param {Upstream} upstream
  * @param {Snapshot} snapshot
- * @returns {import('./status.js').Problem[]}
+ * @returns {import('./problem.js').Problem[]}
  */
 export function slownessProblems({ name, slow }, { at, crowd }) {
   if (slow === undefined) return [];

@@ -6,13 +6,7 @@ import { slownessProblems } from './response-times.js';
 import { MAX_FAILED } from './upstreams.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
-/**
- * @typedef {object} Problem
- * @property {'good' | 'warn' | 'bad'} level
- * @property {string} title
- * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
- * @property {{ readonly href: string, readonly text: string }} [link] leads to a remedy
- */
+/** @typedef {import('./problem.js').Problem} Problem */
 
 const MAX_SHOWN = 3;
 const SIGNS = { good: '✓', warn: '!', bad: '⚠' };

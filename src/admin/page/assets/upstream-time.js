@@ -1,15 +1,15 @@
 /** Ranks the clients of a limit by the time that upstreams have spent on them. */
 import { KeyButton } from './client.js';
 import { el, Rows, setText, th } from './dom.js';
-import { secondsText, span } from './format.js';
+import { secondsText, wholeSeconds } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {NonNullable<Limit['top']>['requested'][number]} Entry */
 /** @typedef {{ readonly limit: Limit, readonly entry: Entry, readonly mostMs: number }} Row */
 
 const ROWS = 3;
-/** Longer times are shown in minutes and hours. */
-const MAX_MS_IN_SECONDS = 1_000_000;
+/** Long times stay in seconds, so that the rows of a table can be compared at a glance. */
+const WHOLE_SECONDS_FROM_MS = 1_000_000;
 
 class TimeRow {
   #key = new KeyButton();
@@ -20,8 +20,9 @@ class TimeRow {
   /** @param {Row} row */
   show({ limit, entry, mostMs }) {
     const ms = entry.count;
+    const seconds = ms / 1_000;
     this.#key.show(limit, entry);
-    setText(this.#time, ms < MAX_MS_IN_SECONDS ? secondsText(ms / 1_000) : span(ms));
+    setText(this.#time, ms < WHOLE_SECONDS_FROM_MS ? secondsText(seconds) : wholeSeconds(seconds));
     this.#bar.style.width = `${((100 * ms) / mostMs).toFixed(1)}%`;
     this.#bar.style.setProperty('--throttled-part', '0%');
   }

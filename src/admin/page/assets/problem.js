@@ -1,0 +1,10 @@
+/** Declares a type that several scripts of the dashboard share. Browsers never load this file. */
+
+/**
+ * @typedef {object} Problem an entry in the status line
+ * @property {'good' | 'warn' | 'bad'} level
+ * @property {string} title
+ * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
+ * @property {{ readonly href: string, readonly text: string }} [link] leads to a remedy
+ */
+export {};
