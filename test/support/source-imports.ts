@@ -6,7 +6,7 @@ const SRC = join(import.meta.dirname, '../../src');
 
 /** Matches the name of a module in a declaration, or in a call of `import` or `require`. */
 const MODULE_NAME =
-  /(?:^(?:import|export)\b[^;'"]*\bfrom|^import|\b(?:import|require)\()\s*['"`]([^'"`]+)/gm;
+  /(?:^(?:import|export)\b[^;'"]*\bfrom(?= ')|^import|\b(?:import|require)\()\s*['"`]([^'"`]+)/gm;
 
 export interface SourceImport {
   /** The path of the importing file, relative to src/. */
