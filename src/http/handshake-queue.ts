@@ -5,6 +5,8 @@ import type { Clock } from '../core/clock.ts';
 // The bounds of the time for handshakes in one turn of the event loop, in milliseconds.
 const MIN_TURN_MS = 2;
 const MAX_TURN_MS = 10;
+/** Handshakes pause for at most this long while connections arrive in every turn. */
+const MAX_PAUSE_MS = 10;
 
 /** Lets OpenSSL answer a ClientHello before the next `process.nextTick`. It never throws. */
 type BeginHandshake = () => void;
@@ -25,9 +27,20 @@ export class HandshakeQueue {
   /** The address that is next comes first. No set is empty. */
   readonly #waiting = new Map<string, Set<BeginHandshake>>();
   #isScheduled = false;
+  #hasNewConnection = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  /**
+   * Reports a new connection, for which handshakes pause. Node.js accepts only one connection in
+   * each turn. With a handshake in each turn, a burst would therefore wait in the backlog of the
+   * kernel instead of this queue, and other addresses would wait behind all of it.
+   */
+  connectionAccepted(): void {
+    this.#hasNewConnection = true;
+    if (!this.#isScheduled) this.#schedule();
   }
 
   /** Calls `begin` when it is the turn of `address`, which is at once if the queue is idle. */
@@ -48,11 +61,19 @@ export class HandshakeQueue {
     if (handshakes?.size === 0) this.#waiting.delete(address);
   }
 
-  #schedule(): void {
+  /** @param pausedAt the monotonic time since which no handshake has had a turn */
+  #schedule(pausedAt = this.#clock.monotonic()): void {
     this.#isScheduled = true;
     const scheduledAt = this.#clock.monotonic();
     this.#clock.endOfTurn(() => {
       const now = this.#clock.monotonic();
+      const keepsPausing = this.#hasNewConnection && now - pausedAt < MAX_PAUSE_MS;
+      this.#hasNewConnection = false;
+      if (keepsPausing) {
+        this.#schedule(pausedAt);
+        return;
+      }
+
       const otherWorkMs = now - scheduledAt;
       this.#runUntil(now + Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, otherWorkMs)));
     });

@@ -33,6 +33,7 @@ export class PendingHello implements ConnectionProtocol {
   ): void {
     const pending = new PendingHello(client, owner, handshake, beginHandshake);
     client.protocol = pending;
+    owner.handshakes.connectionAccepted();
     client.socket.on('readable', pending.#readable);
     // Bytes may have arrived together with a PROXY header.
     if (client.socket.readableLength > 0) pending.#readable();

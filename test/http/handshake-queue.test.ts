@@ -50,6 +50,24 @@ describe('HandshakeQueue', () => {
     assert.deepEqual(await counts(100), [10, 2]);
   });
 
+  it('pauses while connections are accepted, but not for long', async () => {
+    const { clock, skip } = stoppedClock();
+    const queue = new HandshakeQueue(clock);
+    let served = '';
+    // Like Node.js, the test accepts one connection in each turn.
+    for (const address of 'aaaaaaaaab') {
+      assert.equal(served, '');
+      queue.connectionAccepted();
+      queue.add(address, () => {
+        served += address;
+        process.nextTick(skip, 1);
+      });
+      skip(1);
+      await nextTurn();
+    }
+    assert.equal(served, 'ab');
+  });
+
   it('begins a handshake at once if it is idle, and skips abandoned ones', async () => {
     const queue = new HandshakeQueue(stoppedClock().clock);
     const begun: string[] = [];
@@ -118,7 +136,7 @@ describe('a burst of TLS handshakes', () => {
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
       server: { headersTimeoutMs: 100 },
     });
-    // The first handshake does not wait, and its turn never ends.
+    // The turn never ends, so all handshakes stay in the queue.
     const first = await RawClient.open(t, port);
     first.socket.end(hello);
     await first.closed();
