@@ -18,12 +18,18 @@ import { startNginx, startUpstream } from '../contestants/nginx.ts';
 import { startSluice } from '../contestants/sluice.ts';
 import { describeMachine } from '../machine.ts';
 import { HANDSHAKE_SCENARIO } from './handshakes.ts';
+import { NEW_CONNECTIONS_SCENARIO } from './new-connections.ts';
 import { CPU_TIME_SCENARIOS, MEMORY_SCENARIO } from './requests.ts';
 import type { FloodScenario, Measure } from './scenario.ts';
 import type { Row } from './table.ts';
 import { formatFloodTable, formatValue, SLUICE } from './table.ts';
 
-const SCENARIOS = [...CPU_TIME_SCENARIOS, HANDSHAKE_SCENARIO, MEMORY_SCENARIO];
+const SCENARIOS = [
+  ...CPU_TIME_SCENARIOS,
+  HANDSHAKE_SCENARIO,
+  NEW_CONNECTIONS_SCENARIO,
+  MEMORY_SCENARIO,
+];
 
 /** The servers and files that all scenarios share. */
 type Surroundings = Pick<Setting, 'dir' | 'upstream' | 'redisPort' | 'certificate'>;
