@@ -4,7 +4,7 @@
 #   Traefik   forwardAuth     address: http://127.0.0.1:9089/v1/check
 #   Caddy     forward_auth    127.0.0.1:9089 { uri /v1/check }
 #
-# docs/forward-auth.md has the configuration of each proxy.
+# docs/guides/keep-your-proxy.md has the configuration of each proxy.
 
 # Clients do not connect to Sluice, so it listens on loopback only.
 listen: 127.0.0.1:8080

@@ -192,7 +192,7 @@ metrics:
     enabled: false
     # -- Labels by which Prometheus selects it.
     labels: {}
-    # -- URL of your copy of `docs/runbook.md`, to which alerts link.
+    # -- URL of your copy of `docs/guides/respond-to-an-incident.md`, to which alerts link.
     runbookUrl: ""
     # -- Thresholds to replace, by alert, such as `SluiceManyDenials: 0.5`.
     thresholds: {}

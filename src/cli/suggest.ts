@@ -111,7 +111,7 @@ function withoutStaticLines(limits: readonly LimitReport[], files: StaticFiles):
     ...tableLines(limits),
     '',
     `If static files get routes of their own, ${proposalAmong(limits)} is enough for the rest ` +
-      '(see docs/replay.md#static-files).',
+      '(see docs/guides/choose-a-limit-from-your-logs.md#static-files).',
     ...(directories.length === 0 ? [] : aligned([['  path', 'static files'], ...directories])),
   ];
 }

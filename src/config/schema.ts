@@ -1,6 +1,6 @@
 /**
  * Declares every setting of the configuration file. `sluice schema` prints it; tests compare
- * docs/configuration.md with it.
+ * docs/reference/configuration.md with it.
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 

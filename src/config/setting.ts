@@ -1,6 +1,6 @@
 /**
  * Functions that declare settings. schema.ts declares each setting once. Its static type,
- * validation, reload behavior and JSON Schema, and its row in docs/configuration.md, follow from
+ * validation, reload behavior and JSON Schema, and its row in docs/reference/configuration.md, follow from
  * the declaration.
  */
 import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';

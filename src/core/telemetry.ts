@@ -1,7 +1,7 @@
 /** The events that all parts of Sluice report for metrics, logs and traces. */
 import type { FailurePolicy, LeaderSharingName, ReplicatedSharing, SharingName } from './types.ts';
 
-/** Why a charge in a store may be wrong. docs/guarantees.md explains each reason. */
+/** Why a charge in a store may be wrong. docs/concepts/guarantees.md explains each reason. */
 export const UNCERTAIN_CHARGE_REASONS = [
   'no_reply',
   'queue_full',

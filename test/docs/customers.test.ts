@@ -1,4 +1,4 @@
-/** Starts the configuration of each section in docs/customers.md, and checks what it promises. */
+/** Starts the configuration of each section in docs/guides/sell-plans.md, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
@@ -12,7 +12,7 @@ import { startIssuer } from '../support/issuer.ts';
 import { startRedis } from '../support/redis.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
-const PAGE = 'docs/customers.md';
+const PAGE = 'docs/guides/sell-plans.md';
 const tested = new Set<string>();
 
 describe(PAGE, () => {

@@ -6,7 +6,7 @@ import { readPage } from './markdown.ts';
 
 /** Returns the limits for an incident that is under way, which are the first block of a recipe. */
 function readRemedy(title: string): string {
-  const [, section = ''] = readPage('docs/recipes.md').text.split(`\n## ${title}\n`);
+  const [, section = ''] = readPage('docs/guides/put-sluice-in-front-of-an-application.md').text.split(`\n## ${title}\n`);
   const [, yaml] = /```yaml partial\n(.*?)\n```/s.exec(section) ?? [];
   assert.ok(yaml, `no remedy in the recipe "${title}"`);
   return yaml;

@@ -1,4 +1,4 @@
-/** Follows docs/envoy-rate-limit.md to compare Sluice with the service that it replaces. */
+/** Follows docs/guides/replace-envoys-rate-limit-service.md to compare Sluice with the service that it replaces. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
@@ -12,7 +12,7 @@ import { readPage } from './markdown.ts';
 /** The block that contains `text`. */
 function readBlock(text: string): unknown {
   return parse(
-    readPage('docs/envoy-rate-limit.md').blocks.find((block) => block.text.includes(text))?.text ??
+    readPage('docs/guides/replace-envoys-rate-limit-service.md').blocks.find((block) => block.text.includes(text))?.text ??
       '',
   );
 }

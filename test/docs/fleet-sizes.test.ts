@@ -1,4 +1,4 @@
-/** Compares docs/fleet-sizes.md with the sizes above which Sluice warns. */
+/** Compares docs/concepts/fleet-sizes.md with the sizes above which Sluice warns. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FLEET_SIZES } from '../../src/core/fleet-sizes.ts';
@@ -6,7 +6,7 @@ import { SHARING_NAMES } from '../../src/core/sharings.ts';
 import { codeOf, readPage } from './markdown.ts';
 
 test('the first table of the page has the recommended size of each strategy', () => {
-  const { rows } = readPage('docs/fleet-sizes.md');
+  const { rows } = readPage('docs/concepts/fleet-sizes.md');
   for (const sharing of SHARING_NAMES) {
     const row = rows.find(([name]) => codeOf(name) === sharing);
     const size = FLEET_SIZES[sharing]?.maxInstances.toLocaleString('en-US') ?? 'any number';

@@ -11,7 +11,7 @@ import { readPage } from './markdown.ts';
 /** An application that does nothing. */
 const app = { use: () => app, get: () => app, post: () => app, listen: () => app };
 
-const PAGES = ['docs/library.md', 'docs/migrating-libraries.md'].map((path) => readPage(path));
+const PAGES = ['docs/reference/library.md', 'docs/guides/migrate-from-another-library.md'].map((path) => readPage(path));
 
 /**
  * Runs code as an async function.

@@ -55,7 +55,7 @@ export function readPage(path: string): Page {
 }
 
 /** The configuration of a recipe. */
-export function readRecipe(title: string, page = 'docs/recipes.md'): string {
+export function readRecipe(title: string, page = 'docs/guides/put-sluice-in-front-of-an-application.md'): string {
   const [, section = ''] = readPage(page).text.split(`\n## ${title}\n`);
   const [, yaml] = /```yaml\n(.*?)```/s.exec(section) ?? [];
   if (yaml === undefined) throw new Error(`no recipe "${title}"`);

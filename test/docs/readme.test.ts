@@ -13,7 +13,7 @@ function spelledOut(text: string): string {
 }
 
 it('the README has the excess and the messages that the lab measures', () => {
-  const [output] = readPage('docs/background/lab.md').blocks;
+  const [output] = readPage('docs/concepts/sharing.md').blocks;
   assert.ok(output);
 
   const measured = [...output.text.matchAll(LAB_ROW)].flatMap(([, sharing, excess, messages]) => {

@@ -1,4 +1,4 @@
-/** Starts the configuration of each recipe in docs/recipes.md, and checks what it promises. */
+/** Starts the configuration of each recipe in docs/guides/put-sluice-in-front-of-an-application.md, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
@@ -38,7 +38,7 @@ interface UsageRow {
   readonly estimatedRequests: number;
 }
 
-const PAGE = readPage('docs/recipes.md');
+const PAGE = readPage('docs/guides/put-sluice-in-front-of-an-application.md');
 const TITLES = [...PAGE.text.matchAll(/^## (.*)$/gm)].map(([, title = '']) => title);
 const QUEUE_LENGTH = /^sluice_queue_length/;
 const tested = new Set<string>();
@@ -56,7 +56,7 @@ function withRemedy(title: string, limit: string): string {
 }
 
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
-describe('docs/recipes.md', () => {
+describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
   let files: Certificates;
   before(async () => {

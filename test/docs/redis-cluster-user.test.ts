@@ -1,5 +1,5 @@
 /**
- * Checks the permissions of the cluster user in docs/redis-sizing.md, including resharding and a
+ * Checks the permissions of the cluster user in docs/guides/set-up-redis.md, including resharding and a
  * failover.
  */
 import assert from 'node:assert/strict';
@@ -10,13 +10,13 @@ import { eventually } from '../support/eventually.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
 import { readPage } from './markdown.ts';
 
-const [rule = ''] = readPage('docs/redis-sizing.md')
+const [rule = ''] = readPage('docs/guides/set-up-redis.md')
   .blocks.map(({ text }) => text.trim())
   .filter((text) => text.startsWith('ACL SETUSER'));
 
 const COUNTERS = Array.from({ length: 30 }, (_, i) => `k${i}`);
 
-describe('the cluster user in docs/redis-sizing.md', { timeout: 60_000 }, () => {
+describe('the cluster user in docs/guides/set-up-redis.md', { timeout: 60_000 }, () => {
   it('may do checks, resharding and a failover, but may not use other keys', async () => {
     await using cluster = await startRedisCluster({ empty: 1 });
     // The test gateways use a different prefix.

@@ -1,5 +1,5 @@
 /**
- * Checks the permissions of the sentinel user in docs/redis.md: it can find the primary and follow
+ * Checks the permissions of the sentinel user in docs/guides/set-up-redis.md: it can find the primary and follow
  * failovers, but nothing else.
  */
 import assert from 'node:assert/strict';
@@ -11,11 +11,11 @@ import { metric } from '../support/metrics.ts';
 import { startRedisSentinel } from '../support/redis-sentinel.ts';
 import { readPage } from './markdown.ts';
 
-const [, rule = ''] = readPage('docs/redis.md')
+const [, rule = ''] = readPage('docs/guides/set-up-redis.md')
   .blocks.map(({ text }) => text.trim())
   .filter((text) => text.startsWith('ACL SETUSER'));
 
-describe('the sentinel user in docs/redis.md', { timeout: 60_000 }, () => {
+describe('the sentinel user in docs/guides/set-up-redis.md', { timeout: 60_000 }, () => {
   it('has all permissions that an instance needs, including a failover', async () => {
     await using sentinel = await startRedisSentinel();
     const words = rule.split(' ');

@@ -1,5 +1,5 @@
 /**
- * Checks the permissions of the Redis user in docs/redis.md: exactly those that an instance needs.
+ * Checks the permissions of the Redis user in docs/guides/set-up-redis.md: exactly those that an instance needs.
  */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 import { ROOT, readPage } from './markdown.ts';
 
-const [rule = ''] = readPage('docs/redis.md')
+const [rule = ''] = readPage('docs/guides/set-up-redis.md')
   .blocks.map(({ text }) => text.trim())
   .filter((text) => text.startsWith('ACL SETUSER'));
 const words = rule.split(' ');
@@ -30,7 +30,7 @@ const LIMITS = {
   flight: { key: 'ip', algorithm: 'concurrency', max: 2, leaseTime: '300ms' },
 };
 
-describe('the Redis user in docs/redis.md', () => {
+describe('the Redis user in docs/guides/set-up-redis.md', () => {
   let redis: Redis;
   let upstream: Upstream;
   let gateway: RunningApp;

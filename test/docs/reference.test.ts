@@ -54,17 +54,17 @@ function table(page: string, pattern: RegExp): ReadonlyMap<string, readonly stri
   return found;
 }
 
-describe('docs/configuration.md', () => {
+describe('docs/reference/configuration.md', () => {
   it('lists exactly the settings of the schema, with their defaults', () => {
-    const rows = table('docs/configuration.md', /^[a-zA-Z0-9<>.[\]]+$/);
+    const rows = table('docs/reference/configuration.md', /^[a-zA-Z0-9<>.[\]]+$/);
     const documented = Object.fromEntries([...rows].map(([key, cells]) => [key, cells[1]]));
     assert.deepEqual(documented, Object.fromEntries(settings(configJsonSchema() as Node)));
   });
 });
 
-describe('docs/http.md', () => {
+describe('docs/reference/http.md', () => {
   it('lists exactly the error codes of the proxy, with their status', () => {
-    const rows = table('docs/http.md', /^[a-z_]+$/);
+    const rows = table('docs/reference/http.md', /^[a-z_]+$/);
     const documented = Object.fromEntries(
       [...rows].map(([code, cells]) => [code, Number(cells[0])]),
     );
@@ -95,7 +95,7 @@ describe('the reference of a running instance', () => {
     await upstream[Symbol.asyncDispose]();
   });
 
-  it('lists exactly its metrics in docs/operating.md, with type and labels', async () => {
+  it('lists exactly its metrics in docs/guides/run-in-production.md, with type and labels', async () => {
     // The histogram of garbage collections shows its label only after the first collection.
     const text = await eventually('a garbage collection', async () => {
       const scraped = await (await fetch(`${gateway.adminUrl}/metrics`)).text();
@@ -109,7 +109,7 @@ describe('the reference of a running instance', () => {
         .filter((l) => l !== 'le');
       real[name] = [type, labels.join(', ')];
     }
-    const rows = table('docs/operating.md', /^(sluice|process|nodejs)_[a-z\d_]+$/);
+    const rows = table('docs/guides/run-in-production.md', /^(sluice|process|nodejs)_[a-z\d_]+$/);
     const documented = Object.fromEntries(
       [...rows].map(([name, [type = '', labels = '']]) => [
         name,
@@ -119,14 +119,14 @@ describe('the reference of a running instance', () => {
     assert.deepEqual(documented, real);
   });
 
-  it('lists exactly its admin routes in docs/admin-api.md', async () => {
+  it('lists exactly its admin routes in docs/reference/admin-api.md', async () => {
     const openapi = (await (await fetch(`${gateway.adminUrl}/openapi.json`)).json()) as {
       paths: Record<string, object>;
     };
     const real = Object.entries(openapi.paths).flatMap(([path, methods]) =>
       Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
     );
-    const rows = table('docs/admin-api.md', /^[A-Z]+ \//);
+    const rows = table('docs/reference/admin-api.md', /^[A-Z]+ \//);
     assert.deepEqual([...rows.keys()].sort(), real.sort());
   });
 });

@@ -1,4 +1,4 @@
-/** Forward auth for real proxies, with the configurations in docs/forward-auth.md. */
+/** Forward auth for real proxies, with the configurations in docs/guides/keep-your-proxy.md. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
@@ -18,7 +18,7 @@ import type { Reply } from '../support/http.ts';
 import { request } from '../support/http.ts';
 import { findServer, requireServer } from '../support/servers.ts';
 
-const page = readPage('docs/forward-auth.md');
+const page = readPage('docs/guides/keep-your-proxy.md');
 const RATE = 4;
 const HOST = 'Host: example.com';
 const ORDERS = 'GET /api/orders HTTP/1.1';

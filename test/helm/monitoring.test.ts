@@ -81,7 +81,7 @@ describe('rules and dashboards', () => {
   });
 
   it('link each alert to its section of the runbook, if its URL is known', async () => {
-    const runbookUrl = 'https://git.example/sluice/docs/runbook.md';
+    const runbookUrl = 'https://git.example/sluice/docs/guides/respond-to-an-incident.md';
     const rendered = await render({
       chart,
       values: { metrics: { prometheusRule: { enabled: true, runbookUrl } } },

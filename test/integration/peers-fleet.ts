@@ -286,7 +286,7 @@ export interface BoundOf {
   readonly delayMs: number;
 }
 
-/** The most that a window may allow above the limit: the formula of docs/sharing.md. */
+/** The most that a window may allow above the limit: the formula of docs/concepts/sharing.md. */
 export function mostExcess({
   sharing,
   instances,

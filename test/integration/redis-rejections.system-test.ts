@@ -62,7 +62,7 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     await using renamed = await startRedis({ args: ['--rename-command', 'EVALSHA', ''] });
     await assertRejected(
       { url: `redis://127.0.0.1:${renamed.port}` },
-      'server does not support EVALSHA: enable EVAL and EVALSHA, see docs/redis.md',
+      'server does not support EVALSHA: enable EVAL and EVALSHA, see docs/guides/set-up-redis.md',
     );
   });
 
@@ -70,25 +70,25 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     [
       'evalsha',
       ['-evalsha'],
-      'missing permission for evalsha (NOPERM): grant +evalsha, see docs/redis.md',
+      'missing permission for evalsha (NOPERM): grant +evalsha, see docs/guides/set-up-redis.md',
     ],
-    ['zadd', ['-zadd'], 'missing permission for zadd (NOPERM): grant +zadd, see docs/redis.md'],
+    ['zadd', ['-zadd'], 'missing permission for zadd (NOPERM): grant +zadd, see docs/guides/set-up-redis.md'],
     [
       'writing',
       ['-@write'],
       'missing permission for set, incr, setrange, pexpire, del, ' +
         'zadd, zremrangebyscore, zrem (NOPERM): ' +
-        'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, see docs/redis.md',
+        'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, see docs/guides/set-up-redis.md',
     ],
     [
       'keys',
       ['resetkeys', '~other:*'],
-      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/redis.md',
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
     ],
     [
       'reading',
       ['resetkeys', '%W~team:*', '-eval', '+eval'],
-      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/redis.md',
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
     ],
   ];
   for (const [name, rules, message] of DENIED) {
@@ -151,7 +151,7 @@ describe('a cluster rejects the instance', { concurrency: 2 }, () => {
     await assertRejected(
       { cluster: nodes, ...user },
       `127.0.0.1:${second?.port}: missing permission for zrem (NOPERM): ` +
-        `grant +zrem, see docs/redis.md`,
+        `grant +zrem, see docs/guides/set-up-redis.md`,
     );
   });
 
@@ -196,7 +196,7 @@ describe('a primary behind sentinels rejects the instance', () => {
     await primary.cli('ACL', 'SETUSER', 'sluice', ...USER, '-pttl');
     await assertRejected(
       { sentinel: where(), username: 'sluice', password: 'pw' },
-      'missing permission for pttl (NOPERM): grant +pttl, see docs/redis.md',
+      'missing permission for pttl (NOPERM): grant +pttl, see docs/guides/set-up-redis.md',
     );
   });
 
@@ -230,7 +230,7 @@ describe('sentinels reject the instance', () => {
     }
     await assertRejected(
       { sentinel: { ...where, username: 'limited', password: 'pw' } },
-      `${start} missing permission for ${command} (NOPERM): grant +${command}, see docs/redis.md`,
+      `${start} missing permission for ${command} (NOPERM): grant +${command}, see docs/guides/set-up-redis.md`,
     );
   });
 

@@ -1,5 +1,5 @@
 /**
- * Two teams on one Redis Cluster, each with the user of docs/redis-sizing.md: their counters are
+ * Two teams on one Redis Cluster, each with the user of docs/guides/set-up-redis.md: their counters are
  * separate, and neither can access the other's.
  */
 import assert from 'node:assert/strict';
@@ -14,7 +14,7 @@ import type { Redis } from '../support/redis.ts';
 import type { RedisCluster } from '../support/redis-cluster.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
 
-const [rule = ''] = readPage('docs/redis-sizing.md')
+const [rule = ''] = readPage('docs/guides/set-up-redis.md')
   .blocks.map(({ text }) => text.trim())
   .filter((text) => text.startsWith('ACL SETUSER'));
 

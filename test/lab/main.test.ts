@@ -37,7 +37,7 @@ describe('the lab', () => {
     assert.match(output, /\n\nWith 16 instances, choose /);
     assert.deepEqual(readdirSync(cwd), []);
 
-    const [documented] = readPage('docs/background/lab.md').blocks;
+    const [documented] = readPage('docs/concepts/sharing.md').blocks;
     assert.equal(documented?.text, `$ npm run -s lab\n${output}`, 'run `npm run lab:docs`');
   });
 

@@ -1,6 +1,6 @@
 /**
  * Random histories with the replicated strategies. Instances may exceed the limit by what
- * docs/sharing.md permits, and agree in the end.
+ * docs/concepts/sharing.md permits, and agree in the end.
  *
  *     SLUICE_SEED=17 npx node --test test/lab/peers.test.ts     starts with this history
  */

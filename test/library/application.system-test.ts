@@ -1,4 +1,4 @@
-/** Runs the application in docs/library.md in four processes. */
+/** Runs the application in docs/reference/library.md in four processes. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { describe, it } from 'node:test';
@@ -11,9 +11,9 @@ import { startRedis } from '../support/redis.ts';
 
 const LIMIT = 100;
 
-describe('the application in docs/library.md', () => {
+describe('the application in docs/reference/library.md', () => {
   it(`allows exactly ${LIMIT} requests per minute in four processes`, async (t) => {
-    const [block] = readPage('docs/library.md').blocks.filter(({ info }) => info === 'js');
+    const [block] = readPage('docs/reference/library.md').blocks.filter(({ info }) => info === 'js');
     assert.ok(block !== undefined);
     const code = block.text.replace("'sluice-gateway'", "'./src/library/index.ts'");
     await using redis = await startRedis();

@@ -47,7 +47,7 @@ describe('alerts and recording rules', () => {
 
   it('have a section in the runbook for each alert, in the same order', () => {
     const sections = [
-      ...readFileSync(`${ROOT}docs/runbook.md`, 'utf8').matchAll(/^## (\w+)$/gm),
+      ...readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8').matchAll(/^## (\w+)$/gm),
     ].map((m) => m[1]);
     assert.deepEqual(
       sections,
@@ -60,7 +60,7 @@ describe('alerts and recording rules', () => {
   });
 
   it('follow the symptoms in the runbook', () => {
-    const runbook = readFileSync(`${ROOT}docs/runbook.md`, 'utf8');
+    const runbook = readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8');
     const headings = Array.from(runbook.matchAll(/^## (.+)$/gm), ([, heading]) => heading);
     assert.deepEqual(headings.slice(0, -alerts.length), [
       'The service is slow',

@@ -1,5 +1,5 @@
 /**
- * Measures how many Redis checks leases save, for docs/background/lease-measurements.md. Run: `npx
+ * Measures how many Redis checks leases save, for docs/concepts/benchmarks.md. Run: `npx
  * node tools/bench/leases.ts`.
  */
 import type { WindowedPolicy as Windowed } from '../../src/algorithms/algorithm.ts';

@@ -8,7 +8,7 @@ const ROOT = join(import.meta.dirname, '../..');
 
 export const PUBLISHED_FILES = {
   reports: join(ROOT, 'tools/bench/published.json'),
-  page: join(ROOT, 'docs/background/performance.md'),
+  page: join(ROOT, 'docs/concepts/benchmarks.md'),
   chart: join(ROOT, 'docs/images/benchmark.svg'),
 };
 

@@ -73,7 +73,7 @@ metrics:
   prometheusRule:
     enabled: true
     labels: { release: prometheus }
-    runbookUrl: https://git.example.com/sluice/blob/main/docs/runbook.md
+    runbookUrl: https://git.example.com/sluice/blob/main/docs/guides/respond-to-an-incident.md
     thresholds: { SluiceManyDenials: 0.5, SluiceUpstreamErrorsFast: 0.05 }
   dashboards:
     enabled: true

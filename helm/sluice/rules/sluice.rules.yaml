@@ -1,5 +1,5 @@
 # Alerts and recording rules. Load them with rule_files, or let the Helm chart create a PrometheusRule.
-# docs/runbook.md has a section for each alert.
+# docs/guides/respond-to-an-incident.md has a section for each alert.
 groups:
   - name: sluice.recording
     rules:

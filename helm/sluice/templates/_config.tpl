@@ -38,7 +38,7 @@ true
 {{- fail "config.listen: the chart sets it; remove it" -}}
 {{- end -}}
 {{- if hasKey $config "rateLimitService" -}}
-{{- fail "config.rateLimitService: the chart does not support it; use a manifest of envoyproxy/ratelimit with Sluice's image (docs/envoy-rate-limit.md)" -}}
+{{- fail "config.rateLimitService: the chart does not support it; use a manifest of envoyproxy/ratelimit with Sluice's image (docs/guides/replace-envoys-rate-limit-service.md)" -}}
 {{- end -}}
 {{- range $key, $_ := $config.admin -}}
 {{- fail (printf "config.admin.%s: the chart sets it; remove it%s" $key (ternary " (secrets.adminToken is the token)" "" (eq $key "token"))) -}}

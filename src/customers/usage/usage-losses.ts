@@ -144,7 +144,7 @@ export class UsageLosses {
 
   #report(fields: { readonly reason: string; readonly period?: string }): void {
     const { telemetry, logger } = this.#options;
-    const hint = 'check invoices against the access log, see docs/customers.md';
+    const hint = 'check invoices against the access log, see docs/guides/sell-plans.md';
     telemetry.usageLost();
     logger.warn({ ...fields, hint }, 'usage: marked as incomplete');
   }

@@ -45,7 +45,7 @@ const LEVELS: Readonly<Record<string, string>> = {
 /** Creates the configuration from the variables. Errors and warnings have one line each. */
 export function configFromEnv(given: Env): QuickResult {
   const errors = UNSUPPORTED.filter((name) => !DEFAULTS.test(given[name] ?? '')).map(
-    (name) => `${name}: not supported (see docs/envoy-rate-limit.md)`,
+    (name) => `${name}: not supported (see docs/guides/replace-envoys-rate-limit-service.md)`,
   );
   if (errors.length > 0) return { errors };
 

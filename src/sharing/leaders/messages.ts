@@ -1,6 +1,6 @@
 /**
  * The messages with which instances agree on leaders and move counters, and their validation.
- * docs/background/leader-protocol.md draws the protocol. Checks travel as calls (`peer-calls.ts`).
+ * docs/concepts/peer-protocols.md draws the protocol. Checks travel as calls (`peer-calls.ts`).
  */
 import type { Peer } from '../../cluster/cluster.ts';
 import { PeerError, WireError } from '../../core/errors.ts';

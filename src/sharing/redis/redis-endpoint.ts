@@ -30,7 +30,7 @@ const SLOT_HEX_DIGITS = 12;
 const IGNORES_HASH_TAGS = new NotExecutedError(
   'SLUICE_STORE_REFUSED',
   'redis: redis.url has several shards and ignores hash tags, so it cannot be used: ' +
-    'enable hash tags in the proxy (Envoy: enable_hashtagging), see docs/redis.md',
+    'enable hash tags in the proxy (Envoy: enable_hashtagging), see docs/guides/set-up-redis.md',
 );
 /** Callers send the counters of such a call again, one by one. */
 const SPANS_SHARDS = new SlotMovingError(

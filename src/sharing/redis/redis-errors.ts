@@ -28,22 +28,22 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
   ],
   [
     /^NOPERM .*'([^']+)' command/,
-    ([, name = '']) => `missing permission for ${name} (NOPERM): grant +${name}, see docs/redis.md`,
+    ([, name = '']) => `missing permission for ${name} (NOPERM): grant +${name}, see docs/guides/set-up-redis.md`,
   ],
   [
     /^NOPERM .*keys?\b/i,
-    'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/redis.md',
+    'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
   ],
   [
     /executing the script can't|^ACL failure in script/,
     'missing permission for a command or key of the Lua scripts (NOPERM): ' +
-      'see docs/redis.md for what to grant',
+      'see docs/guides/set-up-redis.md for what to grant',
   ],
-  [/^NOPERM.*/, ([whole]) => `${whole}: see docs/redis.md for what to grant`],
+  [/^NOPERM.*/, ([whole]) => `${whole}: see docs/guides/set-up-redis.md for what to grant`],
   [
     /^ERR unknown command '?(eval(?:sha)?)\b/i,
     ([, name = '']) =>
-      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, see docs/redis.md`,
+      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, see docs/guides/set-up-redis.md`,
   ],
   [
     /DB index is out of range/,
@@ -53,7 +53,7 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
 
 /** The fix for a server that accepts no more connections. */
 export const RAISE_MAXCLIENTS =
-  'raise maxclients to twice the number of processes, see docs/redis-sizing.md';
+  'raise maxclients to twice the number of processes, see docs/guides/set-up-redis.md';
 
 /** Errors that may be temporary or whose cause is uncertain. */
 const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [

@@ -213,14 +213,14 @@ function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
   if (denied.length > 0) {
     const grant = denied.map((name) => `+${name}`).join(' ');
     throw accessError(
-      `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/redis.md`,
+      `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/guides/set-up-redis.md`,
     );
   }
 
   const withoutKeys = namesIn(deniedForKey);
   if (withoutKeys.length > 0) {
     const what = `missing permission for the keys of ${withoutKeys.join(', ')} (NOPERM)`;
-    throw accessError(`${what}: grant ~${pattern}, see docs/redis.md`);
+    throw accessError(`${what}: grant ~${pattern}, see docs/guides/set-up-redis.md`);
   }
 }
 

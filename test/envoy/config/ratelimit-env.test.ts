@@ -116,9 +116,9 @@ test('variables that would change limits or access, but are not supported, end t
       GRPC_CLIENT_TLS_SAN: 'envoy',
     }),
     [
-      'BACKEND_TYPE: not supported (see docs/envoy-rate-limit.md)',
-      'GRPC_CLIENT_TLS_SAN: not supported (see docs/envoy-rate-limit.md)',
-      'REDIS_AWS_IAM_AUTH: not supported (see docs/envoy-rate-limit.md)',
+      'BACKEND_TYPE: not supported (see docs/guides/replace-envoys-rate-limit-service.md)',
+      'GRPC_CLIENT_TLS_SAN: not supported (see docs/guides/replace-envoys-rate-limit-service.md)',
+      'REDIS_AWS_IAM_AUTH: not supported (see docs/guides/replace-envoys-rate-limit-service.md)',
     ],
   );
   assert.deepEqual(

@@ -1,4 +1,4 @@
-/** Checks the targets of docs/waiting.md with five simulated instances. */
+/** Checks the targets of docs/concepts/waiting.md with five simulated instances. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { TIMEOUT_MS } from '../../../tools/lab/simulation/history.ts';
@@ -44,7 +44,7 @@ for (const sharing of ['redis', 'leader'] as const) {
       assertAtMost(redisCallsOf(played), 6, 'the number of Redis calls for each request');
     });
 
-    // A provider with shorter windows misses this target: see docs/waiting.md.
+    // A provider with shorter windows misses this target: see docs/concepts/waiting.md.
     it('follow a provider that allows 60% of their calls', async () => {
       const provider = { rate: { count: 0.6 * BATCH_RATE * 10, windowMs: 10_000 } };
       const { requests, problems } = await playHistory(

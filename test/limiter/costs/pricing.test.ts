@@ -100,6 +100,6 @@ test('the model of the response decides only if it has a price of its own', asyn
 
 test('the documentation states the version of the prices', () => {
   const { version } = lock.packages['node_modules/@pydantic/genai-prices'];
-  const page = readFileSync(new URL('../../../docs/costs.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../docs/reference/costs.md', import.meta.url), 'utf8');
   assert.ok(page.includes(`genai-prices ${version}, of`), 'update its version and date');
 });

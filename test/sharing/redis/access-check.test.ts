@@ -62,12 +62,12 @@ describe('the check of Redis permissions', () => {
       code: 'SLUICE_STORE_REFUSED',
       message:
         'redis: missing permission for get, pexpire (NOPERM): ' +
-        'grant +get +pexpire, see docs/redis.md',
+        'grant +get +pexpire, see docs/guides/set-up-redis.md',
     });
     await assert.rejects(check({ a: allPermitted, b: () => [[], ['SET']], c: unreachable }), {
       message:
         'redis: b: missing permission for the keys of set (NOPERM): ' +
-        'grant ~team:*, see docs/redis.md',
+        'grant ~team:*, see docs/guides/set-up-redis.md',
     });
   });
 });

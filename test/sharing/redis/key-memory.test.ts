@@ -1,5 +1,5 @@
 /**
- * The maximum size of a counter in Redis, as docs/redis-sizing.md states it, measured on a real
+ * The maximum size of a counter in Redis, as docs/guides/set-up-redis.md states it, measured on a real
  * server.
  */
 import assert from 'node:assert/strict';
@@ -17,7 +17,7 @@ const MAX_SLIDING = 2 ** 32 - 1;
 const LONGEST = 'k'.repeat(200);
 
 function documentedBound(): { bytes: number; inFlight: number } {
-  const { text } = readPage('docs/redis-sizing.md');
+  const { text } = readPage('docs/guides/set-up-redis.md');
   const found = /A counter never takes more than ([\d,]+) bytes/.exec(text)?.[1];
   const more = /plus (\d+) bytes for each request in flight/.exec(text)?.[1];
   assert.ok(found !== undefined && more !== undefined);

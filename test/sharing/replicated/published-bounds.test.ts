@@ -1,5 +1,5 @@
 /**
- * The bound that docs/sharing.md publishes, in many runs with random traffic for each strategy.
+ * The bound that docs/concepts/sharing.md publishes, in many runs with random traffic for each strategy.
  * They include the first windows of a new key, in which the instances do not know each other's
  * demand yet.
  */

@@ -1,5 +1,5 @@
 /**
- * Checks the histories of draw-fleet.ts against "Leaders" in docs/sharing.md: leaders together
+ * Checks the histories of draw-fleet.ts against "Leaders" in docs/concepts/sharing.md: leaders together
  * allow the quota once, `onFailure: local` adds one share for each instance that reaches no leader,
  * and afterwards each partition has one leader, which knows all counts.
  */

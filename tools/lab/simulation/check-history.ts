@@ -1,5 +1,5 @@
 /**
- * Checks a played history against the guarantees of docs/guarantees.md.
+ * Checks a played history against the guarantees of docs/concepts/guarantees.md.
  *
  * The time of a charge is only known to be between request and decision. All checks therefore count
  * what was certainly charged within a time span, or what was possibly charged, whichever favors

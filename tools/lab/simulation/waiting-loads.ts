@@ -1,6 +1,6 @@
 /**
  * Fixed loads for five instances whose limit has a queue, and what is measured under them. They
- * are the source of the simulated numbers in docs/waiting.md.
+ * are the source of the simulated numbers in docs/concepts/waiting.md.
  */
 import { isAllowed } from './check-quota.ts';
 import type { Dice } from './draw-history.ts';
