@@ -48,7 +48,9 @@ interface Client {
 
 /** Only the calls that must time out have short timeouts, so that load cannot affect others. */
 const TIMEOUTS = {
-  'header-timeout': { timeout: '100ms' },
+  // This time includes connecting. The upstream shares the event loop with all instances, which a
+  // round keeps busy, and a call that times out before it is sent has nothing to charge.
+  'header-timeout': { timeout: '1s' },
   'body-timeout': { bodyTimeout: '100ms' },
 } as const satisfies Partial<Record<Ending, object>>;
 
