@@ -33,6 +33,13 @@ updates:
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
 
+  - package-ecosystem: npm
+    directory: /tools/site
+    schedule:
+      interval: monthly
+    cooldown:
+      default-days: 7
+
   - package-ecosystem: docker
     directory: /
     schedule:
