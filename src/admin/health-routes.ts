@@ -16,7 +16,7 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         ...PUBLIC,
         tags: ['health'],
         operationId: 'healthz',
-        summary: 'Liveness',
+        summary: 'Liveness probe',
         response: {
           200: Type.Object(
             { status: Type.Literal('alive') },
@@ -37,7 +37,7 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         ...PUBLIC,
         tags: ['health'],
         operationId: 'readyz',
-        summary: 'Readiness',
+        summary: 'Readiness probe: 503 with the reason while the instance starts or stops',
         description: 'Not ready while the instance starts or drains.',
         response: {
           200: Type.Object(

@@ -53,6 +53,8 @@ interface Resource {
   readonly url: string;
   /** The word for the record in messages and in the OpenAPI document. */
   readonly name: string;
+  /** What one record is, for the summaries of the routes. */
+  readonly subject: string;
   readonly body: TObject;
   /** @throws ProblemError if the ID or the new value of the record is invalid */
   idOf(params: Params, value?: RecordValue): RecordId;
@@ -62,13 +64,34 @@ interface Resource {
 interface ClientList {
   readonly kind: ClientRecordKind;
   readonly path: string;
+  /** What one record is, and what the list contains, for the summaries of the routes. */
+  readonly subject: string;
+  readonly contents: string;
   readonly body: TObject;
 }
 
 const CLIENT_LISTS: readonly ClientList[] = [
-  { kind: 'customer', path: 'customers', body: Customer },
-  { kind: 'block', path: 'blocked', body: Listed },
-  { kind: 'exemption', path: 'exempt', body: Listed },
+  {
+    kind: 'customer',
+    path: 'customers',
+    subject: 'the record of a customer',
+    contents: 'customers',
+    body: Customer,
+  },
+  {
+    kind: 'block',
+    path: 'blocked',
+    subject: 'the block of a client',
+    contents: 'blocked clients',
+    body: Listed,
+  },
+  {
+    kind: 'exemption',
+    path: 'exempt',
+    subject: 'the exemption of a client from all limits',
+    contents: 'exempt clients',
+    body: Listed,
+  },
 ];
 
 /** Adds the routes that list, set and remove each kind of record. */
@@ -76,6 +99,7 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
   addResource(app, deps, {
     url: '/v1/limits/:limit/overrides/:key',
     name: 'override',
+    subject: 'the override of one key',
     body: Override,
     idOf({ limit = '', key = '' }, value) {
       const id = deps.recordId(limit, key);
@@ -89,6 +113,7 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     addResource(app, deps, {
       url: `/v1/${list.path}/:client`,
       name: list.kind,
+      subject: list.subject,
       body: list.body,
       idOf: ({ client = '' }, value) => idOfClient(list.kind, client, value, deps),
     });
@@ -99,7 +124,8 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
 }
 
 /** Adds GET, PUT and DELETE for a single record. Each responds with the value of the record. */
-function addResource(app: AdminApp, deps: AdminDeps, { url, name, body, idOf }: Resource): void {
+function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
+  const { url, name, subject, body, idOf } = resource;
   const existing = (id: RecordId): RecordValue => {
     const value = deps.records.read(id);
     if (value !== undefined) return value;
@@ -109,27 +135,32 @@ function addResource(app: AdminApp, deps: AdminDeps, { url, name, body, idOf }: 
 
   const Changed = Type.Object({ ...body.properties, ...Outcome.properties }, closed);
 
-  app.get(url, routeOptions(`get ${name}`, body, {}), ({ params }) =>
+  app.get(url, routeOptions(`get ${name}`, `Show ${subject}`, body, {}), ({ params }) =>
     existing(idOf(params as Params)),
   );
   app.put(
     url,
-    routeOptions(`set ${name}`, Changed, { body }),
+    routeOptions(`set ${name}`, `Create or replace ${subject}`, Changed, { body }),
     async ({ params, body: value, by }) => {
       const outcome = await write(deps, by, [{ ...idOf(params as Params, value), value }]);
       return { ...value, ...outcome };
     },
   );
-  app.delete(url, routeOptions(`delete ${name}`, Changed, {}), async ({ params, by }) => {
-    const id = idOf(params as Params);
-    const value = existing(id);
-    const outcome = await write(deps, by, [{ ...id, value: null }]);
-    return { ...value, ...outcome };
-  });
+  app.delete(
+    url,
+    routeOptions(`delete ${name}`, `Remove ${subject}`, Changed, {}),
+    async ({ params, by }) => {
+      const id = idOf(params as Params);
+      const value = existing(id);
+      const outcome = await write(deps, by, [{ ...id, value: null }]);
+      return { ...value, ...outcome };
+    },
+  );
 }
 
 /** Adds a list in pages. The first page also has the clients from the configuration file. */
-function addList(app: AdminApp, deps: AdminDeps, { kind, path, body }: ClientList): void {
+function addList(app: AdminApp, deps: AdminDeps, list: ClientList): void {
+  const { kind, path, contents, body } = list;
   const Client = Type.Object({
     client: Type.String(),
     source: Type.Optional(Type.Literal('file')),
@@ -137,8 +168,9 @@ function addList(app: AdminApp, deps: AdminDeps, { kind, path, body }: ClientLis
   });
   const Page = Type.Object({ clients: Type.Array(Client), next: Text });
   const querystring = Type.Object({ after: Text }, closed);
+  const options = routeOptions(`list ${path}`, `List the ${contents}`, Page, { querystring });
 
-  app.get(`/v1/${path}`, routeOptions(`list ${path}`, Page, { querystring }), async ({ query }) => {
+  app.get(`/v1/${path}`, options, async ({ query }) => {
     const { after = '' } = query;
     const page = await deps.records.list(kind, after, PAGE_SIZE);
     const { block, exempt } = deps.config();
@@ -158,7 +190,8 @@ function addList(app: AdminApp, deps: AdminDeps, { kind, path, body }: ClientLis
 function addImport(app: AdminApp, deps: AdminDeps): void {
   const customers = Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE });
   const Imported = Type.Object({ imported: Type.Integer(), ...Outcome.properties });
-  const options = routeOptions('import customers', Imported, {
+  const summary = `Import up to ${IMPORT_SIZE} customers`;
+  const options = routeOptions('import customers', summary, Imported, {
     body: Type.Object({ customers }, closed),
   });
 
@@ -177,17 +210,22 @@ function addImport(app: AdminApp, deps: AdminDeps): void {
 
 /**
  * Returns the options that all routes of records share.
- * @param summary two words, which in camel case are also the ID of the operation
+ * @param operation two words, which in camel case are the ID of the operation
  * @param input the schemas of the body or the query
  */
-function routeOptions<T extends object>(summary: string, result: TObject, input: T) {
+function routeOptions<T extends object>(
+  operation: string,
+  summary: string,
+  result: TObject,
+  input: T,
+) {
   return {
     config: { access: 'page' as const },
     bodyLimit: IMPORT_BYTES,
     schema: {
       ...PAGE,
       tags: ['records'],
-      operationId: summary.replace(/ ./, (space) => space.slice(1).toUpperCase()),
+      operationId: operation.replace(/ ./, (space) => space.slice(1).toUpperCase()),
       summary,
       response: {
         200: { ...result, description: 'Done.' },

@@ -164,7 +164,7 @@ function checkPeersFile(file: string, subject: Subject): void {
 const HOW_TO_ADD = {
   redis: 'add redis: { url: redis://127.0.0.1:6379 }',
   etcd: 'add etcd: { endpoints: [http://127.0.0.1:2379] }',
-  peers: 'add a peers block as in docs/concepts/sharing.md',
+  peers: 'add a peers block as in docs/guides/run-without-redis.md',
 } as const;
 
 /**

@@ -1,6 +1,7 @@
 /**
- * Declares every setting of the configuration file. `sluice schema` prints it; tests compare
- * docs/reference/configuration.md with it.
+ * Declares every setting of the configuration file. `sluice schema` prints it, and
+ * `npm run reference` writes the tables of docs/reference/configuration.md from it, so
+ * descriptions mark code as Markdown does.
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
@@ -31,14 +32,13 @@ const adminSettings = section(
     listen: value(
       'address',
       { default: '127.0.0.1:9090', examples: ['127.0.0.1:9090', '0.0.0.0:9090'] },
-      'Address for health checks, metrics and the admin API. ' +
-        'Requires a token unless it is on loopback.',
+      'Address for health checks, metrics and the admin API.',
     ),
     token: value(
       'adminToken',
       { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
-      'Bearer token for the admin API, at least 16 characters. ' +
-        'Required unless it listens on loopback. Health checks and metrics need no token.',
+      'Bearer token for the admin API, at least 16 characters. Required unless ' +
+        '`admin.listen` is a loopback address. Health checks and metrics need no token.',
     ),
     tokens: record(
       value('adminToken', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),
@@ -55,7 +55,8 @@ const forwardAuthSettings = section(
     listen: value(
       'address',
       { default: '127.0.0.1:9089', examples: ['127.0.0.1:9089', '0.0.0.0:9089'] },
-      'Address for the checks of other proxies. Requires a token unless it is on loopback.',
+      'Address at which other proxies ask whether a request may pass (forward auth). ' +
+        'Sluice opens it only if there is a `forwardAuth` block.',
     ),
     token: value(
       'token',
@@ -65,7 +66,8 @@ const forwardAuthSettings = section(
         reload: 'immediate',
         examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'],
       },
-      'Token that proxies send in X-Sluice-Token. If unset: admin.token.',
+      'Token that other proxies send in `X-Sluice-Token`. If unset: `admin.token`. A ' +
+        'token is required unless `forwardAuth.listen` is a loopback address.',
     ),
   },
 );
@@ -85,7 +87,7 @@ export const listenerTlsSettings = section(
         key: value(
           'file',
           { examples: ['/etc/letsencrypt/live/example.com/privkey.pem'] },
-          'PEM file with its private key, not encrypted.',
+          'PEM file with the private key of `cert`, not encrypted.',
         ),
       }),
       { secret: true, examples: [[{ cert: 'fullchain.pem', key: 'privkey.pem' }]] },
@@ -94,13 +96,14 @@ export const listenerTlsSettings = section(
     clientCa: value(
       'file',
       { unset: 'none', secret: true, examples: ['/etc/sluice/clients-ca.pem'] },
-      'PEM file with certificate authorities. ' +
-        'If set: clients are asked for a certificate of one of them.',
+      'PEM file with certificate authorities. If set, clients are asked for a ' +
+        'certificate that one of these authorities has issued.',
     ),
     clientAuth: word(
       ['required', 'optional'],
       { default: 'required' },
-      'Whether clients without a valid certificate get a 403. Applies if clientCa is set.',
+      'With `required`, clients without a valid certificate get a 403. Applies only if ' +
+        '`clientCa` is set.',
     ),
     redirect: value(
       'address',
@@ -109,7 +112,7 @@ export const listenerTlsSettings = section(
     ),
     publicPort: integer(
       { min: 1, max: 65_535, default: 443 },
-      'Port in redirects: the one at which clients reach this listener.',
+      'Port at which clients reach the HTTPS listener. Redirects to HTTPS name this ' + 'port.',
     ),
   },
 );
@@ -125,17 +128,18 @@ export const serverSettings = section(
     ),
     requestTimeout: duration(
       { min: 0, default: 0, examples: ['10m'] },
-      'Time to receive a whole request. 408 if exceeded. ' +
-        '0: unlimited, as long as minBodyRate is met.',
+      'Time to receive a whole request. 408 if exceeded. `0`: unlimited, as long as ' +
+        '`minBodyRate` is met.',
     ),
     keepAliveTimeout: duration(
       { min: 1, default: '65s' },
-      'Time until an idle connection is closed. Must exceed that of a load balancer in front.',
+      'Time until an idle connection is closed. It must be longer than the idle timeout ' +
+        'of a load balancer in front of Sluice.',
     ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
       'Maximum pause while a request or a response is transferred, or of a WebSocket. ' +
-        '0: unlimited.',
+        '`0`: unlimited.',
     ),
     maxHeaderBytes: size(
       { min: 1024, max: 1_048_576, default: '16KiB' },
@@ -151,19 +155,24 @@ export const serverSettings = section(
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second: ' +
-        '408 when 30 seconds behind, or 5 minutes behind ten times as much. 0: no minimum.',
+      'Minimum upload speed in bytes per second. A client gets a 408 if its upload ' +
+        'falls 30 seconds behind this speed. A long upload also ends if it falls 5 ' +
+        'minutes behind ten times this speed (5 KB/s by default). `0`: no minimum.',
     ),
-    maxConnections: integer({ min: 1, default: 10_000 }, 'Maximum number of client connections.'),
+    maxConnections: integer(
+      { min: 1, default: 10_000 },
+      'Maximum number of client connections. At the maximum, a new connection replaces ' +
+        'the connection that has been idle longest.',
+    ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
-      'Maximum number of connections from one client address. ' +
-        'If unset: a quarter of maxConnections.',
+      'Maximum number of connections from one client address, except trusted proxies. ' +
+        'If unset: a quarter of `maxConnections`.',
     ),
     proxyProtocol: flag(
       { default: false },
-      'Read client addresses from the PROXY protocol, version 1 or 2. ' +
-        'All trustedProxies must use it.',
+      'Read client addresses from the PROXY protocol, version 1 or 2. All ' +
+        '`trustedProxies` must use it.',
     ),
   },
 );
@@ -172,31 +181,34 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
   level: word(
     ['debug', 'info', 'warn', 'error', 'silent'],
     { default: 'info' },
-    'Minimum severity. silent also turns off the access log, which ignores the other levels.',
+    'Minimum severity. `silent` also turns off the access log, which ignores the ' +
+      'other levels.',
   ),
   access: value(
     'access',
     { default: 1, examples: [1, 0.01, 'off'] },
-    'Fraction of allowed requests in the access log, or off. ' +
-      'Throttled and failed requests do not depend on the fraction.',
+    'Fraction of allowed requests that the access log records. Throttled and failed ' +
+      'requests do not depend on the fraction. `off` disables the access log.',
   ),
   denials: value(
     'denials',
     { min: 1, max: 10_000, default: 100, examples: [100, 'all'] },
-    'Maximum number of throttled requests in the access log per second and process, or all. ' +
+    'Maximum number of throttled requests in the access log per second and process. ' +
       'One line per second counts the rest.',
   ),
   keys: word(
     ['hashed', 'plain', 'none'],
     { default: 'hashed' },
-    'Keys of throttled and billed requests in the access log. hashed: credentials as a hash.',
+    'How the access log shows the keys of throttled and billed requests. `hashed` ' +
+      'shows credentials as a hash.',
   ),
 });
 
 const memorySettings = section({ default: {}, reload: 'restart' }, 'Memory limits.', {
   maxKeys: integer(
     { min: 1, max: 50_000_000, default: 1_000_000 },
-    'Maximum number of counters in memory. Beyond it, the least recently used are evicted.',
+    'Maximum number of counters in memory. If there are more, or if the memory for ' +
+      'counters is used up, Sluice evicts the least recently used counters.',
   ),
 });
 
@@ -205,7 +217,7 @@ const tlsFiles = (kind: string) => ({
   ca: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-ca.pem`] },
-    'PEM file with the certificate authorities. If unset: the public ones.',
+    'PEM file with the certificate authorities. If unset: the public authorities.',
   ),
   cert: value(
     'file',
@@ -215,7 +227,7 @@ const tlsFiles = (kind: string) => ({
   key: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-client.key`] },
-    'PEM file with its private key, not encrypted.',
+    'PEM file with the private key of `cert`, not encrypted.',
   ),
   servername: value(
     'servername',
@@ -258,13 +270,14 @@ const redisSettings = section(
     url: value(
       'redisUrl',
       { unset: 'none', examples: ['redis://127.0.0.1:6379', '${SLUICE_REDIS_URL}'] },
-      'A single server: redis://[user:password@]host:port[/database], rediss:// for TLS, ' +
-        'or unix:/run/redis.sock.',
+      'A single server: `redis://[user:password@]host:port[/database]`, `rediss://` for ' +
+        'TLS, or `unix:/run/redis.sock`.',
     ),
     cluster: list(
       value('redisUrl', {}, 'redis://host:port, or rediss:// for TLS.'),
       { unset: 'none', examples: [['redis://10.0.0.1:6379', 'redis://10.0.0.2:6379']] },
-      'Some nodes of a Redis Cluster. The others are discovered. Instead of url.',
+      'Some nodes of a Redis Cluster: `redis://host:port`, or `rediss://` for TLS. ' +
+        'Sluice discovers the other nodes.',
     ),
     sentinel: sentinelSettings,
     username: value(
@@ -275,7 +288,7 @@ const redisSettings = section(
     password: value(
       'password',
       { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
-      'Password of that user.',
+      'Password for the Redis servers.',
     ),
     tls: tlsSettings(
       'redis',
@@ -284,16 +297,17 @@ const redisSettings = section(
     keyPrefix: value(
       'keyPrefix',
       { default: 'sluice' },
-      'Prefix of all keys, so that teams can share one Redis.',
+      'Prefix of all keys, so that teams can share one Redis. Letters, digits, `:`, ' +
+        '`.`, `_`, `-`; up to 64.',
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '50ms' },
-      'Maximum time that a decision waits for Redis. onFailure applies if exceeded.',
+      'Maximum time that a decision waits for Redis. `onFailure` applies if exceeded.',
     ),
     instances: integer(
       { min: 1, max: 10_000, default: 1 },
-      'Number of instances, used until Redis is reachable for the first time: onFailure: ' +
-        'local divides limits by it.',
+      'Number of instances that Sluice assumes until it has reached Redis for the first ' +
+        'time. `onFailure: local` divides limits by this number.',
     ),
   },
 );
@@ -305,23 +319,24 @@ const discoverySettings = section(
     hosts: list(
       value('address', {}, 'host:port of an instance.'),
       { unset: 'none', examples: [['10.1.2.3:7946', '10.1.2.4:7946']] },
-      'host:port of some or all instances, with or without this one.',
+      'Addresses (host:port) of some or all instances. The list may include this ' + 'instance.',
     ),
     file: value(
       'file',
       { unset: 'none', examples: ['peers.txt', '/etc/sluice/peers.txt'] },
-      'File with one host:port per line and # comments, relative to the configuration file. ' +
-        'Changes apply without a reload.',
+      'File with one host:port per line and `#` comments, relative to the configuration ' +
+        'file. Changes apply without a reload.',
     ),
     registry: word(
       ['redis', 'etcd'],
       { unset: 'none' },
-      'Instances register in Redis or etcd. Requires the redis or etcd block.',
+      'Instances register in Redis or etcd. Requires the `redis` or `etcd` block.',
     ),
     dns: value(
       'dnsName',
       { unset: 'none', examples: ['sluice-peers.shop.svc.cluster.local'] },
-      'DNS name with the addresses of all instances, on the port of this one, or name:port.',
+      'DNS name that resolves to all instances, or `name:port`. Without a port, the ' +
+        'port of this instance applies.',
     ),
   },
 );
@@ -333,42 +348,44 @@ const peersSettings = section(
     listen: value(
       'address',
       { default: '0.0.0.0:7946', examples: ['0.0.0.0:7946', '10.1.2.3:7946'] },
-      'Address for peers. Requires a secret unless it is on loopback.',
+      'Address for peers.',
     ),
     advertise: value(
       'address',
       { unset: 'automatic', examples: ['10.1.2.3:7946', '${POD_IP}:7946'] },
-      'Address at which peers reach this instance, and its unique name. ' +
-        'If unset: listen, or for all interfaces the address that discovery lists, ' +
-        'otherwise that of the network.',
+      'Address at which peers reach this instance, and its unique name. If unset: ' +
+        '`listen`. If `listen` covers all interfaces: the address that discovery lists, ' +
+        'or else the network address of the machine.',
     ),
     secret: value(
       'secret',
       { unset: 'none', secret: true, examples: ['${SLUICE_PEER_SECRET}'] },
-      'Authenticates all messages; the same on all instances. At least 16 characters. ' +
-        'Required unless listen is a loopback address.',
+      'Secret of at least 16 characters that authenticates all messages. All instances ' +
+        'need the same secret. Required unless `listen` is a loopback address.',
     ),
     transport: word(
       ['udp', 'tcp'],
       { default: 'tcp' },
-      'Protocol for counters of mesh and gossip. Everything else uses TCP.',
+      'Protocol for counters of `mesh` and `gossip`. Everything else uses TCP.',
     ),
     interval: duration(
       { min: 10, max: 10_000, default: '100ms' },
-      'Interval between broadcasts. Windows must be at least twice as long.',
+      'Time between two broadcasts of counts to peers. The windows of limits must be at ' +
+        'least twice as long.',
     ),
     fanout: integer(
       { min: 1, max: 16, default: 3 },
-      'gossip: number of peers that receive each broadcast.',
+      '`gossip`: number of peers that receive each broadcast.',
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '50ms' },
-      'leader, random-leaders: maximum time that a decision waits for a peer. ' +
-        'onFailure applies if exceeded.',
+      '`leader`, `random-leaders`: maximum time that a decision waits for a peer. ' +
+        '`onFailure` applies if exceeded.',
     ),
     forgetAfter: duration(
       { min: 1000, default: '10m' },
-      'Time until an unreachable peer is removed and the others use its share.',
+      'Time until an unreachable peer is removed, so that the remaining instances use ' +
+        'its share of each limit.',
     ),
     discovery: discoverySettings,
   },
@@ -381,7 +398,7 @@ const etcdSettings = section(
     endpoints: list(
       value('etcdUrl', {}, 'http://host:port, or https://host:port for TLS.'),
       { examples: [['http://10.0.0.1:2379', 'http://10.0.0.2:2379', 'http://10.0.0.3:2379']] },
-      'Some or all members of the cluster.',
+      'Some or all members of the cluster: `http://host:port`, or `https://` for TLS.',
     ),
     username: value('username', { unset: 'none' }, 'User name for etcd.'),
     password: value(
@@ -393,7 +410,8 @@ const etcdSettings = section(
     prefix: value(
       'keyPrefix',
       { default: 'sluice' },
-      'Prefix of all keys, so that teams can share one etcd.',
+      'Prefix of all keys, so that teams can share one etcd. Letters, digits, `:`, `.`, ' +
+        '`_`, `-`; up to 64.',
     ),
   },
 );
@@ -405,17 +423,18 @@ const tracingSettings = section(
     endpoint: value(
       'collector',
       { examples: ['http://127.0.0.1:4318', '${OTEL_EXPORTER_OTLP_ENDPOINT}'] },
-      'Base URL of the OTLP/HTTP collector. /v1/traces is appended.',
+      'Base URL of the OTLP/HTTP collector, such as `http://127.0.0.1:4318`. ' +
+        '`/v1/traces` is appended.',
     ),
     sample: decimal(
       { min: 0, max: 1, default: 1, examples: [1, 0.01] },
-      'Fraction of new traces to record. ' +
-        'For requests that belong to a trace, its sampling decision applies.',
+      'Fraction of new traces to record. A request that already belongs to a trace ' +
+        'follows the sampling decision of that trace.',
     ),
     serviceName: value(
       'name',
       { default: 'sluice', examples: ['edge', '${OTEL_SERVICE_NAME}'] },
-      'service.name in the traces.',
+      '`service.name` in the traces.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
@@ -424,7 +443,7 @@ const tracingSettings = section(
     ),
     maxSpans: integer(
       { min: 1, max: 1_000_000, default: 4096 },
-      'Maximum number of spans waiting for export. Beyond it, new ones are dropped.',
+      'Maximum number of spans that wait for export. Further spans are dropped.',
     ),
     timeout: duration(
       { min: 100, max: 60_000, default: '10s' },
@@ -438,18 +457,21 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   servers: list(
     value('server', {}, 'http://host:port, https://host:port or unix:/path'),
     { examples: [['http://10.0.0.1:3000', 'http://10.0.0.2:3000']] },
-    'Addresses of the servers. Requests are distributed round-robin.',
+    'Addresses of the servers: `http://host:port` or `https://host:port`, without a ' +
+      'path, or `unix:/run/app.sock`. Requests are distributed round-robin.',
   ),
   weights: list(
     integer({ min: 1, max: 100 }, 'Weight of a server.'),
     { unset: 'equal', examples: [[3, 1]] },
-    'Shares of the requests that the servers get, in the order of servers. If unset: equal.',
+    'Shares of the requests that the servers get, in the order of `servers`: `[3, ' +
+      '1]`. If unset: equal.',
   ),
   sticky: value(
     'keyPart',
     { unset: 'off', examples: ['ip', 'header:x-api-key', 'cookie:session'] },
-    'Requests with the same key go to the same server, as long as it is available. ' +
-      'Notation as in limits.<name>.key.',
+    'Sends requests with the same key to the same server, as long as it is available. ' +
+      'Write the key as in a limit, such as `ip`, `header:x-api-key` or ' +
+      '`cookie:session`. If unset: off.',
   ),
   timeout: duration(
     { min: 1, default: '10m' },
@@ -465,8 +487,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   usageTimeout: duration(
     { min: 0, default: '2s' },
-    'Maximum time to read on for the usage of an LLM call after its client has left. ' +
-      '0: cancel at once.',
+    'Maximum time to keep reading the response of an LLM call after its client has ' +
+      'left, to learn how many tokens it used. `0`: cancel at once.',
   ),
   maxConnections: integer(
     { min: 1, default: 1024 },
@@ -474,21 +496,27 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum for one client. If unset: as many as are free, so half at most.',
+    'Maximum number of connections to the upstream that one client may use. If unset: ' +
+      'a client may use as many connections as are still free, which is half of all ' +
+      'connections at most.',
   ),
   http2: flag(
     { default: false },
-    'Use HTTP/2, with many requests on each connection. Required for gRPC. ' +
-      'http:// servers must support it without an upgrade.',
+    'Use HTTP/2, with many requests on each connection. Required for gRPC. `http://` ' +
+      'servers must support it without an upgrade.',
   ),
   retries: integer(
     { min: 0, max: 10, default: 1 },
     'Maximum number of retries on another server, for requests that are safe to repeat.',
   ),
-  ejectAfter: integer({ min: 1, default: 5 }, 'Consecutive failures until a server is ejected.'),
+  ejectAfter: integer(
+    { min: 1, default: 5 },
+    'Number of consecutive failures after which a server is ejected: it gets no ' +
+      'requests for `ejectFor`.',
+  ),
   ejectFor: duration(
     { min: 1, default: '10s' },
-    'Duration of the ejection. The last server is never ejected.',
+    'Time for which an ejected server gets no requests. The last server is never ' + 'ejected.',
   ),
   healthCheck: section(
     { unset: 'off' },
@@ -498,28 +526,34 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
       path: value(
         'requestPath',
         { examples: ['/healthz'] },
-        'Path of the requests. 2xx and 3xx are healthy.',
+        'Path of regular health checks, such as `/healthz`. 2xx and 3xx are healthy.',
       ),
-      interval: duration({ min: 100, default: '10s' }, 'Time from one check to the next.'),
-      timeout: duration({ min: 1, default: '2s' }, 'Time until the response is complete.'),
+      interval: duration(
+        { min: 100, default: '10s' },
+        'Time from one check of a server to the next.',
+      ),
+      timeout: duration(
+        { min: 1, default: '2s' },
+        'Maximum time until the response to a health check is complete.',
+      ),
     },
   ),
   preserveHost: flag(
     { default: true },
-    'Forward the client’s Host. false: send the server’s address.',
+    'Forward the client’s `Host`. `false`: send the server’s address.',
   ),
   tls: section({ unset: 'off' }, 'TLS settings for https:// servers.', {
     ...tlsFiles('shop'),
     verify: flag(
       { default: true },
-      'Verify the server certificate. false is for development only.',
+      'Verify the server certificate. `false` is for development only.',
     ),
   }),
   paths: word(
     ['loose', 'exact'],
     { default: 'loose' },
-    'How routes compare paths. ' +
-      'loose ignores case, trailing slashes and ;parameters, as many frameworks do.',
+    'How routes compare paths. `loose` ignores case, trailing slashes and ' +
+      '`;parameters`, as many frameworks do.',
   ),
 });
 
@@ -530,20 +564,21 @@ const matchSettings = section(
     host: value(
       'host',
       { unset: 'any', examples: ['api.example.com', '*.example.com'] },
-      'api.example.com, or *.example.com for all its subdomains. If unset: any host.',
+      '`api.example.com`, or `*.example.com` for all its subdomains. If unset: any ' + 'host.',
     ),
     path: value(
       'path',
       { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
-      '/login for one path, /v1/* for /v1 and everything below, /login* also for /login-api, ' +
-        '/users/{id} for any segment. If unset: any path.',
+      '`/login` for one path, `/v1/*` for `/v1` and everything below, `/login*` for ' +
+        'everything that starts with this text, such as `/login-api`, ' +
+        '`/users/{id}/orders` with any text for `{id}`. If unset: any path.',
     ),
     method: readAs(
       'methods',
       listOrOne(
         value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
         { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
-        'Request method, or several. GET includes HEAD. If unset: any method.',
+        'Request method, or several. `GET` includes `HEAD`. If unset: any method.',
       ),
     ),
   },
@@ -551,11 +586,11 @@ const matchSettings = section(
 
 const headerChanges = (entry: Setting<string>, whose: string) =>
   section({ unset: 'none', secret: true }, `Changes to the headers of ${whose}.`, {
-    set: record(entry, { default: {} }, 'Headers to add, or to replace if they exist.'),
+    set: record(entry, { default: {} }, `Headers to add or replace in ${whose}.`),
     remove: list(
       value('name', {}, 'Name of a header.'),
       { default: [] },
-      'Names of headers to remove.',
+      `Names of headers to remove from ${whose}.`,
     ),
   });
 
@@ -568,9 +603,9 @@ const issuerSettings = {
   issuer: value(
     'sentence',
     { examples: ['https://id.example.com/'] },
-    'Required value of the claim iss.',
+    'Required value of the claim `iss`.',
   ),
-  audience: value('sentence', { examples: ['api'] }, 'Required value of the claim aud.'),
+  audience: value('sentence', { examples: ['api'] }, 'Required value of the claim `aud`.'),
 };
 
 const jwtSettings = section(
@@ -584,7 +619,8 @@ const jwtSettings = section(
         sameAs: value(
           'sentence',
           { unset: 'none', examples: ['https://id.example.com/'] },
-          'The issuer setting of another issuer that has the same users, and shares their IDs.',
+          'The `issuer` of another issuer that has the same users. A user then has the same ' +
+            'ID with either issuer.',
         ),
       }),
       { default: {} },
@@ -690,7 +726,7 @@ const routeSettings = section(
     name: value(
       'name',
       { unset: 'default' },
-      'Name in metrics and logs. If unset: route-1, route-2, … by position.',
+      'Name in metrics and logs. If unset: `route-1`, `route-2`, … by position.',
     ),
     match: matchSettings,
     upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
@@ -698,13 +734,14 @@ const routeSettings = section(
       to: value(
         'location',
         { examples: ['https://example.com', '/new'] },
-        'URL, or a path on the same host. ' +
-          'What it omits is taken from the request: the path, the query.',
+        'URL, or a path on the same host. If it has no path or no query, Sluice takes ' +
+          'them from the request.',
       ),
       status: word(
         [301, 302, 303, 307, 308],
         { default: 308 },
-        '301, 302, 303, 307 or 308. 307 and 308 keep the method and the body.',
+        '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
+          'browsers remember them.',
       ),
     }),
     respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
@@ -723,14 +760,14 @@ const routeSettings = section(
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },
-      'Responds with the remaining quota of the caller for these limits, as JSON. ' +
-        'Instead of upstream.',
+      'Names of limits. Instead of forwarding, the route responds with the quota that ' +
+        'the caller has left under these limits, as JSON.',
     ),
     replacePrefix: value(
       'prefix',
       { unset: 'none', examples: ['/', '/v2'] },
-      'Replaces the part of the path that match.path names, without its /*. ' +
-        'If match.path is unset: added to the path.',
+      'Replaces the part of the path that `match.path` names, without its `/*`. If ' +
+        '`match.path` is unset: added to the path.',
     ),
     requestHeaders: headerChanges(
       value(
@@ -752,7 +789,8 @@ const routeSettings = section(
     priority: word(
       PRIORITIES,
       { unset: 'default' },
-      'Order among requests that wait for a limit. If unset: that of the plan, or normal.',
+      'Order among requests that wait for a limit. If unset: the priority of the plan, ' +
+        'or `normal`.',
     ),
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', {
@@ -760,8 +798,9 @@ const routeSettings = section(
         cost: costSettings({ unset: 'of the limit' }, 'Replaces the cost of the limit.'),
       }),
       { default: [] },
-      'Names of the limits, or { limit: …, cost: … }. ' +
-        'All must allow the request; they are charged together or not at all.',
+      'Names of the limits that apply. All of them must allow a request, and they are ' +
+        'charged together or not at all. `{ limit: monthly, cost: 10 }` sets another cost ' +
+        'for this route.',
     ),
   },
 );
@@ -777,12 +816,13 @@ const rateLimitServiceSettings = section(
         reload: 'restart',
         examples: ['0.0.0.0:8081', 'unix:/run/ratelimit.sock'],
       },
-      'Address for gRPC, /json, /healthcheck and /rlconfig.',
+      'Address for gRPC, and for `/json`, `/healthcheck` and `/rlconfig`. Also ' +
+        '`unix:/run/ratelimit.sock`.',
     ),
     http: list(
       value('address', {}, 'host:port'),
       { default: [], reload: 'restart' },
-      'More addresses, without TLS.',
+      'More addresses that serve the same routes as `listen`, without TLS.',
     ),
     tls: section({ unset: 'off' }, 'TLS for listen.', {
       certificates: listenerTlsSettings.settings.certificates,
@@ -791,47 +831,61 @@ const rateLimitServiceSettings = section(
     config: value(
       'file',
       { unset: 'none' },
-      'Directory with the limits, in files of envoyproxy/ratelimit.',
+      'Directory with the limits, in the file format of `envoyproxy/ratelimit`. Changes ' +
+        'apply without a reload.',
     ),
     xds: section({ unset: 'none' }, 'Gets the limits from an xDS server. Instead of config.', {
       server: value(
         'address',
         { reload: 'restart', examples: ['envoy-gateway:18001'] },
-        'host:port of the server.',
+        'Address of the xDS server that sends the limits, as host:port.',
       ),
-      node: value('sentence', { default: 'default', reload: 'restart' }, 'ID of this node.'),
+      node: value(
+        'sentence',
+        { default: 'default', reload: 'restart' },
+        'Node ID with which Sluice identifies itself to the xDS server.',
+      ),
       tls: tlsSettings('xds', 'If this block exists, the connection uses TLS.'),
     }),
     requireConfig: flag(
       { default: false },
-      '/healthcheck fails until the xDS server has sent limits.',
+      'Whether `/healthcheck` fails until the xDS server has sent limits.',
     ),
-    mergeDomains: flag({ default: false }, 'Several files may have limits of the same domain.'),
+    mergeDomains: flag(
+      { default: false },
+      'Whether several files may have limits of the same domain.',
+    ),
     counting: word(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
-      'compatible: the counters of envoyproxy/ratelimit. ' +
-        'exact: sliding windows up to a day, without charges for denials.',
+      '`compatible`: fixed windows, with the counters of `envoyproxy/ratelimit`. ' +
+        '`exact`: sliding windows up to a day, and denied requests are not charged.',
     ),
     onFailure: word(
       ['local', 'allow', 'deny'],
       { default: 'local', reload: 'restart' },
-      'Decision without Redis.',
+      'Decision while Redis is unreachable. `local`: each instance enforces its share ' +
+        'of the limit.',
     ),
     mode: word(
       ['enforce', 'shadow', 'quota'],
       { default: 'enforce' },
-      'shadow: never deny. quota: all are quotas.',
+      '`shadow`: count, but never deny. `quota`: all limits have `quota_mode`.',
     ),
-    keyPrefix: value('sentence', { unset: 'none', reload: 'restart' }, 'Prefix of the counters.'),
+    keyPrefix: value(
+      'sentence',
+      { unset: 'none', reload: 'restart' },
+      'Prefix of the counters in Redis, for `counting: compatible`.',
+    ),
     headers: flag(
       { default: false },
-      'Envoy adds RateLimit-Limit, -Remaining and -Reset to responses.',
+      'Whether Envoy adds `RateLimit-Limit`, `RateLimit-Remaining` and ' +
+        '`RateLimit-Reset` to responses.',
     ),
     metricsPath: value(
       'metricsPath',
       { unset: 'none', reload: 'restart', examples: ['/stats/prometheus'] },
-      'A second path for /metrics on the admin listener.',
+      'A second path for `/metrics` on the admin listener.',
     ),
   },
 );
@@ -843,20 +897,20 @@ const numberSettings = {
     listOrOne(
       value('rate', { examples: ['100/1m'] }, 'count/window'),
       { unset: 'of the limit', examples: ['100/1m', ['10/1s', '1000/1h']] },
-      'Replaces the rate.',
+      'Replaces the `rate` of the limit for these clients.',
     ),
   ),
-  burst: integer({ min: 1, unset: 'of the limit' }, 'token-bucket: replaces burst.'),
-  max: integer({ min: 1, unset: 'of the limit' }, 'concurrency: replaces max.'),
-  unlimited: flag({ default: false }, 'Exempt these keys.'),
-  deny: flag({ default: false }, 'Block these keys with a 403.'),
+  burst: integer({ min: 1, unset: 'of the limit' }, '`token-bucket`: replaces `burst`.'),
+  max: integer({ min: 1, unset: 'of the limit' }, '`concurrency`: replaces `max`.'),
+  unlimited: flag({ default: false }, 'Exempts these clients from the limit.'),
+  deny: flag({ default: false }, 'Blocks these clients with a 403.'),
 };
 
 const overrideSettings = section({}, 'Replaces the numbers of the limit for some keys.', {
   key: value(
     'glob',
     { examples: ['partner-*', '10.0.0.0/8'] },
-    'Key, pattern with *, or address block.',
+    'Key, pattern with `*`, or address block. The first match applies.',
   ),
   ...numberSettings,
 });
@@ -873,13 +927,13 @@ const responseSettings = section(
     body: value(
       'body',
       { unset: 'default', examples: ['{"error": "rate_limited", "retry_after": {retryAfter}}'] },
-      'Body of 429 responses. {retryAfter} is replaced by the seconds to wait. ' +
-        'If unset: problem details, or an HTML page for browsers.',
+      'Body of 429 responses. `{retryAfter}` is replaced by the seconds to wait. If ' +
+        'unset: problem details, or an HTML page for browsers.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
       { default: {} },
-      'Additional headers.',
+      'Additional headers of 429 responses, by name.',
     ),
   },
 );
@@ -892,7 +946,8 @@ const planSettings = section(
     priority: word(
       PRIORITIES,
       { unset: 'normal' },
-      'Order among requests that wait for a limit, on routes without a priority.',
+      'Order among requests that wait for a limit, on routes without a `priority`. If ' +
+        'unset: `normal`.',
     ),
   },
 );
@@ -909,83 +964,91 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
         'query:<name>, body:<field>; a|b: the first one present.',
     ),
     { examples: ['ip', ['header:x-tenant', 'route']] },
-    'What the limit counts by. Several parts are combined.',
+    'What the limit counts by, such as `ip` or `header:x-api-key`. With a list, each ' +
+      'combination of values has its own counter.',
   ),
   rate: readAs(
     'rates',
     listOrOne(
       value('rate', { examples: ['100/1m'] }, 'count/window'),
       { unset: 'none', examples: ['100/1m', ['10/1s', '1000/1h']] },
-      'Units per window. If there are several rates, all apply. Required, except for concurrency.',
+      'Units per window, such as `100/1m`. If there are several rates, all apply. ' +
+        'Required, except for `concurrency`.',
     ),
   ),
   algorithm: word(
     ALGORITHM_NAMES,
     { default: 'sliding-window' },
-    ALGORITHM_NAMES.map((name) => `${name}: ${ALGORITHMS[name].summary}.`).join(' '),
+    ALGORITHM_NAMES.map((name) => `\`${name}\`: ${ALGORITHMS[name].summary}.`).join(' '),
   ),
   buckets: integer(
     { min: 12, max: 60, default: 36 },
-    'sliding-window: precision. ' +
-      'A client that always uses up its quota gets (buckets − 1) / buckets of it.',
+    '`sliding-window`: number of parts into which the window is divided. With 36, a ' +
+      'client that always uses up its quota gets 35/36 of the rate.',
   ),
   burst: integer(
     { min: 1, unset: 'default' },
-    'token-bucket: maximum number of units at once. If unset: the count of the rate.',
+    '`token-bucket`: maximum number of units at once. If unset: the count of the ' +
+      'rate. Not allowed with several rates.',
   ),
   max: integer(
     { min: 1, unset: 'none', examples: [10] },
-    'concurrency: maximum number of requests in progress per key.',
+    '`concurrency`: maximum number of requests in progress per key. Required for this ' +
+      'algorithm.',
   ),
   leaseTime: readAs(
     'leaseMs',
     duration(
       { min: 100, default: '30s' },
-      'concurrency: time until the permits of a crashed instance expire.',
+      '`concurrency`: time until the requests of a crashed instance stop counting as in ' +
+        'progress.',
     ),
   ),
   sharing: word(
     SHARING_NAMES,
     { unset: 'default' },
-    'Sharing strategy. If unset: ' +
-      'redis if there is a redis block, random-leaders if there are only peers, otherwise local.',
+    'How instances agree on the count. If unset: `redis` if there is a `redis` block, ' +
+      '`random-leaders` if there are only `peers`, otherwise `local`.',
   ),
   lease: word(
     ['none', 'auto'],
     { default: 'none' },
-    'auto: instances lease units of busy keys and decide in memory. ' +
-      'For sharing: redis, leader or random-leaders, with sliding-window or fixed-window.',
+    '`auto`: instances take units of busy keys in advance, and decide in memory. For ' +
+      '`redis`, `leader` and `random-leaders`, with `sliding-window` or `fixed-window`.',
   ),
   onFailure: word(
     ['local', 'allow', 'deny'],
     { default: 'local' },
-    'Decision while Redis or peers are unreachable. ' +
-      'local: each instance enforces its share of the limit.',
+    'Decision while Redis or peers are unreachable. `local`: each instance enforces ' +
+      'its share of the limit.',
   ),
   mode: word(
     ['enforce', 'shadow'],
     { default: 'enforce' },
-    'shadow: count and report, but never throttle or send headers.',
+    '`shadow`: count and report, but never throttle or send headers.',
   ),
   whenMissing: word(
     ['skip', 'deny'],
     { default: 'skip' },
-    'For requests without the key: skip ignores the limit, deny responds with 429.',
+    'For requests without the key: `skip` ignores the limit, `deny` responds with ' + '429.',
   ),
   showKey: listOrOne(
     value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
     { unset: 'none', examples: ['header:x-tenant'] },
-    'Sources in the key that are not secret. Lists of busiest keys show their values, not hashes.',
+    'Sources in `key` that are not secret, such as `header:x-tenant`. Lists of ' +
+      'busiest keys show their values instead of hashes.',
   ),
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },
-    'Bits of an IPv4 address by which this limit counts. If unset: the whole address.',
+    'Bits of an IPv4 address by which this limit counts networks. If unset: the whole ' +
+      'address.',
   ),
   ipv6Prefix: readAs(
     'ownIpv6Prefix',
     integer(
       { min: 16, max: 128, unset: 'default', examples: [48] },
-      'Bits of an IPv6 address by which this limit counts. If unset: the top-level ipv6Prefix.',
+      'Bits of an IPv6 address by which this limit counts networks. If unset: the ' +
+        'top-level `ipv6Prefix`.',
     ),
   ),
   wait: duration(
@@ -994,7 +1057,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   follow: flag(
     { default: false },
-    'A 429 of the upstream with Retry-After pauses the key, for at most 60 s.',
+    'If the upstream responds with 429 and `Retry-After`, Sluice pauses the key for ' +
+      'that time, but for at most 60 seconds.',
   ),
   fair: listOrOne(
     value(
@@ -1003,37 +1067,40 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       'A part of a key, or none.',
     ),
     { unset: 'none', examples: ['ip', 'none'] },
-    'Who a client is, in the syntax of key. Clients that wait get equal shares of the limit. ' +
-      'none: in order of arrival. Requires wait.',
+    'What identifies a client, written like `key`. Clients that wait get equal shares ' +
+      'of the limit. With `none`, requests pass in order of arrival. Requires `wait`.',
   ),
   cost: costSettings(
     { default: 1 },
-    'Units that a request uses: a number, llm-tokens, llm-price, ' +
-      'bytes, header:<name>, body:<field>, or { request: …, response: … }.',
+    'Units that a request uses: a number, `llm-tokens`, `llm-price`, `bytes`, ' +
+      '`header:<name>`, `body:<field>`, or `{ request: …, response: … }`.',
   ),
   reserve: word(
     ['auto', 'max', 0],
     { default: 'auto' },
-    'What a request reserves until its cost is known. auto: an estimate. max: the maximum. ' +
-      '0: nothing.',
+    'What Sluice charges for a request until its cost is known: an estimate (`auto`), ' +
+      'the maximum (`max`) or nothing (`0`).',
   ),
   allowUnmetered: listOrOne(
     word(UNMETERED, {}, 'A kind of request whose tokens cannot be counted.'),
     { unset: 'none', examples: [['batches']] },
-    'Calls to LLM APIs that pass although their tokens cannot be counted. Others get a 400.',
+    'Kinds of calls to LLM APIs that pass although their tokens cannot be counted. ' +
+      'Calls of the kinds that are not listed get a 400.',
   ),
   charge: section({ unset: 'all' }, 'Which requests are charged. If unset: all.', {
     status: listOrOne(
       value('statusRange', { examples: [401, '5xx'] }, 'A status, or a class such as 5xx.'),
       { examples: [[401, 403]] },
-      'Status of the response, or several.',
+      'Charges only responses with this status: `401`, or a class such as `5xx`.',
     ),
   }),
   plan: value(
     'keyPart',
     { unset: 'none', examples: ['jwt:plan', 'header:x-plan'] },
-    'Where the name of the plan is: jwt:<claim>, or header:<name> of a trusted proxy. ' +
-      'The record of the customer takes precedence.',
+    'Where a request names its plan: `jwt:<claim>`, or `header:<name>` from a trusted ' +
+      'proxy. If the claim is an array, the first entry of `plans` that it contains ' +
+      'applies. The record of a customer takes precedence. If unset: the `plan` of the ' +
+      'other limits.',
   ),
   plans: named(
     planSettings,
@@ -1047,11 +1114,13 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       timeZone: value(
         'timeZone',
         { default: 'UTC', examples: ['Europe/Berlin'] },
-        'Time zone of the calendar.',
+        'Time zone of the calendar. If `calendar` is set, windows of `1d` and `1w` follow ' +
+          'the calendar. `1mo` always does.',
       ),
       firstDay: integer(
         { min: 1, max: 31, default: 1 },
-        '1mo: day on which the month begins. In shorter months, the last one.',
+        'Day on which a window of `1mo` begins. In a shorter month, the window begins on ' +
+          'the last day.',
       ),
     },
   ),
@@ -1072,12 +1141,13 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       reload: 'restart',
       examples: ['0.0.0.0:8080', '[::]:8080', 'unix:/run/sluice.sock'],
     },
-    'Address for clients, or a Unix socket. Port 0 selects a free port.',
+    'Address for clients. Port 0 selects a free port; `0.0.0.0:8080` or `"[::]:8080"` ' +
+      'listens on all interfaces, `unix:/run/sluice.sock` on a Unix socket.',
   ),
   workers: value(
     'workers',
     { min: 1, max: 256, default: 1, reload: 'restart', examples: [1, 4, 'auto'] },
-    'Number of processes that serve clients. auto: one for each core.',
+    'Number of processes that serve clients. `auto`: one for each core.',
   ),
   tls: listenerTlsSettings,
   admin: adminSettings,
@@ -1086,28 +1156,31 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   trustedProxies: list(
     value('cidr', {}, 'An address block, or unix.'),
     { default: [], examples: [['10.0.0.0/8', '2001:db8::/32'], ['unix']] },
-    'Networks of proxies whose X-Forwarded-For is trusted. unix: callers through a Unix socket.',
+    'Networks of proxies whose `X-Forwarded-For` is trusted. `unix`: callers through ' +
+      'a Unix socket.',
   ),
   clientIpHeader: value(
     'headerName',
     { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
-    'Header in which trustedProxies name the client.',
+    'Header in which `trustedProxies` name the client, such as the header of a CDN, ' +
+      'or `forwarded`.',
   ),
   ipv6Prefix: integer(
     { min: 32, max: 128, default: 56 },
-    'Bits of an IPv6 address that identify a client. Most providers assign a /56 to each customer.',
+    'Number of leading bits of an IPv6 address that identify a client. Most providers ' +
+      'assign a /56 to each customer.',
   ),
   headers: word(
     ['draft', 'legacy', 'both', 'none'],
     { default: 'draft' },
-    'Format of the rate limit headers: RateLimit and RateLimit-Policy (draft), X-RateLimit-* ' +
-      '(legacy), both or none.',
+    'Format of the rate limit headers in responses: `RateLimit` and ' +
+      '`RateLimit-Policy` (`draft`), `X-RateLimit-*` (`legacy`), `both` or `none`.',
   ),
   server: serverSettings,
   shutdownDelay: duration(
     { min: 0, default: 0 },
-    'Time to keep accepting requests after SIGTERM while readyz responds with 503, ' +
-      'until the load balancer has noticed.',
+    'Time to keep accepting requests after SIGTERM, while `/readyz` responds with ' +
+      '503. It lets a load balancer notice the shutdown.',
   ),
   shutdownTimeout: duration(
     { min: 0, default: '25s' },
@@ -1119,7 +1192,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     'file',
     { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
     'Directory for counters that are not in Redis, so that they survive a restart. ' +
-      'Not for mesh and gossip.',
+      'Not for `mesh` and `gossip`. Relative to the configuration file.',
   ),
   redis: redisSettings,
   peers: peersSettings,
@@ -1129,7 +1202,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   customers: value(
     'keyPart',
     { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
-    'What identifies a customer. If unset: the key of the limits with plans.',
+    'What identifies a customer, such as `header:x-api-key`. If unset: the key that ' +
+      'all limits with `plans` have in common, without `ip`.',
   ),
   block: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),
@@ -1138,13 +1212,14 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       secret: true,
       examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
     },
-    'Clients that get a 403 on all routes: ' +
-      'addresses, address blocks, or a value such as jwt:sub=42.',
+    'Clients that get a 403 on all routes: `203.0.113.7`, `203.0.113.0/24`, ' +
+      '`header:x-api-key=…`, `cookie:…`, `query:…`, `jwt:sub=42` or `certificate=…`.',
   ),
   exempt: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),
     { default: [], secret: true },
-    'Clients without limits, in the same form. block takes precedence.',
+    'Clients to which no limit applies, written as in `block`. A client in both lists ' +
+      'is blocked.',
   ),
   upstreams: named(upstreamSettings, { default: {} }, 'Services behind Sluice, by name.'),
   routes: list(

@@ -1,7 +1,7 @@
 /**
  * Functions that declare settings. schema.ts declares each setting once. Its static type,
- * validation, reload behavior and JSON Schema, and its row in docs/reference/configuration.md, follow from
- * the declaration.
+ * validation, reload behavior and JSON Schema, and its row in docs/reference/configuration.md,
+ * follow from the declaration.
  */
 import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';
 import { writtenSchema } from './value-types.ts';

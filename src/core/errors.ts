@@ -2,10 +2,10 @@
 
 /**
  * All errors that users can see, by code. Codes are never reused. `exit` is the exit code of a
- * command that fails with the error. `text` only explains the code to readers of this file; users
- * see the message of the error.
+ * command that fails with the error. `text` explains the code in docs/reference/errors.md; at run
+ * time, users see the message of the error.
  */
-const ERROR_CATALOG = {
+export const ERROR_CATALOG = {
   SLUICE_CONFIG_INVALID: { exit: 1, text: 'the configuration is invalid' },
   SLUICE_USAGE: { exit: 2, text: 'a flag or argument is invalid' },
   SLUICE_OUTPUT: { exit: 2, text: 'cannot write to standard output' },

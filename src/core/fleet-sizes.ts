@@ -1,6 +1,7 @@
 /**
  * The largest recommended fleet for each sharing strategy. The log and `sluice check` warn about a
- * larger fleet. docs/concepts/fleet-sizes.md has the evidence, and a test compares that page with this file.
+ * larger fleet. docs/concepts/fleet-sizes.md has the evidence, and a test compares that page with
+ * this file.
  */
 import type { SharingName } from './sharings.ts';
 

@@ -225,7 +225,8 @@ export class AccessLog {
       bad === undefined
         ? `no request in ${read === 1 ? '1 line' : `${read} lines`}`
         : `no line is a valid request (line ${bad.line}: ${bad.reason})`;
-    return `${names}: ${problem}; for formats and --pattern, see docs/guides/choose-a-limit-from-your-logs.md#log-formats`;
+    const page = 'docs/guides/choose-a-limit-from-your-logs.md#log-formats';
+    return `${names}: ${problem}; for formats and --pattern, see ${page}`;
   }
 }
 

@@ -81,7 +81,7 @@ export function gaugesOf(state: GaugeState): Reading[] {
       name: 'sluice_live_instances',
       help:
         'Number of live instances that share limits, this one included. ' +
-        'With onFailure: local, each enforces its share of a limit.',
+        'With onFailure: local, each instance enforces its share of a limit.',
       read: () => state.liveInstances?.() ?? 1,
     },
     {
@@ -91,17 +91,23 @@ export function gaugesOf(state: GaugeState): Reading[] {
     },
     {
       name: 'sluice_client_addresses',
-      help: 'Estimated number of distinct client addresses in the last minute.',
+      help:
+        'Estimated number of distinct client addresses in the last minute. A client can reach ' +
+        'several instances, so aggregate with max, not sum.',
       read: () => state.clientAddresses?.() ?? 0,
     },
     {
       name: 'sluice_untrusted_proxies',
-      help: 'Number of addresses that send requests of many clients and are not in trustedProxies.',
+      help:
+        'Number of addresses that look like load balancers and are not in trustedProxies, at ' +
+        'most 10.',
       read: () => state.untrustedProxies?.() ?? 0,
     },
     {
       name: 'sluice_upstream_server_healthy',
-      help: '1 if the server gets requests; 0 if it was ejected, or if its health check fails.',
+      help:
+        '1 if the server gets requests; 0 if it was ejected, or if its health check fails. A ' +
+        'name with several addresses is 1 while any address gets requests.',
       read: () =>
         (state.upstreams?.() ?? []).flatMap(({ name, servers }) =>
           servers.map(({ origin, isUnhealthy, ejectedUntil }) => ({
@@ -121,7 +127,9 @@ export function gaugesOf(state: GaugeState): Reading[] {
     },
     {
       name: 'sluice_peers',
-      help: 'Number of known peers, by state.',
+      help:
+        'Number of known peers, by state: alive, suspect, dead (unreachable) or gone ' +
+        '(stopped).',
       read: () => {
         const peers = state.peers?.();
         return (['alive', 'suspect', 'dead', 'gone'] as const).map((name) => ({
@@ -137,7 +145,9 @@ export function gaugesOf(state: GaugeState): Reading[] {
     },
     {
       name: 'sluice_leader_partitions',
-      help: 'Number of partitions that this instance leads. The sum over a fleet should be 64.',
+      help:
+        'Number of partitions that this instance leads, for each strategy with leaders that a ' +
+        'limit uses. The sum over a fleet should be 64.',
       read: () =>
         Array.from(state.leaders?.() ?? [], ([sharing, { partitions }]) => ({
           labels: { sharing },
@@ -146,7 +156,9 @@ export function gaugesOf(state: GaugeState): Reading[] {
     },
     {
       name: 'sluice_store_circuit_state',
-      help: '1 for the current state of the circuit breaker of the store, 0 for the others.',
+      help:
+        '1 for the current state of the circuit breaker of the store (closed, open or ' +
+        'half_open), 0 for the other states.',
       read: () =>
         ['closed', 'open', 'half_open'].map((name) => ({
           labels: { state: name },

@@ -37,13 +37,17 @@ export type Families = ReturnType<typeof createFamilies>;
  */
 export function createFamilies() {
   return {
-    requests: new CounterFamily('sluice_requests_total', 'Total number of requests, by outcome.', [
-      'route',
-      'outcome',
-    ]),
+    requests: new CounterFamily(
+      'sluice_requests_total',
+      'Total number of requests, by outcome. The outcome denied includes the 503 of ' +
+        'onFailure: deny, the 403 of blocked clients and the 401 of invalid tokens. The route ' +
+        'is none if no route matched.',
+      ['route', 'outcome'],
+    ),
     requestDuration: new HistogramFamily(
       'sluice_request_duration_seconds',
-      'Time from the headers of a request to the end of its response, by class of status code.',
+      'Time from the headers of a request to the end of its response, including any time in ' +
+        'a queue, by class of status code, such as 2xx.',
       ['route', 'code'],
       EXCHANGE_SECONDS,
     ),
@@ -51,7 +55,9 @@ export function createFamilies() {
     results: new CounterFamily('', '', ['result']),
     connectionsClosed: new CounterFamily(
       'sluice_connections_closed_total',
-      'Total number of client connections closed by a limit, by reason.',
+      'Total number of client connections that Sluice closed, by reason: pipelining (more ' +
+        'than 64 KiB), client_limit, total_limit, memory, flood (useless HTTP/2 frames) or ' +
+        'tls (failed handshake).',
       ['reason'],
     ),
     upstreamDuration: new HistogramFamily(
@@ -62,14 +68,15 @@ export function createFamilies() {
     ),
     upstreamHeader: new HistogramFamily(
       'sluice_upstream_header_seconds',
-      'Time from the end of a forwarded request to the response header, or to its failure.',
+      'Time from the end of a forwarded request to the response header, or until the ' +
+        'request fails or its client leaves.',
       ['upstream'],
       HEADER_SECONDS,
     ),
     upstreamResponses: new CounterFamily(
       'sluice_upstream_responses_total',
-      'Total number of requests forwarded to an upstream, by class of status code; failed: ' +
-        'no complete response.',
+      'Total number of requests forwarded to an upstream, by class of status code. The code ' +
+        'is failed if there was no complete response.',
       ['upstream', 'code'],
     ),
     upstreamEjections: new CounterFamily(
@@ -84,31 +91,32 @@ export function createFamilies() {
     ),
     decisions: new CounterFamily(
       'sluice_decisions_total',
-      'Total number of decisions of each limit.',
+      'Total number of decisions of each limit, by result: allowed, denied or ' + 'shadow_denied.',
       ['limit', 'sharing', 'result'],
     ),
     limitUsed: new HistogramFamily(
       'sluice_limit_used_ratio',
-      'Part of the limit that the key had used at each decision, the request included; ' +
-        'above 1: denied.',
+      'Fraction of the limit that the key had used at each decision, including the request. ' +
+        'A value above 1 is a denial.',
       ['limit'],
       USED_RATIOS,
     ),
     cachedDenials: new CounterFamily(
       'sluice_cached_denials_total',
-      'Total number of denials from cache, without a round trip to the store; ' +
+      'Total number of denials from memory, without a round trip to the store. They are ' +
         'also counted as denied.',
       ['limit'],
     ),
     decisionDuration: new HistogramFamily(
       'sluice_decision_duration_seconds',
-      'Time to decide the limits of a request that have the same sharing strategy.',
+      'Time to check the limits of a request, by sharing strategy, without time in a queue.',
       ['sharing'],
       DECISION_SECONDS,
     ),
     queueWait: new HistogramFamily(
       'sluice_queue_wait_seconds',
-      'Time that requests have waited in the queue of a limit, by how the wait ended.',
+      'Time that each waiting request spent in the queue of a limit, by outcome: allowed, ' +
+        'denied, timeout, full, aborted (the client left) or closed (shutdown).',
       ['limit', 'outcome'],
       WAIT_SECONDS,
     ),
@@ -126,13 +134,14 @@ export function createFamilies() {
     ),
     storeErrors: new CounterFamily(
       'sluice_store_errors_total',
-      'Total number of failed calls to the store, by kind.',
+      'Total number of failed calls to the store (timeout, connection, reply) and of checks ' +
+        'that were not sent (circuit_open, overloaded), by kind.',
       ['kind'],
     ),
     fallbacks: new CounterFamily(
       'sluice_fallback_decisions_total',
-      'Total number of decisions by the failure policy of a limit, ' +
-        'because its counter was unreachable.',
+      'Total number of decisions by the onFailure policy of a limit, because its counter ' +
+        'was unreachable.',
       ['limit', 'policy'],
     ),
     unknownCosts: new CounterFamily(
@@ -148,7 +157,7 @@ export function createFamilies() {
     ),
     leaseUnits: new CounterFamily(
       'sluice_lease_units_total',
-      'Total number of leased units, by what happened to them.',
+      'Total number of leased units, by result: acquired, used, returned or expired.',
       ['limit', 'result'],
     ),
     evicted: new CounterFamily(
@@ -158,7 +167,8 @@ export function createFamilies() {
     ),
     rollbacks: new CounterFamily(
       'sluice_store_rollbacks_total',
-      'Total number of times that a node of Redis has lost data, restarted or failed over.',
+      'Total number of times that a process found that a node of Redis had lost data, ' +
+        'restarted or failed over. Counters may then be too low.',
       [],
     ),
     restored: new CounterFamily(
@@ -178,8 +188,8 @@ export function createFamilies() {
     ),
     peerMessages: new CounterFamily(
       'sluice_peer_messages_total',
-      'Total number of messages to and from peers, by sharing strategy; membership: ' +
-        'for all of them; top: for lists of busiest keys.',
+      'Total number of messages sent to and received from peers. The label sharing is a ' +
+        'sharing strategy, membership, top (busiest keys) or records.',
       ['sharing', 'direction'],
     ),
     peerBytes: new CounterFamily(
@@ -189,7 +199,8 @@ export function createFamilies() {
     ),
     peerRejections: new CounterFamily(
       'sluice_peer_rejections_total',
-      'Total number of rejected messages from the network, by reason.',
+      'Total number of rejected messages from the network, by reason: malformed, version, ' +
+        'unauthenticated, replayed, clock, too_large or overloaded.',
       ['reason'],
     ),
     staleness: new HistogramFamily(
@@ -211,7 +222,7 @@ export function createFamilies() {
     ),
     configReloads: new CounterFamily(
       'sluice_config_reloads_total',
-      'Total number of configuration reloads, by result.',
+      'Total number of configuration reloads, by result: success, failure or unchanged.',
       ['result'],
     ),
     eventLoopLag: new HistogramFamily(

@@ -128,7 +128,9 @@ export class Metrics implements Telemetry {
     });
     const leaderClaims = readFamily('counter', {
       name: 'sluice_leader_claims_total',
-      help: 'Total number of attempts to become the leader of a partition, by result.',
+      help:
+        'Total number of attempts to become the leader of a partition, by result: won, ' +
+        'refused (a peer has precedence) or failed (answers are missing).',
       read: () =>
         [...(state.leaders?.() ?? [])].flatMap(([sharing, { claims }]) =>
           Object.entries(claims).map(([result, value]) => ({ labels: { sharing, result }, value })),

@@ -3,6 +3,9 @@ import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { NotExecutedError, RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
 
+/** Ends a message about something that the operator of Redis must change. */
+export const SEE_REDIS_GUIDE = 'see docs/guides/set-up-redis.md';
+
 /** Why a call to Redis failed. */
 export interface RedisFailure {
   /** One line for operators: the cause, and the fix if there is one. Never contains a password. */
@@ -28,22 +31,23 @@ const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explan
   ],
   [
     /^NOPERM .*'([^']+)' command/,
-    ([, name = '']) => `missing permission for ${name} (NOPERM): grant +${name}, see docs/guides/set-up-redis.md`,
+    ([, name = '']) =>
+      `missing permission for ${name} (NOPERM): grant +${name}, ${SEE_REDIS_GUIDE}`,
   ],
   [
     /^NOPERM .*keys?\b/i,
-    'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
+    `missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ${SEE_REDIS_GUIDE}`,
   ],
   [
     /executing the script can't|^ACL failure in script/,
     'missing permission for a command or key of the Lua scripts (NOPERM): ' +
-      'see docs/guides/set-up-redis.md for what to grant',
+      `${SEE_REDIS_GUIDE} for what to grant`,
   ],
-  [/^NOPERM.*/, ([whole]) => `${whole}: see docs/guides/set-up-redis.md for what to grant`],
+  [/^NOPERM.*/, ([whole]) => `${whole}: ${SEE_REDIS_GUIDE} for what to grant`],
   [
     /^ERR unknown command '?(eval(?:sha)?)\b/i,
     ([, name = '']) =>
-      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, see docs/guides/set-up-redis.md`,
+      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, ${SEE_REDIS_GUIDE}`,
   ],
   [
     /DB index is out of range/,

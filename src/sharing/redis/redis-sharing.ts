@@ -19,6 +19,7 @@ import type { RedisAccess } from './redis-access.ts';
 import { RedisClusterConnection } from './redis-cluster-connection.ts';
 import { RedisConnection } from './redis-connection.ts';
 import { RedisEndpoint } from './redis-endpoint.ts';
+import { SEE_REDIS_GUIDE } from './redis-errors.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
@@ -213,14 +214,14 @@ function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
   if (denied.length > 0) {
     const grant = denied.map((name) => `+${name}`).join(' ');
     throw accessError(
-      `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, see docs/guides/set-up-redis.md`,
+      `missing permission for ${denied.join(', ')} (NOPERM): grant ${grant}, ${SEE_REDIS_GUIDE}`,
     );
   }
 
   const withoutKeys = namesIn(deniedForKey);
   if (withoutKeys.length > 0) {
     const what = `missing permission for the keys of ${withoutKeys.join(', ')} (NOPERM)`;
-    throw accessError(`${what}: grant ~${pattern}, see docs/guides/set-up-redis.md`);
+    throw accessError(`${what}: grant ~${pattern}, ${SEE_REDIS_GUIDE}`);
   }
 }
 

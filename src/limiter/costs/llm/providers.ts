@@ -4,7 +4,7 @@
  *
  * Fields are written as paths such as `usage.total_tokens`. The elements of an array are at the
  * path of the array. The sources are the API references of OpenAI, Anthropic, Gemini and Bedrock,
- * `docs/api.md` of Ollama, and `tools/server/README.md` of llama.cpp.
+ * `ollama/docs/api.md` and `llama.cpp/tools/server/README.md`.
  */
 import type { Unmetered } from '../../../core/types.ts';
 

@@ -1,0 +1,265 @@
+/**
+ * Declares the commands and their flags. `npm run reference` copies their descriptions into
+ * docs/reference/command-line.md.
+ */
+import { basename } from 'node:path';
+import type { Command } from 'commander';
+import { Option } from 'commander';
+import type { BlockFlags } from './block.ts';
+import type { CheckFlags } from './check.ts';
+import type { ExplainFlags } from './explain.ts';
+import type { HealthcheckFlags } from './healthcheck.ts';
+import { createProgram } from './program.ts';
+import type { ReplayFlags } from './replay.ts';
+import type { RunFlags } from './run.ts';
+import type { TopFlags } from './top.ts';
+
+/** Ends the process with an exit code. */
+type Exit = (code: number) => never;
+
+/** Whether the program was started as `/bin/ratelimit`, like envoyproxy/ratelimit. */
+const isRateLimit = basename(process.argv[1] ?? '') === 'ratelimit';
+
+/** Adds a value of a repeatable flag to its earlier values. */
+function collect(value: string, previous: readonly string[]): readonly string[] {
+  return [...previous, value];
+}
+
+/**
+ * Creates the program with all commands. It imports each command when it runs, because loading the
+ * proxy takes longer than most commands.
+ */
+export function commandLine(version: string, exit: Exit): Command {
+  const program = createProgram('sluice')
+    .description('Rate-limiting HTTP reverse proxy. All instances enforce the same limits.')
+    .version(`sluice ${version}`, '-V, --version', 'print the version');
+
+  addRun(program, version, exit);
+  addCheck(program, exit);
+  addExplain(program, exit);
+  addSchema(program, exit);
+  addHealthcheck(program, exit);
+  addTop(program, exit);
+  addBlock(program, exit);
+  addReplay(program, exit);
+  addSuggest(program, exit);
+  return program;
+}
+
+function addRun(program: Command, version: string, exit: Exit): void {
+  program
+    .command('run [file]', { isDefault: true })
+    .description(
+      'run Sluice with a configuration file (default: sluice.yaml, or a demo if it does not exist)',
+    )
+    .option('-c, --config <file>', 'configuration file, same as the argument')
+    .option(
+      '-u, --upstream <url>',
+      'service to protect, such as http://localhost:3000; separate several servers by commas',
+    )
+    .option('-l, --limit <rate>', 'rate, such as 100/1m; separate several rates by commas')
+    .option(
+      '-k, --key <part>',
+      'what the limit counts by: ip, header:x-api-key, route, global, … (default: ip)',
+    )
+    .option(
+      '--show-key <source>',
+      'sources in --key to show unhashed, such as header:x-tenant, separated by commas',
+    )
+    .option(
+      '-r, --redis <url>',
+      'Redis, to share the limit with other instances (also: SLUICE_REDIS_URL)',
+    )
+    .option(
+      '--peers <list>',
+      'instances that share the limit without Redis, this instance first (host:port,…), or a ' +
+        'DNS name that resolves to all instances',
+    )
+    .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
+    .option(
+      '--envoy-config <directory>',
+      'limits of envoyproxy/ratelimit, to serve as its replacement',
+    )
+    .option(
+      '--rls-listen <address>',
+      'address for Envoy’s rate limit requests (default: 127.0.0.1:8081)',
+    )
+    .option('--listen <address>', 'address for clients; overrides listen (default: 127.0.0.1:8080)')
+    .option(
+      '--tls-cert <file>',
+      'accept HTTPS with this certificate (PEM, with its intermediate certificates)',
+    )
+    .option('--tls-key <file>', 'private key of the certificate (PEM)')
+    .option(
+      '--admin <address>',
+      'address for metrics and the admin API; overrides admin.listen (default: 127.0.0.1:9090)',
+    )
+    .option(
+      '--access-log <fraction>',
+      'fraction of allowed requests in the access log, or off (default: 1)',
+    )
+    .addOption(
+      new Option('--log-level <level>', 'minimum severity; overrides log.level').choices([
+        'debug',
+        'info',
+        'warn',
+        'error',
+        'silent',
+      ]),
+    )
+    .action(async (file: string | undefined, flags: RunFlags) => {
+      const { runCommand } = await import('./run.ts');
+      exit(await runCommand(file, isRateLimit ? { ratelimit: true } : flags, version));
+    });
+}
+
+function addCheck(program: Command, exit: Exit): void {
+  program
+    .command('check [file]')
+    .description('validate a configuration file (default: sluice.yaml)')
+    .option('-c, --config <file>', 'configuration file, same as the argument')
+    .option('--strict', 'exit with code 1 if there are warnings')
+    .action(async (file: string | undefined, flags: CheckFlags) => {
+      const { checkCommand } = await import('./check.ts');
+      exit(await checkCommand(file, flags));
+    });
+}
+
+function addExplain(program: Command, exit: Exit): void {
+  program
+    .command('explain <url>')
+    .description('show the route, limits and keys of a request')
+    .requiredOption('-c, --config <file>', 'configuration file')
+    .option('-X, --request <method>', 'method of the request', 'GET')
+    .option('-H, --header <line>', "header, such as 'name: value'; repeatable", collect, [])
+    .option('--client-ip <address>', 'address of the client', '127.0.0.1')
+    .option('--json', 'print JSON')
+    .action(async (url: string, flags: ExplainFlags) => {
+      const { explainCommand } = await import('./explain.ts');
+      exit(await explainCommand(url, flags));
+    });
+}
+
+function addSchema(program: Command, exit: Exit): void {
+  program
+    .command('schema')
+    .description('print the JSON Schema of the configuration')
+    .action(async () => {
+      const { schemaCommand } = await import('./schema.ts');
+      exit(await schemaCommand());
+    });
+}
+
+function addHealthcheck(program: Command, exit: Exit): void {
+  program
+    .command('healthcheck')
+    .description('check whether a running instance accepts requests; exit code 1 if not')
+    .addOption(
+      new Option(
+        '--admin <address>',
+        'address of its admin listener (default: 127.0.0.1:9090)',
+      ).conflicts('config'),
+    )
+    .option('-c, --config <file>', 'configuration file from which to read admin.listen')
+    .action(async (flags: HealthcheckFlags) => {
+      const { healthcheckCommand } = await import('./healthcheck.ts');
+      exit(await healthcheckCommand(flags));
+    });
+}
+
+function addTop(program: Command, exit: Exit): void {
+  program
+    .command('top')
+    .description(
+      'show the busiest and most throttled keys of a running instance (token: SLUICE_ADMIN_TOKEN)',
+    )
+    .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)')
+    .option('--limit <name>', 'show only the keys of this limit')
+    .option('--crowd', 'show distinct addresses, networks and user agents instead of keys')
+    .option('--fleet', 'add up the counts of all instances')
+    .option('--once', 'print once and exit')
+    .option('--json', 'print JSON, one line for each limit')
+    .option('--interval <duration>', 'refresh interval', '2s')
+    .action(async (flags: TopFlags) => {
+      const { topCommand } = await import('./top.ts');
+      exit(await topCommand(flags));
+    });
+}
+
+function addBlock(program: Command, exit: Exit): void {
+  program
+    .command('block <client>')
+    .description('block a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .option(
+      '--for <duration>',
+      'how long the block lasts, such as 1h (default: until you unblock the client)',
+    )
+    .option('--reason <text>', 'note that tells other operators why the client is blocked')
+    .action(async (client: string, flags: BlockFlags) => {
+      const { blockCommand } = await import('./block.ts');
+      exit(await blockCommand('PUT', client, flags));
+    });
+
+  program
+    .command('unblock <client>')
+    .description('unblock a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .action(async (client: string, flags: BlockFlags) => {
+      const { blockCommand } = await import('./block.ts');
+      exit(await blockCommand('DELETE', client, flags));
+    });
+}
+
+const PATTERN_HELP =
+  'for other logs than those of nginx, Apache, Caddy, Traefik, HAProxy, Envoy and AWS: ' +
+  'a regular expression with named groups, such as time, client, method and path';
+
+function addReplay(program: Command, exit: Exit): void {
+  program
+    .command('replay')
+    .description('show which requests of an access log a limit or a configuration would throttle')
+    .argument('[logs...]', 'access logs, oldest first (optionally gzip; -: standard input)')
+    .option('-l, --limit <rate>', 'rate for each client address, such as 100/1m')
+    .option('-c, --config <file>', 'configuration file, instead of --limit')
+    .option('--against <file>', 'second configuration, for comparison')
+    .option('--log <file>', 'access log, same as an argument; repeatable', collect, [])
+    .option('--pattern <regex>', PATTERN_HELP)
+    .option(
+      '--hosts <number>',
+      'also show the result for this number of instances that do not share counters',
+    )
+    .option(
+      '--spread <how>',
+      'with --hosts, what is distributed over the instances: requests or clients',
+      'requests',
+    )
+    .option('--host <name>', 'host of the requests, if the log does not contain it')
+    .option('--seed <number>', 'seed for the distribution over instances', '1')
+    .option('--json', 'print JSON')
+    .action(async (logs: readonly string[], flags: ReplayFlags) => {
+      const { replayCommand } = await import('./replay.ts');
+      exit(
+        await replayCommand({
+          ...flags,
+          log: [...flags.log, ...logs],
+        }),
+      );
+    });
+}
+
+function addSuggest(program: Command, exit: Exit): void {
+  program
+    .command('suggest <logs...>')
+    .description(
+      'propose a limit for each client address, from access logs (formats: as for replay)',
+    )
+    .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
+    .option('--pattern <regex>', PATTERN_HELP)
+    .action(
+      async (logs: readonly string[], flags: { trustedProxies?: string; pattern?: string }) => {
+        const { suggestCommand } = await import('./suggest.ts');
+        exit(await suggestCommand(logs, flags.trustedProxies, flags.pattern));
+      },
+    );
+}

@@ -1,0 +1,6 @@
+/** `npm run reference`: writes the generated tables into the pages of docs/reference/. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ROOT, referencePages } from './reference-pages.ts';
+
+for (const { path, text } of await referencePages()) writeFileSync(join(ROOT, path), text);

@@ -1,0 +1,42 @@
+/** Asks a real instance for its metrics and routes, which no single file declares. */
+import { startApp } from '../../test/support/app.ts';
+import { eventually } from '../../test/support/eventually.ts';
+import { freePort } from '../../test/support/free-port.ts';
+import { startUpstream } from '../../test/support/http.ts';
+import type { OpenApi } from './admin-route-table.ts';
+
+export interface Inspection {
+  /** The response of `/metrics`, in which each metric with labels has a sample. */
+  readonly exposition: string;
+  readonly openApi: OpenApi;
+}
+
+/** Starts an instance on free ports of 127.0.0.1, reads its descriptions, and stops it. */
+export async function inspectInstance(): Promise<Inspection> {
+  await using upstream = await startUpstream();
+  // The metrics of leaders have samples only if a limit uses leaders.
+  const peer = `127.0.0.1:${await freePort()}`;
+  await using instance = await startApp({
+    peers: { listen: peer, discovery: { hosts: [peer] } },
+    upstreams: { app: { servers: [upstream.url] } },
+    routes: [{ upstream: 'app', limits: ['per-client'] }],
+    limits: { 'per-client': { key: 'ip', rate: '1/1h' } },
+  });
+
+  // Routes, limits and upstreams have samples after their first use. The second request is denied.
+  await fetchText(instance.url);
+  await fetchText(instance.url);
+
+  // The histogram of garbage collections shows its label only after the first collection.
+  const exposition = await eventually('a garbage collection', async () => {
+    const scraped = await fetchText(`${instance.adminUrl}/metrics`);
+    return scraped.includes('nodejs_gc_duration_seconds_bucket') && scraped;
+  });
+  const openApi: OpenApi = JSON.parse(await fetchText(`${instance.adminUrl}/openapi.json`));
+  return { exposition, openApi };
+}
+
+async function fetchText(url: string): Promise<string> {
+  const response = await fetch(url);
+  return response.text();
+}
