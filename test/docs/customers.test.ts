@@ -1,4 +1,7 @@
-/** Starts the configuration of each section in docs/guides/sell-plans.md, and checks what it promises. */
+/**
+ * Starts the complete configurations in docs/guides/sell-plans.md and docs/reference/keys.md, and
+ * checks what the pages promise.
+ */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
@@ -13,7 +16,18 @@ import { startRedis } from '../support/redis.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
 const PAGE = 'docs/guides/sell-plans.md';
-const tested = new Set<string>();
+const KEYS_PAGE = 'docs/reference/keys.md';
+
+/** The sections that have a test. The test of "API keys" is in recipes.test.ts. */
+const tested = new Set(['API keys']);
+
+/** Returns the titles of the sections of a page that have a complete configuration. */
+function recipesOf(page: string): string[] {
+  return readPage(page)
+    .text.split('\n## ')
+    .filter((section) => section.includes('```yaml\n'))
+    .map((section) => section.slice(0, section.indexOf('\n')));
+}
 
 describe(PAGE, () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;
@@ -36,7 +50,8 @@ describe(PAGE, () => {
     more: object = {},
   ): Promise<RunningApp> {
     tested.add(title);
-    const text = change(readRecipe(title, PAGE)).replaceAll(/http:\/\/[\d.]+:\d+/g, upstream.url);
+    const page = recipesOf(KEYS_PAGE).includes(title) ? KEYS_PAGE : PAGE;
+    const text = change(readRecipe(title, page)).replaceAll(/http:\/\/[\d.]+:\d+/g, upstream.url);
     return await startApp({ ...(parse(text) as object), ...more }, clock);
   }
   const get = (app: RunningApp, headers: Record<string, string>, path = '/'): Promise<Reply> =>
@@ -55,7 +70,10 @@ describe(PAGE, () => {
 
   it('Plans: apply at once, and keep what has been used', async () => {
     const change = (text: string): string =>
-      text.replace('rate: 100/1m', 'rate: 1/1m').replaceAll('1000/1m', '3/1m');
+      text
+        .replace(/data:.*/, '')
+        .replace('rate: 100/1m', 'rate: 1/1m')
+        .replaceAll('1000/1m', '3/1m');
     await using app = await start('Plans', change);
     const statuses = async (key: string): Promise<number[]> => {
       const replies = [await get(app, { 'X-Api-Key': key }), await get(app, { 'X-Api-Key': key })];
@@ -211,9 +229,6 @@ describe(PAGE, () => {
 });
 
 after(() => {
-  const recipes = readPage(PAGE)
-    .text.split('\n## ')
-    .filter((section) => section.includes('\n```yaml\n'));
-  const titles = recipes.map((section) => section.split('\n', 1)[0]);
+  const titles = [PAGE, KEYS_PAGE].flatMap(recipesOf);
   assert.deepEqual([...tested].sort(), titles.sort(), 'every configuration has a test');
 });

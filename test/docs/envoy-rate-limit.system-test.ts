@@ -1,4 +1,7 @@
-/** Follows docs/guides/replace-envoys-rate-limit-service.md to compare Sluice with the service that it replaces. */
+/**
+ * Follows docs/guides/replace-envoys-rate-limit-service.md to compare Sluice with the service that
+ * it replaces.
+ */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
@@ -12,8 +15,9 @@ import { readPage } from './markdown.ts';
 /** The block that contains `text`. */
 function readBlock(text: string): unknown {
   return parse(
-    readPage('docs/guides/replace-envoys-rate-limit-service.md').blocks.find((block) => block.text.includes(text))?.text ??
-      '',
+    readPage('docs/guides/replace-envoys-rate-limit-service.md').blocks.find((block) =>
+      block.text.includes(text),
+    )?.text ?? '',
   );
 }
 

@@ -1,17 +1,24 @@
 /** Runs the JavaScript in the pages about the library, with the names that an application has. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createLimiter } from '../../src/library/index.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
 import { startRedis } from '../support/redis.ts';
-import { readPage } from './markdown.ts';
+import { ROOT, readPage } from './markdown.ts';
 
 /** An application that does nothing. */
 const app = { use: () => app, get: () => app, post: () => app, listen: () => app };
 
-const PAGES = ['docs/reference/library.md', 'docs/guides/migrate-from-another-library.md'].map((path) => readPage(path));
+const REFERENCE = readPage('docs/reference/library.md');
+const PAGES = [
+  REFERENCE,
+  readPage('docs/guides/limit-a-nodejs-application.md'),
+  readPage('docs/guides/migrate-from-another-library.md'),
+];
 
 /**
  * Runs code as an async function.
@@ -60,6 +67,7 @@ describe('JavaScript about the library', () => {
           userId: '42',
           email: 'ada@example.com',
           askModel: async () => ({ usage: { total_tokens: 1200 } }),
+          createReport: async () => {},
           signal: new AbortController().signal,
           callProvider: async () => new Response(null, { status: 429 }),
           tooManyRequests: () => assert.fail('denied'),
@@ -82,5 +90,25 @@ describe('JavaScript about the library', () => {
         option,
       );
     }
+  });
+});
+
+describe(REFERENCE.path, () => {
+  it('names every export, option and result field of the package', () => {
+    const types = readFileSync(join(ROOT, 'src/library/types/index.d.ts'), 'utf8');
+    const exported = types.matchAll(/^export (?:type|interface|declare function) (\w+)/gm);
+
+    // The members of a framework's request are not options of the package.
+    const frameworks = /^export interface (?:Express|Fastify|Hono|RedisClient).*?^}/gms;
+    const members = types.replaceAll(frameworks, '').matchAll(/^ +(?:readonly )?(\w+)\??[:(<]/gm);
+    const names = [...exported, ...members].map(([, name]) => String(name));
+    assert.ok(names.length > 100, `${names.length}`);
+
+    const code = REFERENCE.text.match(/`[^`\n]+`/g)?.join(' ');
+    const documented = new Set(code?.match(/\w+/g));
+    assert.deepEqual(
+      names.filter((name) => !documented.has(name)),
+      [],
+    );
   });
 });

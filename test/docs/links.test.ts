@@ -1,6 +1,6 @@
 /** The links in the Markdown files lead to files and headings that exist. */
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { describe, it } from 'node:test';
 import type { Page } from './markdown.ts';
@@ -8,6 +8,9 @@ import { allPages, parsePage, ROOT, readPage } from './markdown.ts';
 
 /** Files of the reader that pages mention. */
 const OUTSIDE = ['sluice.yaml'];
+
+const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
+const PAGE_PATH = /(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g;
 
 /** The error of a link; undefined if it is valid. Does not follow links to other sites. */
 function faultOf(page: Page, target: string): string | undefined {
@@ -51,7 +54,7 @@ describe('links in the documentation', () => {
 
   it('and file names in code refer to existing files', () => {
     const sources = readdirSync(ROOT, { recursive: true, encoding: 'utf8' }).filter(
-      (path) => !/^(node_modules|\.git|dist)\//.test(path),
+      (path) => !/(^|\/)(node_modules|\.git|dist|build)\//.test(path),
     );
     const errors = allPages().flatMap(({ path, text }) =>
       [...text.matchAll(/`([\w./-]+\.(?:ts|lua|yaml|md))`/g)]
@@ -64,6 +67,24 @@ describe('links in the documentation', () => {
         .map((name) => `${path}: ${name}`),
     );
     assert.deepEqual(errors, []);
+  });
+
+  it('from messages, alerts, the dashboard and comments lead to pages and headings', () => {
+    const files = globSync(FILES_THAT_NAME_PAGES, { cwd: ROOT, exclude: ['tools/site'] });
+    // These links are relative to the root of the repository, like those of the README.
+    const readme = readPage('README.md');
+    const links = files.flatMap((file) =>
+      Array.from(readFileSync(join(ROOT, file), 'utf8').matchAll(PAGE_PATH), ([target]) => ({
+        file,
+        target,
+      })),
+    );
+
+    assert.ok(links.length > 20);
+    assert.deepEqual(
+      links.filter(({ target }) => faultOf(readme, target) !== undefined),
+      [],
+    );
   });
 
   it('in the index include every page', () => {

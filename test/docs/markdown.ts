@@ -54,12 +54,27 @@ export function readPage(path: string): Page {
   return parsePage(path, readFileSync(join(ROOT, path), 'utf8'));
 }
 
-/** The configuration of a recipe. */
-export function readRecipe(title: string, page = 'docs/guides/put-sluice-in-front-of-an-application.md'): string {
-  const [, section = ''] = readPage(page).text.split(`\n## ${title}\n`);
-  const [, yaml] = /```yaml\n(.*?)```/s.exec(section) ?? [];
-  if (yaml === undefined) throw new Error(`no recipe "${title}"`);
-  return yaml;
+/**
+ * Returns the text of the first block of a kind, such as `yaml partial`, in the section with this
+ * title or in its subsections. Throws if the page has no such section or block.
+ */
+export function readRecipe(title: string, path: string, kind = 'yaml'): string {
+  const { text, blocks } = readPage(path);
+  const headings = [...text.matchAll(/^(#{2,6}) (.+)$/gm)].map((match) => ({
+    level: match[0].indexOf(' '),
+    title: match[2],
+    line: text.slice(0, match.index).split('\n').length,
+  }));
+  const start = headings.find((heading) => heading.title === title);
+  if (start === undefined) throw new Error(`${path} has no section "${title}"`);
+
+  const next = headings.find(({ line, level }) => line > start.line && level <= start.level);
+  const endLine = next?.line ?? Number.POSITIVE_INFINITY;
+  const block = blocks.find(
+    ({ info, line }) => info === kind && line > start.line && line < endLine,
+  );
+  if (block === undefined) throw new Error(`"${title}" in ${path} has no ${kind} block`);
+  return block.text;
 }
 
 export function parsePage(path: string, text: string): Page {

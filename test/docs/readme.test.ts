@@ -13,7 +13,8 @@ function spelledOut(text: string): string {
 }
 
 it('the README has the excess and the messages that the lab measures', () => {
-  const [output] = readPage('docs/concepts/sharing.md').blocks;
+  const { blocks } = readPage('docs/concepts/sharing.md');
+  const output = blocks.find((block) => block.text.startsWith('$ npm run -s lab\n'));
   assert.ok(output);
 
   const measured = [...output.text.matchAll(LAB_ROW)].flatMap(([, sharing, excess, messages]) => {

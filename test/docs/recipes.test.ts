@@ -1,4 +1,4 @@
-/** Starts the configuration of each recipe in docs/guides/put-sluice-in-front-of-an-application.md, and checks what it promises. */
+/** Starts each complete configuration in the guides below, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
@@ -38,16 +38,28 @@ interface UsageRow {
   readonly estimatedRequests: number;
 }
 
-const PAGE = readPage('docs/guides/put-sluice-in-front-of-an-application.md');
-const TITLES = [...PAGE.text.matchAll(/^## (.*)$/gm)].map(([, title = '']) => title);
-const QUEUE_LENGTH = /^sluice_queue_length/;
-const tested = new Set<string>();
+const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
+const LOGIN = 'docs/guides/protect-a-login.md';
+const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
+const SCRAPERS = 'docs/guides/stop-scrapers.md';
+const PROVIDER = 'docs/guides/stay-within-a-providers-limit.md';
+const LLM = 'docs/guides/limit-llm-tokens.md';
 
-/** Returns a configuration with one of the limits that a recipe offers for an incident. */
-function withRemedy(title: string, limit: string): string {
-  const [, section = ''] = PAGE.text.split(`\n## ${title}\n`);
-  const [, yaml = ''] = /```yaml partial\n(.*?)```/s.exec(section) ?? [];
-  const { limits } = parse(yaml.replaceAll('wait: 5s', 'wait: 60s').replace('30/1m', '30/1d'));
+const API_KEYS = readRecipe('API keys', 'docs/guides/sell-plans.md');
+const FAILED_LOGINS = readRecipe('Limit failed logins', LOGIN);
+const TENANT_REMEDIES = readRecipe('Limit the tenant during an incident', TENANT, 'yaml partial');
+const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
+
+const CONFIGURATIONS = [PROXY, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM]
+  .flatMap((path) => readPage(path).blocks)
+  .filter(({ info }) => info === 'yaml')
+  .map(({ text }) => text);
+const QUEUE_LENGTH = /^sluice_queue_length/;
+const untested = new Set(CONFIGURATIONS);
+
+/** Returns a configuration with one of the limits that a guide offers for an incident. */
+function withRemedy(remedies: string, limit: string): string {
+  const { limits } = parse(remedies.replaceAll('wait: 5s', 'wait: 60s').replace('30/1m', '30/1d'));
   return [
     'upstreams: { app: { servers: [http://127.0.0.1:3000] } }',
     `routes: [{ upstream: app, limits: [${limit}] }]`,
@@ -56,13 +68,13 @@ function withRemedy(title: string, limit: string): string {
 }
 
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
-describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
+describe('the configurations in the guides', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
   let files: Certificates;
   before(async () => {
     files = await createCertificates();
     upstreams.set('http://127.0.0.1:8000', await startTokenServer({ length: () => 60 }));
-    for (const [server] of PAGE.text.matchAll(/http:\/\/[\d.]+:\d+/g)) {
+    for (const [server] of CONFIGURATIONS.join('').matchAll(/http:\/\/[\d.]+:\d+/g)) {
       if (upstreams.has(server)) continue;
       const upstream = await startUpstream(({ url, headers }, response) => {
         if (url === '/healthz' && server === 'http://10.0.0.1:3000') response.statusCode = 503;
@@ -83,12 +95,12 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
 
   /** Starts a recipe with the servers, certificates and ports of this test. */
   async function start(
-    title: string,
+    recipe: string,
     redirect?: string,
     change = (text: string): string => text,
   ): Promise<RunningApp> {
-    tested.add(title);
-    const text = withFiles(change(readRecipe(title)), files)
+    untested.delete(recipe);
+    const text = withFiles(change(recipe), files)
       .replaceAll(/http:\/\/[\d.]+:\d+/g, (url) => upstreams.get(url)?.url ?? url)
       // The first check is at a random time within the interval.
       .replace('/healthz', '/healthz, interval: 100ms');
@@ -102,7 +114,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
     (await get(...args)).json() as Received;
 
   it('API keys: limits the key and the address', async () => {
-    await using app = await start('API keys');
+    await using app = await start(API_KEYS);
     const reply = await request({ port: app.port, headers: { 'X-API-Key': 'k' } });
     assert.equal(
       reply.header('ratelimit-policy'),
@@ -111,7 +123,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Local application: forwards requests and WebSockets', async () => {
-    await using app = await start('Local application');
+    await using app = await start(readRecipe('Limit the clients of a local application', PROXY));
     assert.equal((await received(app, '/a?b=c')).url, '/a?b=c');
     const socket = new WebSocket(`ws://127.0.0.1:${app.port}/`);
     const [message] = await new Promise<unknown[]>((resolve) =>
@@ -119,16 +131,17 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
     );
     assert.equal(String(message), 'hello');
     socket.terminate();
+    assert.equal((await get(app)).header('ratelimit-policy'), '"per-client";q=100;w=60');
   });
 
   it('Load balancing: uses all servers', async () => {
-    await using app = await start('Load balancing');
+    await using app = await start(readRecipe('Load balancing', PROXY));
     const servers = [await received(app), await received(app)].map(({ server }) => server);
     assert.deepEqual(servers.sort(), ['http://10.0.0.1:3000', 'http://10.0.0.2:3000']);
   });
 
   it('Health checks and sticky sessions: avoids the unhealthy server', async () => {
-    await using app = await start('Health checks and sticky sessions');
+    await using app = await start(readRecipe('Health checks and sticky sessions', PROXY));
     await eventually('the check fails', async () =>
       /"state":"unhealthy"/.test(
         (await request({ port: app.adminPort, path: '/v1/upstreams' })).text(),
@@ -138,14 +151,14 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Several hosts on one port: chooses by host', async () => {
-    await using app = await start('Several hosts on one port');
+    await using app = await start(readRecipe('Several hosts on one port', PROXY));
     assert.equal((await received(app, '/', 'shop.example.com')).server, 'http://127.0.0.1:3000');
     assert.equal((await received(app, '/', 'blog.example.com')).server, 'http://127.0.0.1:4000');
     assert.equal((await get(app)).status, 404);
   });
 
   it('Several services below one host: removes the prefixes', async () => {
-    await using app = await start('Several services below one host');
+    await using app = await start(readRecipe('Several services below one host', PROXY));
     const places = await Promise.all(
       ['/api/users/7', '/api/orders', '/about'].map((path) => received(app, path)),
     );
@@ -157,7 +170,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
 
   it('HTTPS: accepts HTTPS, and redirects plain HTTP', async () => {
     const port = await freePort();
-    await using app = await start('HTTPS', `127.0.0.1:${port}`);
+    await using app = await start(readRecipe('HTTPS', PROXY), `127.0.0.1:${port}`);
     const ca = readFileSync(files.ca);
     const status = await new Promise((resolve, reject) => {
       const sent = httpsRequest(
@@ -175,7 +188,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Redirects: from www, and to a new page', async () => {
-    await using app = await start('Redirects');
+    await using app = await start(readRecipe('Redirects', PROXY));
     const www = await get(app, '/a?b=c', 'www.example.com');
     assert.deepEqual([www.status, www.header('location')], [308, 'https://example.com/a?b=c']);
     assert.equal((await get(app, '/old-page?b=c')).header('location'), '/new-page?b=c');
@@ -183,13 +196,13 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Client addresses behind a load balancer: forwards them', async () => {
-    await using app = await start('Client addresses behind a load balancer');
+    await using app = await start(readRecipe('Client addresses behind a load balancer', PROXY));
     const { headers } = await received(app);
     assert.equal(headers['x-real-ip'], '127.0.0.1');
   });
 
   it('Security headers: sets and removes them', async () => {
-    await using app = await start('Security headers');
+    await using app = await start(readRecipe('Security headers', PROXY));
     const reply = await get(app);
     assert.equal(reply.header('x-content-type-options'), 'nosniff');
     assert.equal(reply.header('content-security-policy'), "frame-ancestors 'self'");
@@ -197,7 +210,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Blocked paths and maintenance: responds itself', async () => {
-    await using app = await start('Blocked paths and maintenance');
+    await using app = await start(readRecipe('Blocked paths and maintenance', PROXY));
     assert.equal((await get(app, '/.git/config')).status, 404);
     const closed = await get(app, '/checkout/cart');
     assert.deepEqual(
@@ -208,7 +221,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Failed logins: allows five for each account, and any number of successful ones', async () => {
-    await using app = await start('Failed logins');
+    await using app = await start(FAILED_LOGINS);
     const login = async (username: string, password: string): Promise<number> => {
       const headers = {
         'Content-Type': 'application/x-www-form-urlencoded',
@@ -231,7 +244,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Failed logins: names the field if the form calls it differently', async () => {
-    await using app = await start('Failed logins');
+    await using app = await start(FAILED_LOGINS);
     const headers = { 'Content-Type': 'application/x-www-form-urlencoded' };
     const login = { method: 'POST', path: '/login', headers, body: 'email=ada' };
     const reply = await request({ port: app.port, ...login });
@@ -243,7 +256,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   /** Starts a recipe in front of an application that responds only when the test lets it. */
-  async function startWithSlowApp(title: string, remedy?: string) {
+  async function startWithSlowApp(recipe: string) {
     const stack = new AsyncDisposableStack();
     const inProgress: ServerResponse[] = [];
     const paths: unknown[] = [];
@@ -253,8 +266,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
       if (isSlow) inProgress.push(response);
       else response.end();
     });
-    const app = await start(title, undefined, (text) =>
-      `trustedProxies: [127.0.0.1/32]\n${remedy === undefined ? text : withRemedy(title, remedy)}`
+    const app = await start(recipe, undefined, (text) =>
+      `trustedProxies: [127.0.0.1/32]\n${text}`
         .replace('http://127.0.0.1:3000', upstream.url)
         .replace('wait: 5s', 'wait: 60s'),
     );
@@ -279,7 +292,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   }
 
   it('Noisy tenant: gets half of the capacity, and does not delay another', async () => {
-    await using app = await startWithSlowApp('Noisy tenant');
+    const recipe = readRecipe('Share the application between all tenants', TENANT);
+    await using app = await startWithSlowApp(recipe);
     const replies = Array.from({ length: 20 }, () => app.send('/noisy', { 'X-Api-Key': 'noisy' }));
     await app.untilSettled(20);
 
@@ -292,7 +306,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Scrapers from thousands of addresses: checkouts and known visitors go first', async () => {
-    await using app = await startWithSlowApp('Scrapers from thousands of addresses');
+    await using app = await startWithSlowApp(readRecipe('Prepare for the next flood', SCRAPERS));
     const from = (address: string, path: string): Promise<Reply> =>
       app.send(path, { 'X-Forwarded-For': address });
     const firstVisit = from('192.0.2.1', '/');
@@ -315,7 +329,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('Noisy tenant: the remedy leaves workers for other tenants', async () => {
-    await using app = await startWithSlowApp('Noisy tenant', 'per-tenant');
+    await using app = await startWithSlowApp(withRemedy(TENANT_REMEDIES, 'per-tenant'));
     const replies = Array.from({ length: 10 }, () => app.send('/noisy', { 'X-Tenant': 'noisy' }));
     await app.untilSettled(10);
 
@@ -329,7 +343,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
 
   for (const remedy of ['by-user-agent', 'by-session']) {
     it(`Scrapers: ${remedy} serves a visitor who arrives during the flood`, async () => {
-      await using app = await startWithSlowApp('Scrapers from thousands of addresses', remedy);
+      await using app = await startWithSlowApp(withRemedy(SCRAPER_REMEDIES, remedy));
       const replies = Array.from({ length: 40 }, (_, i) =>
         app.send('/scraped', { 'X-Forwarded-For': `10.${i}.0.1`, 'User-Agent': 'Bot' }),
       );
@@ -344,7 +358,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   }
 
   it('Scrapers: by-network throttles only the network of the flood', async () => {
-    await using app = await startWithSlowApp('Scrapers from thousands of addresses', 'by-network');
+    await using app = await startWithSlowApp(withRemedy(SCRAPER_REMEDIES, 'by-network'));
     const from = (address: string): Promise<Reply> => app.send('/', { 'X-Forwarded-For': address });
     app.finishAll();
 
@@ -365,7 +379,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
       }),
     );
     const redis = stack.use(await startRedis());
-    const app = await start("Staying within a provider's limit", undefined, (text) =>
+    const recipe = readRecipe('Limit outbound calls to a third-party API', PROVIDER);
+    const app = await start(recipe, undefined, (text) =>
       change(text)
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('https://api.example.com', provider.url),
@@ -407,7 +422,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it("Staying within a provider's limit: a 429 pauses only its model", async () => {
-    const [byModel] = /key: \[.*body:model\]/.exec(PAGE.text) ?? assert.fail('no key by model');
+    const { text: guide } = readPage(PROVIDER);
+    const [byModel] = /key: \[.*body:model\]/.exec(guide) ?? assert.fail('no key by model');
     await using app = await startWithProvider((text) => text.replace(/key: header.*/, byModel));
     const send = async (model: string, path = '/'): Promise<number> => {
       const headers = { Authorization: 'Bearer a', 'Content-Type': 'application/json' };
@@ -422,7 +438,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
   });
 
   it('LLM API: counts the tokens of each API key', async () => {
-    await using app = await start('LLM API', undefined, (text) =>
+    const recipe = readRecipe('Limit the tokens of each API key', LLM);
+    await using app = await start(recipe, undefined, (text) =>
       text.replace('100000/1m, 2000000/1d', '500/1m'),
     );
     const chat = async (apiKey: string): Promise<string> => {
@@ -457,7 +474,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
       response.end(JSON.stringify({ ...completion, model: 'gpt-4o' }));
     });
     await using redis = await startRedis();
-    await using app = await start('Team budgets for an LLM provider', undefined, (text) =>
+    const recipe = readRecipe('Give each person a budget at an LLM provider', LLM);
+    await using app = await start(recipe, undefined, (text) =>
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('https://api.openai.com', provider.url)
@@ -540,7 +558,7 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
       response.end(format.stream?.finish(model === 'without-usage' ? undefined : tokens));
     });
     await using redis = await startRedis();
-    await using app = await start('Selling LLM tokens', undefined, (text) =>
+    await using app = await start(readRecipe('Sell LLM tokens', LLM), undefined, (text) =>
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('http://127.0.0.1:8000', server.url),
@@ -584,7 +602,8 @@ describe('docs/guides/put-sluice-in-front-of-an-application.md', () => {
     const csv = await request({ port: app.adminPort, path: '/v1/limits/tokens/usage', headers });
     const [columns] = csv.text().split('\r\n');
     const [acme] = /^"[^"]+","ACME",/m.exec(csv.text()) ?? [];
-    assert.ok(PAGE.text.includes(`\n${columns}\n${acme}`), csv.text());
+    const isShown = readPage(LLM).blocks.some(({ text }) => text.includes(`\n${columns}\n${acme}`));
+    assert.ok(isShown, csv.text());
   });
 });
 
@@ -601,4 +620,4 @@ async function usageOf({ adminPort }: RunningApp, path: string): Promise<readonl
   return (reply.json() as { usage: UsageRow[] }).usage;
 }
 
-after(() => assert.deepEqual([...tested].sort(), TITLES.toSorted(), 'every recipe has a test'));
+after(() => assert.deepEqual([...untested], [], 'every configuration has a test'));

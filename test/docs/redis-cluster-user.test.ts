@@ -1,6 +1,6 @@
 /**
- * Checks the permissions of the cluster user in docs/guides/set-up-redis.md, including resharding and a
- * failover.
+ * Checks the permissions of the cluster user in docs/guides/set-up-redis.md, including resharding
+ * and a failover.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,11 +8,9 @@ import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
 import { checkOf, forever, gatewayOn, redisKey, reserveIn } from '../integration/redis-gateways.ts';
 import { eventually } from '../support/eventually.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
-import { readPage } from './markdown.ts';
+import { readAclRule } from './redis-acl-rule.ts';
 
-const [rule = ''] = readPage('docs/guides/set-up-redis.md')
-  .blocks.map(({ text }) => text.trim())
-  .filter((text) => text.startsWith('ACL SETUSER'));
+const rule = readAclRule('cluster');
 
 const COUNTERS = Array.from({ length: 30 }, (_, i) => `k${i}`);
 

@@ -1,6 +1,6 @@
 /**
- * Checks the permissions of the sentinel user in docs/guides/set-up-redis.md: it can find the primary and follow
- * failovers, but nothing else.
+ * Checks the permissions of the sentinel user in docs/guides/set-up-redis.md: it can find the
+ * primary and follow failovers, but nothing else.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,11 +9,9 @@ import { eventually } from '../support/eventually.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
 import { startRedisSentinel } from '../support/redis-sentinel.ts';
-import { readPage } from './markdown.ts';
+import { readAclRule } from './redis-acl-rule.ts';
 
-const [, rule = ''] = readPage('docs/guides/set-up-redis.md')
-  .blocks.map(({ text }) => text.trim())
-  .filter((text) => text.startsWith('ACL SETUSER'));
+const rule = readAclRule('sentinel');
 
 describe('the sentinel user in docs/guides/set-up-redis.md', { timeout: 60_000 }, () => {
   it('has all permissions that an instance needs, including a failover', async () => {

@@ -1,5 +1,6 @@
 /**
- * Checks the permissions of the Redis user in docs/guides/set-up-redis.md: exactly those that an instance needs.
+ * Checks the permissions of the Redis user in docs/guides/set-up-redis.md: exactly those that an
+ * instance needs.
  */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -12,11 +13,10 @@ import type { Upstream } from '../support/http.ts';
 import { startUpstream } from '../support/http.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
-import { ROOT, readPage } from './markdown.ts';
+import { ROOT } from './markdown.ts';
+import { readAclRule } from './redis-acl-rule.ts';
 
-const [rule = ''] = readPage('docs/guides/set-up-redis.md')
-  .blocks.map(({ text }) => text.trim())
-  .filter((text) => text.startsWith('ACL SETUSER'));
+const rule = readAclRule('single');
 const words = rule.split(' ');
 const allowed = words.filter((word) => /^\+/.test(word)).map((word) => word.slice(1));
 

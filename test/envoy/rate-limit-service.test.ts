@@ -515,7 +515,8 @@ describe('the rate limit service', () => {
         async () => (await other.ask(['plain=eve'])) && other.app.stdout().includes(text),
       );
     await logged(
-      '"reason":"redis: missing permission for the keys (NOPERM): see docs/guides/replace-envoys-rate-limit-service.md"',
+      '"reason":"redis: missing permission for the keys (NOPERM): ' +
+        'see docs/guides/replace-envoys-rate-limit-service.md"',
     );
     await redis.cli('ACL', 'SETUSER', 'eve', '~d_*');
     await logged('redis: counting works');

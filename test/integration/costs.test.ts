@@ -1,5 +1,6 @@
 /**
- * Every way to define a cost in docs/reference/costs.md, and what is charged if a request does not succeed.
+ * Every way to define a cost in docs/reference/costs.md, and what is charged if a request does not
+ * succeed.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';

@@ -119,7 +119,10 @@ const SHARE = LIMIT / INSTANCES;
 /** The leader allows the limit, and each of the other instances its share. */
 const LIMIT_AND_SHARES = LIMIT + (INSTANCES - 1) * SHARE;
 
-/** The most that a window may allow while the network fails, according to docs/concepts/guarantees.md. */
+/**
+ * The most that a window may allow while the network fails, according to
+ * docs/concepts/guarantees.md.
+ */
 interface FailureBounds {
   readonly packetLoss: number;
   /** The network is split into two halves, and the instances have noticed it. */

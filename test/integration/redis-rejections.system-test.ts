@@ -72,23 +72,30 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
       ['-evalsha'],
       'missing permission for evalsha (NOPERM): grant +evalsha, see docs/guides/set-up-redis.md',
     ],
-    ['zadd', ['-zadd'], 'missing permission for zadd (NOPERM): grant +zadd, see docs/guides/set-up-redis.md'],
+    [
+      'zadd',
+      ['-zadd'],
+      'missing permission for zadd (NOPERM): grant +zadd, see docs/guides/set-up-redis.md',
+    ],
     [
       'writing',
       ['-@write'],
       'missing permission for set, incr, setrange, pexpire, del, ' +
         'zadd, zremrangebyscore, zrem (NOPERM): ' +
-        'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, see docs/guides/set-up-redis.md',
+        'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, ' +
+        'see docs/guides/set-up-redis.md',
     ],
     [
       'keys',
       ['resetkeys', '~other:*'],
-      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ' +
+        'see docs/guides/set-up-redis.md',
     ],
     [
       'reading',
       ['resetkeys', '%W~team:*', '-eval', '+eval'],
-      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, see docs/guides/set-up-redis.md',
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ' +
+        'see docs/guides/set-up-redis.md',
     ],
   ];
   for (const [name, rules, message] of DENIED) {
@@ -230,7 +237,8 @@ describe('sentinels reject the instance', () => {
     }
     await assertRejected(
       { sentinel: { ...where, username: 'limited', password: 'pw' } },
-      `${start} missing permission for ${command} (NOPERM): grant +${command}, see docs/guides/set-up-redis.md`,
+      `${start} missing permission for ${command} (NOPERM): grant +${command}, ` +
+        'see docs/guides/set-up-redis.md',
     );
   });
 

@@ -1,10 +1,10 @@
 /**
- * Two teams on one Redis Cluster, each with the user of docs/guides/set-up-redis.md: their counters are
- * separate, and neither can access the other's.
+ * Two teams on one Redis Cluster, each with the user of docs/guides/set-up-redis.md: their counters
+ * are separate, and neither can access the other's.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { readPage } from '../docs/markdown.ts';
+import { readAclRule } from '../docs/redis-acl-rule.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { startGateway } from '../support/gateway-process.ts';
@@ -14,9 +14,7 @@ import type { Redis } from '../support/redis.ts';
 import type { RedisCluster } from '../support/redis-cluster.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
 
-const [rule = ''] = readPage('docs/guides/set-up-redis.md')
-  .blocks.map(({ text }) => text.trim())
-  .filter((text) => text.startsWith('ACL SETUSER'));
+const rule = readAclRule('cluster');
 
 const LIMIT = 20;
 const TEAMS = ['team-a', 'team-b'] as const;

@@ -37,7 +37,8 @@ describe('the lab', () => {
     assert.match(output, /\n\nWith 16 instances, choose /);
     assert.deepEqual(readdirSync(cwd), []);
 
-    const [documented] = readPage('docs/concepts/sharing.md').blocks;
+    const { blocks } = readPage('docs/concepts/sharing.md');
+    const documented = blocks.find((block) => block.text.startsWith('$ npm run -s lab\n'));
     assert.equal(documented?.text, `$ npm run -s lab\n${output}`, 'run `npm run lab:docs`');
   });
 

@@ -1,4 +1,4 @@
-/** Runs the application in docs/reference/library.md in four processes. */
+/** Runs the application of the guide to the library in four processes. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { describe, it } from 'node:test';
@@ -9,11 +9,12 @@ import { freePort } from '../support/free-port.ts';
 import { Connection, request } from '../support/http.ts';
 import { startRedis } from '../support/redis.ts';
 
+const GUIDE = 'docs/guides/limit-a-nodejs-application.md';
 const LIMIT = 100;
 
-describe('the application in docs/reference/library.md', () => {
+describe(`the application in ${GUIDE}`, () => {
   it(`allows exactly ${LIMIT} requests per minute in four processes`, async (t) => {
-    const [block] = readPage('docs/reference/library.md').blocks.filter(({ info }) => info === 'js');
+    const [block] = readPage(GUIDE).blocks.filter(({ info }) => info === 'js');
     assert.ok(block !== undefined);
     const code = block.text.replace("'sluice-gateway'", "'./src/library/index.ts'");
     await using redis = await startRedis();

@@ -47,7 +47,9 @@ describe('alerts and recording rules', () => {
 
   it('have a section in the runbook for each alert, in the same order', () => {
     const sections = [
-      ...readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8').matchAll(/^## (\w+)$/gm),
+      ...readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8').matchAll(
+        /^## (\w+)$/gm,
+      ),
     ].map((m) => m[1]);
     assert.deepEqual(
       sections,

@@ -1,6 +1,6 @@
 /**
- * Measures how exact limits are during failures, for docs/concepts/guarantees.md: three instances with a
- * real Redis and etcd, and clients that always want more than their limit.
+ * Measures how exact limits are during failures, for docs/concepts/guarantees.md: three instances
+ * with a real Redis and etcd, and clients that always want more than their limit.
  *
  * usage: npx node tools/bench/failures.ts [--only WORD] [--json FILE]
  *

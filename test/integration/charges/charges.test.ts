@@ -1,6 +1,7 @@
 /**
- * The guarantees of docs/reference/costs.md in random histories with several keys, endpoints, disconnects,
- * timeouts and graceful restarts. The expected numbers come from the records of the upstream.
+ * The guarantees of docs/reference/costs.md in random histories with several keys, endpoints,
+ * disconnects, timeouts and graceful restarts. The expected numbers come from the records of the
+ * upstream.
  *
  * To repeat a history, set SLUICE_SEED to the seed in the name of its test.
  */

@@ -1,6 +1,6 @@
 /**
- * The maximum size of a counter in Redis, as docs/guides/set-up-redis.md states it, measured on a real
- * server.
+ * The maximum size of a counter in Redis, as docs/guides/set-up-redis.md states it, measured on a
+ * real server.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

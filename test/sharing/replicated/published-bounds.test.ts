@@ -1,7 +1,7 @@
 /**
- * The bound that docs/concepts/sharing.md publishes, in many runs with random traffic for each strategy.
- * They include the first windows of a new key, in which the instances do not know each other's
- * demand yet.
+ * The bound that docs/concepts/sharing.md publishes, in many runs with random traffic for each
+ * strategy. They include the first windows of a new key, in which the instances do not know each
+ * other's demand yet.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

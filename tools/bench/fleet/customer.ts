@@ -9,9 +9,9 @@ import type { CustomerResult, History } from './messages.ts';
 export const INSTANCES_PER_CUSTOMER = 10;
 
 /**
- * Returns the most units that a customer may get above its quota, by docs/concepts/guarantees.md: one share
- * from each of its instances, except for the instance that has seen its last request. A share is at
- * least one request (docs/concepts/guarantees.md).
+ * Returns the most units that a customer may get above its quota, by docs/concepts/guarantees.md:
+ * one share from each of its instances, except for the instance that has seen its last request. A
+ * share is at least one request (docs/concepts/guarantees.md).
  */
 export function excessBound(fleetSize: number, instancesOfCustomer: number): number {
   return (instancesOfCustomer - 1) * Math.ceil(QUOTA / fleetSize);

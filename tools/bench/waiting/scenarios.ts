@@ -19,8 +19,8 @@ const PROVIDER_SHARE = 0.6;
 
 export const HANG_WAIT_MS = 2_000;
 /**
- * Calls per second while Redis hangs, by docs/concepts/guarantees.md: the limit, and a share from each
- * instance but the one that knows that the limit is used up.
+ * Calls per second while Redis hangs, by docs/concepts/guarantees.md: the limit, and a share from
+ * each instance but the one that knows that the limit is used up.
  */
 export const HANG_BOUND = RATE + (GATEWAYS - 1) * Math.ceil(RATE / GATEWAYS);
 

@@ -1,7 +1,7 @@
 /**
- * Checks the histories of draw-fleet.ts against "Leaders" in docs/concepts/sharing.md: leaders together
- * allow the quota once, `onFailure: local` adds one share for each instance that reaches no leader,
- * and afterwards each partition has one leader, which knows all counts.
+ * Checks the histories of draw-fleet.ts against "Leaders" in docs/concepts/sharing.md: leaders
+ * together allow the quota once, `onFailure: local` adds one share for each instance that reaches
+ * no leader, and afterwards each partition has one leader, which knows all counts.
  */
 import assert from 'node:assert/strict';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';

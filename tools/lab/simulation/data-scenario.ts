@@ -1,7 +1,8 @@
 /**
  * Draws and checks histories in which instances with `data` files stop or crash, and return.
  * Afterwards, each client asks for more than its quota, which shows what the counters have kept.
- * The bounds are those of docs/concepts/guarantees.md, and of "Restarts" in docs/concepts/sharing.md.
+ * The bounds are those of docs/concepts/guarantees.md, and of "Restarts" in
+ * docs/concepts/sharing.md.
  */
 import assert from 'node:assert/strict';
 import { isAllowed, isUnanswered } from './check-quota.ts';

@@ -1,0 +1,24 @@
+/** Reads the Redis users that docs/guides/set-up-redis.md tells operators to create. */
+import assert from 'node:assert/strict';
+import { readPage } from './markdown.ts';
+
+type ServerKind = 'single' | 'sentinel' | 'cluster';
+
+/**
+ * Returns the `ACL SETUSER` command for this kind of server. Throws unless the page has exactly one
+ * such command.
+ */
+export function readAclRule(kind: ServerKind): string {
+  const [rule, ...others] = readPage('docs/guides/set-up-redis.md')
+    .blocks.map(({ text }) => text.trim())
+    .filter((text) => text.startsWith('ACL SETUSER') && serverKindOf(text) === kind);
+
+  assert.ok(rule !== undefined && others.length === 0, `expected one ACL rule for: ${kind}`);
+  return rule;
+}
+
+function serverKindOf(rule: string): ServerKind {
+  if (rule.includes('+sentinel|')) return 'sentinel';
+  if (rule.includes('+cluster|')) return 'cluster';
+  return 'single';
+}

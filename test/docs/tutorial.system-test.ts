@@ -1,0 +1,104 @@
+/** Types the commands of the tutorial into a shell, on free ports, and compares their output. */
+import assert from 'node:assert/strict';
+import { appendFileSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { it } from 'node:test';
+import { spawnOwned } from '../support/child.ts';
+import { freePort } from '../support/free-port.ts';
+import { requireServer } from '../support/servers.ts';
+import type { Block } from './markdown.ts';
+import { parsePage, ROOT, readPage } from './markdown.ts';
+
+const PAGE = 'docs/tutorial/README.md';
+const PORT = /\b(?:3000|6380|808[0-2]|909[0-2])\b/g;
+const END_OF_OUTPUT = 'end of the output';
+
+/** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
+function startShell() {
+  const home = mkdtempSync(join(tmpdir(), 'sluice-tutorial-'));
+  symlinkSync(join(ROOT, 'bin/sluice.cjs'), join(home, 'sluice'));
+  const programs = [home, dirname(process.execPath), dirname(requireServer('redis-server'))];
+  const child = spawnOwned('bash', [], {
+    cwd: home,
+    env: { PATH: [...programs, process.env['PATH']].join(delimiter), TMPDIR: home },
+    stdio: ['pipe', 'pipe', 'inherit'],
+    detached: true,
+  });
+  const { stdin, stdout, pid } = child;
+  assert.ok(stdin && stdout && pid);
+  const lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
+
+  return {
+    /** Resolves with the standard output of the commands. */
+    async run(commands: string): Promise<string> {
+      stdin.write(`${commands}\nprintf '\\n${END_OF_OUTPUT}\\n'\n`);
+      const output: string[] = [];
+      for (let line = await lines.next(); !line.done; line = await lines.next()) {
+        if (line.value === END_OF_OUTPUT) return output.join('\n');
+        output.push(line.value);
+      }
+      throw new Error(`the shell has ended during: ${commands}`);
+    },
+    [Symbol.dispose](): void {
+      process.kill(-pid, 'SIGKILL');
+      rmSync(home, { recursive: true, force: true });
+    },
+  };
+}
+
+/** Returns the blocks between the installation and the demo, with free ports. */
+async function readSteps(): Promise<readonly Block[]> {
+  const { text } = readPage(PAGE);
+  const steps = text.slice(text.indexOf('## Get your first 429'), text.indexOf('## Next steps'));
+
+  const ports = new Map<string, number>();
+  for (const port of new Set(steps.match(PORT))) ports.set(port, await freePort());
+  const withFreePorts = steps.replaceAll(PORT, (port) => String(ports.get(port)));
+  return parsePage(PAGE, withFreePorts).blocks;
+}
+
+/** Returns commands that wait for the servers that `commands` start, as a reader does. */
+function waitForServers(commands: string): string {
+  const instances = [...commands.matchAll(/--admin (\S+)/g)].flatMap(([, admin]) => {
+    // A reader takes long enough for the instances to find each other in Redis.
+    const hasNoRedis = `! grep -qs '^redis:' sluice.yaml`;
+    const knowsAll = `curl -s ${admin}/metrics | grep -q '^sluice_live_instances.* 3$'`;
+    return [`sluice healthcheck --admin ${admin}`, `${hasNoRedis} || ${knowsAll}`];
+  });
+  const stores = [...commands.matchAll(/redis-server --port (\d+)/g)].map(([, port]) => {
+    return `redis-cli -p ${port} ping`;
+  });
+  const probes = [...instances, ...stores];
+  return probes.map((probe) => `until ${probe} 2> /dev/null; do sleep 0.1; done`).join('\n');
+}
+
+/** Removes the indentation, which depends on `uniq`, and the seconds until a retry. */
+function comparable(line: string): string {
+  return line.trim().replace(/(?<=^Retry-After: )\d+$/, 'N');
+}
+
+it('the commands of the tutorial print what it shows', async () => {
+  using shell = startShell();
+  const steps = await readSteps();
+  assert.ok(steps.some(({ info }) => info === 'console'));
+
+  for (const { info, text } of steps) {
+    if (info.startsWith('yaml')) {
+      const folder = (await shell.run('pwd')).trim();
+      appendFileSync(join(folder, 'sluice.yaml'), text);
+    } else if (info === 'sh') {
+      await shell.run(`${text}${waitForServers(text)}`);
+    } else {
+      const lines = text.split('\n').filter((line) => line !== '' && line !== '…');
+      const commands = lines.filter((line) => line.startsWith('$ ')).map((line) => line.slice(2));
+      const shown = lines.filter((line) => !line.startsWith('$ ')).map(comparable);
+
+      const output = await shell.run(commands.join('\n'));
+      const printed = output.split('\n').map(comparable);
+      const missing = shown.filter((line) => !printed.includes(line));
+      assert.deepEqual(missing, [], `${commands.join('\n')}\n${output}`);
+    }
+  }
+});
