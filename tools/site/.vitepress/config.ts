@@ -53,7 +53,24 @@ export default withMermaid({
     sidebar: readSidebar(),
     outline: [2, 3],
     socialLinks: repositoryUrl ? [{ icon: 'github', link: repositoryUrl }] : undefined,
-    search: { provider: 'local', options: { detailedView: true, _render: searchableHtml } },
+    search: {
+      provider: 'local',
+      options: {
+        detailedView: true,
+        _render: searchableHtml,
+        miniSearch: {
+          // VitePress sends these functions to the browser as text, so they can use no constants.
+          searchOptions: {
+            // Only long words may have a typo. Otherwise, "down" finds "own".
+            fuzzy: (term) => (term.length > 7 ? 0.15 : false),
+            // Only the last word may be incomplete. Otherwise, "per user" finds "permissions".
+            prefix: (_term, index, terms) => index === terms.length - 1,
+            // The introduction of a page has no headings above it, and is the best place to start.
+            boostDocument: (_id, _term, section) => (String(section?.['titles']) === '' ? 1.5 : 1),
+          },
+        },
+      },
+    },
   },
 
   vite: {
