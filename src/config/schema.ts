@@ -37,8 +37,9 @@ const adminSettings = section(
     token: value(
       'adminToken',
       { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
-      'Bearer token for the admin API, at least 16 characters. Required unless ' +
-        '`admin.listen` is a loopback address. Health checks and metrics need no token.',
+      'Bearer token for the admin API, at least 16 characters. This setting or `admin.tokens` ' +
+        'is required unless `admin.listen` is a loopback address. Health checks and metrics ' +
+        'need no token.',
     ),
     tokens: record(
       value('adminToken', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),

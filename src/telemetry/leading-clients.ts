@@ -63,7 +63,7 @@ export class LeadingClients {
   }
 }
 
-/** Tells whether the first client leads by far. The only client of an upstream does not lead. */
+/** Returns whether the first client leads by far. The only client of an upstream does not lead. */
 function hasClearLeader({ clients: [first, second], ms }: UpstreamLoad): boolean {
   if (first === undefined || second === undefined) return false;
   return first.ms >= MIN_SHARE * ms && first.ms >= FAR_MORE * second.ms;
@@ -78,7 +78,7 @@ function hasGrown(client: ClientLoad, share: number, earlier: readonly UpstreamL
 }
 
 /**
- * Tells whether the client has overtaken another client, and has since led by far with expensive
+ * Returns whether the client has overtaken another client, and has since led by far with expensive
  * requests. That excludes the largest customer, which has always been the first.
  */
 function tookLeadByExpense(client: ClientLoad, earlier: readonly UpstreamLoad[]): boolean {

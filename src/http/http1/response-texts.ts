@@ -28,7 +28,7 @@ interface SerializedResponse {
 
 /**
  * Turns responses into text, and reuses the text of a recent 429. In a flood, thousands of denials
- * per second are equal, and joining their pieces anew is a large part of their cost.
+ * per second are equal, and joining their pieces again is a large part of their cost.
  *
  * A text is reused only if all of its parts are equal, so the result never depends on an earlier
  * request, and nothing has to be invalidated after a reload.

@@ -173,7 +173,7 @@ function clientOf(limit, key) {
 }
 
 /**
- * Tells whether a key is one of the networks by which its limit counts, and so has many clients.
+ * Returns whether a key is one of the networks by which its limit counts, and so has many clients.
  * @param {Limit} limit
  * @param {string} key
  */

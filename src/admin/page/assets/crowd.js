@@ -50,7 +50,7 @@ export class Crowd {
 
     const instances = fleet?.instances ?? 1;
     const scope = instances > 1 ? `${count(instances)} instances` : 'this instance';
-    setText(this.#inFleet, instances > 1 ? `${count(crowd.addresses)} on ${scope}. ` : '');
+    setText(this.#inFleet, instances > 1 ? `On all ${scope}: ${count(crowd.addresses)}. ` : '');
     for (const id of ['networks-scope', 'agents-scope']) setText(byId(id), `on ${scope}`);
 
     this.#networks.show(rowsOf(crowd.networks, crowd.requests, 'networks'));

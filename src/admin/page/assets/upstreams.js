@@ -8,7 +8,7 @@ import { ago, amount, causeOf, count, percent, plural, secondsText } from './for
  * @typedef {object} ServerAt
  * @property {Upstream['servers'][number]} server
  * @property {string} at
- * @property {string | undefined} trouble what is wrong with its upstream as a whole
+ * @property {string | undefined} problem what is wrong with its upstream as a whole
  */
 
 /** An upstream that fails at least this share of its requests is a problem. */
@@ -28,12 +28,12 @@ class ServerRow {
   );
 
   /** @param {ServerAt} item */
-  show({ server: { server, state, ejectedUntil, failures, lastError }, at, trouble }) {
+  show({ server: { server, state, ejectedUntil, failures, lastError }, at, problem }) {
     setAddressText(this.#server, server);
-    this.element.dataset['level'] = levelOf(state, trouble);
+    this.element.dataset['level'] = levelOf(state, problem);
     const left = ejectedUntil === undefined ? 0 : Date.parse(ejectedUntil) - Date.parse(at);
     const texts = {
-      healthy: trouble === undefined ? 'healthy' : `in use, but ${trouble}`,
+      healthy: problem === undefined ? 'healthy' : `in use, but ${problem}`,
       failing: `failing: ${plural(failures, 'consecutive error')}`,
       ejected:
         left > 0
@@ -52,11 +52,11 @@ class ServerRow {
 /**
  * A server that responds with errors stays in use, so it only looks good if its upstream does.
  * @param {ServerAt['server']['state']} state
- * @param {string | undefined} trouble
+ * @param {string | undefined} problem
  */
-function levelOf(state, trouble) {
+function levelOf(state, problem) {
   if (state !== 'healthy') return 'bad';
-  return trouble === undefined ? 'good' : 'warn';
+  return problem === undefined ? 'good' : 'warn';
 }
 
 /** @param {Upstream} upstream */
@@ -65,7 +65,7 @@ function isFailing({ failedShare }) {
 }
 
 /** @param {Upstream} upstream */
-function troubleOf(upstream) {
+function problemOf(upstream) {
   if (isFailing(upstream)) return 'the upstream fails requests';
   return upstream.slow === undefined ? undefined : 'the upstream is slow';
 }
@@ -95,8 +95,8 @@ class Group {
     for (const [i, cell] of this.#numbers.entries()) setText(cell, texts[i] ?? '');
     this.#numbers[1]?.classList.toggle('failed', isFailing(upstream));
 
-    const trouble = troubleOf(upstream);
-    this.#servers.show(servers.map((server) => ({ server, at, trouble })));
+    const problem = problemOf(upstream);
+    this.#servers.show(servers.map((server) => ({ server, at, problem })));
   }
 }
 
