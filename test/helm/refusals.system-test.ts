@@ -100,7 +100,7 @@ const BY_TEMPLATES: readonly Case[] = [
   [
     'the rate limit service',
     { config: { redis: { url: 'redis://redis:6379' }, rateLimitService: { config: '/data' } } },
-    /config\.rateLimitService: .*docs\/envoy-rate-limit\.md/,
+    /config\.rateLimitService: .*docs\/guides\/replace-envoys-rate-limit-service\.md/,
   ],
   [
     'peers.listen',

@@ -97,7 +97,7 @@ describe('a slow upstream', { timeout: 240_000 }, () => {
         );
         assert.match(await status(), /Affected routes: api/);
         await eventually('the client', async () => {
-          const client = /Client (\S+) \(limit per-tenant\) uses [\d.]+%/.exec(await status());
+          const client = /Client (\S+) \(limit per-tenant\) uses >?[\d.]+%/.exec(await status());
           return client?.[1]?.includes(hashText('globex').replace('sha256=', '').slice(0, 8));
         });
         const link = await watched.page.locator('#problems a:visible').getAttribute('href');
