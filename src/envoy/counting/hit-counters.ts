@@ -1,4 +1,5 @@
 /** The counters of Envoy's service in Redis, which `lua/count.lua` increments. */
+
 import type { RateLimitSettings } from '../../config/config.ts';
 import { Deadlines } from '../../core/clock.ts';
 import type { StoreError } from '../../core/errors.ts';
@@ -8,6 +9,7 @@ import type { CounterEntry } from '../../sharing/counter-map.ts';
 import { CounterMap } from '../../sharing/counter-map.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisAccess } from '../../sharing/redis/redis-access.ts';
+import { SEE_REDIS_GUIDE } from '../../sharing/redis/redis-errors.ts';
 import { kindOf } from '../../sharing/remote/store-errors.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
@@ -83,7 +85,8 @@ const SWEEP_MS = 100;
 /** The maximum number of counters that one sweep examines for expiry, or sends again. */
 const SWEEP_STEPS = 2_000;
 /** The advice in a permission error, which names the keys and the page of ordinary limits. */
-const PERMISSION_ADVICE = /(grant ~.*)?see docs.redis/;
+const PERMISSION_ADVICE = new RegExp(`(grant ~.*)?${SEE_REDIS_GUIDE}`);
+const SEE_ENVOY_GUIDE = 'see docs/guides/replace-envoys-rate-limit-service.md';
 
 /**
  * Counts in fixed windows, in the keys of envoyproxy/ratelimit, so that both can run side by side.
@@ -264,7 +267,7 @@ export class HitCounters {
     };
 
     runner.run(this.#script, keys, args).then(replied, (error: StoreError) => {
-      const reason = error.message.replace(PERMISSION_ADVICE, 'see docs/envoy-rate-limit');
+      const reason = error.message.replace(PERMISSION_ADVICE, SEE_ENVOY_GUIDE);
       if (kindOf(error) === 'reply') this.#log.failed(reason);
       if (this.#deadlines.remove(late)) failed(kindOf(error));
     });
