@@ -1,7 +1,6 @@
 /** `GET /v1/top`: the busiest and the most throttled keys of a limit. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import type { LimitConfig } from '../config/config.ts';
 import { customerWith } from '../customers/callers.ts';
 import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
@@ -121,10 +120,11 @@ export function topReport(
 ): Static<typeof TopSchema> {
   const { config, records } = deps;
   const settings = config().limits.get(limit);
+  const reader = settings && KeyReader.ofLimit(settings);
   const report = ({ keys }: Summary): Static<typeof DeniedKey>[] =>
     keys.slice(0, count).map(({ denials, name, ...rest }) => ({
       ...rest,
-      ...definedFields({ name: shownName(name, settings) }),
+      ...definedFields({ name: shownName(name, reader) }),
       ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
     }));
@@ -142,10 +142,10 @@ export function topReport(
  * Returns the name of a key as people read it, as far as the active configuration shows it. The
  * name can be from before a reload, or from an instance with another configuration.
  */
-function shownName(name: string | undefined, limit: LimitConfig | undefined): string | undefined {
-  if (name === undefined || limit === undefined) return undefined;
+function shownName(name: string | undefined, reader: KeyReader | undefined): string | undefined {
+  if (name === undefined || reader === undefined) return undefined;
 
-  const allowed = KeyReader.ofLimit(limit).nameOf(name);
+  const allowed = reader.nameOf(name);
   return allowed === undefined ? undefined : readableName(allowed);
 }
 
