@@ -91,7 +91,7 @@ export function createFamilies() {
     ),
     decisions: new CounterFamily(
       'sluice_decisions_total',
-      'Total number of decisions of each limit, by result: allowed, denied or ' + 'shadow_denied.',
+      'Total number of decisions of each limit, by result: allowed, denied or shadow_denied.',
       ['limit', 'sharing', 'result'],
     ),
     limitUsed: new HistogramFamily(

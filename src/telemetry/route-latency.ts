@@ -33,7 +33,7 @@ const MIN_USUAL_ANSWERS = 10;
 const MIN_LATE_REQUESTS = 5;
 /** Requests must be late in this many seconds of a window, so that a short pause is ignored. */
 const MIN_LATE_SECONDS = 4;
-/** The log-likelihood ratio that chance reaches in about one of 10 million comparisons. */
+/** The log-likelihood ratio that chance, in theory, reaches once in 10 million comparisons. */
 const MIN_EVIDENCE = 14;
 
 /**
