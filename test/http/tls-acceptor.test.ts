@@ -1,14 +1,17 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { RequestOptions } from 'node:https';
 import { request } from 'node:https';
+import { dirname, join } from 'node:path';
 import { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { connect } from 'node:tls';
+import { promisify } from 'node:util';
 import type { ListenerTls } from '../../src/config/config.ts';
 import { defaultsOf } from '../../src/config/config-reader.ts';
 import { hostsOf } from '../../src/config/pem-files.ts';
@@ -29,6 +32,7 @@ import type { Certificates, KeyPair } from '../support/certificates.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { freePort } from '../support/free-port.ts';
 import { openSession } from '../support/node-http2.ts';
+import { requireServer } from '../support/servers.ts';
 
 let files: Certificates;
 let ca: string;
@@ -136,6 +140,20 @@ describe('a TLS listener', () => {
     }
     const old = { minVersion: 'TLSv1', maxVersion: 'TLSv1.1', ciphers: 'ALL:@SECLEVEL=0' } as const;
     await assert.rejects(handshake(t, port, old));
+  });
+
+  it('accepts only ciphers with forward secrecy', async (t) => {
+    // Only an RSA key permits a key exchange without forward secrecy.
+    const dir = dirname(files.ca);
+    const pair = { cert: join(dir, 'rsa.pem'), key: join(dir, 'rsa.key') };
+    const selfSigned = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=localhost'];
+    const output = ['-out', pair.cert, '-keyout', pair.key];
+    await promisify(execFile)(requireServer('openssl'), [...selfSigned, ...output]);
+    const { port } = await start(t, { tls: tlsWith([pair]) });
+
+    const client = { maxVersion: 'TLSv1.2', rejectUnauthorized: false } as const;
+    await handshake(t, port, { ...client, ciphers: 'ECDHE-RSA-AES128-GCM-SHA256' });
+    await assert.rejects(handshake(t, port, { ...client, ciphers: 'kRSA' }), /handshake failure/);
   });
 
   it('resumes sessions after its certificates were replaced', async (t) => {
