@@ -1,6 +1,7 @@
 /** Formats the clients of an instance as the tables that `sluice top --crowd` shows. */
+import { printable } from '../core/printable.ts';
 import type { Coverage } from './top-table.ts';
-import { describeCoverage, printable } from './top-table.ts';
+import { describeCoverage } from './top-table.ts';
 
 /** The response to `GET /v1/crowd`. */
 export interface Crowd {

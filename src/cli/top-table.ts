@@ -1,5 +1,7 @@
 /** Formats the busiest keys of a limit as the table that `sluice top` shows. */
+
 import { formatMoney } from '../core/money.ts';
+import { printable } from '../core/printable.ts';
 
 /** A limit in the response to `GET /v1/limits`. */
 export interface ShownLimit {
@@ -185,12 +187,4 @@ function barOf(part: number): string {
   const eighths = Math.round(Math.min(1, part) * BAR * EIGHTHS.length);
   const whole = '█'.repeat(Math.floor(eighths / EIGHTHS.length));
   return `${whole}${EIGHTHS[eighths % EIGHTHS.length]}`.padEnd(BAR);
-}
-
-/**
- * Replaces characters that could move the cursor, or change colors or the writing direction: names
- * and keys come from others.
- */
-export function printable(text: string): string {
-  return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu, '\ufffd');
 }

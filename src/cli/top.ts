@@ -1,8 +1,10 @@
 /** `sluice top`: shows the busiest and most throttled keys of a running instance. */
+
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../core/clock.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
+import { printable } from '../core/printable.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import type { Crowd } from './crowd-table.ts';
@@ -10,7 +12,7 @@ import { crowdLines, LINES_AROUND_GROUPS } from './crowd-table.ts';
 import { print, usageError } from './program.ts';
 import { ENTER_FULL_SCREEN, frameText, LEAVE_FULL_SCREEN, listenForQuit } from './terminal.ts';
 import type { ShownLimit, Top } from './top-table.ts';
-import { printable, topLines } from './top-table.ts';
+import { topLines } from './top-table.ts';
 
 /** The flags of `sluice top`, as they were typed. */
 export interface TopFlags {

@@ -1,8 +1,7 @@
 /** Hashes the part of a client address by which limits count. */
 import { hash, mix } from '../core/hash.ts';
+import { GROUP_BITS, IPV6_BITS } from './counted-address.ts';
 
-const IPV6_BITS = 128;
-const GROUP_BITS = 16;
 const HEX_DIGIT_BITS = 4;
 const COLON = ':'.charCodeAt(0);
 const DIGIT_0 = '0'.charCodeAt(0);

@@ -5,9 +5,9 @@ import ipaddr from 'ipaddr.js';
 export const IPV4_BITS = 32;
 const OCTET_BITS = 8;
 const OCTET_MASK = 0xff;
-const IPV6_BITS = 128;
+export const IPV6_BITS = 128;
 const IPV6_GROUPS = 8;
-const GROUP_BITS = 16;
+export const GROUP_BITS = 16;
 
 /** Prefixes up to this length are cut from the text, which is ten times as fast as parsing it. */
 const MAX_CUT_PREFIX = 64;

@@ -1,6 +1,8 @@
 /** Bounds the names of keys, which clients choose, and makes them readable. */
+
 import { isUtf8 } from 'node:buffer';
 import { unescape as percentDecoded } from 'node:querystring';
+import { printable } from '../core/printable.ts';
 
 /** The parts of a key share this number of characters in its name. */
 const NAME_LENGTH = 120;
@@ -10,8 +12,6 @@ const CUT_MARK = '...';
 
 /** Matches the last escape of a text if it was cut in the middle. */
 const INCOMPLETE_ESCAPE = /%[0-9A-F]?$/;
-/** Matches characters that move the cursor, are invisible, or change the writing direction. */
-const CONTROLS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu;
 /** Matches runs of characters that can be bytes of UTF-8, because headers are read as Latin-1. */
 const HIGH_BYTES = /[\u0080-\u00ff]+/g;
 
@@ -25,7 +25,7 @@ export function cutForName(value: string, partCount: number): string {
 
 /** Decodes the name of a key for people. The result has no control characters. */
 export function readableName(name: string): string {
-  return percentDecoded(name).replace(HIGH_BYTES, decodedIfUtf8).replace(CONTROLS, '\ufffd');
+  return printable(percentDecoded(name).replace(HIGH_BYTES, decodedIfUtf8));
 }
 
 function decodedIfUtf8(text: string): string {
