@@ -1,4 +1,5 @@
 /** Parses, formats and compares the addresses, address blocks and URLs of a configuration. */
+import { isIP } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import { UNIX_PEER } from '../core/ip-address.ts';
@@ -80,6 +81,14 @@ export function readListener(text: string): Reading<Address> {
 /** Returns the path in `unix:/path`, or undefined for any other host or URL. */
 export function socketPath(text: string): string | undefined {
   return text.startsWith(UNIX_PREFIX) ? text.slice(UNIX_PREFIX.length) : undefined;
+}
+
+/**
+ * Returns the name that a TLS client sends for a host (SNI), or undefined for an IP address. RFC
+ * 6066, 3 allows neither addresses nor a trailing dot.
+ */
+export function serverNameOf(host: string): string | undefined {
+  return isIP(host) === 0 ? host.replace(/\.$/, '') : undefined;
 }
 
 /** Formats an address as `host:port` or `[ipv6]:port`. */

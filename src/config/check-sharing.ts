@@ -73,6 +73,14 @@ function checkRedisTls({ tls, url, cluster }: RedisShape, subject: Subject): voi
     reporter(subject, 'redis-tls').atKey('redis/tls', message, 'use rediss://');
   }
   checkTlsFiles('redis', tls, 'redis-tls', subject);
+
+  if (!tls.verify) {
+    const message =
+      'redis.tls.verify is false, so anyone on the network path can pose as Redis and read ' +
+      'the password';
+    const hint = 'if the provider offers the certificate of its authority, set ca instead';
+    warner(subject, 'redis-unverified').atValue('redis/tls/verify', message, hint);
+  }
 }
 
 /** Checks the credentials and the TLS settings of the `etcd` block. */

@@ -301,8 +301,9 @@ function buildListenerTls(tls: ListenerTlsShape, pem: PemFiles): ListenerTls {
 function buildRedis(redis: RedisShape, pem: PemFiles): RedisConfig {
   const urls = redis.url === undefined ? (redis.cluster ?? []) : [redis.url];
   const { username, password } = urls.find((url) => url.password !== undefined) ?? redis;
-  const tls =
-    redis.tls === undefined && urls[0]?.tls !== true ? undefined : readTls(redis.tls, pem);
+  const usesTls = redis.tls !== undefined || urls[0]?.tls === true;
+  const verify = redis.tls?.verify ?? true;
+  const tls = usesTls ? { ...readTls(redis.tls, pem), verify } : undefined;
   return { ...redis, username, password, tls };
 }
 

@@ -233,7 +233,7 @@ const tlsFiles = (kind: string) => ({
   servername: value(
     'servername',
     { unset: 'none', examples: [`${kind}.internal`] },
-    'Expected name in the server certificate. If unset: the host in the address.',
+    'Name to send (SNI) and to expect in the server certificate. If unset: the host in the address.',
   ),
 });
 
@@ -291,9 +291,16 @@ const redisSettings = section(
       { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
       'Password for the Redis servers.',
     ),
-    tls: tlsSettings(
-      'redis',
-      'With sentinel, this block enables TLS. URLs enable it with rediss://.',
+    tls: section(
+      { unset: 'off' },
+      'TLS settings. With sentinel, this block enables TLS. URLs enable it with rediss://.',
+      {
+        ...tlsFiles('redis'),
+        verify: flag(
+          { default: true },
+          'Verify the server certificate. `false` is for providers that offer no `ca`.',
+        ),
+      },
     ),
     keyPrefix: value(
       'keyPrefix',
@@ -1260,7 +1267,7 @@ export type RateLimitServiceShape = NonNullable<FileShape['rateLimitService']>;
 /** The `tls` block of a listener, after reading. */
 export type ListenerTlsShape = NonNullable<FileShape['tls']>;
 /** The `tls` block of a connection to a server, after reading. */
-export type TlsShape = NonNullable<RedisShape['tls']>;
+export type TlsShape = Omit<NonNullable<RedisShape['tls']>, 'verify'>;
 
 /**
  * JSON Schema of the configuration file, for editors and `sluice schema`. Draft 7 has the best

@@ -1,8 +1,8 @@
 /** Connects to upstream servers. */
 import type { Socket } from 'node:net';
-import { connect as connectTcp, isIP } from 'node:net';
+import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
-import { socketPath } from '../config/addresses.ts';
+import { serverNameOf, socketPath } from '../config/addresses.ts';
 import type { Clock } from '../core/clock.ts';
 import { framesOf, reasonOf } from '../core/errors.ts';
 import { formatDuration } from '../core/units.ts';
@@ -40,9 +40,7 @@ export function originOf({
     keepAliveInitialDelay: 30_000,
     ALPNProtocols: ['http/1.1'],
     rejectUnauthorized: verify,
-    // An IP address is checked against the certificate, but is not allowed as a server name (RFC
-    // 6066, 3).
-    servername: isIP(servername) === 0 ? servername : undefined,
+    servername: serverNameOf(servername),
     secureContext: (ca ?? cert) === undefined ? undefined : createSecureContext({ ca, cert, key }),
   };
   return { isSecure, timeoutMs, options };

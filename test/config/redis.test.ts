@@ -38,7 +38,13 @@ test('one server: address, credentials and database come from the URL', () => {
 });
 
 test('rediss:// enables TLS, in any case, with or without a tls block', () => {
-  const nothing = { ca: undefined, cert: undefined, key: undefined, servername: undefined };
+  const nothing = {
+    ca: undefined,
+    cert: undefined,
+    key: undefined,
+    servername: undefined,
+    verify: true,
+  };
   assert.deepEqual(redisOf({ url: 'rediss://h' }).tls, nothing);
   assert.deepEqual(redisOf({ url: 'REDISS://h' }).tls, nothing);
   assert.deepEqual(redisOf({ url: 'rediss://h', tls: {} }).tls, nothing);

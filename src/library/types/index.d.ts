@@ -120,6 +120,8 @@ export interface TlsOptions {
   readonly cert?: string;
   readonly key?: string;
   readonly servername?: string;
+  /** `false` accepts any server certificate. Default: `true` */
+  readonly verify?: boolean;
 }
 
 /** The `redis` block of the configuration file. Requires `url`, `cluster` or `sentinel`. */

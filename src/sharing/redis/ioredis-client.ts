@@ -12,6 +12,7 @@ import type { Random } from '../../core/random.ts';
 import { retryPauseMs } from '../remote/recovery-timing.ts';
 import type { LuaScript } from './lua-script.ts';
 import { replyIn } from './redis-errors.ts';
+import { ServerConnector } from './server-connector.ts';
 
 /** The settings and dependencies of a connection to Redis. */
 export interface ConnectionOptions {
@@ -115,6 +116,7 @@ export function runScript(
  */
 export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptions) {
   return {
+    Connector: ServerConnector,
     connectionName: clientName,
     connectTimeout: CONNECT_TIMEOUT_MS,
     socketTimeout: Math.max(MIN_SILENCE_MS, timeoutMs * SILENT_TIMEOUTS),
@@ -143,14 +145,6 @@ export function reconnectDelay(attempt: number, fleet?: Fleet): number {
   const backOffMs = Math.min(FIRST_RECONNECT_MS * 2 ** (attempt - 1), MAX_RECONNECT_MS);
   if (fleet === undefined) return backOffMs;
   return retryPauseMs(backOffMs, fleet.liveInstances(), fleet.random);
-}
-
-/**
- * ioredis handles only the first error of a socket. A TLS socket can report more, which would end
- * the process.
- */
-export function ignoreFurtherErrors(client: Redis): void {
-  client.on('error', () => (client.stream as Redis['stream'] | undefined)?.on('error', () => {}));
 }
 
 /** The part of a client that {@link startClient} needs. */

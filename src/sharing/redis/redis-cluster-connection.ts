@@ -8,13 +8,7 @@ import { OutageLog } from '../../core/logger.ts';
 import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
 import type { ConnectionOptions, Fleet } from './ioredis-client.ts';
-import {
-  ignoreFurtherErrors,
-  reconnectDelay,
-  runScript,
-  startClient,
-  strictOptions,
-} from './ioredis-client.ts';
+import { reconnectDelay, runScript, startClient, strictOptions } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import {
@@ -153,8 +147,6 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   #addNode(node: Redis): void {
-    ignoreFurtherErrors(node);
-
     // The slot map can lose a demoted primary before it has redirected its pending calls. ioredis
     // then calls `disconnect`, and has no option to send QUIT, which waits for the replies.
     const disconnect = node.disconnect.bind(node);

@@ -7,13 +7,7 @@ import { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { NotExecutedError } from '../remote/store-errors.ts';
 import type { ConnectionOptions } from './ioredis-client.ts';
-import {
-  ignoreFurtherErrors,
-  reconnectDelay,
-  runScript,
-  startClient,
-  strictOptions,
-} from './ioredis-client.ts';
+import { reconnectDelay, runScript, startClient, strictOptions } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import {
@@ -97,7 +91,6 @@ export class RedisConnection implements ScriptRunner {
   #watchSentinels(address: SentinelAddress, options: ConnectionOptions): readonly Redis[] {
     const sentinels = watchSentinels(address, options, () => this.#reconnect());
     for (const sentinel of sentinels) {
-      ignoreFurtherErrors(sentinel);
       sentinel.on('error', (error: unknown) => {
         this.#sentinelError = error;
       });
@@ -118,7 +111,6 @@ export class RedisConnection implements ScriptRunner {
       timer.unref();
     });
 
-    ignoreFurtherErrors(this.#redis);
     this.#redis.on('error', (error: unknown) => this.#failed(error));
     this.#redis.on('close', () => {
       if (this.#isInHandshake && !this.#isClosed) this.#report(closedInHandshake('no reply'));

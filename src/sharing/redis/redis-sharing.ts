@@ -1,5 +1,7 @@
 /** The connection of an instance to Redis, and the parts that share limits through it. */
+
 import { hostname } from 'node:os';
+import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import type { RedisConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
@@ -140,7 +142,7 @@ function connect(
 ): Connection {
   const { url, cluster, username, password, tls, timeoutMs } = config;
   const common = {
-    access: { username, password, tls: tls === undefined ? undefined : defined(tls) },
+    access: { username, password, tls: tls && tlsOptionsOf(tls) },
     timeoutMs,
     clientName: `sluice-${instance}`,
     clock,
@@ -237,4 +239,10 @@ function isAccessError(error: unknown): error is StoreError {
 
 function accessError(text: string): StoreError {
   return new StoreError('SLUICE_STORE_REFUSED', `redis: ${text}`);
+}
+
+/** Converts the `tls` block to the options of `tls.connect`. */
+function tlsOptionsOf({ verify, ...options }: NonNullable<RedisConfig['tls']>): TlsOptions {
+  // The options of an application's client have no `verify`, but may have `rejectUnauthorized`.
+  return defined({ rejectUnauthorized: verify, ...options });
 }

@@ -1,8 +1,11 @@
 /** Finds the primary through Redis Sentinel, and notices failovers. */
-import type { SentinelConnectionOptions } from 'ioredis';
+import type { Socket } from 'node:net';
+import type { RedisOptions, SentinelConnectionOptions } from 'ioredis';
 import { Redis, SentinelConnector } from 'ioredis';
+import type { Address } from '../../config/config.ts';
 import type { ConnectionOptions } from './ioredis-client.ts';
-import { defined, ignoreFurtherErrors, reconnectDelay, strictOptions } from './ioredis-client.ts';
+import { defined, reconnectDelay, strictOptions } from './ioredis-client.ts';
+import { ignoreFurtherErrors, ServerConnector, tlsOptionsFor } from './server-connector.ts';
 
 /** The sentinels that know the primary, and the credentials for these sentinels. */
 export interface SentinelAddress {
@@ -26,7 +29,7 @@ export function sentinelOptions(
   return {
     name,
     role: 'master',
-    Connector: SafeSentinelConnector,
+    Connector: PrimaryConnector,
     sentinels: nodes.map(({ host, port }) => ({ host, port })),
     ...defined({ sentinelUsername: username, sentinelPassword: password }),
     ...(tls === undefined ? {} : { enableTLSForSentinelMode: true, sentinelTLS: tls }),
@@ -35,19 +38,38 @@ export function sentinelOptions(
   } as const;
 }
 
-/** Handles all errors of the connections to sentinels that ioredis opens by itself. */
-class SafeSentinelConnector extends SentinelConnector {
+/** The private methods of ioredis's connector that {@link PrimaryConnector} wraps. */
+interface SentinelSteps {
+  connectToSentinel(sentinel: Address, options?: RedisOptions): Redis;
+  /** Asks a sentinel for the primary. The result becomes the options of the primary's socket. */
+  resolve(sentinel: Address): Promise<Address | null>;
+}
+
+/**
+ * Asks the sentinels through {@link ServerConnector}, and gives the socket to the primary the same
+ * server name and error handling. ioredis has no hooks for this, so private methods are wrapped.
+ */
+class PrimaryConnector extends SentinelConnector {
   constructor(options: unknown) {
     super(options as SentinelConnectionOptions);
 
-    // ioredis has no hook for these connections, so its private method is wrapped.
-    const connect = Reflect.get(this, 'connectToSentinel') as (...args: unknown[]) => Redis;
-    const connectSafely = (...args: unknown[]): Redis => {
-      const client = connect.apply(this, args);
-      ignoreFurtherErrors(client);
-      return client;
+    const original: SentinelSteps = Object.getPrototypeOf(this);
+    const wrapped: SentinelSteps = {
+      connectToSentinel: (sentinel, changes) =>
+        original.connectToSentinel.call(this, sentinel, { ...changes, Connector: ServerConnector }),
+      resolve: async (sentinel) => {
+        const primary = await original.resolve.call(this, sentinel);
+        const { tls } = this.options;
+        return primary && tls ? { ...tlsOptionsFor(primary.host, tls), ...primary } : primary;
+      },
     };
-    Reflect.set(this, 'connectToSentinel', connectSafely);
+    Object.assign(this, wrapped);
+  }
+
+  override async connect(emit: (type: string, error: Error) => void): Promise<Socket> {
+    const socket = await super.connect(emit);
+    ignoreFurtherErrors(socket);
+    return socket;
   }
 }
 
@@ -61,11 +83,12 @@ export function watchSentinels(
   options: ConnectionOptions,
   onSwitch: () => void,
 ): readonly Redis[] {
-  const { connectionName, connectTimeout } = strictOptions(options);
+  const { Connector, connectionName, connectTimeout } = strictOptions(options);
   const { tls } = options.access;
   return nodes.map(({ host, port }) => {
     const sentinel = new Redis({
       ...defined({ username, password, tls }),
+      Connector,
       connectionName,
       connectTimeout,
       host,
