@@ -1,15 +1,29 @@
-/** Decides who may use the admin listener. */
+/** Decides who may use the admin listener, and for what. */
 import type { IncomingMessage } from 'node:http';
 import type { Config } from '../config/config.ts';
+import type { AdminScope } from '../core/admin-scopes.ts';
+import { MAIN_TOKEN_NAME } from '../core/admin-scopes.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { accessRules } from '../http/access-rules.ts';
 import type { Problem } from '../http/problem-error.ts';
 
 type AdminSettings = Pick<Config['admin'], 'listen' | 'token' | 'tokens'>;
 
+/** Who may use the admin listener, and for what. */
+export interface AdminRules extends AccessRules {
+  /** The scopes of each token, by its name. */
+  readonly scopes: ReadonlyMap<string, readonly AdminScope[]>;
+}
+
 /** The admin listener accepts `admin.token` and each of the named `admin.tokens`. */
-export function adminRules({ listen, token, tokens }: AdminSettings): AccessRules {
-  return accessRules(listen, token === undefined ? tokens : { ...tokens, 'admin.token': token });
+export function adminRules({ listen, token, tokens }: AdminSettings): AdminRules {
+  const all = [...tokens.values()];
+  if (token !== undefined) all.push({ name: MAIN_TOKEN_NAME, token, may: undefined });
+
+  return {
+    ...accessRules(listen, Object.fromEntries(all.map(({ name, token }) => [name, token]))),
+    scopes: new Map(all.map(({ name, may = ['all'] }) => [name, may])),
+  };
 }
 
 /** Headers that proxies, CDNs and tunnels add to a request. */

@@ -7,7 +7,6 @@ import type { UpstreamState } from '../core/telemetry.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { RedisUsage } from '../customers/usage/redis-usage.ts';
-import type { AccessRules } from '../http/access-rules.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
@@ -15,12 +14,13 @@ import type { LeadingClient } from '../telemetry/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { SlowUpstream } from '../telemetry/slow-upstreams.ts';
 import type { CrowdSummary, FleetTop, TopSummary } from '../telemetry/top-summary.ts';
+import type { AdminRules } from './access.ts';
 import type { LimitSummary } from './schemas.ts';
 
 /** The functions and data of an instance that the admin API needs. */
 export interface AdminDeps {
   /** Who may use the routes other than healthz, readyz and metrics, by the active configuration. */
-  access(): AccessRules;
+  access(): AdminRules;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly version: string;

@@ -7,6 +7,7 @@ import type { Socket } from 'node:net';
 import swagger from '@fastify/swagger';
 import type {
   FastifyBaseLogger,
+  FastifyContextConfig,
   FastifyError,
   FastifyInstance,
   FastifyReply,
@@ -26,7 +27,7 @@ import type { Problem } from '../http/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
 import { countedAddress } from '../request/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import { guard } from './guard.ts';
+import { guard, scopesOf } from './guard.ts';
 import { ProblemSchema, sendProblem } from './problems.ts';
 import type { TypeBoxProvider } from './schemas.ts';
 
@@ -134,6 +135,10 @@ async function describeWithOpenApi(app: AdminApp, version: string): Promise<void
     refResolver: {
       buildLocalReference: (schema, _base, _fragment, i) => String(schema['$id'] ?? `schema-${i}`),
     },
+    transform: ({ schema, url, route }) => ({
+      url,
+      schema: { ...schema, security: securityOf(route.config ?? {}) },
+    }),
     openapi: {
       openapi: '3.1.0',
       info: {
@@ -147,15 +152,32 @@ async function describeWithOpenApi(app: AdminApp, version: string): Promise<void
           token: {
             type: 'http',
             scheme: 'bearer',
-            description: 'admin.token or one of admin.tokens, if configured.',
+            description:
+              'admin.token or one of admin.tokens, if configured. Each operation lists the ' +
+              'scopes of which the token needs one. The scope all includes the others.',
           },
           page: { type: 'http', scheme: 'basic', description: 'Any user, the token as password.' },
           proxyToken: { type: 'apiKey', in: 'header', name: 'X-Sluice-Token' },
         },
       },
-      security: [{ token: [] }, {}],
     },
   });
+}
+
+/** The security schemes of the OpenAPI document by which a route accepts a token. */
+const SCHEMES = { bearer: ['token'], page: ['token', 'page'], proxy: ['proxyToken'] };
+
+/**
+ * Describes what the guard demands for a route, as alternatives: each scheme with each scope, and
+ * nothing at all for a listener without tokens.
+ */
+function securityOf(config: FastifyContextConfig): Record<string, readonly string[]>[] {
+  if (config.access === 'public') return [];
+
+  const withToken = SCHEMES[config.access ?? 'bearer'].flatMap((scheme) =>
+    scopesOf(config).map((scope) => ({ [scheme]: [scope] })),
+  );
+  return [...withToken, {}];
 }
 
 /** Closes idle connections if there are too many, so that health probes can still connect. */

@@ -8,7 +8,6 @@ import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { CrowdSummary, Summary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { PAGE } from './schemas.ts';
 import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';
 
 const Group = Type.Object({
@@ -57,9 +56,8 @@ export function crowdRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/crowd',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['limits'],
         operationId: 'crowd',
         summary: 'Distinct client addresses, and the busiest networks and user agents',

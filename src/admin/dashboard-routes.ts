@@ -9,7 +9,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { FleetView } from './fleet-view.ts';
 import { History } from './history.ts';
-import { asIs, content, PAGE } from './schemas.ts';
+import { asIs, content } from './schemas.ts';
 import { snapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot-schema.ts';
 
@@ -84,9 +84,8 @@ export function pageRoutes(app: AdminApp): void {
   app.get(
     '/',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['page'],
         operationId: 'page',
         summary: 'The dashboard',
@@ -105,9 +104,8 @@ export function pageRoutes(app: AdminApp): void {
   app.get(
     '/page/:file',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['page'],
         operationId: 'pageFile',
         summary: 'Scripts, styles and recipes of the dashboard',
@@ -165,9 +163,8 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/snapshot',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['page'],
         operationId: 'snapshot',
         summary: 'State of the instance, as the dashboard shows it',
@@ -175,9 +172,9 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
         response: { 200: Snapshot, ...problems(400, 401) },
       },
     },
-    async ({ query }) => {
+    async ({ query, may }) => {
       const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
-      return snapshot(deps, history, fleet);
+      return { ...snapshot(deps, history, fleet), may: [...may] };
     },
   );
 }

@@ -1,7 +1,10 @@
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify';
+import type { AdminScope } from '../core/admin-scopes.ts';
+import type { Logger } from '../core/logger.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import type { Problem } from '../http/problem-error.ts';
+import { ProblemError } from '../http/problem-error.ts';
 import { checkNotForwarded } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { sendProblem } from './problems.ts';
@@ -20,10 +23,14 @@ export type Access =
 declare module 'fastify' {
   interface FastifyContextConfig {
     access?: Access;
+    /** A token needs one of these scopes, or `all`. Without this list, only `all` is enough. */
+    scopes?: readonly AdminScope[];
   }
   interface FastifyRequest {
     /** The name of the token of the request, for the log. It is missing if no token was needed. */
     by?: string;
+    /** The scopes of the request. On a listener without tokens, every request has `all`. */
+    may: readonly AdminScope[];
   }
 }
 
@@ -41,25 +48,66 @@ const SECURITY_HEADERS = {
  *   attacks.
  * - Without a token, a request that would need one must not come through a proxy.
  * - Changes must not come from pages of other sites, according to Sec-Fetch-Site and Origin.
+ * - The token must have a scope that the route names.
  */
 export function guard(app: FastifyInstance, deps: AdminDeps): void {
   app.decorateRequest('by');
+  app.decorateRequest('may');
   app.addHook('onRequest', async (request, reply) => {
-    const { access } = request.routeOptions.config;
+    const { config } = request.routeOptions;
+    const { access } = config;
     reply.header('cache-control', 'no-store');
     // Proxies may forward the response to their client, so it contains only the headers of the
     // limits.
     if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
 
-    const found = authenticate(request, deps.access());
+    const rules = deps.access();
+    const found = authenticate(request, rules);
     if (typeof found === 'object') {
       if (found.status === 401) reply.header('www-authenticate', challenge(access));
       return sendProblem(reply, found);
     }
     const crossSite = access === 'proxy' ? undefined : checkSite(request);
     if (crossSite !== undefined) return sendProblem(reply, crossSite);
-    if (found !== undefined) request.by = found;
+
+    if (found === undefined) {
+      request.may = rules.isOpen ? ['all'] : [];
+    } else {
+      request.by = found;
+      request.may = rules.scopes.get(found) ?? [];
+    }
+    if (access !== 'public' && !request.is404) requireScope(request, scopesOf(config), deps.logger);
   });
+}
+
+/** Returns the scopes of a route that is not public. Each of them is enough. */
+export function scopesOf({ scopes = ['all'] }: FastifyContextConfig): readonly AdminScope[] {
+  return scopes;
+}
+
+/**
+ * Refuses and logs a request whose token has neither `all` nor one of the scopes.
+ *
+ * @param because why this request needs more than other requests to its route
+ * @throws ProblemError 403 that names the missing scope
+ */
+export function requireScope(
+  { by, may, method, routeOptions }: FastifyRequest,
+  scopes: readonly AdminScope[],
+  logger: Logger,
+  because?: string,
+): void {
+  if (may.some((scope) => scope === 'all' || scopes.includes(scope))) return;
+
+  const missing = scopes.map((scope) => `"${scope}"`).join(' or ');
+  const lack = `the token ${by} lacks the scope ${missing}`;
+  const detail = because === undefined ? lack : `${lack}, which is needed because ${because}`;
+  const hint = `use another token, or add the scope to admin.tokens.${by}.may`;
+  logger.warn(
+    { by, method, route: routeOptions.url, cause: detail, hint },
+    'admin request refused',
+  );
+  throw new ProblemError({ status: 403, detail, hint });
 }
 
 /**

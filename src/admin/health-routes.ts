@@ -4,7 +4,7 @@ import { Type } from 'typebox';
 import { problems } from '../http/openapi-problems.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
-import { content, PUBLIC } from './schemas.ts';
+import { content } from './schemas.ts';
 
 /** Adds the probes `GET /healthz` for liveness and `GET /readyz` for readiness. */
 export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
@@ -13,7 +13,6 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
     {
       config: { access: 'public' },
       schema: {
-        ...PUBLIC,
         tags: ['health'],
         operationId: 'healthz',
         summary: 'Liveness probe',
@@ -34,7 +33,6 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
     {
       config: { access: 'public' },
       schema: {
-        ...PUBLIC,
         tags: ['health'],
         operationId: 'readyz',
         summary: 'Readiness probe: 503 with the reason while the instance starts or stops',
@@ -67,7 +65,6 @@ export function metricsRoutes(app: AdminApp, deps: AdminDeps): void {
     {
       config: { access: 'public' },
       schema: {
-        ...PUBLIC,
         tags: ['health'],
         operationId: 'metrics',
         summary: 'Metrics for Prometheus',
@@ -90,6 +87,7 @@ export function openApiRoutes(app: AdminApp): void {
   app.get(
     '/openapi.json',
     {
+      config: { scopes: ['read'] },
       schema: {
         tags: ['page'],
         operationId: 'openapi',

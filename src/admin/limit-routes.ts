@@ -13,15 +13,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { orUnavailable } from './problems.ts';
 import type { LimitSummary } from './schemas.ts';
-import {
-  LimitName,
-  LimitSummarySchema,
-  Mode,
-  OnFailure,
-  Override,
-  PAGE,
-  Sharing,
-} from './schemas.ts';
+import { LimitName, LimitSummarySchema, Mode, OnFailure, Override, Sharing } from './schemas.ts';
 
 /** An error response repeats at most this many characters of an unknown name. */
 const MAX_QUOTED_NAME_LENGTH = 100;
@@ -31,6 +23,7 @@ export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits',
     {
+      config: { scopes: ['read'] },
       schema: {
         tags: ['limits'],
         operationId: 'listLimits',
@@ -84,9 +77,8 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits/:limit/keys/:key',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['limits'],
         operationId: 'peekKey',
         summary: 'Remaining quota of a key',
@@ -121,9 +113,8 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.delete(
     '/v1/limits/:limit/keys/:key',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['all'] },
       schema: {
-        ...PAGE,
         tags: ['limits'],
         operationId: 'resetKey',
         summary: 'Reset the counters of a key',
@@ -213,9 +204,8 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
   app.post(
     '/v1/explain',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['limits'],
         operationId: 'explain',
         summary: 'Explain which route and limits apply to a request',

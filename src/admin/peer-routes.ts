@@ -98,6 +98,7 @@ export function peerRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/peers',
     {
+      config: { scopes: ['read'] },
       schema: {
         tags: ['peers'],
         operationId: 'listPeers',

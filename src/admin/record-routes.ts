@@ -2,8 +2,10 @@
  * Routes for what operators change at run time: customers, overrides, and blocked and exempt
  * clients.
  */
+import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
+import type { AdminScope } from '../core/admin-scopes.ts';
 import { pagesInTurns } from '../core/pages.ts';
 import { clientId } from '../customers/client-id.ts';
 import type {
@@ -17,10 +19,12 @@ import { problems } from '../http/openapi-problems.ts';
 import { ProblemError } from '../http/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
+import { whyBlockIsWide } from './block-scope.ts';
+import { requireScope } from './guard.ts';
 import { unknownLimit } from './limit-routes.ts';
 import { orUnavailable } from './problems.ts';
 import { checkOverride, idOfClient } from './record-checks.ts';
-import { Expires, Override, PAGE } from './schemas.ts';
+import { Expires, Override } from './schemas.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
 const Text = Type.Optional(Type.String({ maxLength: 500 }));
@@ -39,6 +43,10 @@ const Outcome = Type.Object({
   ),
 });
 
+const Wide = Type.Optional(
+  Type.Literal(true, { description: 'Changing this block needs the scope all instead of block.' }),
+);
+
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
 const IMPORT_BYTES = 2 * 1024 * 1024;
@@ -56,6 +64,8 @@ interface Resource {
   /** What one record is, for the summaries of the routes. */
   readonly subject: string;
   readonly body: TObject;
+  /** The scope that a token needs to change such a record. */
+  readonly scope: AdminScope;
   /** @throws ProblemError if the ID or the new value of the record is invalid */
   idOf(params: Params, value?: RecordValue): RecordId;
 }
@@ -68,6 +78,8 @@ interface ClientList {
   readonly subject: string;
   readonly contents: string;
   readonly body: TObject;
+  /** The scope that a token needs to change such a record. */
+  readonly scope: AdminScope;
 }
 
 const CLIENT_LISTS: readonly ClientList[] = [
@@ -77,6 +89,7 @@ const CLIENT_LISTS: readonly ClientList[] = [
     subject: 'the record of a customer',
     contents: 'customers',
     body: Customer,
+    scope: 'customers',
   },
   {
     kind: 'block',
@@ -84,6 +97,7 @@ const CLIENT_LISTS: readonly ClientList[] = [
     subject: 'the block of a client',
     contents: 'blocked clients',
     body: Listed,
+    scope: 'block',
   },
   {
     kind: 'exemption',
@@ -91,6 +105,7 @@ const CLIENT_LISTS: readonly ClientList[] = [
     subject: 'the exemption of a client from all limits',
     contents: 'exempt clients',
     body: Listed,
+    scope: 'all',
   },
 ];
 
@@ -101,6 +116,7 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
     name: 'override',
     subject: 'the override of one key',
     body: Override,
+    scope: 'all',
     idOf({ limit = '', key = '' }, value) {
       const id = deps.recordId(limit, key);
       if (id === undefined) throw new ProblemError(unknownLimit(limit, deps));
@@ -115,6 +131,7 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
       name: list.kind,
       subject: list.subject,
       body: list.body,
+      scope: list.scope,
       idOf: ({ client = '' }, value) => idOfClient(list.kind, client, value, deps),
     });
     addList(app, deps, list);
@@ -125,7 +142,7 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
 
 /** Adds GET, PUT and DELETE for a single record. Each responds with the value of the record. */
 function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
-  const { url, name, subject, body, idOf } = resource;
+  const { url, name, subject, body, scope, idOf } = resource;
   const existing = (id: RecordId): RecordValue => {
     const value = deps.records.read(id);
     if (value !== undefined) return value;
@@ -135,22 +152,29 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
 
   const Changed = Type.Object({ ...body.properties, ...Outcome.properties }, closed);
 
-  app.get(url, routeOptions(`get ${name}`, `Show ${subject}`, body, {}), ({ params }) =>
-    existing(idOf(params as Params)),
+  app.get(
+    url,
+    routeOptions(`get ${name}`, `Show ${subject}`, readers(scope), body, {}),
+    ({ params }) => existing(idOf(params as Params)),
   );
   app.put(
     url,
-    routeOptions(`set ${name}`, `Create or replace ${subject}`, Changed, { body }),
-    async ({ params, body: value, by }) => {
-      const outcome = await write(deps, by, [{ ...idOf(params as Params, value), value }]);
+    routeOptions(`set ${name}`, `Create or replace ${subject}`, [scope], Changed, { body }),
+    async (request) => {
+      const { params, body: value, by } = request;
+      const id = idOf(params as Params, value);
+      requireAllForWideBlock(request, id, deps);
+      const outcome = await write(deps, by, [{ ...id, value }]);
       return { ...value, ...outcome };
     },
   );
   app.delete(
     url,
-    routeOptions(`delete ${name}`, `Remove ${subject}`, Changed, {}),
-    async ({ params, by }) => {
+    routeOptions(`delete ${name}`, `Remove ${subject}`, [scope], Changed, {}),
+    async (request) => {
+      const { params, by } = request;
       const id = idOf(params as Params);
+      requireAllForWideBlock(request, id, deps);
       const value = existing(id);
       const outcome = await write(deps, by, [{ ...id, value: null }]);
       return { ...value, ...outcome };
@@ -158,28 +182,48 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
   );
 }
 
+/** Returns the scopes that can read a record: `read`, and the scope that can change it. */
+function readers(scope: AdminScope): readonly AdminScope[] {
+  return scope === 'all' ? ['read'] : ['read', scope];
+}
+
+/** @throws ProblemError 403 if the record is a block that the scope `block` does not cover */
+function requireAllForWideBlock(request: FastifyRequest, id: RecordId, deps: AdminDeps): void {
+  const reason = id.kind === 'block' ? whyBlockIsWide(id.client, deps.config()) : undefined;
+  if (reason !== undefined) requireScope(request, ['all'], deps.logger, reason);
+}
+
 /** Adds a list in pages. The first page also has the clients from the configuration file. */
 function addList(app: AdminApp, deps: AdminDeps, list: ClientList): void {
-  const { kind, path, contents, body } = list;
+  const { kind, path, contents, body, scope } = list;
   const Client = Type.Object({
     client: Type.String(),
     source: Type.Optional(Type.Literal('file')),
+    ...(kind === 'block' && { wide: Wide }),
     ...body.properties,
   });
   const Page = Type.Object({ clients: Type.Array(Client), next: Text });
   const querystring = Type.Object({ after: Text }, closed);
-  const options = routeOptions(`list ${path}`, `List the ${contents}`, Page, { querystring });
+  const options = routeOptions(`list ${path}`, `List the ${contents}`, readers(scope), Page, {
+    querystring,
+  });
 
   app.get(`/v1/${path}`, options, async ({ query }) => {
     const { after = '' } = query;
     const page = await deps.records.list(kind, after, PAGE_SIZE);
-    const { block, exempt } = deps.config();
-    const configured = { customer: [], block, exemption: exempt };
+    const config = deps.config();
+    const isWide = (client: string) =>
+      kind === 'block' && whyBlockIsWide(client, config) !== undefined;
+    const configured = { customer: [], block: config.block, exemption: config.exempt };
     const inFile = after === '' ? configured[kind] : [];
     return {
       clients: [
         ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
-        ...page.map(({ client, value }) => ({ client, ...value })),
+        ...page.map(({ client, value }) => ({
+          client,
+          ...value,
+          ...(isWide(client) && { wide: true }),
+        })),
       ],
       next: page.length === PAGE_SIZE ? page.at(-1)?.client : undefined,
     };
@@ -191,7 +235,7 @@ function addImport(app: AdminApp, deps: AdminDeps): void {
   const customers = Type.Record(Type.String(), Customer, { maxProperties: IMPORT_SIZE });
   const Imported = Type.Object({ imported: Type.Integer(), ...Outcome.properties });
   const summary = `Import up to ${IMPORT_SIZE} customers`;
-  const options = routeOptions('import customers', summary, Imported, {
+  const options = routeOptions('import customers', summary, ['customers'], Imported, {
     body: Type.Object({ customers }, closed),
   });
 
@@ -211,19 +255,20 @@ function addImport(app: AdminApp, deps: AdminDeps): void {
 /**
  * Returns the options that all routes of records share.
  * @param operation two words, which in camel case are the ID of the operation
+ * @param scopes a token needs one of them
  * @param input the schemas of the body or the query
  */
 function routeOptions<T extends object>(
   operation: string,
   summary: string,
+  scopes: readonly AdminScope[],
   result: TObject,
   input: T,
 ) {
   return {
-    config: { access: 'page' as const },
+    config: { access: 'page' as const, scopes },
     bodyLimit: IMPORT_BYTES,
     schema: {
-      ...PAGE,
       tags: ['records'],
       operationId: operation.replace(/ ./, (space) => space.slice(1).toUpperCase()),
       summary,

@@ -26,15 +26,6 @@ export function asIs(body: unknown): string {
   return String(body);
 }
 
-/**
- * Tells the OpenAPI document that a route needs no token. It grants no access: the guard reads
- * `config.access` of the route.
- */
-export const PUBLIC = { security: [] };
-
-/** For routes that the dashboard uses: browsers send the token by basic authentication. */
-export const PAGE = { security: [{ token: [] }, { page: [] }, {}] };
-
 /** The name of a limit, in a path, a query or a response. */
 export const LimitName = Type.String({ description: 'Name of a limit.', maxLength: 512 });
 /** The strategy by which instances share the counters of a limit. */

@@ -1,6 +1,7 @@
 /** The schema of `GET /v1/snapshot`: the contract between an instance and its dashboard. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
 import { CrowdSchema } from './crowd-routes.ts';
 import { PeersReport } from './peer-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
@@ -173,6 +174,9 @@ export const Snapshot = Type.Object(
         latency: Type.Optional(Quantiles),
       }),
     ),
+    may: Type.Array(Type.Enum(ADMIN_SCOPES), {
+      description: 'The scopes of the token of this request.',
+    }),
     records: Type.Integer({
       description: 'Differs after customers, overrides, or blocked or exempt clients change.',
     }),

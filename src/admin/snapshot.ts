@@ -32,7 +32,7 @@ const STATES_WORST_FIRST = ['dead', 'suspect', 'alive', 'gone'];
 type Peer = Snapshot['peers']['peers'][number];
 
 /**
- * Returns everything that the dashboard shows.
+ * Returns everything that the dashboard shows about the instance.
  *
  * @param fleet if undefined, the snapshot has only the busiest keys of this instance
  */
@@ -40,7 +40,7 @@ export function snapshot(
   deps: AdminDeps,
   history: History,
   fleet: FleetState | undefined,
-): Snapshot {
+): Omit<Snapshot, 'may'> {
   const { totals, rates } = history.read();
   const { ready, reasons } = deps.readiness();
   const peers = peersReport(deps);

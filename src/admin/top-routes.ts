@@ -13,7 +13,7 @@ import type { AdminApp } from './admin-server.ts';
 import { definedFields, timeText } from './json-values.ts';
 import { unknownLimit } from './limit-routes.ts';
 import { orUnavailable } from './problems.ts';
-import { LimitName, PAGE } from './schemas.ts';
+import { LimitName } from './schemas.ts';
 
 const MAX_KEYS = 100;
 const DEFAULT_KEYS = 10;
@@ -181,9 +181,8 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/top',
     {
-      config: { access: 'page' },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
-        ...PAGE,
         tags: ['limits'],
         operationId: 'topKeys',
         summary: 'The busiest and most throttled keys',

@@ -117,6 +117,7 @@ export function upstreamRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/upstreams',
     {
+      config: { scopes: ['read'] },
       schema: {
         tags: ['upstreams'],
         operationId: 'listUpstreams',

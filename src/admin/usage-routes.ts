@@ -91,6 +91,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits/:limit/usage',
     {
+      config: { scopes: ['read'] },
       schema: {
         tags: ['limits'],
         operationId: 'usage',

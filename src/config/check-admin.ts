@@ -1,4 +1,5 @@
 /** Checks that clients and other programs cannot get around the authentication of the admin API. */
+import { MAIN_TOKEN_NAME } from '../core/admin-scopes.ts';
 import { canonicalIp } from '../core/ip-address.ts';
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from './addresses.ts';
 import type { Address } from './config.ts';
@@ -11,7 +12,8 @@ const PUBLIC_PATHS: ReadonlySet<string | undefined> = new Set(['/healthz', '/rea
 /** Reports listeners without a token that other machines, routes or peers could reach. */
 export function checkAdmin(subject: Subject): void {
   const { admin, forwardAuth } = subject.file;
-  if (admin.token !== undefined || Object.keys(admin.tokens).length > 0) {
+  if (admin.token !== undefined || admin.tokens.size > 0) {
+    checkScopes(subject);
     checkPeerSecret(subject);
   } else {
     requireLoopback(
@@ -32,6 +34,31 @@ export function checkAdmin(subject: Subject): void {
       'SLUICE_FORWARD_AUTH_TOKEN',
       subject,
     );
+  }
+}
+
+/** Reports named tokens that would have other scopes than the file seems to give them. */
+function checkScopes(subject: Subject): void {
+  const { admin } = subject.file;
+  const seen = new Map<string, { readonly setting: string; readonly scopes: string }>();
+  if (admin.token !== undefined) seen.set(admin.token, { setting: 'admin.token', scopes: 'all' });
+
+  for (const { name, token, may } of admin.tokens.values()) {
+    const path = `admin/tokens/${name}`;
+    if (name === MAIN_TOKEN_NAME && admin.token !== undefined) {
+      const message = 'the setting admin.token already has this name';
+      reporter(subject, 'duplicate-token').atKey(path, message, 'choose another name');
+    }
+
+    const scopes = may?.toSorted().join() ?? 'all';
+    const twin = seen.get(token);
+    if (twin === undefined) {
+      seen.set(token, { setting: `admin.tokens.${name}`, scopes });
+    } else if (twin.scopes !== scopes) {
+      const message = `${twin.setting} is the same token, with other scopes`;
+      const hint = 'generate another one with openssl rand -hex 32';
+      reporter(subject, 'duplicate-token').atValue(`${path}/token`, message, hint);
+    }
   }
 }
 

@@ -16,7 +16,7 @@ import type {
   ValueSetting,
   ValuesOf,
 } from './setting.ts';
-import { fieldOf, hasUniqueEntries, isRequired, shortSettingOf } from './setting.ts';
+import { fieldOf, hasUniqueEntries, shortSettingOf } from './setting.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { offsetOf } from './settings-source.ts';
 import type { Given } from './value-types.ts';
@@ -140,9 +140,8 @@ class Reader {
     presentKeys: ReadonlySet<string>,
     path: string,
   ): void {
-    const { settings, oneOf } = section;
-    const requiredKeys = Object.keys(settings).filter((key) => isRequired(settings[key]));
-    const choices: (readonly string[])[] = requiredKeys.map((key) => [key]);
+    const { required, oneOf } = section;
+    const choices: (readonly string[])[] = required.map((key) => [key]);
     if (oneOf !== undefined) choices.push(oneOf);
 
     for (const keys of choices) {

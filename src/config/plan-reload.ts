@@ -167,7 +167,7 @@ function* changesOf(
 ): Generator<ConfigChange> {
   if (old === now) return;
   if (setting.secret) {
-    const hasChanged = JSON.stringify(old) !== JSON.stringify(now);
+    const hasChanged = !isDeepStrictEqual(old, now);
     if (hasChanged) yield { text: `${name} ${verbOfChange(old, now)}`, needsRestart };
   } else if (setting.kind === 'section' && old !== undefined && now !== undefined) {
     yield* changesIn(setting.settings, old, now, `${name}.`, needsRestart);

@@ -6,6 +6,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
 import { ALGORITHM_NAMES, ALGORITHMS } from '../algorithms/registry.ts';
+import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import { PRIORITIES, UNMETERED } from '../core/types.ts';
 import type { Options, Setting, ValueOf } from './setting.ts';
@@ -41,10 +42,23 @@ const adminSettings = section(
         'is required unless `admin.listen` is a loopback address. Health checks and metrics ' +
         'need no token.',
     ),
-    tokens: record(
-      value('adminToken', { examples: ['${SLUICE_BILLING_TOKEN}'] }, 'Another bearer token.'),
+    tokens: named(
+      section({ short: 'token', requiredInMap: ['may'] }, 'A token, alone or with its scopes.', {
+        token: value(
+          'adminToken',
+          { examples: ['${SLUICE_BILLING_TOKEN}'] },
+          'Bearer token, at least 16 characters.',
+        ),
+        may: list(
+          word(ADMIN_SCOPES, {}, 'One scope of an admin token.'),
+          { unset: 'all', examples: [['read']] },
+          'Scopes that say what the token may do.',
+        ),
+      }),
       { default: {}, secret: true, reload: 'immediate' },
-      'More bearer tokens, by name. Each change through the admin API is logged with the name.',
+      'More bearer tokens, by name. Each change through the admin API is logged with the name. ' +
+        'A plain token may do everything. `{ token: …, may: [read] }` restricts it to the listed ' +
+        'scopes: `read`, `customers`, `block` or `all`.',
     ),
   },
 );

@@ -41,6 +41,8 @@ type Shape =
   | {
       readonly kind: 'section';
       readonly settings: Settings;
+      /** The settings that a map must have. */
+      readonly required: readonly string[];
       /** Exactly one of these settings is required. */
       readonly oneOf?: readonly string[] | undefined;
       /**
@@ -217,7 +219,10 @@ function mapSchema(entry: Setting): object {
   return { type: 'object', propertyNames, additionalProperties: entry.schema };
 }
 
-/** A group of settings. A setting is required unless it has `default` or `unset`. */
+/**
+ * A group of settings. A setting is required unless it has `default` or `unset`. A setting in
+ * `requiredInMap` can be unset only in the short form.
+ */
 export function section<
   P extends Settings,
   U extends string = never,
@@ -226,22 +231,30 @@ export function section<
   {
     oneOf,
     short,
+    requiredInMap = [],
     ...options
-  }: Options<U> & { readonly oneOf?: readonly K[]; readonly short?: keyof P & string },
+  }: Options<U> & {
+    readonly oneOf?: readonly K[];
+    readonly short?: keyof P & string;
+    readonly requiredInMap?: readonly (keyof P & string)[];
+  },
   description: string,
   settings: P,
 ): Setting<Choice<ValuesOf<P>, K> | Absent<U>, ''> & { readonly settings: P } {
   const schemas = Object.entries(settings).map(([key, setting]) => [key, setting.schema]);
+  const required = Object.keys(settings).filter(
+    (key) => isRequired(settings[key]) || requiredInMap.includes(key),
+  );
   const map = {
     ...(oneOf && { oneOf: oneOf.map((key) => ({ properties: { [key]: {} }, required: [key] })) }),
     type: 'object',
     properties: Object.fromEntries(schemas),
-    required: Object.keys(settings).filter((key) => isRequired(settings[key])),
+    required,
     additionalProperties: false,
   };
   const schema = short === undefined ? map : { anyOf: [settings[short]?.schema, map] };
   return {
-    ...declare({ kind: 'section', settings, oneOf, short }, options, description, schema),
+    ...declare({ kind: 'section', settings, required, oneOf, short }, options, description, schema),
     settings,
   };
 }

@@ -33,7 +33,7 @@ const Headers = Type.Object({
     'Path and query. Required, or X-Original-URI or X-Original-URL instead.',
   ),
   'x-forwarded-for': field('Required. The last address is the client.'),
-  'x-sluice-token': field('The admin token, if one is configured.'),
+  'x-sluice-token': field('An admin token with the scope all, if one is configured.'),
 });
 
 const schema = {
@@ -42,7 +42,6 @@ const schema = {
   description:
     'Checks and charges the request that the proxy has received. ' +
     'The response has the same RateLimit fields and body as a response of the gateway.',
-  security: [{ proxyToken: [] }, {}],
   querystring: Query,
   headers: Headers,
   response: {

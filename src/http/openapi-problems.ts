@@ -5,7 +5,7 @@ const PROBLEMS = {
   400: 'The request is invalid.',
   401: 'The bearer token is missing or wrong.',
   403:
-    'Cross-site request of a browser. ' +
+    'The token lacks a scope, or a browser sends a cross-site request. ' +
     'Without a token also: a proxy, or a Host other than an address or localhost.',
   404: 'The limit does not exist.',
   409: 'The configuration of this instance does not support it.',

@@ -99,8 +99,11 @@ export async function startAdmin({
   ...changes
 }: AdminOptions = {}): Promise<Running> {
   const metrics = new Metrics({ version: '1.2.3' });
+  const named = new Map(
+    Object.entries(tokens).map(([name, token]) => [name, { name, token, may: undefined }]),
+  );
   const deps: AdminDeps = {
-    access: () => adminRules({ listen: LOOPBACK, token, tokens }),
+    access: () => adminRules({ listen: LOOPBACK, token, tokens: named }),
     logger: silentLogger,
     version: '1.2.3',
     clock: systemClock,

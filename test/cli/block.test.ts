@@ -44,4 +44,21 @@ describe('sluice block', { timeout: 60_000 }, () => {
     assert.equal((await run(TOKEN, 'block', '127.0.0')).code, 2);
     assert.equal((await run(TOKEN, 'block', '127.0.0.1', '--for', 'ever')).code, 2);
   });
+
+  it('names the scope that its token lacks', async () => {
+    await using app = await startApp({
+      admin: { listen: '127.0.0.1:0', tokens: { invoices: { token: TOKEN, may: ['read'] } } },
+      routes: [{ respond: {} }],
+    });
+    const admin = `127.0.0.1:${app.adminPort}`;
+    const { code, stderr } = await runSluice(['block', '192.0.2.7', '--admin', admin], {
+      env: { SLUICE_ADMIN_TOKEN: TOKEN },
+    });
+    assert.equal(code, 1);
+    assert.equal(
+      stderr,
+      `sluice: http://${admin} responded with 403: the token invoices lacks the scope "block" ` +
+        '(use another token, or add the scope to admin.tokens.invoices.may)\n',
+    );
+  });
 });

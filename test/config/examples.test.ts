@@ -23,7 +23,7 @@ test('config/sluice.yaml is the demo: 10/10s for an address, on loopback, withou
   assert.deepEqual(config.admin, {
     listen: { host: '127.0.0.1', port: 9090 },
     token: undefined,
-    tokens: {},
+    tokens: new Map(),
   });
   assert.equal(config.redis, undefined);
   assert.deepEqual(config.upstreams.get('upstream')?.servers, ['http://127.0.0.1:3000']);

@@ -35,7 +35,7 @@ test('the smallest file gets the defaults of the schema, in the units of the cod
   assert.deepEqual(config.admin, {
     listen: { host: '127.0.0.1', port: 9090 },
     token: undefined,
-    tokens: {},
+    tokens: new Map(),
   });
   const { headersTimeoutMs, maxHeaderBytes, maxBodyBytes, maxConnectionsPerClient } = config.server;
   assert.deepEqual([headersTimeoutMs, maxHeaderBytes, maxBodyBytes], [10_000, 16_384, undefined]);

@@ -34,7 +34,7 @@ test('only an upstream and a limit are required', () => {
   assert.deepEqual(config.admin, {
     listen: { host: '127.0.0.1', port: 9090 },
     token: undefined,
-    tokens: {},
+    tokens: new Map(),
   });
   assert.deepEqual([...config.upstreams.keys()], ['upstream']);
   assert.deepEqual(config.upstreams.get('upstream')?.servers, ['http://localhost:3000']);

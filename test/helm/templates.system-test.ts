@@ -48,6 +48,14 @@ describe('the deployment', { concurrency: 2 }, () => {
     assert.equal(await workers(4, { workers: 2 }), 2);
   });
 
+  it('has the named admin tokens in addition to its own', async () => {
+    const tokens = { invoices: { token: 'a-token-long-enough', may: ['read'] } };
+    const rendered = await render({ values: { config: config({ admin: { tokens } }) } });
+    const admin = at(parse(configOf(rendered)), 'admin');
+    assert.deepEqual(at(admin, 'tokens'), tokens);
+    assert.match(String(at(admin, 'token')), /SLUICE_ADMIN_TOKEN/);
+  });
+
   it('has memory for each worker, unless the values set it', async () => {
     const memory = async (values: object): Promise<readonly unknown[]> => {
       const resources = at(container(await render({ values })), 'resources');

@@ -3,7 +3,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   listen: 'docs/reference/keys.md#unix-sockets',
   workers: 'docs/guides/run-in-production.md#workers',
   'admin.listen': 'docs/reference/admin-api.md',
-  'admin.tokens.<name>': 'docs/reference/admin-api.md',
+  'admin.tokens.<name>': 'docs/reference/admin-api.md#scopes',
   'forwardAuth.listen': 'docs/guides/keep-your-proxy.md',
   trustedProxies: 'docs/reference/keys.md#client-address',
   clientIpHeader: 'docs/reference/keys.md#client-address',

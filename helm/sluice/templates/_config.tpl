@@ -40,12 +40,13 @@ true
 {{- if hasKey $config "rateLimitService" -}}
 {{- fail "config.rateLimitService: the chart does not support it; use a manifest of envoyproxy/ratelimit with Sluice's image (docs/guides/replace-envoys-rate-limit-service.md)" -}}
 {{- end -}}
-{{- range $key, $_ := $config.admin -}}
+{{- $admin := $config.admin | default dict -}}
+{{- range $key, $_ := omit $admin "tokens" -}}
 {{- fail (printf "config.admin.%s: the chart sets it; remove it%s" $key (ternary " (secrets.adminToken is the token)" "" (eq $key "token"))) -}}
 {{- end -}}
 {{- include "sluice.checkReferences" $config -}}
 {{- $_ := set $config "listen" (printf "%s:8080" (include "sluice.everywhere" .)) -}}
-{{- $_ := set $config "admin" (dict "listen" (printf "%s:9090" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") -}}
+{{- $_ := set $config "admin" (merge (dict "listen" (printf "%s:9090" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") $admin) -}}
 {{- if hasKey $config "forwardAuth" -}}
 {{- if hasKey $config.forwardAuth "listen" -}}{{- fail "config.forwardAuth.listen: the chart sets it; remove it" -}}{{- end -}}
 {{- $_ := set $config.forwardAuth "listen" (printf "%s:9089" (include "sluice.everywhere" .)) -}}

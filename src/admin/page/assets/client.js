@@ -63,7 +63,10 @@ export class KeyButton {
 /** Connects the buttons and the form of the dialog. The page calls it once. */
 export function clientDialog() {
   byId('client-close').addEventListener('click', () => dialog.close());
-  byId('client-add').addEventListener('click', () => openClient('Block or exempt a client'));
+  byId('client-add').addEventListener('click', () => {
+    const mayExempt = document.body.matches('[data-may~="all"]');
+    openClient(mayExempt ? 'Block or exempt a client' : 'Block a client');
+  });
   byId('client-explain').addEventListener('click', () => {
     dialog.close();
     address.value = ip;

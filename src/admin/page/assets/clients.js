@@ -6,7 +6,7 @@ import { untilText } from './format.js';
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /**
  * @typedef {{ readonly client: string, readonly reason?: string, readonly expires?: string,
- *   readonly source?: 'file' }} Listed
+ *   readonly source?: 'file', readonly wide?: true }} Listed
  */
 
 const LISTS = ['blocked', 'exempt'];
@@ -73,10 +73,11 @@ export async function changeList(list, client, record) {
 }
 
 /** @param {Listed & { readonly list: string }} entry */
-function row({ client, list, reason, expires, source }) {
+function row({ client, list, reason, expires, source, wide }) {
+  const scope = list === 'blocked' && !wide ? 'block' : 'all';
   const end = el(
     'button',
-    { type: 'button', class: 'small', 'aria-label': `Remove ${client}` },
+    { type: 'button', class: 'small', 'data-scope': scope, 'aria-label': `Remove ${client}` },
     'Remove',
   );
   end.addEventListener('click', async () => {

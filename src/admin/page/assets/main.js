@@ -65,6 +65,7 @@ async function update() {
   status.show(last, isLost);
   if (last === undefined || isLost || isHidden) return;
   setText(byId('instance'), `${last.version} · ${last.instance}`);
+  document.body.dataset['may'] = last.may.join(' ');
   for (const part of parts) part.show(last);
 }
 

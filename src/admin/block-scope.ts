@@ -1,0 +1,50 @@
+/**
+ * Decides which blocks a token with the scope `block` may set and remove. The scope is meant for
+ * scripts and people on call, so no single request with it may lock everybody out.
+ */
+import type { Config } from '../config/config.ts';
+import { formatSource } from '../config/key-sources.ts';
+import { CidrSet } from '../core/ip-address.ts';
+import { kindOfClient } from '../customers/client-id.ts';
+import { clientRankOf } from '../limiter/client-rank.ts';
+
+/** The prefix lengths of the widest networks that the scope `block` covers. */
+const WIDEST_IPV4_PREFIX = 16;
+const WIDEST_IPV6_PREFIX = 32;
+
+/** The kinds of IDs that name one client in every configuration. */
+const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|jwt(?:@[^:]+)?:sub)$/;
+
+/**
+ * Returns why a block needs the scope `all`, or undefined if the scope `block` is enough.
+ *
+ * @param client the canonical ID, such as `ip=203.0.113.0/24`, and not the text of a request
+ */
+export function whyBlockIsWide(client: string, config: Config): string | undefined {
+  if (client.startsWith('ip=')) return whyNetworkIsWide(client.slice('ip='.length), config);
+
+  // All requests can have the same value in a field, as in `header:x-forwarded-proto=https`.
+  const source = kindOfClient(client);
+  if (ALWAYS_ONE_CLIENT.test(source) || sourcesOfClients(config).includes(source)) return undefined;
+  return `neither customers nor a limit identifies clients by ${source}`;
+}
+
+function whyNetworkIsWide(network: string, { trustedProxies }: Config): string | undefined {
+  const [address = '', prefix] = network.split('/');
+  if (prefix === undefined) return undefined;
+
+  const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;
+  if (Number(prefix) < widest) return `the network is wider than /${widest}`;
+
+  // A load balancer whose health checks are blocked sends no more requests to any instance.
+  const blocked = new CidrSet([network]);
+  const hasProxy = trustedProxies.some((proxies) => blocked.contains(proxies.replace(/\/.*/, '')));
+  return hasProxy ? 'the network contains a trusted proxy' : undefined;
+}
+
+/** Returns the sources that identify a customer, or that alone are a limit's key for a client. */
+function sourcesOfClients({ customers = [], limits }: Config): readonly string[] {
+  const wholeKeys = [...limits.values()].flatMap(({ key }) => (key.length === 1 ? key.flat() : []));
+  const ofClients = wholeKeys.filter((source) => clientRankOf([[source]]) > 0);
+  return [...customers, ...ofClients].map(formatSource);
+}
