@@ -151,6 +151,11 @@ export const serverSettings = section(
       'Time until an idle connection is closed. It must be longer than the idle timeout ' +
         'of a load balancer in front of Sluice.',
     ),
+    maxConnectionAge: duration(
+      { min: 0, default: '10m' },
+      'Time after which a client is asked to open a new connection, so that new instances get ' +
+        'traffic. It varies by up to 10%, and never ends a request. `0`: unlimited.',
+    ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
       'Maximum pause while a request or a response is transferred, or of a WebSocket. ' +

@@ -1,5 +1,6 @@
 /** The timeouts for clients that send their requests slowly or not at all. */
 import type { ServerConfig } from '../config/config.ts';
+import { AGE_JITTER } from './connection-age.ts';
 
 /**
  * Idle connections stay open this much longer than announced to the client, because a request may
@@ -17,7 +18,7 @@ const MAX_LAG_MS = 30_000;
  */
 const MAX_LONG_LAG_MS = 300_000;
 
-/** Timeouts are in milliseconds. For `requestMs` and `idleMs`, 0 means no limit. */
+/** Timeouts are in milliseconds. For `requestMs`, `idleMs` and `maxAgeMs`, 0 means no limit. */
 export type ReadingLimits = Readonly<ReturnType<typeof readingLimits>>;
 
 /**
@@ -31,14 +32,20 @@ export function readingLimits(options: ServerConfig) {
     headMs: requestTimeoutMs > 0 ? Math.min(headersTimeoutMs, requestTimeoutMs) : headersTimeoutMs,
     requestMs: requestTimeoutMs,
     idleMs: keepAliveTimeoutMs > 0 ? keepAliveTimeoutMs + IDLE_GRACE_MS : 0,
+    maxAgeMs: options.maxConnectionAgeMs,
     /** Bytes per second of a request body; 0 = no limit. */
     minBodyRate,
   };
 }
 
-/** The interval between checks of the timeouts: a quarter of the shortest one, within bounds. */
-export function timeoutCheckIntervalMs({ headMs, requestMs, idleMs }: ReadingLimits): number {
-  const shortest = Math.min(...[headMs, requestMs, idleMs].filter((ms) => ms > 0), 4_000);
+/**
+ * The interval between checks of the timeouts: a quarter of the shortest one, within bounds. The
+ * jitter of the maximum age counts as a timeout, because rare checks would undo it.
+ */
+export function timeoutCheckIntervalMs(limits: ReadingLimits): number {
+  const { headMs, requestMs, idleMs, maxAgeMs } = limits;
+  const timeouts = [headMs, requestMs, idleMs, maxAgeMs * AGE_JITTER];
+  const shortest = Math.min(...timeouts.filter((ms) => ms > 0), 4_000);
   return Math.min(1_000, Math.max(20, Math.floor(shortest / 4)));
 }
 

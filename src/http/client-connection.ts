@@ -33,11 +33,14 @@ export class ClientConnection {
   refusal: HttpError | undefined = undefined;
   /** All requests are redirected to HTTPS. */
   isRedirected = false;
+  /** From this time on, the client is asked to open a new connection. In monotonic milliseconds. */
+  readonly expiresAt: number;
   #isTrusted = false;
   #trustedIn: CidrSet | undefined = undefined;
 
-  constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>) {
+  constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>, expiresAt: number) {
     this.socket = socket;
+    this.expiresAt = expiresAt;
     // A connection that is already closed has no address. Its requests end before they are counted.
     this.peer =
       canonicalIp(socket.remoteAddress ?? '') ??
@@ -179,6 +182,8 @@ export interface ConnectionOwner extends ResponseContext {
   readonly handshakes: HandshakeQueue;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
+  /** The gateway is shutting down: all clients are asked to open new connections. */
+  readonly draining: boolean;
   /** Counts a new connection toward the connection limits. */
   register(client: ClientConnection): OpenConnection;
   /** The header of a request is complete. */

@@ -281,8 +281,6 @@ export interface ClientResponse {
 export interface ResponseContext {
   /** For HTTP/1.x: the last fields and the empty line of a header on a connection that is kept. */
   readonly keepAliveFields: string;
-  /** The gateway is shutting down: connections are closed after their response. */
-  readonly draining: boolean;
   readonly memory: { added(bytes: number): void };
   readonly heldWrites: HeldWrites;
   /** Value of the Date field. */

@@ -1,8 +1,9 @@
-/** The status codes that change how a response is framed (RFC 9110, 15). */
+/** The status codes that change how a response is framed or its connection is used (RFC 9110, 15). */
 
 export const SWITCHING_PROTOCOLS = 101;
 export const NO_CONTENT = 204;
 export const NOT_MODIFIED = 304;
+export const UNAUTHORIZED = 401;
 const FIRST_FINAL_STATUS = 200;
 
 /** Whether another response follows a response with this status, as after `100 Continue`. */

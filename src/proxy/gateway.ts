@@ -16,6 +16,7 @@ import type { Telemetry, Tracer, UpstreamState, UpstreamWait } from '../core/tel
 import { readingLimits, timeoutCheckIntervalMs } from '../http/arrival-timer.ts';
 import type { ConnectionOwner, RequestCarrier } from '../http/client-connection.ts';
 import { ClientConnection } from '../http/client-connection.ts';
+import { connectionExpiry } from '../http/connection-age.ts';
 import type { OpenConnection } from '../http/connection-limits.ts';
 import { ConnectionLimits, ConnectionMemory } from '../http/connection-limits.ts';
 import { HandshakeQueue } from '../http/handshake-queue.ts';
@@ -191,7 +192,8 @@ export class Gateway {
       serve: serveWith(service, this.#memory),
       register: ({ socket }) => this.#limits.add(undefined, () => socket.destroy()),
       invalidRequest: () => {},
-      // A request may not have the time for a new connection.
+      // A request may not have the time for a new connection, so idle connections stay open. The
+      // maximum age still applies: a busy proxy would otherwise never reach a new instance.
       limits: { ...limits, idleMs: 0, maxHeadBytes: Math.max(limits.maxHeadBytes, headerBytes) },
     });
     let options: ListenerTls | undefined;
@@ -373,10 +375,11 @@ export class Gateway {
 
   /** Creates a listener that passes each new connection to `start`. */
   #createServer(owner: ConnectionOwner, start: (client: ClientConnection) => void): Server {
-    const { server: options, logger } = this.#deps;
+    const { server: options, logger, clock, random } = this.#deps;
     // Half-open, because an upgraded connection may stay open in one direction.
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => {
-      const client = new ClientConnection(socket, owner);
+      const expiresAt = connectionExpiry(clock.monotonic(), owner.limits.maxAgeMs, random);
+      const client = new ClientConnection(socket, owner, expiresAt);
       this.#connections.add(client);
       socket.on('close', () => this.#connections.delete(client));
       start(client);

@@ -161,12 +161,12 @@ test('data in the shared read buffer is copied if the client reads it later', as
   );
   const context = {
     keepAliveFields: '',
-    draining: false,
     memory: { added: () => {} },
     heldWrites: new HeldWrites(systemClock),
     httpDate: () => '',
   };
-  const response = new Http1Response(socket, request, context, false, () => socket.end());
+  const owner = { endsAfter: () => false, responseEnded: () => socket.end() };
+  const response = new Http1Response(socket, request, context, false, owner);
   response.begin({
     status: 200,
     fields: [],

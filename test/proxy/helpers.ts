@@ -30,6 +30,7 @@ export const SERVER: ServerConfig = {
   headersTimeoutMs: 30_000,
   requestTimeoutMs: 60_000,
   keepAliveTimeoutMs: 5_000,
+  maxConnectionAgeMs: 0,
   streamIdleTimeoutMs: 60_000,
   maxConnections: 1_000,
   maxConnectionsPerClient: 1_000,

@@ -29,6 +29,14 @@ const CRLF = '\r\n';
 /** All connections share the texts, because a flood arrives on many connections. */
 const responseTexts = new ResponseTexts();
 
+/** The connection of a response. */
+export interface ResponseOwner {
+  /** Whether a response that begins now with this status has to be the last one. */
+  endsAfter(status: number): boolean;
+  /** The whole response has been written to the socket, but not necessarily flushed. */
+  responseEnded(response: Http1Response): void;
+}
+
 /**
  * A response over HTTP/1.x. If the body is complete when the header is written, both are sent in
  * one write, with a Content-Length. Otherwise the body is chunked, or for HTTP/1.0 delimited by the
@@ -38,7 +46,7 @@ export class Http1Response implements ClientResponse {
   readonly #socket: Socket;
   readonly #request: ClientRequest;
   readonly #context: ResponseContext;
-  readonly #onEnded: (response: Http1Response) => void;
+  readonly #owner: ResponseOwner;
   /** Whether another request may follow on the connection. Final once the header is written. */
   shouldKeepAlive: boolean;
   awaitsContinue: boolean;
@@ -57,21 +65,17 @@ export class Http1Response implements ClientResponse {
   #takesBuffer = false;
   #bufferBytes = 0;
 
-  /**
-   * @param ended called when the whole response has been written to the socket, but not necessarily
-   *   flushed
-   */
   constructor(
     socket: Socket,
     request: ClientRequest,
     context: ResponseContext,
     shouldKeepAlive: boolean,
-    ended: (response: Http1Response) => void,
+    owner: ResponseOwner,
   ) {
     this.#socket = socket;
     this.#request = request;
     this.#context = context;
-    this.#onEnded = ended;
+    this.#owner = owner;
     this.shouldKeepAlive = shouldKeepAlive;
     this.awaitsContinue = request.version === '1.1' && request.head.expect !== undefined;
   }
@@ -99,7 +103,7 @@ export class Http1Response implements ClientResponse {
       status,
       fields,
       date: this.#context.httpDate(),
-      connectionFields: this.#commitHeader(),
+      connectionFields: this.#commitHeader(status),
       body: this.#hasNoBody(status) ? '' : body,
     });
     this.#finish(text);
@@ -239,18 +243,18 @@ export class Http1Response implements ClientResponse {
     if (!complete || this.#isCloseDelimited || (version === '1.0' && length === undefined))
       this.shouldKeepAlive = false;
     if (!head.hasDate) text += `Date: ${this.#context.httpDate()}\r\n`;
-    return text + this.#commitHeader();
+    return text + this.#commitHeader(head.status);
   }
 
   /**
    * Marks the response as started, and decides whether the connection is kept. Returns the end of
    * the header: the fields about the connection, and the empty line.
    */
-  #commitHeader(): string {
+  #commitHeader(status: number): string {
     this.started = true;
     // After a final response instead of 100 Continue, the client may or may not send the body, so
     // the next bytes are ambiguous.
-    if (this.awaitsContinue || this.#context.draining) this.shouldKeepAlive = false;
+    if (this.awaitsContinue || this.#owner.endsAfter(status)) this.shouldKeepAlive = false;
     return this.shouldKeepAlive ? this.#context.keepAliveFields : CLOSE_FIELDS;
   }
 
@@ -297,7 +301,7 @@ export class Http1Response implements ClientResponse {
       this.#socket.write(text, 'latin1');
     }
     this.ended = true;
-    this.#onEnded(this);
+    this.#owner.responseEnded(this);
   }
 }
 

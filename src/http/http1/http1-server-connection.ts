@@ -20,9 +20,11 @@ import { listHas } from '../http-syntax.ts';
 import { PREFACE } from '../http2/frames.ts';
 import { parseProxyHeader } from '../proxy-protocol.ts';
 import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import { UNAUTHORIZED } from '../statuses.ts';
 import { BodyDecoder } from './body-decoder.ts';
 import type { RequestText } from './http1-parser.ts';
 import { parseRequest, requestFraming, startError, startOf } from './http1-parser.ts';
+import type { ResponseOwner } from './http1-response.ts';
 import { Http1Response } from './http1-response.ts';
 
 /**
@@ -48,7 +50,9 @@ const TLS_MAJOR_VERSION = 3;
  * HTTP/1.x on a client connection. It reads one request at a time: the next one after the response
  * to the previous one.
  */
-export class Http1ServerConnection implements BodySource, ConnectionProtocol, RequestCarrier {
+export class Http1ServerConnection
+  implements BodySource, ConnectionProtocol, RequestCarrier, ResponseOwner
+{
   readonly client: ClientConnection;
   readonly #socket: Socket;
   /** A request was invalid or timed out: no further requests are served. */
@@ -66,7 +70,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
   #response: Http1Response | undefined = undefined;
   /** Further input is ignored. */
   #isReadClosed = false;
-  /** The last response was complete at this time, and the client is still sending. */
+  /** The last response was complete at this time, and the client may still be sending. */
   #lingersSince: number | undefined = undefined;
   #reading = false;
   #paused = false;
@@ -178,7 +182,29 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     this.#read();
   }
 
-  readonly #responseEnded = (response: Http1Response): void => {
+  /**
+   * An old connection ends with a response, never while it is idle, because a request may be in
+   * transit. It first serves all pipelined requests, and the request that follows a 401, because
+   * NTLM answers a challenge on the same connection. A shutdown has no time for either.
+   */
+  endsAfter(status: number): boolean {
+    if (this.#owner.draining) return true;
+    return this.#isExpired && status !== UNAUTHORIZED && !this.#hasPipelinedInput();
+  }
+
+  get #isExpired(): boolean {
+    return this.#owner.coarseNow >= this.client.expiresAt;
+  }
+
+  /** Whether input has arrived beyond the end of the current request. */
+  #hasPipelinedInput(): boolean {
+    const request = this.#request;
+    const unreadBytes =
+      request === undefined ? 0 : (request.head.contentLength ?? 0) - request.received;
+    return (this.#input?.length ?? 0) > unreadBytes;
+  }
+
+  responseEnded(response: Http1Response): void {
     if (response !== this.#response) return;
     if (response.unflushed > 0) this.#owner.memory.added(response.unflushed);
     const request = this.#request;
@@ -186,9 +212,15 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
       request?.discard();
       if (response.unflushed > HELD_BYTES) response.flushed(() => this.#next());
       else this.#next();
-    } else if (this.#body === undefined) this.#close();
-    else this.#linger();
-  };
+    } else if (this.#mayStillSend()) this.#linger();
+    else this.#close();
+  }
+
+  /** Whether the rest of a body may arrive, or a request from a client that expects no end. */
+  #mayStillSend(): boolean {
+    if (this.#body !== undefined) return true;
+    return !this.#isBroken && (this.#owner.draining || this.#isExpired);
+  }
 
   /** Closes the connection once the response is flushed. */
   #close(): void {
@@ -325,13 +357,7 @@ export class Http1ServerConnection implements BodySource, ConnectionProtocol, Re
     const isFramed = framing !== 'malformed' && framing !== 'unsupported';
     const isReusable = isFramed && !this.client.registration.isOverLimit && !mayUpgrade(request);
     const keep = isReusable && allowsKeepAlive(request);
-    const response = new Http1Response(
-      this.#socket,
-      request,
-      this.#owner,
-      keep,
-      this.#responseEnded,
-    );
+    const response = new Http1Response(this.#socket, request, this.#owner, keep, this);
     this.#response = response;
 
     if (request.complete) this.#arrived(request);

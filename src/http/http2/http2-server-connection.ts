@@ -115,10 +115,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
     this.#session.endLingering();
     this.#checkInput(now);
-    if (this.owner.draining && !this.#hasAnnouncedEnd) {
-      this.#hasAnnouncedEnd = true;
-      this.#session.announceEnd();
-    }
+    if (this.owner.draining || now >= this.client.expiresAt) this.#announceEnd();
 
     if (this.idle) {
       const timer = this.#timer;
@@ -128,6 +125,17 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
       if (isOverdue) this.close();
     }
     for (const request of this.#requests) request.checkTimeouts(now, slackMs);
+  }
+
+  /**
+   * Asks the client to open a new connection for further requests. The client closes this one,
+   * because only it knows when its last request has left and its last response was read. Otherwise,
+   * the idle timeout or the shutdown does.
+   */
+  #announceEnd(): void {
+    if (this.#hasAnnouncedEnd) return;
+    this.#hasAnnouncedEnd = true;
+    this.#session.announceEnd();
   }
 
   /** A header has to arrive in time, also if it consists of several frames. */
