@@ -1,4 +1,4 @@
-/** The status codes that change how a response is framed or its connection is used (RFC 9110, 15). */
+/** The status codes that affect the framing of a response, or its connection (RFC 9110, 15). */
 
 export const SWITCHING_PROTOCOLS = 101;
 export const NO_CONTENT = 204;

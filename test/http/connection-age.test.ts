@@ -16,6 +16,7 @@ import {
 import { END_STREAM, FRAMES, frame, get, RawHttp2Client, uint32 } from './http2/raw-client.ts';
 
 const MAX_AGE_MS = 1_000;
+const ACK = 1;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
 
@@ -39,12 +40,12 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
     return response;
   };
 
-  /** Makes all connections too old. The GOAWAY on a further one shows that the gateway knows it. */
+  /** Makes all connections too old. The PING on a further one shows that the gateway knows it. */
   const expire = async (): Promise<void> => {
     const witness = await RawHttp2Client.connect(t, port);
     await witness.frame(FRAMES.settings);
     skip(2 * MAX_AGE_MS);
-    await witness.frame(FRAMES.goaway);
+    await witness.frame(FRAMES.ping);
     witness.socket.destroy();
   };
   return { gateway, port, next, expire, skip };
@@ -188,6 +189,25 @@ describe('an old HTTP/2 connection', { concurrency: true }, () => {
     );
   });
 
+  test('gets GOAWAY after a round trip, ahead of the responses of that time', async (t) => {
+    const { clock, skip } = stoppedClock();
+    const withoutTimeouts = { ...clock, after: () => ({ cancel: () => {} }) };
+    const { gateway, port, next } = await start(t, { clock: withoutTimeouts });
+    const client = await RawHttp2Client.connect(t, port);
+    client.send(get(1));
+    const response = await next();
+
+    skip(2 * MAX_AGE_MS);
+    const ping = await client.frame(FRAMES.ping);
+    response.end();
+    await until(() => gateway.inFlight === 0, 'the end of the response');
+    assert.equal(client.frames.at(-1), ping);
+
+    client.send(frame(FRAMES.ping, ACK, 0, ping.payload.toString('latin1')));
+    assert.equal(await client.status(1), 200);
+    assert.equal(client.frames[client.frames.indexOf(ping) + 1]?.type, FRAMES.goaway);
+  });
+
   test('ends by the idle timeout if its client does not close it', async (t) => {
     const { port, next, expire, skip } = await start(t);
     const client = await RawHttp2Client.connect(t, port);
@@ -195,8 +215,7 @@ describe('an old HTTP/2 connection', { concurrency: true }, () => {
     (await next()).end();
     await client.status(1);
     await expire();
-    client.send(frame(FRAMES.ping, 0, 0, '12345678'));
-    await client.frame(FRAMES.ping);
+    await client.frame(FRAMES.goaway);
 
     skip(60_000);
     assert.equal(await client.goawayError(), 0);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import type { Clock } from '../../core/clock.ts';
+import type { Clock, Timer } from '../../core/clock.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 import type { Violation } from './control-frames.ts';
 import {
@@ -72,6 +72,8 @@ const MAX_COLLECTED = 65_536;
  * (httpx).
  */
 const LINGER_MS = 1_000;
+/** How long the announcement of the end may delay responses, if the client answers no PING. */
+const MAX_PING_WAIT_MS = 250;
 /** How many reset streams are remembered, because frames for them may still be on their way. */
 const MAX_RESET = 1_000;
 /**
@@ -156,6 +158,8 @@ export class Http2Session implements FrameHandler {
   /** Frames to send at the end of this turn. */
   #output = '';
   #isScheduled = false;
+  /** Runs while the output waits for the answer to a PING. */
+  #pingTimer: Timer | undefined = undefined;
   /** The bytes that may be sent on the connection now. */
   #sendWindow = DEFAULT_WINDOW;
   /** The highest value that `#sendWindow` has had. */
@@ -281,9 +285,26 @@ export class Http2Session implements FrameHandler {
   /**
    * Announces that the connection will be closed. Streams are served until then, because some may
    * be on their way.
+   *
+   * The GOAWAY frame, and all output after it, waits for the answer to a PING. Clients based on
+   * nghttp2, such as Node.js, fail the requests that they have not sent yet when they read GOAWAY.
+   * After the round trip, they have sent those with which they react to earlier responses.
    */
   announceEnd(): void {
+    this.#send(frameHeader(PING_BYTES, PING, 0, CONNECTION_ID) + '\0'.repeat(PING_BYTES));
+    this.#flush();
+
+    this.#socket.cork();
+    this.#pingTimer = this.#owner.clock.after(MAX_PING_WAIT_MS, () => this.#releaseOutput());
     this.#send(goawayFrame(MAX_STREAM_ID, ERROR.none));
+  }
+
+  /** Sends the output that {@link announceEnd} holds back, if there is any. */
+  #releaseOutput(): void {
+    if (this.#pingTimer === undefined) return;
+    this.#pingTimer.cancel();
+    this.#pingTimer = undefined;
+    this.#socket.uncork();
   }
 
   /** Aborts all streams, and sends all output. The connection can then be closed. */
@@ -712,7 +733,7 @@ export class Http2Session implements FrameHandler {
     if (violation !== undefined) this.#reject(violation);
     else if ((flags & ACK) === 0) {
       this.#send(frameHeader(PING_BYTES, PING, ACK, CONNECTION_ID) + payload.toString('latin1'));
-    }
+    } else this.#releaseOutput();
   }
 
   #onRstStream(id: number, payload: Buffer): void {
