@@ -49,13 +49,18 @@ function checkClusterNodes({ cluster = [] }: RedisShape, subject: Subject): void
 }
 
 function checkRedisCredentials(redis: RedisShape, subject: Subject): void {
-  checkUser('redis', redis, 'redis-credentials', subject);
+  if (redis.passwordFile === undefined) {
+    checkUser('redis', redis, 'redis-credentials', subject);
+  } else if (redis.password !== undefined) {
+    const message = 'password and passwordFile are both set';
+    reporter(subject, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
+  }
   checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', subject);
 
   const urls = [redis.url, ...(redis.cluster ?? [])];
   if (urls.every((url) => url?.password === undefined)) return;
 
-  for (const key of ['username', 'password'] as const) {
+  for (const key of ['username', 'password', 'passwordFile'] as const) {
     if (redis[key] === undefined) continue;
     const message = `the URL has credentials, but redis.${key} is set, too`;
     const hint = 'set the credentials in one place';

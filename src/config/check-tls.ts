@@ -1,10 +1,9 @@
 /** Checks credentials and TLS settings for servers, and their files. */
-import { X509Certificate } from 'node:crypto';
 import { systemClock } from '../core/clock.ts';
 import { socketPath } from './addresses.ts';
 import { checkIssuerNames } from './check-issuers.ts';
 import type { Address, KeySource } from './config.ts';
-import { belongTogether } from './pem-files.ts';
+import { belongTogether, expiredOn } from './pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from './schema.ts';
 import type { Subject } from './subject.ts';
 import { reporter, warner } from './subject.ts';
@@ -31,7 +30,8 @@ export function checkTlsFiles(block: string, tls: TlsShape, code: string, subjec
     reporter(subject, code).atKey(`${block}/tls/${present}`, message, 'set both, or neither');
   }
   checkFile(`${block}/tls/ca`, tls.ca, 'certificate', subject);
-  checkKeyPair(`${block}/tls`, tls, code, subject);
+  const cert = checkKeyPair(`${block}/tls`, tls, code, subject);
+  if (cert !== undefined) warnIfExpired(cert, `${block}/tls/cert`, subject);
 }
 
 /** Checks the `tls` block of a listener, whose path is `block`. */
@@ -64,8 +64,8 @@ function checkPrerequisite(block: string, setting: string, needed: string, subje
 }
 
 function warnIfExpired(cert: string, path: string, subject: Subject): void {
-  const { validTo } = new X509Certificate(cert);
-  if (Date.parse(validTo) > systemClock.now()) return;
+  const validTo = expiredOn(cert, systemClock.now());
+  if (validTo === undefined) return;
 
   const message = `the certificate expired on ${validTo}`;
   const hint = 'renew it; changes of the file apply without a restart';

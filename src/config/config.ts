@@ -25,9 +25,13 @@ import type {
 
 /** A complete configuration, with the defaults applied and the PEM files read. */
 export interface Config
-  extends Omit<FileShape, 'tls' | 'server' | 'peers' | 'rateLimitService' | 'routes' | 'limits'> {
+  extends Omit<
+    FileShape,
+    'tls' | 'server' | 'redis' | 'peers' | 'rateLimitService' | 'routes' | 'limits'
+  > {
   readonly tls: ListenerTls | undefined;
   readonly server: ServerConfig;
+  readonly redis: RedisConfig | undefined;
   readonly peers: PeersConfig | undefined;
   readonly rateLimitService: RateLimitSettings | undefined;
   /** What each `ConfigExtension` has loaded, by its name. Only the extension knows the type. */
@@ -51,7 +55,10 @@ export type ServerConfig = FileShape['server'] & { readonly maxConnectionsPerCli
 /** The settings of the log and the access log. */
 export type LogConfig = FileShape['log'];
 /** The `redis` block, with the credentials and the TLS of its URLs applied. */
-export type RedisConfig = RedisShape;
+export type RedisConfig = RedisShape & {
+  /** Is set by a reload that has found another address, which only a restart applies. */
+  readonly isAddressPending?: true;
+};
 /** Contains the content of files instead of their paths. */
 export type ClientTls = TlsShape;
 /** Contains the content of files instead of their paths. */
@@ -304,7 +311,8 @@ function buildRedis(redis: RedisShape, pem: PemFiles): RedisConfig {
   const usesTls = redis.tls !== undefined || urls[0]?.tls === true;
   const verify = redis.tls?.verify ?? true;
   const tls = usesTls ? { ...readTls(redis.tls, pem), verify } : undefined;
-  return { ...redis, username, password, tls };
+  const passwordFile = redis.passwordFile && pem.resolve(redis.passwordFile);
+  return { ...redis, username, password, passwordFile, tls };
 }
 
 function buildPeers(peers: PeersShape, pem: PemFiles): PeersConfig {

@@ -82,6 +82,17 @@ export function belongTogether(certificate: string, key: string): boolean {
 }
 
 /**
+ * Returns the end of a certificate's validity as text, if it is before `now` (milliseconds since
+ * the Unix epoch). Returns undefined for anything else, also for a text that is not a certificate.
+ */
+export function expiredOn(certificate: string, now: number): string | undefined {
+  if (certificateError(certificate) !== undefined) return undefined;
+
+  const { validTo } = new X509Certificate(certificate);
+  return Date.parse(validTo) > now ? undefined : validTo;
+}
+
+/**
  * The hosts in the subjectAltName of a certificate, in lower case. The common name is no longer
  * used (RFC 9525).
  */

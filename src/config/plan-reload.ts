@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { SHARINGS } from '../core/sharings.ts';
 import type { Config } from './config.ts';
 import { separateIssuersOf } from './issuers.ts';
+import { withLoadedCredentials } from './reloaded-credentials.ts';
 import { fileSettings } from './schema.ts';
 import type { Setting, Settings } from './setting.ts';
 import { fieldOf } from './setting.ts';
@@ -27,7 +28,9 @@ export interface ConfigChange {
 
 /**
  * Merges the running configuration with a newly loaded one. Settings with `reload: 'restart'` keep
- * their running values. `changes` are those since the last loaded configuration, so that changes
+ * their running values, except credentials (see {@link withLoadedCredentials}).
+ *
+ * `changes` are those since the last loaded configuration, so that changes
  * that require a restart are reported only once. Fails if the sharing strategy of a limit requires
  * a block that did not exist at the start.
  */
@@ -62,7 +65,27 @@ export function planReload(
 
   // An extension can also get its data from a server. The loaded file then has none.
   const extensionData = new Map([...running.extensionData, ...loaded.extensionData]);
-  return { config: { ...loaded, ...keptUntilRestart(running, loaded), extensionData }, changes };
+  const stores = withLoadedCredentials(running, loaded);
+  const applied = diffConfigs(running, { ...running, ...stores });
+  return {
+    config: { ...loaded, ...keptUntilRestart(running, loaded), ...stores, extensionData },
+    changes: markAsApplied(changes, applied),
+  };
+}
+
+/**
+ * Marks the changes that apply although their block requires a restart. Those that have waited for
+ * an address since an earlier reload are added.
+ */
+function markAsApplied(
+  changes: readonly ConfigChange[],
+  applied: readonly ConfigChange[],
+): readonly ConfigChange[] {
+  const appliedTexts = new Set(applied.map(({ text }) => text));
+  return [
+    ...changes.filter(({ text }) => !appliedTexts.has(text)),
+    ...applied.map(({ text }) => ({ text, needsRestart: false })),
+  ];
 }
 
 /**

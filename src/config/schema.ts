@@ -310,6 +310,11 @@ const redisSettings = section(
       { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
       'Password for the Redis servers.',
     ),
+    passwordFile: value(
+      'file',
+      { unset: 'none', examples: ['/run/secrets/redis-password'] },
+      'File with the password, instead of `password`. Sluice reads it again when it changes.',
+    ),
     tls: section(
       { unset: 'off' },
       'TLS settings. With sentinel, this block enables TLS. URLs enable it with rediss://.',

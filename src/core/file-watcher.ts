@@ -57,7 +57,7 @@ export class FileWatcher {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
     this.#file = resolve(options.file);
-    const isFolder = statSync(this.#file, { throwIfNoEntry: false })?.isDirectory();
+    const isFolder = existsSync(this.#file) && statSync(this.#file).isDirectory();
     this.#directory = isFolder ? this.#file : dirname(this.#file);
     this.#digest = options.text === undefined ? undefined : digestOf(options.text);
   }

@@ -237,6 +237,7 @@ export class InstanceLimiter {
       const fields = { reason: reasonOf(error) };
       this.#logger.error(fields, 'peers: a sharing strategy could not be started');
     });
+    this.sharing.offerCredentials(config);
     this.#config = config;
     this.#limits = limits;
     this.room.reloaded();

@@ -2,7 +2,7 @@
  * The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics.
  */
 
-import type { Address, Config } from '../config/config.ts';
+import type { Address, Config, RedisConfig } from '../config/config.ts';
 import { deepFreeze } from '../config/config.ts';
 import { partsOf } from '../config/config-parts.ts';
 import type { Clock } from '../core/clock.ts';
@@ -54,6 +54,8 @@ export interface DataPlaneOptions {
   readonly isSupervisor?: boolean;
   /** In a worker: the sharing strategies whose counters are in the supervisor. */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
+  /** In a worker: the credentials for Redis that work in the supervisor. */
+  readonly inheritedCredentials?: RedisConfig | undefined;
 }
 
 /**
@@ -98,6 +100,7 @@ export class DataPlane {
       instance,
       counterBytes: memory.counters,
       supervisorStrategies,
+      inheritedCredentials: options.inheritedCredentials,
       crowd,
     });
 

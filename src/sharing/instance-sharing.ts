@@ -1,4 +1,5 @@
 /** Creates, starts and closes the sharing strategies of an instance, and their connections. */
+import type { EtcdConnection } from '../cluster/etcd/connect-etcd.ts';
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
@@ -26,6 +27,8 @@ export interface InstanceSharingOptions
   readonly topOfProcess: (limit: string) => TopSummary | undefined;
   /** Returns the busiest keys of a limit in this process and its workers, for peers. */
   readonly topOfInstance: (limit: string) => TopSummary | undefined;
+  /** See {@link RedisSharingOptions.inheritedCredentials}. */
+  readonly inheritedCredentials?: RedisSharingOptions['inheritedCredentials'];
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: RedisSharingOptions['connect'];
   /** Replaces the connections to peers, for simulations. */
@@ -49,7 +52,7 @@ export async function loadSharingModules(config: Config, isWorker: boolean, cloc
     isWorker,
     redis: redis && { config: redis, ...(await import('./redis/redis-sharing.ts')) },
     peers: peers && (await loadPeers(peers, clock)),
-    etcd: etcd && { config: etcd, ...(await import('../cluster/etcd/etcd-client.ts')) },
+    etcd: etcd && { config: etcd, ...(await import('../cluster/etcd/connect-etcd.ts')) },
     strategies: await loadStrategies((block) => blocks[block] !== undefined),
   };
 }
@@ -72,6 +75,7 @@ export class InstanceSharing {
   readonly peers: PeerSharing | undefined;
   /** The state of the files in the `data` directory. */
   readonly dataStatus = new DataStatus();
+  readonly #etcd: EtcdConnection | undefined;
   readonly #hosted: ReadonlyMap<SharingName, HostedStrategy>;
   /** The strategies that need no peers, in the order of their start. */
   readonly #withoutPeers: readonly HostedStrategy[];
@@ -97,14 +101,12 @@ export class InstanceSharing {
         top: options.topOfProcess,
       });
     }
+    this.#etcd = etcd?.connectEtcd(etcd.config, clock, logger);
     if (peers !== undefined) {
       this.peers = new peers.PeerSharing(peers.config, {
         ...options,
         address: peers.address,
-        etcd: etcd && {
-          client: new etcd.EtcdClient({ access: etcd.config, clock }),
-          prefix: etcd.config.prefix,
-        },
+        etcd: this.#etcd,
         redisRegistry: this.redis?.registry,
         startedAt: clock.now(),
         top: options.topOfInstance,
@@ -215,12 +217,19 @@ export class InstanceSharing {
     await Promise.all(this.#started.values());
   }
 
+  /** Starts to use the credentials of a reloaded configuration, as soon as they work. */
+  offerCredentials({ redis, etcd }: Config): void {
+    if (redis !== undefined) this.redis?.credentials.apply(redis);
+    if (etcd !== undefined) this.#etcd?.credentials.offer(etcd);
+  }
+
   /**
    * Sends the last changes, leaves the peers, and closes all strategies. The connection to Redis
    * stays open for its other users, until `redis.disconnect()`.
    */
   async close(): Promise<void> {
     this.#sizeWatch?.stop();
+    this.#etcd?.credentials.withdraw();
     await this.#leavePeers();
     for (const hosted of this.#withoutPeers.toReversed()) await hosted.close();
   }

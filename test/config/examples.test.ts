@@ -82,6 +82,7 @@ test('a file with many settings loads with all its values', () => {
     sentinel: undefined,
     username: undefined,
     password: undefined,
+    passwordFile: undefined,
     tls: undefined,
     keyPrefix: 'sluice',
     timeoutMs: 50,

@@ -182,7 +182,7 @@ test('a change of peers or etcd needs a restart, and shows no secret', () => {
   assert.ok(changes.every(({ needsRestart }) => needsRestart));
   const plan = planReload(before, after);
   assert.ok('config' in plan);
-  assert.deepEqual([plan.config.peers, plan.config.etcd], [before.peers, before.etcd]);
+  assert.deepEqual([plan.config.peers, plan.config.etcd], [before.peers, after.etcd]);
 });
 
 test('a reload is rejected if a limit needs a block that was missing at start', () => {

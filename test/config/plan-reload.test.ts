@@ -115,6 +115,36 @@ test('a change that needs a restart is reported once', () => {
   assert.deepEqual(second.changes, []);
 });
 
+test('credentials apply at once, unless the address differs from the running one', () => {
+  const stores = (redis: string, etcd: string, password: string): Config =>
+    config(
+      `redis: { url: "${redis}", password: ${password} }\n` +
+        `etcd: { endpoints: ["${etcd}"], username: u, password: ${password} }\n${SMALL}`,
+    );
+  const reload = (running: Config, lastLoaded: Config, loaded: Config) => {
+    const plan = planReload(running, loaded, diffConfigs(lastLoaded, loaded));
+    assert.ok('config' in plan);
+    const applied = plan.changes.filter((change) => !change.needsRestart).map(({ text }) => text);
+    const passwords = [plan.config.redis?.password, plan.config.etcd?.password];
+    return { running: plan.config, applied, passwords };
+  };
+  const started = stores('redis://h', 'http://e:1', 'old');
+  const renewed = stores('redis://h', 'http://e:1', 'new');
+  const both = ['redis.password changed', 'etcd.password changed'];
+  assert.deepEqual(reload(started, started, renewed).applied, both);
+
+  for (const url of ['redis://other', 'redis://h:1', 'redis://h/1', 'rediss://h']) {
+    const moved = stores(url, 'https://e:1', 'old');
+    const movedAndRenewed = stores(url, 'https://e:1', 'new');
+    const second = reload(reload(started, started, moved).running, moved, movedAndRenewed);
+    assert.deepEqual([second.applied, second.passwords], [[], ['old', 'old']]);
+
+    const back = reload(second.running, movedAndRenewed, renewed);
+    assert.deepEqual([back.applied, back.passwords], [both, ['new', 'new']]);
+    assert.equal(back.running.redis?.isAddressPending, undefined);
+  }
+});
+
 test('a reload is rejected if it needs a Redis that was not configured at start', () => {
   const plan = planReload(before, config(`redis: { url: redis://h }\n${SMALL}`));
   assert.ok('error' in plan);

@@ -83,6 +83,17 @@ test('sentinels have credentials of their own', () => {
   assert.deepEqual([username, password], ['u', 'p']);
 });
 
+test('passwordFile replaces password, and need not exist', () => {
+  const file = { url: 'redis://h', username: 'u', passwordFile: '/missing/password' };
+  assert.equal(redisOf(file).passwordFile, '/missing/password');
+  assert.deepEqual(errorsOf({ ...file, password: 'p' }), [
+    'redis/passwordFile: password and passwordFile are both set',
+  ]);
+  assert.deepEqual(errorsOf({ url: 'redis://:p@h', passwordFile: 'file' }), [
+    'redis/passwordFile: the URL has credentials, but redis.passwordFile is set, too',
+  ]);
+});
+
 test('a single server may be on a Unix socket', () => {
   for (const url of ['unix:/run/r.sock', 'unix:///run/r.sock']) {
     assert.deepEqual(redisOf({ url }).url?.address, { host: 'unix:/run/r.sock', port: 0 });

@@ -22,6 +22,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'server.maxConnections': 'docs/reference/http.md#timeouts-and-size-limits',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
   'redis.username': 'docs/guides/set-up-redis.md#permissions',
+  'redis.passwordFile': 'docs/guides/set-up-redis.md#password-rotation',
   'redis.instances': 'docs/concepts/guarantees.md#onfailure-policies',
   'peers.advertise': 'docs/guides/run-without-redis.md#addresses',
   'peers.secret': 'docs/guides/run-without-redis.md#security',

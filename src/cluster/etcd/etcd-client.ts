@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import type { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
+import { expiredOn } from '../../config/pem-files.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
@@ -38,6 +39,8 @@ export interface EtcdClientOptions {
    * of 5 s expires.
    */
   readonly timeoutMs?: number;
+  /** Is called when a call fails. */
+  readonly onFailure?: () => void;
 }
 
 /**
@@ -74,18 +77,20 @@ const MS_PER_SECOND = 1_000;
  * begins with `etcd: `.
  */
 export class EtcdClient {
-  readonly #access: EtcdAccess;
+  #access: EtcdAccess;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
+  readonly #onFailure: (() => void) | undefined;
   #session: Session | undefined;
   #sessionCount = 0;
   /** The result of the password check. The token is valid for all endpoints. */
   #authToken: Promise<string | undefined> | undefined;
 
-  constructor({ access, clock, timeoutMs = DEFAULT_TIMEOUT_MS }: EtcdClientOptions) {
+  constructor({ access, clock, timeoutMs = DEFAULT_TIMEOUT_MS, onFailure }: EtcdClientOptions) {
     this.#access = access;
     this.#clock = clock;
     this.#timeoutMs = timeoutMs;
+    this.#onFailure = onFailure;
   }
 
   /**
@@ -129,6 +134,17 @@ export class EtcdClient {
     await this.#call('lease/revoke', { ID: lease });
   }
 
+  /** Makes further calls with other credentials, at the same endpoint. Calls in flight finish. */
+  useCredentials(access: EtcdAccess): void {
+    const previous = this.#session;
+    this.#access = access;
+    this.#authToken = undefined;
+    if (previous === undefined) return;
+
+    this.#session = this.#createSession(previous.endpoint);
+    this.#clock.after(PASSWORD_TIMEOUT_MS + this.#timeoutMs, () => previous.agent.destroy());
+  }
+
   /** Closes the connections. A later call connects again, to the next endpoint. */
   close(): void {
     this.#session?.agent.destroy();
@@ -147,26 +163,42 @@ export class EtcdClient {
         if (reason.code !== 'SLUICE_STORE_REPLY' && session === this.#session) this.close();
         // etcd 3.5 closes the connection if the token is invalid (etcd#20332).
         if (reason.code === 'SLUICE_STORE_CONNECTION') this.#authToken = undefined;
-        if (reason.code !== 'SLUICE_STORE_CONNECTION' || attempts > this.#access.endpoints.length)
-          throw reason;
+        if (reason.code === 'SLUICE_STORE_CONNECTION' && attempts <= this.#access.endpoints.length)
+          continue;
+
+        this.#onFailure?.();
+        throw this.#blameExpiredCertificate(reason);
       }
     }
   }
 
+  /** A server that rejects an expired certificate often closes the connection without a reason. */
+  #blameExpiredCertificate(error: StoreError): StoreError {
+    const cert = this.#access.tls?.cert;
+    if (cert === undefined || !MAY_BE_CERTIFICATE.test(error.message)) return error;
+
+    const date = expiredOn(cert, this.#clock.now());
+    if (date === undefined) return error;
+    const message = `etcd: client certificate expired on ${date}: renew etcd.tls.cert`;
+    return new StoreError(error.code, message);
+  }
+
   #connect(): Session {
     if (this.#session === undefined) {
-      const { endpoints, tls } = this.#access;
+      const { endpoints } = this.#access;
       const endpoint = endpoints[this.#sessionCount % endpoints.length];
       assert(endpoint !== undefined, 'etcd has at least one endpoint');
       this.#sessionCount++;
-
-      const isTls = endpoint.startsWith('https:');
-      const agent = isTls
-        ? new TlsAgent({ ...tls, keepAlive: true })
-        : new PlainAgent({ keepAlive: true });
-      this.#session = { endpoint, agent };
+      this.#session = this.#createSession(endpoint);
     }
     return this.#session;
+  }
+
+  #createSession(endpoint: string): Session {
+    const agent = endpoint.startsWith('https:')
+      ? new TlsAgent({ ...this.#access.tls, keepAlive: true })
+      : new PlainAgent({ keepAlive: true });
+    return { endpoint, agent };
   }
 
   #authenticate(session: Session): Promise<string | undefined> {
@@ -258,6 +290,9 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
     'JSON API disabled: set enable-grpc-gateway: true in the configuration of etcd',
   ],
 ];
+
+/** Matches the explained errors that a rejected client certificate can cause. */
+const MAY_BE_CERTIFICATE = /connection closed|client certificate missing|EPIPE/;
 
 /** Matches the errors after which a call needs a new authentication token. */
 const TOKEN_INVALID = /invalid auth token|user name is empty|auth store is old/;

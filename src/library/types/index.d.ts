@@ -138,6 +138,8 @@ export interface RedisOptions {
   };
   readonly username?: string;
   readonly password?: string;
+  /** A file with the password, which is read again when it changes. */
+  readonly passwordFile?: string;
   readonly tls?: TlsOptions;
   /** Prefix of all keys in Redis. Default: `sluice` */
   readonly keyPrefix?: string;

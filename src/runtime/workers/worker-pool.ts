@@ -419,6 +419,7 @@ export class WorkerPool {
     const { version, logs, count } = this.#options;
     return {
       config: sendableConfig(this.#configOfWorker()),
+      inheritedCredentials: this.#options.dataPlane.limiter.sharing.redis?.credentials.current,
       version,
       logLevel: logs.logger.level as LogConfig['level'],
       processes: count + 1,

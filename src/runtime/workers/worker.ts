@@ -8,7 +8,7 @@ import { Buffer } from 'node:buffer';
 import cluster from 'node:cluster';
 import { fileURLToPath } from 'node:url';
 import { deserialize, serialize } from 'node:v8';
-import type { Address, Config, LogConfig } from '../../config/config.ts';
+import type { Address, Config, LogConfig, RedisConfig } from '../../config/config.ts';
 import { systemClock } from '../../core/clock.ts';
 import { describeCrash, EXIT_CODE_OF_BUG } from '../../core/errors.ts';
 import { ErrorLog } from '../../core/logger.ts';
@@ -36,6 +36,8 @@ export const WORKER_FILE = fileURLToPath(import.meta.url);
 /** What the supervisor sends to start a worker. */
 export interface WorkerSettings {
   readonly config: SentConfig;
+  /** The credentials that work for Redis, because those in `config` may have been rejected. */
+  readonly inheritedCredentials: RedisConfig | undefined;
   readonly version: string;
   readonly logLevel: LogConfig['level'];
   /** Number of processes of the instance, including the supervisor. */

@@ -11,7 +11,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { retryPauseMs } from '../remote/recovery-timing.ts';
 import type { LuaScript } from './lua-script.ts';
-import { replyIn } from './redis-errors.ts';
+import { failureOf, replyIn } from './redis-errors.ts';
 import { ServerConnector } from './server-connector.ts';
 
 /** The settings and dependencies of a connection to Redis. */
@@ -25,6 +25,8 @@ export interface ConnectionOptions {
   readonly logger: Logger;
   /** Without a fleet, the pauses between attempts to connect have no jitter. */
   readonly fleet?: Fleet;
+  /** Is called when a connection fails, or an attempt to connect. */
+  readonly onFailure?: () => void;
 }
 
 /** What a connection needs to avoid reconnecting at the same time as all other instances. */
@@ -34,11 +36,15 @@ export interface Fleet {
   readonly liveInstances: () => number;
 }
 
-/** The credentials and the encryption of a connection. */
-export interface RedisAccess {
+/** A user and its password. */
+export interface Login {
   /** The ACL user. Without one, Redis uses its default user. */
   readonly username: string | undefined;
   readonly password: string | undefined;
+}
+
+/** The credentials and the encryption of a connection. */
+export interface RedisAccess extends Login {
   /** Without these options, the connection is plain TCP. */
   readonly tls: TlsOptions | undefined;
 }
@@ -126,6 +132,35 @@ export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptio
     enableAutoPipelining: false,
     ...defined(access),
   } satisfies CommonRedisOptions;
+}
+
+/**
+ * Replaces the credentials for the next connection of a client, and authenticates its open
+ * connection again, because some providers close it when its token expires.
+ */
+export function replaceAccess(client: Redis, access: RedisAccess, logger: Logger): void {
+  const { options } = client;
+  const { username, password } = access;
+  const isSameLogin =
+    username === (options.username ?? undefined) && password === (options.password ?? undefined);
+  Object.assign(options, access);
+  if (isSameLogin || password === undefined) return;
+
+  const authenticate = (): void => {
+    // The login may have changed again while the connection was being opened.
+    if (options.username !== username || options.password !== password) return;
+
+    const reply = username === undefined ? client.auth(password) : client.auth(username, password);
+    reply.catch((error: unknown) => {
+      const reason = failureOf(error)?.text;
+      if (reason !== undefined) logger.warn({ reason }, 'redis: failed to authenticate again');
+    });
+  };
+
+  // An attempt to connect that has already begun uses the previous login.
+  if (client.status === 'ready') authenticate();
+  else if (client.status === 'connecting' || client.status === 'connect')
+    client.once('ready', authenticate);
 }
 
 /** Removes undefined properties, which libraries would treat as set. */

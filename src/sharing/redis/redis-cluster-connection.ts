@@ -7,11 +7,18 @@ import { withDeadline } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
-import type { ConnectionOptions, Fleet } from './ioredis-client.ts';
-import { reconnectDelay, runScript, startClient, strictOptions } from './ioredis-client.ts';
+import type { ConnectionOptions, Fleet, RedisAccess } from './ioredis-client.ts';
+import {
+  reconnectDelay,
+  replaceAccess,
+  runScript,
+  startClient,
+  strictOptions,
+} from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import {
+  blameExpiredCertificate,
   failureOf,
   isClosedAfterRedirection,
   isCutOff,
@@ -19,7 +26,7 @@ import {
   RAISE_MAXCLIENTS,
   storeError,
 } from './redis-errors.ts';
-import { nodesIfUnchanged, resetNodes } from './slot-map.ts';
+import { nodesIfUnchanged, resetNodes, setAccessOfNewNodes } from './slot-map.ts';
 
 interface NodeAddress {
   readonly host: string;
@@ -43,6 +50,8 @@ const STARTING_STATES = ['wait', 'connecting', 'connect'];
  * command, because the redirecting node has not executed it. Never retries other commands.
  */
 export class RedisClusterConnection implements ScriptRunner {
+  readonly #options: ConnectionOptions;
+  #access: RedisAccess;
   readonly #cluster: Cluster;
   readonly #clock: Clock;
   readonly #log: OutageLog;
@@ -74,6 +83,8 @@ export class RedisClusterConnection implements ScriptRunner {
   /** `options.nodes` are some nodes of the cluster. The other nodes are discovered from them. */
   constructor(options: ConnectionOptions & { readonly nodes: readonly NodeAddress[] }) {
     const { clock, logger } = options;
+    this.#options = options;
+    this.#access = options.access;
     this.#clock = clock;
     this.#fleet = options.fleet;
     this.#log = new OutageLog({
@@ -251,6 +262,14 @@ export class RedisClusterConnection implements ScriptRunner {
     if (node !== undefined) listener(nameOf(node));
   }
 
+  /** Replaces the credentials without closing a connection. */
+  useCredentials(access: RedisAccess): void {
+    this.#access = access;
+    setAccessOfNewNodes(this.#cluster, access);
+    for (const node of this.#cluster.nodes('all'))
+      replaceAccess(node, access, this.#options.logger);
+  }
+
   /** Disconnects from all nodes without waiting for pending replies. */
   close(): void {
     this.#isClosed = true;
@@ -389,15 +408,22 @@ export class RedisClusterConnection implements ScriptRunner {
    * logs it.
    */
   #nodeFailed(error: unknown): void {
-    this.#failure = nodeFailureOf(error) ?? this.#failure;
+    this.#failure = this.#explain(error) ?? this.#failure;
+    this.#options.onFailure?.();
   }
 
   #failed(error: unknown): void {
     const last = (error as { lastNodeError?: unknown }).lastNodeError;
-    const failure = nodeFailureOf(last ?? error);
+    const failure = this.#explain(last ?? error);
+    this.#options.onFailure?.();
     if (failure === undefined) return;
     this.#failure = failure;
     if (this.#isStarted) this.#log.failed(failure.text);
+  }
+
+  #explain(error: unknown): RedisFailure | undefined {
+    const failure = nodeFailureOf(error);
+    return failure && blameExpiredCertificate(failure, this.#access.tls, this.#clock.now());
   }
 }
 

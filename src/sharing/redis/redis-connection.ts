@@ -6,11 +6,18 @@ import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { NotExecutedError } from '../remote/store-errors.ts';
-import type { ConnectionOptions } from './ioredis-client.ts';
-import { reconnectDelay, runScript, startClient, strictOptions } from './ioredis-client.ts';
+import type { ConnectionOptions, Login, RedisAccess } from './ioredis-client.ts';
+import {
+  reconnectDelay,
+  replaceAccess,
+  runScript,
+  startClient,
+  strictOptions,
+} from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import {
+  blameExpiredCertificate,
   failureOf,
   isCutOff,
   isReadOnlyError,
@@ -41,6 +48,7 @@ const IS_CLUSTER_NODE = new StoreError(
  * automatically.
  */
 export class RedisConnection implements ScriptRunner {
+  readonly #options: ConnectionOptions;
   readonly #redis: Redis;
   readonly #sentinels: readonly Redis[];
   readonly #clock: Clock;
@@ -62,6 +70,7 @@ export class RedisConnection implements ScriptRunner {
 
   constructor(options: ConnectionOptions & { readonly address: PrimaryAddress }) {
     const { address, clock, logger } = options;
+    this.#options = options;
     this.#clock = clock;
     this.#log = new OutageLog({
       clock,
@@ -139,6 +148,20 @@ export class RedisConnection implements ScriptRunner {
     await startClient(this.#redis, this.#clock, (error) => this.#failed(error));
     this.#isStarted = true;
     if (this.#failure !== undefined) this.#log.known(this.#failure.text);
+  }
+
+  /** Replaces the credentials without closing a connection. Sentinels have a login of their own. */
+  useCredentials(access: RedisAccess, sentinelLogin?: Login): void {
+    const { logger } = this.#options;
+    replaceAccess(this.#redis, access, logger);
+    if (sentinelLogin === undefined) return;
+
+    const { username, password } = sentinelLogin;
+    const { tls } = access;
+    const forLookups = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls };
+    Object.assign(this.#redis.options, forLookups);
+    for (const client of this.#sentinels)
+      replaceAccess(client, { username, password, tls }, logger);
   }
 
   /** Disconnects without waiting for pending replies. */
@@ -250,8 +273,9 @@ export class RedisConnection implements ScriptRunner {
 
   #report(failure: RedisFailure): void {
     this.#isInHandshake = false;
-    this.#failure = failure;
-    if (this.#isStarted) this.#log.failed(failure.text);
+    this.#failure = blameExpiredCertificate(failure, this.#redis.options.tls, this.#clock.now());
+    if (this.#isStarted) this.#log.failed(this.#failure.text);
+    this.#options.onFailure?.();
   }
 }
 

@@ -6,6 +6,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { NotExecutedError, SlotMovingError } from '../remote/store-errors.ts';
 import { hashedPartOf } from './hash-slot.ts';
+import type { RedisAccess } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisConnection } from './redis-connection.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -72,6 +73,11 @@ export class RedisEndpoint implements ScriptRunner {
     await this.#connection.start();
     await this.#findLayout();
     this.#isStarted = true;
+  }
+
+  /** Replaces the credentials without closing the connection. */
+  useCredentials(access: RedisAccess): void {
+    this.#connection.useCredentials(access);
   }
 
   /** Disconnects without waiting for pending replies. */

@@ -1,4 +1,6 @@
 /** Turns the errors of ioredis and Redis into messages with a cause and a fix. */
+import type { ConnectionOptions as TlsOptions } from 'node:tls';
+import { expiredOn } from '../../config/pem-files.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { NotExecutedError, RedirectedError, SlotMovingError } from '../remote/store-errors.ts';
@@ -134,6 +136,26 @@ export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure
  */
 export function isCutOff({ text }: RedisFailure): boolean {
   return /EPIPE|ECONNRESET/.test(text);
+}
+
+/** Matches the explained failures that a rejected client certificate can cause. */
+const MAY_BE_CERTIFICATE = /closed the connection|client certificate missing|EPIPE|ECONNRESET/;
+
+/**
+ * Names an expired client certificate as the cause of a failure that it can explain. With TLS 1.3,
+ * the server rejects it after the handshake, and its alert is often lost.
+ * @param now milliseconds since the Unix epoch
+ */
+export function blameExpiredCertificate(
+  failure: RedisFailure,
+  tls: TlsOptions | undefined,
+  now: number,
+): RedisFailure {
+  if (tls?.cert === undefined || !MAY_BE_CERTIFICATE.test(failure.text)) return failure;
+
+  const date = expiredOn(String(tls.cert), now);
+  if (date === undefined) return failure;
+  return { ...failure, text: `client certificate expired on ${date}: renew redis.tls.cert` };
 }
 
 /** Returns whether a server has rejected a write because it is a replica. */

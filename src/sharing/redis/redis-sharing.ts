@@ -4,8 +4,10 @@ import { hostname } from 'node:os';
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import type { RedisConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
+import { silentLogger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
@@ -13,6 +15,7 @@ import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Heartbeat } from './heartbeat.ts';
+import type { Login, RedisAccess as ServerAccess } from './ioredis-client.ts';
 import { defined } from './ioredis-client.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
@@ -20,6 +23,7 @@ import { PeerRegistry } from './peer-registry.ts';
 import type { RedisAccess } from './redis-access.ts';
 import { RedisClusterConnection } from './redis-cluster-connection.ts';
 import { RedisConnection } from './redis-connection.ts';
+import { RedisCredentials } from './redis-credentials.ts';
 import { RedisEndpoint } from './redis-endpoint.ts';
 import { SEE_REDIS_GUIDE } from './redis-errors.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -41,6 +45,11 @@ export interface RedisSharingOptions {
   readonly memory: CounterMemory;
   /** Returns the busiest keys of a limit on this instance, if the limit exists here. */
   readonly top: (limit: string) => TopSummary | undefined;
+  /**
+   * Credentials that work in the supervisor. A worker starts with them, so that it can replace a
+   * crashed worker while the configured credentials are rejected.
+   */
+  readonly inheritedCredentials?: RedisConfig | undefined;
   /** Replaces the connection to Redis, for simulations. */
   readonly connect?: ((config: RedisConfig) => Connection) | undefined;
 }
@@ -57,13 +66,16 @@ export class RedisSharing {
   readonly keys: RedisKeys;
   /** Lets a service keep counters of its own. See also {@link onStop}. */
   readonly access: RedisAccess;
+  readonly credentials: RedisCredentials;
+  readonly #inheritedCredentials: RedisConfig | undefined;
   readonly #connection: Connection;
   readonly #stopListeners: (() => void)[] = [];
 
   constructor(config: RedisConfig, options: RedisSharingOptions) {
     const { clock, instance, top } = options;
     const { timeoutMs } = config;
-    const runner = options.connect?.(config) ?? connect(config, options);
+    const onFailure = (): void => this.credentials.connectionFailed();
+    const runner = options.connect?.(config) ?? connect(config, options, onFailure);
     const keys = redisKeys(config.keyPrefix);
     const strategy = new RemoteStrategy({
       ...options,
@@ -79,6 +91,14 @@ export class RedisSharing {
     this.keys = keys;
     this.strategy = strategy;
     this.access = { ...options, runner, strategy, timeoutMs };
+
+    this.#inheritedCredentials = options.inheritedCredentials;
+    this.credentials = new RedisCredentials(config, {
+      clock,
+      logger: options.logger,
+      tryOut: (offered) => tryOut(offered, options),
+      use: (working) => runner.useCredentials?.(accessOf(working), working.sentinel),
+    });
 
     this.registry = new PeerRegistry(runner, keys);
     this.fleetTop = new RedisTopKeys({
@@ -109,7 +129,10 @@ export class RedisSharing {
    * @throws StoreError SLUICE_STORE_REFUSED if credentials, permissions or the database are wrong
    */
   async start(): Promise<void> {
+    const fileError = this.credentials.start(this.#inheritedCredentials);
     await this.#connection.start();
+    if (fileError !== undefined) throw accessError(`${fileError}; write it before Sluice starts`);
+
     await checkAccess(this.#connection, this.keys);
     await this.strategy.start();
   }
@@ -128,21 +151,56 @@ export class RedisSharing {
 
   /** Closes the connection. Call it after {@link stop}, when its other users have finished. */
   disconnect(): void {
+    this.credentials.close();
     this.#connection.close();
   }
 }
 
 /** A connection that reconnects on its own. */
-export type Connection = ScriptRunner & { start(): Promise<void>; close(): void };
+export type Connection = ScriptRunner & {
+  start(): Promise<void>;
+  close(): void;
+  /** Replaces the credentials without closing a connection. A simulated Redis has none. */
+  useCredentials?(access: ServerAccess, sentinelLogin?: Login): void;
+};
+
+/** No request waits for a trial of credentials, so it may take longer than `redis.timeout`. */
+const TRIAL_TIMEOUT_MS = 3_000;
+
+/**
+ * Repeats the startup check with other credentials, on connections of its own.
+ * @throws StoreError if a node refuses them, or if no node accepts them
+ */
+async function tryOut(config: RedisConfig, options: RedisSharingOptions): Promise<void> {
+  const connection = connect(
+    { ...config, timeoutMs: TRIAL_TIMEOUT_MS },
+    { ...options, logger: silentLogger, instance: `${options.instance}-trial` },
+  );
+  const late = (): Error => new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply');
+  try {
+    await connection.start();
+    const checked = checkAccess(connection, redisKeys(config.keyPrefix));
+    const failure = await withDeadline(options.clock, TRIAL_TIMEOUT_MS, checked, late);
+    if (failure !== undefined) throw failure;
+  } finally {
+    connection.close();
+  }
+}
+
+function accessOf({ username, password, tls }: RedisConfig): ServerAccess {
+  return { username, password, tls: tls && tlsOptionsOf(tls) };
+}
 
 /** Creates the connection to a cluster, to the primary of Sentinel, or to a single address. */
 function connect(
   config: RedisConfig,
   { clock, logger, random, instance, liveInstances }: RedisSharingOptions,
+  onFailure = (): void => {},
 ): Connection {
-  const { url, cluster, username, password, tls, timeoutMs } = config;
+  const { url, cluster, timeoutMs } = config;
   const common = {
-    access: { username, password, tls: tls && tlsOptionsOf(tls) },
+    access: accessOf(config),
+    onFailure,
     timeoutMs,
     clientName: `sluice-${instance}`,
     clock,
@@ -171,9 +229,10 @@ function connect(
 /**
  * Verifies on each node that the user has all permissions for the scripts. Ignores unreachable
  * nodes.
+ * @returns the error of the first node if no node could be checked
  * @throws StoreError SLUICE_STORE_REFUSED with the fix
  */
-export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promise<void> {
+export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promise<unknown> {
   const nodes = keyOnEachNode(runner, keys);
   const script = loadScript('permissions');
   const results = await Promise.allSettled(
@@ -189,6 +248,9 @@ export async function checkAccess(runner: ScriptRunner, keys: RedisKeys): Promis
     const text = result.reason.message.replace(/^redis: /, '');
     throw accessError(nodes.size === 1 ? text : `${node}: ${text}`);
   }
+
+  const failures = results.filter((result) => result.status === 'rejected');
+  return failures.length === results.length ? failures[0]?.reason : undefined;
 }
 
 /**

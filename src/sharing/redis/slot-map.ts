@@ -4,6 +4,7 @@
  * thousand times per second while a node is down.
  */
 import type { Cluster, Redis } from 'ioredis';
+import type { RedisAccess } from './ioredis-client.ts';
 
 /** A node as the connection pool of ioredis describes it. */
 interface PoolNode {
@@ -34,6 +35,12 @@ export async function nodesIfUnchanged(
     nodes.push(...servers.map(([host, port], index) => ({ host, port, readOnly: index > 0 })));
   }
   return nodes.length > 0 ? nodes : undefined;
+}
+
+/** Replaces the credentials that the client gives to the nodes that it adds from now on. */
+export function setAccessOfNewNodes(cluster: Cluster, access: RedisAccess): void {
+  // The private pool has its own copy of the options.
+  Object.assign(Reflect.get(cluster, 'connectionPool').redisOptions, access);
 }
 
 /** Adds lost nodes to the client again. This is the last step of a refresh by ioredis. */

@@ -236,6 +236,12 @@ describe('etcd with TLS', { timeout: 60_000, concurrency: 4 }, () => {
       await errorOf({ ...access, tls: tls(ca) }),
       /client certificate missing or not accepted/,
     );
+    const expired = await certificates.issue('expired', 'DNS:client', -1);
+    const expiredTls = { ...access.tls, cert: pem(expired.cert), key: pem(expired.key) };
+    assert.match(
+      await errorOf({ ...access, tls: expiredTls }),
+      /^etcd: client certificate expired on .*: renew etcd\.tls\.cert$/,
+    );
     await strict.ctl('user', 'add', 'root:pw');
     await strict.ctl('user', 'grant-role', 'root', 'root');
     await strict.ctl('auth', 'enable');

@@ -29,7 +29,7 @@ const allPermitted = (): unknown => [[], []];
 const unreachable = (): never => {
   throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: connect ECONNREFUSED');
 };
-const check = (responses: Readonly<Record<string, () => unknown>>): Promise<void> =>
+const check = (responses: Readonly<Record<string, () => unknown>>): Promise<unknown> =>
   checkAccess(runnerOf(responses), keys);
 
 describe('the check of Redis permissions', () => {

@@ -1,0 +1,124 @@
+/**
+ * Replaces the credentials for a store while Sluice runs.
+ *
+ * Connections only use credentials that have worked. New credentials are first tried on a
+ * connection of their own, because some servers close a connection that sends a wrong password, and
+ * because no open connection can try a certificate:
+ *
+ *     offer() ──> pending ── the trial succeeds ──> current
+ *                  ^   │
+ *                  └───┘ the trial fails: log it, and try again later
+ *
+ * A failed trial is repeated, because a secret often reaches Sluice before it reaches the server.
+ */
+import type { Clock, Timer } from './clock.ts';
+import { reasonOf } from './errors.ts';
+import type { Logger } from './logger.ts';
+import { ErrorLog } from './logger.ts';
+
+/** The dependencies of {@link Credentials}. `T` is plain data, which is compared as JSON. */
+export interface CredentialsOptions<T> {
+  /** The name of the store in the log, such as `redis`. */
+  readonly store: string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Connects with the credentials and disconnects. Rejects with the cause unless they work. */
+  readonly tryOut: (credentials: T) => Promise<void>;
+  /** Makes the real connections use credentials that have worked. */
+  readonly use: (credentials: T) => void;
+}
+
+/** The pause after a failed trial doubles, because each trial costs the server a handshake. */
+const FIRST_PAUSE_MS = 1_000;
+const MAX_PAUSE_MS = 60_000;
+
+/** New credentials that have not worked yet. */
+interface Pending<T> {
+  readonly credentials: T;
+  pauseMs: number;
+  /** The timer of the next trial. It is undefined during a trial. */
+  nextTrial: Timer | undefined;
+  loggedReason: string | undefined;
+}
+
+/** The credentials that are in use for one store, and those that are to replace them. */
+export class Credentials<T> {
+  readonly #options: CredentialsOptions<T>;
+  readonly #errors: ErrorLog;
+  #current: T;
+  #pending: Pending<T> | undefined;
+
+  constructor(initial: T, options: CredentialsOptions<T>) {
+    this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
+    this.#current = initial;
+  }
+
+  /** The last credentials that worked, or else the initial ones. */
+  get current(): T {
+    return this.#current;
+  }
+
+  /** Uses these credentials as soon as they work. They replace any that are still pending. */
+  offer(credentials: T): void {
+    if (isSame(credentials, this.#pending?.credentials)) return;
+    this.withdraw();
+    if (isSame(credentials, this.#current)) return;
+
+    this.#pending = {
+      credentials,
+      pauseMs: FIRST_PAUSE_MS,
+      nextTrial: undefined,
+      loggedReason: undefined,
+    };
+    void this.#try(this.#pending);
+  }
+
+  /** Tries pending credentials at once, because the server may have dropped the current ones. */
+  connectionFailed(): void {
+    if (this.#pending?.nextTrial !== undefined) void this.#try(this.#pending);
+  }
+
+  /** Stops trying the pending credentials, if there are any. */
+  withdraw(): void {
+    this.#pending?.nextTrial?.cancel();
+    this.#pending = undefined;
+  }
+
+  async #try(pending: Pending<T>): Promise<void> {
+    const { store, logger, tryOut, use } = this.#options;
+    pending.nextTrial?.cancel();
+    pending.nextTrial = undefined;
+
+    try {
+      await tryOut(pending.credentials);
+      if (this.#pending !== pending) return;
+      use(pending.credentials);
+    } catch (error) {
+      if (this.#pending === pending) this.#tryLater(pending, error);
+      return;
+    }
+
+    this.#current = pending.credentials;
+    this.#pending = undefined;
+    logger.info({}, `${store}: new credentials are in use`);
+  }
+
+  #tryLater(pending: Pending<T>, error: unknown): void {
+    const { store, clock, logger } = this.#options;
+    this.#errors.reportIfBug(`${store} credentials`, error);
+
+    const reason = reasonOf(error);
+    if (reason !== pending.loggedReason) {
+      logger.warn({ reason }, `${store}: new credentials do not work, keeping the previous ones`);
+    }
+    pending.loggedReason = reason;
+
+    pending.nextTrial = clock.after(pending.pauseMs, () => void this.#try(pending));
+    pending.pauseMs = Math.min(2 * pending.pauseMs, MAX_PAUSE_MS);
+  }
+}
+
+function isSame(a: unknown, b: unknown): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
+}

@@ -1,0 +1,46 @@
+/** Reads and watches `redis.passwordFile`. */
+import { readFileSync } from 'node:fs';
+import { unreadableReason } from '../../config/pem-files.ts';
+import type { Clock } from '../../core/clock.ts';
+import { FileWatcher } from '../../core/file-watcher.ts';
+import type { Logger } from '../../core/logger.ts';
+
+/** The dependencies of {@link PasswordFile}. */
+export interface PasswordFileOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onChange: () => void;
+}
+
+/**
+ * A file with a password, which another program replaces. Each process watches it by itself. A
+ * change does not start a reload, so that an error in the configuration cannot let a token expire.
+ */
+export class PasswordFile {
+  readonly path: string;
+  readonly #watcher: FileWatcher;
+
+  /** Starts to watch the file, which need not exist. */
+  constructor(path: string, options: PasswordFileOptions) {
+    this.path = path;
+    // With an empty text, the first content that the watcher finds counts as a change.
+    this.#watcher = new FileWatcher({ ...options, file: path, subject: 'password file', text: '' });
+    void this.#watcher.start();
+  }
+
+  /** Returns the content without the line break at its end, or why it is not a password. */
+  read(): { readonly password: string } | { readonly error: string } {
+    const name = `redis.passwordFile ${this.path}`;
+    try {
+      const password = readFileSync(this.path, 'utf8').replace(/[\r\n]+$/, '');
+      return password.trim() === '' ? { error: `${name} is empty` } : { password };
+    } catch (error) {
+      return { error: `${name} cannot be read: ${unreadableReason(error)}` };
+    }
+  }
+
+  /** Stops watching. */
+  close(): void {
+    void this.#watcher.close();
+  }
+}
