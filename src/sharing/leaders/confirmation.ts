@@ -1,5 +1,4 @@
 /** With `leader`, stops a leader from deciding soon after a network partition has cut it off. */
-import { sleep } from '../../core/clock.ts';
 import { failureOf } from './claim-requests.ts';
 import type { LeaderContext, Leading } from './partition.ts';
 
@@ -32,14 +31,13 @@ export class Confirmation {
     return !candidates.mustAnswer || clock.monotonic() - confirmedAt < CONFIRMED_MS;
   }
 
-  /** Resolves with the next confirmation, or when it is overdue. */
+  /** Resolves with the next confirmation, or when the leadership ends. Callers set a deadline. */
   next(state: Leading): Promise<void> {
     const known = this.#waiting.get(state);
     if (known !== undefined) return known.promise;
 
     const waiting = Promise.withResolvers<void>();
     this.#waiting.set(state, waiting);
-    void sleep(this.#context.clock, CONFIRMED_MS).then(() => this.#wake(state));
     return waiting.promise;
   }
 
@@ -49,6 +47,9 @@ export class Confirmation {
     if (!candidates.mustAnswer) return;
     const sentAt = clock.monotonic();
     const led = partitions.all.flatMap(({ state }) => (state.name === 'leading' ? [state] : []));
+    for (const state of this.#waiting.keys()) {
+      if (!led.includes(state)) this.#wake(state);
+    }
 
     for (const [backup, states] of Map.groupBy(led, (state) => state.backup?.address)) {
       if (backup !== undefined) this.#ping(backup, () => this.#confirm(states, sentAt));

@@ -23,6 +23,8 @@ export interface PeerCallsOptions {
   readonly membership: Membership;
   readonly link: PeerLink;
   readonly clock: Clock;
+  /** The maximum duration of a check, in milliseconds. */
+  readonly timeoutMs: number;
   /** Answers the call of a peer. A promise must not reject. */
   readonly answer: (call: Call) => Answer | Promise<Answer>;
   /** Finds out whether a slow peer still runs, and updates the membership if it does not. */
@@ -38,8 +40,11 @@ interface OutgoingMessage {
 
 /** After this time without an answer, the peer has perhaps crashed. */
 const SLOW_MS = 30;
-/** After this time, a call fails as a timeout, and its answer is ignored. */
-const GIVE_UP_MS = 1_000;
+/**
+ * A call waits this much longer than its check, because a late answer corrects what the fallback
+ * has assumed. Then the call fails as a timeout, and its answer is ignored.
+ */
+const LATE_ANSWER_MS = 1_000;
 
 const STOPPED: Answer = {
   result: 'failed',
@@ -97,7 +102,7 @@ export class PeerCalls {
    * @throws StoreError SLUICE_STORE_TIMEOUT if the peer is silent, and may have executed the call
    */
   ask(address: string, { operation, request }: Call): Promise<Answer> {
-    const { clock, verify } = this.#options;
+    const { clock, verify, timeoutMs } = this.#options;
     const to = this.#peerAt(address);
     if (to === undefined) return Promise.resolve(STOPPED);
 
@@ -105,7 +110,7 @@ export class PeerCalls {
     const serial = this.#lastSerial;
     return new Promise((resolve, reject) => {
       let timer = clock.after(SLOW_MS, () => {
-        timer = clock.after(GIVE_UP_MS - SLOW_MS, () => {
+        timer = clock.after(timeoutMs + LATE_ANSWER_MS - SLOW_MS, () => {
           this.#pending.delete(serial);
           reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
         });

@@ -74,13 +74,14 @@ export class PeerStore implements CounterStore {
   readonly #calls: PeerCalls;
 
   constructor(options: PeerStoreOptions) {
-    const { membership, link, leadership, clock, logger } = options;
+    const { membership, link, leadership, clock, logger, timeoutMs } = options;
     this.#options = options;
     this.#errors = new ErrorLog(clock, logger);
     this.#calls = new PeerCalls({
       membership,
       link,
       clock,
+      timeoutMs,
       answer: (call) => this.#answerPeer(call),
       verify: (address) => leadership.verify(address),
     });
