@@ -4,6 +4,7 @@
  */
 import type { Peer } from '../../cluster/cluster.ts';
 import { PeerError, WireError } from '../../core/errors.ts';
+import { hash } from '../../core/hash.ts';
 import type { Read } from './fields.ts';
 import { count, flag, list, object, oneOf, optional, text, variants } from './fields.ts';
 import type { PeerLink } from './peer-link.ts';
@@ -41,6 +42,14 @@ export interface Report {
   readonly unheard: readonly string[];
   /** The links between the sender and all its peers work in both directions. */
   readonly reachesAll: boolean;
+}
+
+/** Repeats a report without sending it again. */
+export interface Heartbeat {
+  /** The digest of the current report of the sender. */
+  readonly digest: number;
+  /** The digest of the last report that the sender has got from the receiver. */
+  readonly ack: number | undefined;
 }
 
 /** One of the partitions that a claim asks for. */
@@ -113,6 +122,7 @@ export type OfferResult = 'merged' | 'has-newer' | 'not-leader';
 /** The body of each kind of message. */
 export interface Messages {
   readonly report: Report;
+  readonly heartbeat: Heartbeat;
   /** Asks for a sign that the link to the receiver works in both directions. */
   readonly ping: object;
   /** Asks for all partitions that the sender wants from the receiver at this moment. */
@@ -130,6 +140,7 @@ export interface Messages {
 /** The response to each kind of message, if it is sent as a request. */
 export interface Responses {
   readonly report: Report;
+  readonly heartbeat: 'noted';
   readonly ping: 'pong';
   /** The answers are in the order of `wanted`. */
   readonly claim: readonly ClaimAnswer[];
@@ -160,6 +171,12 @@ const report = object<Report>({
   reachesAll: flag,
 });
 
+/** Returns a hash of a report, which its sender and its receivers compute alike. */
+export function digestOf(value: Report): number {
+  // Reading puts the fields into a fixed order.
+  return hash(JSON.stringify(report(value)), 0);
+}
+
 const wantedPartition = object<WantedPartition>({
   partition,
   nextSequence: optional(count),
@@ -181,6 +198,7 @@ const claimAnswer = variants<ClaimAnswer>({
 
 const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
   report,
+  heartbeat: object<Heartbeat>({ digest: count, ack: optional(count) }),
   ping: object({}),
   claim: object({ wanted: list(wantedPartition) }),
   copies: object({ partition }),
@@ -192,6 +210,7 @@ const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
 
 const READ_RESPONSE: { readonly [K in keyof Messages]: Read<Responses[K]> } = {
   report,
+  heartbeat: oneOf('noted'),
   ping: oneOf('pong'),
   claim: list(claimAnswer),
   copies: page,

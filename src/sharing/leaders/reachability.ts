@@ -7,7 +7,7 @@ import type { LeaderContext } from './partition.ts';
  * instance that has crashed or lost etcd has expired, so its peers do not withdraw because of it.
  */
 const SILENCE_MS = 7_000;
-/** Each peer reports to one instance in each tick. Large fleets wait for this many rounds. */
+/** Each peer sends one heartbeat in each tick. Large fleets wait for this many rounds. */
 const SILENT_ROUNDS = 3;
 /** Several broken links count this much later, when all peers have reported their own links. */
 const SEVERAL_LINKS_FACTOR = 1.2;
@@ -26,7 +26,7 @@ interface Link {
 
 /**
  * Membership keeps an instance alive as long as any peer reaches it, but calls need a direct link
- * in both directions. All instances send reports all the time, so silence shows a broken link.
+ * in both directions. All instances send heartbeats all the time, so silence shows a broken link.
  *
  * These rules only decide who is available. That a partition has one leader does not depend on
  * them: with `leader`, a successor waits until the registration of a silent leader has ended.
@@ -53,7 +53,7 @@ export class Reachability {
     return this.#reachesAll;
   }
 
-  /** Records a report that a peer has sent on its own. */
+  /** Records a report that a peer has sent on its own, or has repeated with a heartbeat. */
   heard(peer: string, { unheard, mayLead, reachesAll }: Report): void {
     const { self, clock } = this.#context;
     const now = clock.monotonic();

@@ -1,6 +1,7 @@
 /** Reports to peers what this instance leads, and learns what they lead. */
 import type { Member, Peer } from '../../cluster/cluster.ts';
 import type { LedPartition, Report } from './messages.ts';
+import { digestOf } from './messages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
 
@@ -17,8 +18,18 @@ export interface ReportsOptions extends LeaderContext {
 }
 
 /**
- * A change is reported to all peers. Because reports may be lost, one peer in turn gets a report in
- * each tick, so an idle instance sends the same number of messages in a fleet of any size.
+ * A peer gets a heartbeat at most once in this many ticks. With more, the silence of a crashed peer
+ * could count as a broken link before its registration has expired (`reachability.ts`).
+ */
+const MIN_ROUND_TICKS = 4;
+
+/**
+ * A change is reported to all peers. Besides, one peer in turn gets a heartbeat in each tick, so
+ * the messages of an idle instance are bounded in a fleet of any size.
+ *
+ * A heartbeat has the effect of the report whose digest it names: it shows that the link works, and
+ * corrects what the receiver has since assumed about leaders. Because reports may be lost, the
+ * report follows each heartbeat until the peer has acknowledged it in a heartbeat of its own.
  */
 export class Reports {
   readonly #options: ReportsOptions;
@@ -26,15 +37,29 @@ export class Reports {
   #informed: readonly Member[] = [];
   /** Former leaders, which may exit after the next report of this instance. */
   readonly #predecessors = new Set<string>();
+  /** The last report that each peer has sent on its own, by address. */
+  readonly #received = new Map<string, { readonly report: Report; readonly digest: number }>();
+  /** The digest of the report of this instance that each peer has, by address. */
+  readonly #acks = new Map<string, number | undefined>();
   #hasChanged = false;
   #hasTakenOver = false;
 
   constructor(options: ReportsOptions) {
     this.#options = options;
     options.protocol.on('report', (from, report) => {
+      this.#received.set(from.address, { report, digest: digestOf(report) });
       options.onHeard(from, report);
       this.#learn(from, report);
       return this.#report();
+    });
+    options.protocol.on('heartbeat', (from, { digest, ack }) => {
+      this.#acks.set(from.address, ack);
+      const last = this.#received.get(from.address);
+      if (last?.digest === digest) {
+        options.onHeard(from, last.report);
+        this.#learn(from, last.report);
+      }
+      return 'noted';
     });
   }
 
@@ -66,26 +91,43 @@ export class Reports {
     await Promise.all(exchanges);
   }
 
-  /** Sends a report to the peers that need one in this tick. */
+  /** Sends the heartbeat of this tick, and a report to the peers that need one. */
   send(tick: number): void {
     const { membership, protocol, onTakeover } = this.#options;
-    const report = this.#report();
-    for (const address of this.#receivers(tick)) protocol.send(address, 'report', report);
+    const { peers } = membership;
+    if (peers !== this.#informed) this.#forgetFormerPeers();
 
-    this.#informed = membership.peers;
+    const report = this.#report();
+    const receivers = this.#receivers();
+    const inTurn = peers[tick % Math.max(peers.length, MIN_ROUND_TICKS)]?.address;
+    if (inTurn !== undefined) {
+      const digest = digestOf(report);
+      protocol.send(inTurn, 'heartbeat', { digest, ack: this.#received.get(inTurn)?.digest });
+      if (this.#acks.get(inTurn) !== digest) receivers.add(inTurn);
+    }
+    for (const address of receivers) protocol.send(address, 'report', report);
+
+    this.#informed = peers;
     this.#predecessors.clear();
     this.#hasChanged = false;
     this.#hasTakenOver = false;
     if (report.hasTakenOver) onTakeover();
   }
 
-  #receivers(tick: number): ReadonlySet<string> {
+  #forgetFormerPeers(): void {
+    // Any peer may have restarted, and then lacks the report that it has acknowledged.
+    this.#acks.clear();
+    for (const address of this.#received.keys()) {
+      if (!this.#options.ranking.isPresent(address)) this.#received.delete(address);
+    }
+  }
+
+  /** Returns the peers that must not wait for their turn. */
+  #receivers(): Set<string> {
     const { self, membership, partitions, ranking } = this.#options;
     const { peers } = membership;
     const receivers = new Set(this.#predecessors);
 
-    const inTurn = peers[tick % peers.length];
-    if (inTurn !== undefined) receivers.add(inTurn.address);
     if (this.#hasChanged || peers !== this.#informed) {
       const informed = new Set(this.#hasChanged ? [] : this.#informed);
       for (const peer of peers) if (!informed.has(peer)) receivers.add(peer.address);

@@ -48,6 +48,7 @@ export type Kind =
   | 'call'
   | 'reset'
   | 'report'
+  | 'heartbeat'
   | 'ping'
   | 'claim'
   | 'copies'

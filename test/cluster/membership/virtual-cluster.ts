@@ -40,6 +40,8 @@ export class VirtualFleet {
   /** Aliases of instances. */
   readonly aliases = new Map<string, string>();
   reaches: Reach = () => true;
+  /** Selects one-way messages that are lost although their link works. */
+  drops: (from: string, subject: string) => boolean = () => false;
   /** Addresses that no instance can connect to. Responses to their own requests arrive. */
   readonly closed = new Set<string>();
   /** Probability that a message is lost. */
@@ -124,6 +126,7 @@ export class VirtualFleet {
     this.messages++;
     this.bytes += payload.length;
     this.largest = Math.max(this.largest, payload.length);
+    if (this.drops(from.address, subject)) return;
     for (let copies = this.random.next() < duplication ? 2 : 1; copies > 0; copies--) {
       if (this.random.next() < this.loss || !this.reaches(from.address, to) || this.closed.has(to))
         continue;
