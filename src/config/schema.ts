@@ -189,6 +189,17 @@ export const serverSettings = section(
       'Maximum number of connections from one client address, except trusted proxies. ' +
         'If unset: a quarter of `maxConnections`.',
     ),
+    maxStreams: integer(
+      { min: 1, unset: 'default', examples: [5_000] },
+      'Maximum number of WebSockets and event streams. 503 if exceeded. If unset: three ' +
+        'quarters of `maxConnections`, or as many as the limit of open files allows.',
+    ),
+    maxStreamsPerClient: integer(
+      { min: 1, unset: 'default', examples: [100] },
+      'Maximum number of WebSockets and event streams of one client, also behind trusted ' +
+        'proxies. If unset: a quarter of those that are still free, which is a fifth of ' +
+        '`maxStreams` at most.',
+    ),
     proxyProtocol: flag(
       { default: false },
       'Read client addresses from the PROXY protocol, version 1 or 2. All ' +
@@ -523,8 +534,9 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
       'left, to learn how many tokens it used. `0`: cancel at once.',
   ),
   maxConnections: integer(
-    { min: 1, default: 1024 },
-    'Maximum number of connections to each server, including WebSockets.',
+    { min: 1, unset: '1024, plus streams', examples: [100] },
+    'Maximum number of connections to each server, including WebSockets and event ' +
+      'streams. If unset: 1,024 for ordinary requests, and streams do not count.',
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },

@@ -115,6 +115,11 @@ export const HTTP_ERRORS = {
     503,
     'The gateway has reached its connection limit.',
   ),
+  streams: httpError(
+    'too_many_streams',
+    503,
+    'The gateway has reached a limit for WebSockets and event streams.',
+  ),
   memory: httpError(
     'out_of_memory',
     503,

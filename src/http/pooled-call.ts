@@ -2,6 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import type {
   FailureKind,
+  StreamRefusal,
   UpstreamCall,
   UpstreamHandler,
   UpstreamRequest,
@@ -12,6 +13,16 @@ export interface ClientShare {
   readonly client: string;
   /** Slots in use. */
   held: number;
+  /** Slots that the client's WebSockets and event streams have given back while they go on. */
+  returned: number;
+}
+
+/** What gives calls their slots. */
+export interface CallOwner {
+  /** The call was aborted before it had a carrier. */
+  forget(call: PooledCall): void;
+  /** See {@link UpstreamCall.beginStream}. */
+  beginStream(call: PooledCall): StreamRefusal | undefined;
 }
 
 /** What carries a request to the server: an HTTP/1.1 connection, or a stream of HTTP/2. */
@@ -44,22 +55,23 @@ export class PooledCall implements UpstreamCall {
   readonly request: UpstreamRequest;
   handler: UpstreamHandler;
   readonly share: ClientShare;
-  readonly #forget: (call: PooledCall) => void;
+  readonly #owner: CallOwner;
   carrier: CallCarrier | undefined = undefined;
   isSent = false;
+  /** For the owner: whether the call counts as a WebSocket or event stream. */
+  isStream = false;
   over = false;
 
-  /** @param forget called if the request is aborted before it has a carrier */
   constructor(
     request: UpstreamRequest,
     handler: UpstreamHandler,
     share: ClientShare,
-    forget: (call: PooledCall) => void,
+    owner: CallOwner,
   ) {
     this.request = request;
     this.handler = handler;
     this.share = share;
-    this.#forget = forget;
+    this.#owner = owner;
   }
 
   get isWaiting(): boolean {
@@ -86,6 +98,10 @@ export class PooledCall implements UpstreamCall {
     if (!this.over) this.carrier?.resume();
   }
 
+  beginStream(): StreamRefusal | undefined {
+    return this.#owner.beginStream(this);
+  }
+
   handOver(handler: UpstreamHandler): void {
     this.handler = handler;
   }
@@ -93,7 +109,7 @@ export class PooledCall implements UpstreamCall {
   abort(): void {
     if (this.over) return;
     this.over = true;
-    if (this.carrier === undefined) this.#forget(this);
+    if (this.carrier === undefined) this.#owner.forget(this);
     else this.carrier.abandon();
   }
 

@@ -62,6 +62,14 @@ export interface UpstreamFailure {
   readonly code: string;
 }
 
+/** Describes why there is no room for another WebSocket or event stream. */
+export interface StreamRefusal {
+  /** One line, for the log. */
+  readonly cause: string;
+  /** Selects the hint, see upstream-error.ts. */
+  readonly code: 'stream_limit' | 'stream_files' | 'client_stream_limit';
+}
+
 /**
  * Receives the events of one request, in this order: ready, information*, head, data*, end. A
  * failure or an upgrade can occur instead of any of them. Nothing follows an end, failure or
@@ -115,6 +123,11 @@ export interface UpstreamCall {
   /** Stops reading. `onData` may still be called for data that has already been read. */
   pause(): void;
   resume(): void;
+  /**
+   * Counts the call as a WebSocket or event stream until it ends. Call it at most once, during
+   * `onHead` or `onUpgrade`. If there is no room, it changes nothing and returns the reason.
+   */
+  beginStream(): StreamRefusal | undefined;
   /** Passes all further events to another handler. */
   handOver(handler: UpstreamHandler): void;
   /** Aborts the request, without further events. No effect after its end. */
@@ -153,8 +166,9 @@ export interface UpstreamClientOptions {
    * not all replaced at once.
    */
   readonly maxAgeMs: () => number;
-  readonly maxConnections: number;
-  /** The maximum connections in use by one client. Without it, a client may use all of them. */
+  /** The maximum of all connections. Without it, a default applies to all but those of streams. */
+  readonly maxConnections: number | undefined;
+  /** The maximum connections in use by one client. Without it, a client may use half of them. */
   readonly maxConnectionsPerClient: number | undefined;
   readonly connectTimeoutMs: number;
   readonly tls: UpstreamConfig['tls'] | undefined;

@@ -47,6 +47,8 @@ import { shutDown } from './shut-down.ts';
 import type { ProxySnapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot.ts';
 import { StepQueue } from './step-queue.ts';
+import { StreamLimits } from './upstreams/stream-limits.ts';
+import type { UpstreamDeps } from './upstreams/upstream.ts';
 
 /** The number of connections over the limit that get a 503. Further ones are closed immediately. */
 const OVER_LIMIT_CONNECTIONS = 64;
@@ -69,6 +71,8 @@ export interface GatewayDeps {
   readonly snapshot: ProxySnapshot;
   /** Maximum memory of all client connections together. */
   readonly connectionBytes: number;
+  /** The number of files that the process may have open, if it is known. */
+  readonly maxOpenFiles?: number | undefined;
   /**
    * 48 random bytes. Listeners with the same ones can resume each other's TLS sessions. Default:
    * new ones.
@@ -79,6 +83,7 @@ export interface GatewayDeps {
 /** The data plane: receives requests, applies limits, and forwards or denies them. */
 export class Gateway {
   readonly #deps: GatewayDeps;
+  readonly #upstreamDeps: UpstreamDeps;
   readonly #server: Server;
   readonly #active = new ActiveList();
   readonly #connections = new Set<ClientConnection>();
@@ -117,7 +122,8 @@ export class Gateway {
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
     this.#ticketKeys = deps.ticketKeys ?? createTicketKeys();
-    this.#snapshot = new Snapshot(deps.snapshot, deps, undefined);
+    this.#upstreamDeps = { ...deps, streams: new StreamLimits(deps.server, deps.maxOpenFiles) };
+    this.#snapshot = new Snapshot(deps.snapshot, this.#upstreamDeps, undefined);
     this.#tls = this.#acceptorFor(deps.snapshot.tls);
     this.#periodMs = tickPeriod(deps.server, deps.snapshot);
     this.#now = deps.clock.monotonic();
@@ -217,7 +223,7 @@ export class Gateway {
   apply(snapshot: ProxySnapshot): void {
     const old = this.#snapshot;
     const tls = this.#acceptorFor(snapshot.tls);
-    this.#snapshot = new Snapshot(snapshot, this.#deps, old);
+    this.#snapshot = new Snapshot(snapshot, this.#upstreamDeps, old);
     this.#tls = tls;
     const periodMs = tickPeriod(this.#deps.server, snapshot);
     if (periodMs !== this.#periodMs) this.#startTimer(periodMs);

@@ -36,6 +36,7 @@ import { distinctCount } from '../telemetry/distinct-count.ts';
 import type { LogSink } from '../telemetry/log.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
+import { maxOpenFiles } from './max-open-files.ts';
 
 /** What the data plane of one process is created from. */
 export interface DataPlaneOptions {
@@ -117,6 +118,7 @@ export class DataPlane {
       server: config.server,
       snapshot: snapshotOf(config, routesOf(config, limiter.limits), options.isSupervisor),
       connectionBytes: memory.connections,
+      maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
     return new DataPlane(options, { instance, metrics, limiter, tracing, gateway, crowd, envoy });

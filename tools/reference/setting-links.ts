@@ -20,6 +20,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'tls.redirect':
     'docs/guides/put-sluice-in-front-of-an-application.md#redirect-from-http-to-https',
   'server.maxConnections': 'docs/reference/http.md#timeouts-and-size-limits',
+  'server.maxStreams': 'docs/reference/http.md#websockets',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
   'redis.username': 'docs/guides/set-up-redis.md#permissions',
   'redis.passwordFile': 'docs/guides/set-up-redis.md#password-rotation',

@@ -11,7 +11,7 @@ import { HEAD_END, LF } from '../characters.ts';
 import { ChunkDecoder, lastChunkText } from '../chunked.ts';
 import type { HeldWrites } from '../held-writes.ts';
 import { IDEMPOTENT } from '../http-syntax.ts';
-import type { CallCarrier, ClientShare, PooledCall } from '../pooled-call.ts';
+import type { CallCarrier, PooledCall } from '../pooled-call.ts';
 import { freeChunk, READ_BYTES, SHARED_READ_BUFFER } from '../read-buffer.ts';
 import {
   isBodiless,
@@ -80,10 +80,8 @@ export class Http1ClientConnection implements CallCarrier {
   idleSweeps = 0;
   /** For the pool: if set, the only client connection whose requests this connection may carry. */
   session: object | undefined = undefined;
-  /**
-   * For the pool: the client whose request or upgraded connection it carries; undefined when idle.
-   */
-  holder: ClientShare | undefined = undefined;
+  /** For the pool: the call that occupies it, also after an upgrade; undefined when idle. */
+  holder: PooledCall | undefined = undefined;
   #call: PooledCall | undefined;
   /**
    * The buffer for the next read, which is allocated if it is missing. Response bodies are written

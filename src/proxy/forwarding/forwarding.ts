@@ -97,6 +97,8 @@ const CAUSED_BY_CLIENT: ReadonlySet<HttpError> = new Set([
 /** Matches the types of responses that may stay open while the server has nothing to do. */
 const STREAM_TYPE = /^(?:text\/event-stream|application\/grpc|multipart\/x-mixed-replace)/i;
 
+const EVENT_STREAM_TYPE = /^text\/event-stream\s*(?:;|$)/i;
+
 /** Values of the Via field, by the version of the received message. */
 const VIA: Readonly<Record<HttpVersion, string>> = {
   '1.0': '1.0 sluice',
@@ -534,6 +536,10 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     if (status === MISDIRECTED_REQUEST && this.#upstream.options.preserveHost)
       this.attempts.failed('wrong host', 'preserve_host');
 
+    const type = fieldValue(fields, 'content-type');
+    const isStream = type !== undefined && STREAM_TYPE.test(type);
+    if (isStream && EVENT_STREAM_TYPE.test(type) && !this.#admitStream()) return;
+
     const isRefusal = status >= FIRST_SERVER_ERROR || status === TOO_MANY_REQUESTS;
     this.#endWait(this.#context.clock.monotonic(), !isRefusal);
     this.status = status;
@@ -542,7 +548,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#body?.forget();
     this.#phase = 'streaming';
     this.#lastMovedAt = this.#context.coarseNow;
-    if (this.#isIdleStream(fields)) this.work.end(this.#context.clock.monotonic());
+    // A stream may stay open while the server is idle, but an LLM works until the end.
+    if (isStream && !this.#isLlmCall) this.work.end(this.#context.clock.monotonic());
 
     const via = VIA[this.#upstream.options.http2 ? '2' : '1.1'];
     const received = this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
@@ -558,14 +565,23 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     );
   }
 
+  get #isLlmCall(): boolean {
+    return this.#meter?.isLlmCall === true || isKnownLlmCall(this.#exchange.request);
+  }
+
   /**
-   * Whether a response may stay open while the server is idle, so that its duration is not upstream
-   * time. The stream of an LLM call is work until its end.
+   * Counts the response as a WebSocket or event stream. If there is no room, it responds with an
+   * error and returns false.
    */
-  #isIdleStream(fields: readonly string[]): boolean {
-    const type = fieldValue(fields, 'content-type');
-    if (type === undefined || !STREAM_TYPE.test(type)) return false;
-    return this.#meter?.isLlmCall !== true && !isKnownLlmCall(this.#exchange.request);
+  #admitStream(): boolean {
+    const refusal = this.#call?.beginStream();
+    if (refusal === undefined) return true;
+    // The answer of an LLM is paid for, and it ends. It goes on as an ordinary request.
+    if (this.#tunnel === undefined && this.#isLlmCall) return true;
+
+    this.attempts.failed(refusal.cause, refusal.code);
+    this.#fail(HTTP_ERRORS.streams);
+    return false;
   }
 
   /** Reports a 429 to the limits with `follow`, and returns the fields of the limiter for it. */
@@ -620,6 +636,11 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       return;
     }
     this.attempts.succeeded();
+    if (!this.#admitStream()) {
+      socket.destroy();
+      return;
+    }
+
     this.#endWait(this.#context.clock.monotonic(), true);
     this.status = SWITCHING_PROTOCOLS;
     this.#phase = 'tunnelling';

@@ -13,6 +13,7 @@ import type {
 } from '../../http/upstream-client.ts';
 import type { Origin } from '../../http/upstream-socket.ts';
 import { originOf } from '../../http/upstream-socket.ts';
+import type { PoolDeps } from './fair-shares.ts';
 import { FairShares } from './fair-shares.ts';
 
 /**
@@ -38,20 +39,19 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly #options: UpstreamClientOptions;
   readonly #idle: Http1ClientConnection[] = [];
   readonly #shares: FairShares;
-  /** Open connections, idle ones included. */
-  #open = 0;
   /** Whether the server authenticates connections (NTLM), which then belong to one client. */
   #hasSessions = false;
   #sweep: Timer | undefined;
   #isClosing = false;
 
-  constructor(options: UpstreamClientOptions, clock: Clock) {
-    this.clock = clock;
-    this.heldWrites = new HeldWrites(clock);
+  /** @param shares the slots of another pool, which then calls `start` for some of its requests */
+  constructor(options: UpstreamClientOptions, deps: PoolDeps, shares?: FairShares) {
+    this.clock = deps.clock;
+    this.heldWrites = new HeldWrites(deps.clock);
     this.#origin = originOf(options);
     this.#options = options;
     const slot = { unit: 'connection', perConnection: 1 } as const;
-    this.#shares = new FairShares(slot, options, clock, (call) => this.#start(call));
+    this.#shares = shares ?? new FairShares(slot, options, deps, (call) => this.start(call));
   }
 
   /** Sends a request as soon as `client` may have a connection. */
@@ -90,39 +90,37 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     this.#shares.serve();
   }
 
-  /** Forgets a connection that has closed or was upgraded. */
+  /** Forgets a connection that has closed. */
   removed(connection: Http1ClientConnection): void {
-    this.#open--;
     this.#release(connection);
     const at = this.#idle.indexOf(connection);
     if (at !== -1) this.#idle.splice(at, 1);
     this.#shares.serve();
   }
 
-  /** Sends a request on an idle connection or a new one. */
-  #start(call: PooledCall): void {
-    const { share, request } = call;
+  /** Sends a request that has a slot on an idle connection or a new one. */
+  start(call: PooledCall): void {
+    const { request } = call;
     // An upgraded connection never returns to the pool, so open a new one.
     const fresh = request.fresh || request.upgrade !== undefined;
     const own = this.#hasSessions && !fresh ? this.#takeIdle(request.session) : undefined;
     const idle = own ?? (fresh ? undefined : this.#takeIdle(undefined));
     if (idle !== undefined) {
-      idle.holder = share;
+      idle.holder = call;
       idle.carry(call);
       return;
     }
-    if (this.#open >= this.#shares.slots) this.#idle.shift()?.close();
-    this.#open++;
+    if (this.#idle.length > this.#shares.freeConnections) this.#idle.shift()?.close();
     const connection = new Http1ClientConnection(this, this.#origin, call);
-    connection.holder = share;
+    connection.holder = call;
     connection.retiresAt = this.clock.monotonic() + this.#options.maxAgeMs();
   }
 
   #release(connection: Http1ClientConnection): void {
-    const share = connection.holder;
-    if (share === undefined) return;
+    const call = connection.holder;
+    if (call === undefined) return;
     connection.holder = undefined;
-    this.#shares.release(share);
+    this.#shares.release(call);
   }
 
   #takeIdle(session: object | undefined): Http1ClientConnection | undefined {

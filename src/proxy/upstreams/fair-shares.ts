@@ -4,14 +4,27 @@
  */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
-import type { ClientShare } from '../../http/pooled-call.ts';
+import type { CallOwner, ClientShare } from '../../http/pooled-call.ts';
 import { PooledCall } from '../../http/pooled-call.ts';
 import type {
+  StreamRefusal,
   UpstreamCall,
   UpstreamClientOptions,
   UpstreamHandler,
   UpstreamRequest,
 } from '../../http/upstream-client.ts';
+import type { StreamLimits } from './stream-limits.ts';
+
+/** The connections to a server for ordinary requests, if `maxConnections` is not set. */
+const DEFAULT_MAX_CONNECTIONS = 1_024;
+
+/** What the pool of a server needs from its gateway. */
+export interface PoolDeps {
+  readonly clock: Clock;
+  readonly streams: StreamLimits;
+  /** Called for each request that has to wait because of a `maxConnections` that is set. */
+  readonly onFull: () => void;
+}
 
 /** What requests need one of: a connection, or a stream. */
 export interface Slot {
@@ -25,11 +38,14 @@ export interface Slot {
  * 1998): a client gets another slot only while it holds no more than are free. One client can hold
  * half of them, and n clients leave 1/(n+1) of them free, so a new client does not wait for long
  * responses to others.
+ *
+ * A call that becomes a WebSocket or event stream counts toward the {@link StreamLimits}. It gives
+ * its slot back, unless `maxConnections` is set, which is a bound on all connections.
  */
-export class FairShares {
+export class FairShares implements CallOwner {
   readonly #slot: Slot;
   readonly #options: UpstreamClientOptions;
-  readonly #clock: Clock;
+  readonly #deps: PoolDeps;
   readonly #start: (call: PooledCall) => void;
   /** Clients that hold slots or wait for one. */
   readonly #shares = new Map<string, ClientShare>();
@@ -39,17 +55,19 @@ export class FairShares {
    */
   readonly #waiting = new Map<ClientShare, Map<PooledCall, Timer>>();
   #held = 0;
+  /** The upgrades among the calls that hold slots. */
+  #upgrades = 0;
 
   /** Creates the distribution, which calls `start` for each request when it gets a slot. */
   constructor(
     slot: Slot,
     options: UpstreamClientOptions,
-    clock: Clock,
+    deps: PoolDeps,
     start: (call: PooledCall) => void,
   ) {
     this.#slot = slot;
     this.#options = options;
-    this.#clock = clock;
+    this.#deps = deps;
     this.#start = start;
   }
 
@@ -57,32 +75,49 @@ export class FairShares {
   dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall {
     let share = this.#shares.get(client);
     if (share === undefined) {
-      share = { client, held: 0 };
+      share = { client, held: 0, returned: 0 };
       this.#shares.set(client, share);
     }
-    const call = new PooledCall(request, handler, share, this.#forget);
-    const waiting = this.#waiting.get(share);
-    if (waiting === undefined && this.#mayHold(share)) this.#hold(call);
-    else {
-      const timer = this.#clock.after(this.#options.connectTimeoutMs, () => this.#expired(call));
-      if (waiting === undefined) this.#waiting.set(share, new Map([[call, timer]]));
-      else waiting.set(call, timer);
-    }
+    const call = new PooledCall(request, handler, share, this);
+    if (!this.#waiting.has(share) && this.#mayHold(call)) this.#hold(call);
+    else this.#enqueue(call);
     return call;
   }
 
-  /** Frees the slot of a request that has ended. Call `serve` once the slot can be used again. */
-  release(share: ClientShare): void {
-    share.held--;
-    this.#held--;
+  /** Counts a call as a stream if there is room, and gives its slot to a waiting request. */
+  beginStream(call: PooledCall): StreamRefusal | undefined {
+    const refusal = this.#deps.streams.add(call.share.client);
+    if (refusal !== undefined) return refusal;
+
+    call.isStream = true;
+    if (this.#holdsSlots(call)) return undefined;
+    this.#free(call);
+    call.share.returned += this.#slotsOf(call);
+    this.serve();
+    return undefined;
+  }
+
+  /** Frees what a call that has ended holds. Call `serve` once its slot can be used again. */
+  release(call: PooledCall): void {
+    const { share } = call;
+    if (call.isStream) this.#deps.streams.remove(share.client);
+    if (this.#holdsSlots(call)) this.#free(call);
+    else share.returned -= this.#slotsOf(call);
     this.#forgetIdle(share);
+  }
+
+  /** Removes a waiting request that was aborted, or has waited for too long. */
+  forget(call: PooledCall): void {
+    this.#remove(call);
+    this.#forgetIdle(call.share);
   }
 
   /** Starts waiting requests. */
   serve(): void {
     for (const [share, calls] of this.#waiting) {
+      if (this.#held >= this.#slots) return;
       const [call] = calls.keys();
-      if (call === undefined || !this.#mayHold(share)) continue;
+      if (call === undefined || !this.#mayHold(call)) continue;
       this.#remove(call);
       // This loop also reaches the clients that move to the end.
       if (this.#waiting.delete(share)) this.#waiting.set(share, calls);
@@ -90,9 +125,14 @@ export class FairShares {
     }
   }
 
-  /** The number of slots of this server. All addresses of a name share `maxConnections`. */
-  get slots(): number {
-    return this.#slotsPerAddress(this.#options.maxConnections);
+  /** The number of further connections that the free slots allow. */
+  get freeConnections(): number {
+    return Math.floor((this.#slots - this.#held) / this.#slot.perConnection);
+  }
+
+  /** The number of connections that upgrades leave to other requests. */
+  get connectionsForRequests(): number {
+    return this.#slots / this.#slot.perConnection - this.#upgrades;
   }
 
   /** Whether any request waits for a slot. */
@@ -100,23 +140,60 @@ export class FairShares {
     return this.#waiting.size > 0;
   }
 
-  #slotsPerAddress(connections: number): number {
-    return Math.ceil((connections * this.#slot.perConnection) / this.#options.addresses());
+  /** The number of slots of this server. All addresses of a name share `maxConnections`. */
+  get #slots(): number {
+    return this.#slotsPerAddress(this.#options.maxConnections ?? DEFAULT_MAX_CONNECTIONS);
   }
 
-  #mayHold(share: ClientShare): boolean {
-    const free = this.slots - this.#held;
-    if (free <= 0) return false;
+  #slotsPerAddress(connections: number): number {
+    return Math.ceil(connections / this.#options.addresses()) * this.#slot.perConnection;
+  }
 
-    const { maxConnectionsPerClient } = this.#options;
-    if (maxConnectionsPerClient === undefined) return share.held <= free;
-    return share.held < this.#slotsPerAddress(maxConnectionsPerClient);
+  /** An upgrade needs a whole connection, also where other requests share one. */
+  #slotsOf({ request }: PooledCall): number {
+    return request.upgrade === undefined ? 1 : this.#slot.perConnection;
+  }
+
+  #holdsSlots(started: PooledCall): boolean {
+    return !started.isStream || this.#options.maxConnections !== undefined;
+  }
+
+  #mayHold(call: PooledCall): boolean {
+    const free = this.#slots - this.#held;
+    if (free < this.#slotsOf(call)) return false;
+
+    if (this.#options.maxConnectionsPerClient === undefined) return call.share.held <= free;
+    return !this.#isAtClientLimit(call.share);
+  }
+
+  /** Whether a client has reached a `maxConnectionsPerClient` that is set, with its streams. */
+  #isAtClientLimit({ held, returned }: ClientShare): boolean {
+    const { maxConnectionsPerClient: max } = this.#options;
+    return max !== undefined && held + returned >= this.#slotsPerAddress(max);
   }
 
   #hold(call: PooledCall): void {
-    call.share.held++;
-    this.#held++;
+    const slots = this.#slotsOf(call);
+    call.share.held += slots;
+    this.#held += slots;
+    if (call.request.upgrade !== undefined) this.#upgrades++;
     this.#start(call);
+  }
+
+  #free(call: PooledCall): void {
+    const slots = this.#slotsOf(call);
+    call.share.held -= slots;
+    this.#held -= slots;
+    if (call.request.upgrade !== undefined) this.#upgrades--;
+  }
+
+  #enqueue(call: PooledCall): void {
+    const { share } = call;
+    const { connectTimeoutMs, maxConnections } = this.#options;
+    const timer = this.#deps.clock.after(connectTimeoutMs, () => this.#expired(call));
+    const calls = this.#waiting.get(share) ?? new Map<PooledCall, Timer>();
+    this.#waiting.set(share, calls.set(call, timer));
+    if (maxConnections !== undefined && !this.#isAtClientLimit(share)) this.#deps.onFull();
   }
 
   /** The request does not wait any more. */
@@ -127,24 +204,20 @@ export class FairShares {
     if (calls?.size === 0) this.#waiting.delete(call.share);
   }
 
-  /** A waiting request was aborted, or has waited for too long. */
-  readonly #forget = (call: PooledCall): void => {
-    this.#remove(call);
-    this.#forgetIdle(call.share);
-  };
-
   #forgetIdle(share: ClientShare): void {
-    if (share.held === 0 && !this.#waiting.has(share)) this.#shares.delete(share.client);
+    const isIdle = share.held === 0 && share.returned === 0 && !this.#waiting.has(share);
+    if (isIdle) this.#shares.delete(share.client);
   }
 
   #expired(call: PooledCall): void {
-    this.#forget(call);
-    const { slots } = this;
+    this.forget(call);
+    const slots = this.#slots;
     const { unit } = this.#slot;
-    const kind = this.#held < slots ? 'client_limit' : 'overloaded';
-    const holds =
-      `${this.#held} of ${slots} ${unit}s in use, ` + `${call.share.held} of them by this client`;
+    const { held, returned } = call.share;
+    const kind = this.#held + this.#slotsOf(call) <= slots ? 'client_limit' : 'overloaded';
+    const holds = `${this.#held} of ${slots} ${unit}s in use, ${held} of them by this client`;
+    const streams = returned === 0 ? '' : `, and ${returned} more by its long-lived responses`;
     const waited = formatDuration(this.#options.connectTimeoutMs);
-    call.fail(kind, false, `no free ${unit} within ${waited}: ${holds}`, kind);
+    call.fail(kind, false, `no free ${unit} within ${waited}: ${holds}${streams}`, kind);
   }
 }

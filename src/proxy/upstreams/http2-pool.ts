@@ -18,6 +18,7 @@ import type {
 import type { Origin } from '../../http/upstream-socket.ts';
 import { originOf } from '../../http/upstream-socket.ts';
 import { ConnectionPool } from './connection-pool.ts';
+import type { PoolDeps } from './fair-shares.ts';
 import { FairShares } from './fair-shares.ts';
 
 /** Streams per connection that a pool counts on. */
@@ -43,35 +44,32 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   #turn = 0;
   #isClosing = false;
   /** For upgrades, which HTTP/2 does not have. */
-  #http1: ConnectionPool | undefined = undefined;
+  readonly #http1: ConnectionPool;
 
-  constructor(options: UpstreamClientOptions, clock: Clock) {
-    this.clock = clock;
+  constructor(options: UpstreamClientOptions, deps: PoolDeps) {
+    this.clock = deps.clock;
     this.#options = options;
     this.#origin = originOf(options);
     const slot = { unit: 'stream', perConnection: STREAMS_PER_CONNECTION } as const;
-    this.#shares = new FairShares(slot, options, clock, (call) => this.#start(call));
+    this.#shares = new FairShares(slot, options, deps, (call) => this.#start(call));
+    this.#http1 = new ConnectionPool(options, deps, this.#shares);
   }
 
   /** Sends a request as soon as `client` may have a stream. Upgrades use HTTP/1.1. */
   dispatch(request: UpstreamRequest, handler: UpstreamHandler, client: string): UpstreamCall {
-    if (request.upgrade !== undefined) {
-      this.#http1 ??= new ConnectionPool(this.#options, this.clock);
-      return this.#http1.dispatch(request, handler, client);
-    }
     return this.#shares.dispatch(request, handler, client);
   }
 
   /** Closes each connection after its last request. */
   close(): void {
     this.#isClosing = true;
-    this.#http1?.close();
+    this.#http1.close();
     for (const connection of [...this.#connections]) connection.close();
   }
 
   /** Gives the stream of a request that has ended to a waiting request. */
   released(call: PooledCall): void {
-    this.#shares.release(call.share);
+    this.#shares.release(call);
     this.#shares.serve();
   }
 
@@ -82,15 +80,27 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   }
 
   #start(call: PooledCall): void {
+    if (call.request.upgrade !== undefined) {
+      this.#makeRoomForUpgrade();
+      this.#http1.start(call);
+      return;
+    }
     const connection = this.#select(call.request) ?? this.#add(this.#connect());
     connection.carry(call);
     if (this.#isClosing) connection.close();
   }
 
+  /** Closes the least loaded connection after its requests, if an upgrade takes its place. */
+  #makeRoomForUpgrade(): void {
+    if (this.#connections.length <= this.#shares.connectionsForRequests) return;
+    const [leastLoaded] = this.#connections.toSorted((a, b) => a.load - b.load);
+    leastLoaded?.close();
+  }
+
   /** Returns the least loaded suitable connection, or undefined if a new one should be opened. */
   #select({ body, fresh, streaming }: UpstreamRequest): Http2ClientConnection | undefined {
     const openCount = this.#connections.length;
-    const maxCount = Math.ceil(this.#shares.slots / STREAMS_PER_CONNECTION);
+    const maxCount = this.#shares.connectionsForRequests;
     const { address, addresses } = this.#options;
     const isOnlyAddress = address !== undefined && addresses() === 1;
     const minCount = isOnlyAddress ? Math.min(maxCount, CONNECTIONS_PER_NAME) : 1;

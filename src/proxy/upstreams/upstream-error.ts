@@ -19,7 +19,7 @@ const HINTS: Readonly<Record<string, string>> = {
     'EHOSTUNREACH',
     'ENETUNREACH',
   ),
-  ...hintFor('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE'),
+  ...hintFor('raise the limit of open files (ulimit -n)', 'EMFILE', 'ENFILE', 'stream_files'),
   ...hintFor(
     'set upstreams.*.tls.ca to a PEM file with the CA certificate of the server',
     'DEPTH_ZERO_SELF_SIGNED_CERT',
@@ -74,6 +74,11 @@ const HINTS: Readonly<Record<string, string>> = {
     'if the client is a proxy, add it to trustedProxies; ' +
       'otherwise see upstreams.*.maxConnectionsPerClient',
     'client_limit',
+  ),
+  ...hintFor('raise server.maxConnections, and server.maxStreams if it is set', 'stream_limit'),
+  ...hintFor(
+    'if the client is a proxy, add it to trustedProxies; otherwise see server.maxStreamsPerClient',
+    'client_stream_limit',
   ),
   ...hintFor('see the log of the server: it may hang', 'unread'),
   ...hintFor('raise upstreams.*.timeout if responses may take longer', 'response_timeout'),

@@ -1,5 +1,7 @@
 /** Bundles what belongs to one address of an upstream: connections, health and health check. */
 import type { UpstreamConfig } from '../../config/config.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
+import type { Logger } from '../../core/logger.ts';
 import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
 import { ConnectionPool } from './connection-pool.ts';
 import { HealthCheck } from './health-check.ts';
@@ -14,6 +16,8 @@ import type { UpstreamDeps } from './upstream.ts';
  */
 const MIN_CONNECTION_AGE_MS = 48_000;
 const CONNECTION_AGE_JITTER_MS = 24_000;
+/** The minimum time between two warnings that a server has reached `maxConnections`. */
+const WARNING_INTERVAL_MS = 60_000;
 
 /** One server of an upstream. */
 export class UpstreamServer {
@@ -41,9 +45,14 @@ export class UpstreamServer {
     const maxAgeMs = (): number =>
       MIN_CONNECTION_AGE_MS + deps.random.below(CONNECTION_AGE_JITTER_MS);
     const clientOptions = { ...options, origin, address, addresses, maxAgeMs };
+    const { clock, streams, logger } = deps;
+    const warnings = new LogThrottle(clock, { intervalMs: WARNING_INTERVAL_MS });
+    const onFull = (): void => {
+      if (warnings.tryAcquire(origin)) this.#warnOfLimit(options, logger);
+    };
     this.client = options.http2
-      ? new Http2Pool(clientOptions, deps.clock)
-      : new ConnectionPool(clientOptions, deps.clock);
+      ? new Http2Pool(clientOptions, { clock, streams, onFull })
+      : new ConnectionPool(clientOptions, { clock, streams, onFull });
     this.health = new ServerHealth(ejectAfter, ejectForMs);
     this.#check = healthCheck && new HealthCheck(this, { ...options, ...healthCheck }, deps);
   }
@@ -58,5 +67,15 @@ export class UpstreamServer {
   close(): void {
     this.#check?.stop();
     this.client.close();
+  }
+
+  #warnOfLimit({ name, maxConnections }: UpstreamConfig, logger: Logger): void {
+    const hint =
+      `raise upstreams.${name}.maxConnections if the server can handle more; ` +
+      'it includes WebSockets and event streams, and one client gets half of it by default';
+    logger.warn(
+      { upstream: name, server: this.label, limit: maxConnections, hint },
+      'upstream server has reached maxConnections: requests wait for a connection',
+    );
   }
 }

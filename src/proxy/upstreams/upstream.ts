@@ -7,6 +7,7 @@ import type { Random } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
 import { ServerEntry } from './server-entry.ts';
 import { StickyServers } from './sticky-servers.ts';
+import type { StreamLimits } from './stream-limits.ts';
 import type { UpstreamServer } from './upstream-server.ts';
 import { weightedTurns } from './weighted-turns.ts';
 
@@ -15,6 +16,7 @@ export interface UpstreamDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  readonly streams: StreamLimits;
 }
 
 /** A service: one or more servers, selected round-robin. */

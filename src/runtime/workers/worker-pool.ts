@@ -455,12 +455,14 @@ export class WorkerPool {
         ...server,
         maxConnections: part(server.maxConnections),
         maxConnectionsPerClient: part(server.maxConnectionsPerClient),
+        maxStreams: server.maxStreams && part(server.maxStreams),
+        maxStreamsPerClient: server.maxStreamsPerClient && part(server.maxStreamsPerClient),
       },
       upstreams: new Map(
         Array.from(upstreams, ([name, upstream]) => {
           const { maxConnections, maxConnectionsPerClient: perClient } = upstream;
           const parts = {
-            maxConnections: part(maxConnections),
+            maxConnections: maxConnections && part(maxConnections),
             maxConnectionsPerClient: perClient && part(perClient),
           };
           return [name, { ...upstream, ...parts }];

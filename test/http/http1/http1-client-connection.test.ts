@@ -20,7 +20,8 @@ import type {
   UpstreamRequest,
 } from '../../../src/http/upstream-client.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
-import { respondWith, startRawUpstream, UPSTREAM, until } from '../../proxy/helpers.ts';
+import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
+import { respondWith, SERVER, startRawUpstream, UPSTREAM, until } from '../../proxy/helpers.ts';
 import { eventually } from '../../support/eventually.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
@@ -446,7 +447,7 @@ function poolOf(
   const options = { ...UPSTREAM, maxConnections: 1, connectTimeoutMs: 5_000, origin };
   return new ConnectionPool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes },
-    clock,
+    { clock, streams: new StreamLimits(SERVER), onFull: () => {} },
   );
 }
 

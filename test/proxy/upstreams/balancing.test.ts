@@ -6,8 +6,9 @@ import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
+import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
-import { exchange, startGateway, startUpstream, UPSTREAM } from '../helpers.ts';
+import { exchange, SERVER, startGateway, startUpstream, UPSTREAM } from '../helpers.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
@@ -80,7 +81,8 @@ describe('sticky', { concurrency: true }, () => {
   test('with weights, servers get their share of the keys', () => {
     const servers = ['http://a', 'http://b'];
     const options = { ...UPSTREAM, name: 'main', servers, weights: [3, 1], sticky: HEADER };
-    const deps = { clock: systemClock, random: seededRandom(1), logger: silentLogger };
+    const streams = new StreamLimits(SERVER);
+    const deps = { clock: systemClock, random: seededRandom(1), logger: silentLogger, streams };
     const upstream = new Upstream(options, 56, deps, undefined);
     const picked = Array.from(
       { length: 4_000 },

@@ -152,7 +152,8 @@ describe('health checks', { concurrency: true }, () => {
       await eventually('a check', () => timeouts.length > started);
       timeouts.at(-1)?.();
     }
-    assert.deepEqual(lines, []);
+    assert.equal(lines.length, 1);
+    assert.match(lines[0] ?? '', /has reached maxConnections/);
   });
 
   test('a server recovers although its HTTP/2 connection was lost without notice', async (t) => {
