@@ -263,7 +263,8 @@ const tlsFiles = (kind: string) => ({
   servername: value(
     'servername',
     { unset: 'none', examples: [`${kind}.internal`] },
-    'Name to send (SNI) and to expect in the server certificate. If unset: the host in the address.',
+    'Name to send (SNI) and to expect in the server certificate. ' +
+      'If unset: the host in the address.',
   ),
 });
 
