@@ -42,6 +42,7 @@ const pullPolicy = word('Always', 'IfNotPresent', 'Never');
 const CREDENTIALS = [
   'adminToken',
   'peerSecret',
+  'secondPeerSecret',
   'redisUrl',
   'redisPassword',
   'sentinelPassword',

@@ -31,6 +31,8 @@ secrets:
     adminToken: admin-token
     # -- Key of the peer secret, which is required if instances share a limit without Redis.
     peerSecret: peer-secret
+    # -- Key of the second peer secret, while you replace the peer secret.
+    secondPeerSecret: ""
     # -- Key of the Redis URL; if empty, it is in `config.redis`.
     redisUrl: ""
     # -- Key of the Redis password, if there is one.
@@ -43,6 +45,8 @@ secrets:
   adminToken: ""
   # -- Secret of at least 16 characters with which instances sign their messages; if empty, a random one that upgrades keep.
   peerSecret: ""
+  # -- Another secret that instances accept, while you replace `peerSecret`.
+  secondPeerSecret: ""
   # -- Redis URL, with its password if it has one, for `config.redis.url`.
   redisUrl: ""
   # -- Redis password, for `config.redis.password`.

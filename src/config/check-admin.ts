@@ -80,7 +80,7 @@ function requireLoopback(
 function checkPeerSecret(subject: Subject): void {
   const { peers } = subject.file;
   // On other addresses than loopback, checkPeers reports the missing secret.
-  if (peers === undefined || peers.secret !== undefined || !isLoopback(peers.listen.host)) return;
+  if (peers === undefined || peers.secrets !== undefined || !isLoopback(peers.listen.host)) return;
   reporter(subject, 'unsigned-peers').atKey(
     'peers',
     'without peers.secret, any program on this machine ' +

@@ -126,8 +126,8 @@ export function checkPeers(subject: Subject): void {
   checkDiscovery(peers, subject);
 }
 
-function checkPeerListener({ listen, secret }: PeersShape, subject: Subject): void {
-  if (secret === undefined && !isLoopback(listen.host)) {
+function checkPeerListener({ listen, secrets }: PeersShape, subject: Subject): void {
+  if (secrets === undefined && !isLoopback(listen.host)) {
     const message = 'peers.listen is reachable from other machines, but peers.secret is not set';
     const hint =
       `add secret: \${SLUICE_PEER_SECRET}, the same on all instances, ` + 'or listen on 127.0.0.1';

@@ -148,7 +148,10 @@ function peersSettings({ peers, env }: QuickFlags): unknown {
   // An empty flag stays in the settings, so that the validation reports it.
   if (!first) return first;
 
-  const secret = env['SLUICE_PEER_SECRET'] || undefined;
+  const signing = env['SLUICE_PEER_SECRET'] || undefined;
+  const second = env['SLUICE_SECOND_PEER_SECRET'];
+  // Without the first secret, the validation reports an empty entry.
+  const secret = second ? [signing ?? '', second] : signing;
   const isDnsName = hosts.length === 1 && !first.includes(':');
   if (isDnsName) return { secret, discovery: { dns: first } };
   return { secret, listen: first, discovery: { hosts } };
@@ -177,6 +180,11 @@ function line(error: ConfigError, flags: QuickFlags): string {
   return `${sourceOf(error.path, flags)}: ${withHint(error.message, hint)}`;
 }
 
+function sourceOfPeers(path: string): string {
+  if (path === 'peers/secret/1') return 'SLUICE_SECOND_PEER_SECRET';
+  return path.startsWith('peers/secret') ? 'SLUICE_PEER_SECRET' : '--peers';
+}
+
 /** Returns the flag or the variable that the setting at `path` comes from. */
 function sourceOf(path: string, flags: QuickFlags): string {
   const [section] = path.split('/');
@@ -188,7 +196,7 @@ function sourceOf(path: string, flags: QuickFlags): string {
     case 'redis':
       return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
     case 'peers':
-      return path === 'peers/secret' ? 'SLUICE_PEER_SECRET' : '--peers';
+      return sourceOfPeers(path);
     case 'admin':
       if (path === 'admin/token') return 'SLUICE_ADMIN_TOKEN';
       return flags.admin === undefined ? '--listen' : '--admin';

@@ -401,11 +401,15 @@ const peersSettings = section(
         '`listen`. If `listen` covers all interfaces: the address that discovery lists, ' +
         'or else the network address of the machine.',
     ),
-    secret: value(
-      'secret',
-      { unset: 'none', secret: true, examples: ['${SLUICE_PEER_SECRET}'] },
-      'Secret of at least 16 characters that authenticates all messages. All instances ' +
-        'need the same secret. Required unless `listen` is a loopback address.',
+    secret: readAs(
+      'secrets',
+      listOrOne(
+        value('secret', { examples: ['${SLUICE_PEER_SECRET}'] }, 'A secret.'),
+        { unset: 'none', secret: true },
+        'Secret of at least 16 characters that authenticates all messages. With a list, an ' +
+          'instance signs with the first secret and accepts all, so that you can replace a ' +
+          'secret. Required unless `listen` is a loopback address.',
+      ),
     ),
     transport: word(
       ['udp', 'tcp'],

@@ -37,7 +37,7 @@ test('the minimal peers block: loopback, no secret, defaults for the rest', () =
   assert.deepEqual(configOf({ peers: PEERS }).peers, {
     listen: { host: '127.0.0.1', port: 7946 },
     advertise: { host: '127.0.0.1', port: 7946 },
-    secret: undefined,
+    secrets: undefined,
     transport: 'tcp',
     intervalMs: 100,
     fanout: 3,
@@ -157,6 +157,14 @@ test('etcd: endpoints get a default port, and https enables TLS', () => {
     tls: { ca: undefined, cert: undefined, key: undefined, servername: 'etcd.internal' },
     prefix: 'sluice',
   });
+});
+
+test('peers.secret takes a list, in which no secret is missing or short', () => {
+  const secrets = ['a secret of some length', 'another secret of some length'];
+  assert.deepEqual(configOf({ peers: { ...PEERS, secret: secrets } }).peers?.secrets, secrets);
+
+  for (const secret of [[], [secrets[0], ''], [secrets[0], null], [secrets[0], 'short']])
+    assert.throws(() => configOf({ peers: { ...PEERS, secret } }), JSON.stringify(secret));
 });
 
 test('a change of peers or etcd needs a restart, and shows no secret', () => {

@@ -141,7 +141,10 @@ test('instances that know each other share the limit without a store', () => {
   ).peers;
   assert.deepEqual([named?.discovery.dns?.name, named?.advertise], ['sluice.internal', undefined]);
   const others = { ...DROP_IN, peers: ['10.0.0.1:7946', '10.0.0.2:7946'] };
-  assert.equal(configOf(others, { SLUICE_PEER_SECRET: secret }).peers?.secret, secret);
+  assert.deepEqual(configOf(others, { SLUICE_PEER_SECRET: secret }).peers?.secrets, [secret]);
+  const second = 'the second secret, with a comma';
+  const both = { SLUICE_PEER_SECRET: secret, SLUICE_SECOND_PEER_SECRET: second };
+  assert.deepEqual(configOf(others, both).peers?.secrets, [secret, second]);
   assert.match(errorsOf(others).join(), /^--peers: .* \(set SLUICE_PEER_SECRET, /);
 });
 

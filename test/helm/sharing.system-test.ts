@@ -20,6 +20,16 @@ const secretValue = (rendered: Rendered, key: string): string =>
   Buffer.from(String(at(rendered.one('Secret'), 'data', key)), 'base64').toString();
 
 describe('sharing between instances', { concurrency: 2 }, () => {
+  it('accepts a second peer secret during a rotation', async () => {
+    const secondPeerSecret = 'the secret that is also accepted';
+    const values = { config: config(limits('random-leaders')), secrets: { secondPeerSecret } };
+    const rendered = await render({ values });
+    const both = /secret:\s+- \$\{SLUICE_PEER_SECRET\}\s+- \$\{SLUICE_SECOND_PEER_SECRET\}/;
+    assert.match(configOf(rendered), both);
+    assert.equal(at(envOf(rendered).get('SLUICE_SECOND_PEER_SECRET'), 'key'), 'second-peer-secret');
+    assert.equal(secretValue(rendered, 'second-peer-secret'), secondPeerSecret);
+  });
+
   for (const sharing of [undefined, 'mesh', 'gossip', 'random-leaders']) {
     it(`${sharing ?? 'the default'}: needs no other value`, async () => {
       const rendered = await render({

@@ -42,7 +42,13 @@ export interface PeerInstance {
   readonly gateway: Gateway;
   readonly peerAddress: string;
   /** Starts a new process after the last one has ended. */
-  restart(): Promise<void>;
+  restart(changes?: ChangedSettings): Promise<void>;
+}
+
+/** Settings that differ from those of the first start: of `peers`, and at the top level. */
+export interface ChangedSettings {
+  readonly peers?: object;
+  readonly more?: object;
 }
 
 export interface PeerFleet extends AsyncDisposable {
@@ -66,9 +72,24 @@ export interface PeersReport {
   }[];
 }
 
-export async function peersOf({ gateway }: PeerInstance): Promise<PeersReport> {
-  const headers = { authorization: `Bearer ${TOKEN}` };
-  return (await (await fetch(`${gateway.adminUrl}/v1/peers`, { headers })).json()) as PeersReport;
+export async function peersOf(instance: PeerInstance): Promise<PeersReport> {
+  return (await (await callAdmin(instance, 'GET', '/v1/peers')).json()) as PeersReport;
+}
+
+/** Calls the admin API of an instance, with `json` as the body if it is set. */
+export function callAdmin(
+  { gateway }: PeerInstance,
+  method: string,
+  path: string,
+  json?: object,
+): Promise<Response> {
+  const type = json && { 'content-type': 'application/json' };
+  const headers = { authorization: `Bearer ${TOKEN}`, ...type };
+  return fetch(gateway.adminUrl + path, {
+    method,
+    headers,
+    body: json ? JSON.stringify(json) : null,
+  });
 }
 
 /**
@@ -113,9 +134,9 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
       ...options.more,
       ...options.moreOf?.(i),
     };
-    const launch = (): Promise<Gateway> =>
+    const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> =>
       startGateway({
-        config,
+        config: { ...config, peers: { ...config.peers, ...peers }, ...more },
         readyWithin: options.readyWithin ?? 30_000,
         ...(place === undefined ? {} : { netns: place.netns }),
       });
@@ -125,8 +146,8 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
         return gateway;
       },
       peerAddress,
-      restart: async () => {
-        gateway = await launch();
+      restart: async (changes) => {
+        gateway = await launch(changes);
       },
     };
   };

@@ -33,7 +33,7 @@ async function messenger(transport: Transport) {
     sentBytes: () => sent,
     messenger: new Messenger({
       self: { address, incarnation: systemClock.now() },
-      secret: 'a secret of enough characters',
+      secrets: ['a secret of enough characters'],
       transport,
       clock: systemClock,
       telemetry: {

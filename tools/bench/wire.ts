@@ -92,8 +92,8 @@ for (const size of [100, 1_300]) {
       createHmac('sha256', keyBytes).update(body).digest(),
     ),
   ]);
-  const a = new Envelope(A, SECRET, systemClock);
-  const b = new Envelope(B, SECRET, systemClock);
+  const a = new Envelope(A, [SECRET], systemClock);
+  const b = new Envelope(B, [SECRET], systemClock);
   let sealed: Buffer[] = [];
   const forged = a.seal('message', 2, body).bytes;
   forged[forged.length - 1] = (forged[forged.length - 1] ?? 0) ^ 1;
@@ -142,7 +142,7 @@ for (const [name, make] of [
     };
     const messenger = new Messenger({
       self,
-      secret: SECRET,
+      secrets: [SECRET],
       transport,
       clock: systemClock,
       telemetry: silentTelemetry,

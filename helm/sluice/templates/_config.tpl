@@ -66,7 +66,7 @@ true
 {{- if not $config.etcd.password -}}{{- $_ := set $config.etcd "password" "${SLUICE_ETCD_PASSWORD}" -}}{{- end -}}
 {{- end -}}
 {{- if include "sluice.usesPeers" . -}}
-{{- include "sluice.addPeers" (dict "root" . "config" $config) -}}
+{{- include "sluice.addPeers" (dict "root" . "config" $config "credentials" $credentials) -}}
 {{- end -}}
 {{- toYaml $config -}}
 {{- end }}
@@ -170,6 +170,9 @@ true
 {{- $ip := ternary "[${SLUICE_POD_IP}]" "${SLUICE_POD_IP}" (eq $root.Values.ipFamily "IPv6") -}}
 {{- $_ := set $peers "advertise" (printf "%s:7946" $ip) -}}
 {{- $_ := set $peers "secret" "${SLUICE_PEER_SECRET}" -}}
+{{- if has "secondPeerSecret" .credentials -}}
+{{- $_ := set $peers "secret" (list "${SLUICE_PEER_SECRET}" "${SLUICE_SECOND_PEER_SECRET}") -}}
+{{- end -}}
 {{- if not $peers.discovery -}}{{- $_ := set $peers "discovery" (dict "dns" (include "sluice.peersHost" $root)) -}}{{- end -}}
 {{- $_ := set .config "peers" $peers -}}
 {{- end }}

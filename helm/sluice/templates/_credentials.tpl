@@ -15,6 +15,7 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- range $name, $about := dict
       "adminToken" (list "SLUICE_ADMIN_TOKEN" "admin-token" "[!-~]{16,}")
       "peerSecret" (list "SLUICE_PEER_SECRET" "peer-secret" ".{16,}")
+      "secondPeerSecret" (list "SLUICE_SECOND_PEER_SECRET" "second-peer-secret" ".{16,}")
       "redisUrl" (list "SLUICE_REDIS_URL" "redis-url" "rediss?://.+")
       "redisPassword" (list "SLUICE_REDIS_PASSWORD" "redis-password" ".+")
       "sentinelPassword" (list "SLUICE_SENTINEL_PASSWORD" "sentinel-password" ".+")

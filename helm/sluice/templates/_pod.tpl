@@ -98,7 +98,7 @@ env:
   {{- range include "sluice.credentials" .root | fromJsonArray }}
   - name: {{ .env }}
     {{- if $.isCheck }}
-    value: rediss://placeholder
+    value: rediss://placeholder{{ if eq .name "secondPeerSecret" }}-2{{ end }}
     {{- else }}
     valueFrom:
       secretKeyRef:

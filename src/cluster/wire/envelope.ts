@@ -1,4 +1,5 @@
 /** The authenticated envelope around each message between peers. */
+import assert from 'node:assert/strict';
 import type { Clock } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import type { PeerRejection } from '../../core/telemetry.ts';
@@ -87,7 +88,8 @@ export interface Rejected {
  */
 export class Envelope {
   readonly self: Peer;
-  readonly #key: PeerKey;
+  readonly #signingKey: PeerKey;
+  readonly #acceptedKeys: readonly PeerKey[];
   readonly #clock: Clock;
   readonly #senders: ReplayGuard;
   readonly #head: Writer;
@@ -97,15 +99,22 @@ export class Envelope {
   #sessions = 0;
 
   /**
+   * @param secrets the first signs, and all are accepted, so that a fleet can replace its secret
+   *   one instance at a time
    * @throws SluiceError SLUICE_WIRE_MALFORMED for an address that is not 1 to 255 characters of
    *   printable ASCII
    */
-  constructor(self: Peer, secret: string, clock: Clock) {
+  constructor(self: Peer, secrets: readonly string[], clock: Clock) {
     if (!/^[\x21-\x7e]{1,255}$/.test(self.address))
       throw new WireError(`"${self.address}" cannot be a host's address`);
 
+    const keys = secrets.map((secret) => new PeerKey(secret));
+    const [signingKey] = keys;
+    assert(signingKey, 'validation rejects an empty list of secrets');
+
     this.self = self;
-    this.#key = new PeerKey(secret);
+    this.#signingKey = signingKey;
+    this.#acceptedKeys = keys;
     this.#clock = clock;
     this.#senders = new ReplayGuard(clock);
 
@@ -169,7 +178,7 @@ export class Envelope {
     bytes[FLAGS_AT] = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
     bytes[SUBJECT_AT] = subject;
     bytes.set(payload, head.length);
-    this.#key.sign(bytes, context);
+    this.#signingKey.sign(bytes, context);
     return { bytes, tag: tagOf(bytes) };
   }
 
@@ -192,7 +201,8 @@ export class Envelope {
     }
 
     // The signature is verified before anything else is parsed.
-    if (!this.#key.verify(bytes, requestTag ?? (isAddressed ? this.self.address : ''))) {
+    const context = requestTag ?? (isAddressed ? this.self.address : '');
+    if (!this.#acceptedKeys.some((key) => key.verify(bytes, context))) {
       return rejected('unauthenticated');
     }
 

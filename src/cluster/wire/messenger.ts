@@ -23,8 +23,8 @@ const WARN_EVERY_MS = 60_000;
 /** The settings and dependencies of {@link Messenger}. */
 export interface MessengerOptions {
   readonly self: Peer;
-  /** Shared by all instances of the deployment. */
-  readonly secret: string;
+  /** The first secret signs, and all are accepted. */
+  readonly secrets: readonly string[];
   /** Started separately. */
   readonly transport: Transport;
   readonly clock: Clock;
@@ -50,7 +50,7 @@ export class Messenger {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
     this.#warnings = new LogThrottle(options.clock, { intervalMs: WARN_EVERY_MS });
-    this.#envelope = new Envelope(options.self, options.secret, options.clock);
+    this.#envelope = new Envelope(options.self, options.secrets, options.clock);
     this.clocks = new PeerClocks(options.clock, options.logger);
     options.transport.receive({
       hello: () => this.#envelope.seal('hello', 0, new Uint8Array()).bytes,

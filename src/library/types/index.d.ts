@@ -167,9 +167,9 @@ export interface PeersOptions {
   readonly advertise?: string;
   /**
    * The same in all processes, at least 16 characters. Required unless `listen` is a loopback
-   * address.
+   * address. With a list, a process signs with the first secret and accepts all.
    */
-  readonly secret?: string;
+  readonly secret?: string | readonly string[];
   readonly timeout?: Duration;
   readonly forgetAfter?: Duration;
   /** Exactly one of them. */

@@ -77,8 +77,8 @@ export function connectPeers(
   const ConfiguredTransport = config.transport === 'udp' ? UdpTransport : TcpTransport;
   const transport = new ConfiguredTransport({ listen: config.listen, clock, random, telemetry });
   // Configurations without a secret only allow peers on loopback.
-  const secret = config.secret ?? '';
-  const messenger = new Messenger({ self, secret, transport, clock, telemetry, logger });
+  const secrets = config.secrets ?? [''];
+  const messenger = new Messenger({ self, secrets, transport, clock, telemetry, logger });
 
   return {
     discovery: createDiscovery(config.discovery, self, deps),

@@ -29,7 +29,7 @@ async function startMember(t: TestContext, name: TransportName) {
   const messenger = new Messenger({
     ...common,
     self,
-    secret: 'a secret that is only used in tests',
+    secrets: ['a secret that is only used in tests'],
     transport,
   });
   const channel = messenger.channel('membership');
@@ -89,7 +89,7 @@ it('an invalid message is counted and has no other effect', async (t) => {
   const [a, b] = [await startMember(t, 'udp'), await startMember(t, 'udp')];
   const stranger = new Messenger({
     self: { address: b.swim.self.address, incarnation: b.swim.self.incarnation },
-    secret: 'a secret that is only used in tests',
+    secrets: ['a secret that is only used in tests'],
     transport: b.transport,
     clock: systemClock,
     telemetry: { peerMessage: () => {}, peerMessageRejected: () => {} },

@@ -18,7 +18,7 @@ const PAYLOAD = Buffer.from('payload');
 
 function pair() {
   const clock = new VirtualClock();
-  return { clock, a: new Envelope(A, SECRET, clock), b: new Envelope(B, SECRET, clock) };
+  return { clock, a: new Envelope(A, [SECRET], clock), b: new Envelope(B, [SECRET], clock) };
 }
 function opened(result: Opened | Rejected): Opened {
   if ('rejected' in result) assert.fail(`rejected: ${result.rejected}`);
@@ -99,17 +99,46 @@ describe('the envelope', () => {
   it('rejects an address that cannot be encoded', () => {
     for (const address of ['', 'a b:1', 'ä:1', 'x'.repeat(256)]) {
       assert.throws(
-        () => new Envelope({ address, incarnation: 1 }, SECRET, new VirtualClock()),
+        () => new Envelope({ address, incarnation: 1 }, [SECRET], new VirtualClock()),
         WireError,
       );
     }
   });
 });
 
+describe('a list of secrets', () => {
+  const NEW = 'the secret that replaces it';
+  const STEPS = [[SECRET], [SECRET, NEW], [NEW, SECRET], [NEW]];
+
+  it('lets instances talk if they are at most one step of a rotation apart', () => {
+    const clock = new VirtualClock();
+    const canTalk = (ofA: string[], ofB: string[]): boolean => {
+      const a = new Envelope(A, ofA, clock);
+      const b = new Envelope(B, ofB, clock);
+      const request = a.seal('request', 1, PAYLOAD, B.address);
+      const received = b.open(request.bytes);
+      if ('rejected' in received) return false;
+      return reason(a.openResponse(b.sealResponse(received, PAYLOAD).bytes, request)) === 'opened';
+    };
+
+    for (const [i, ofA] of STEPS.entries()) {
+      for (const [j, ofB] of STEPS.entries())
+        assert.equal(canTalk(ofA, ofB), Math.abs(i - j) <= 1, `steps ${i} and ${j}`);
+    }
+  });
+
+  it('accepts a message with the second secret only once', () => {
+    const { a, clock } = pair();
+    const b = new Envelope(B, [NEW, SECRET], clock);
+    const { bytes } = a.seal('message', 1, PAYLOAD);
+    assert.deepEqual([reason(b.open(bytes)), reason(b.open(bytes))], ['opened', 'replayed']);
+  });
+});
+
 describe('an envelope is rejected', () => {
   it('if it was signed with another secret', () => {
     const { clock, b } = pair();
-    const stranger = new Envelope(A, `${SECRET}!`, clock);
+    const stranger = new Envelope(A, [`${SECRET}!`], clock);
     assert.equal(reason(b.open(stranger.seal('message', 1, PAYLOAD).bytes)), 'unauthenticated');
   });
 
@@ -178,7 +207,7 @@ describe('an envelope is rejected', () => {
   it('if it is from before a restart of its sender', () => {
     const { clock, a, b } = pair();
     const old = a.seal('message', 1, PAYLOAD).bytes;
-    const restarted = new Envelope({ ...A, incarnation: A.incarnation + 1 }, SECRET, clock);
+    const restarted = new Envelope({ ...A, incarnation: A.incarnation + 1 }, [SECRET], clock);
     assert.equal(reason(b.open(restarted.seal('message', 1, PAYLOAD).bytes)), 'opened');
     assert.equal(reason(b.open(old)), 'replayed');
     assert.equal(reason(b.open(a.seal('message', 1, PAYLOAD).bytes)), 'replayed');
@@ -187,7 +216,7 @@ describe('an envelope is rejected', () => {
 
   it('until 20 s after the last message of a later incarnation, if a clock went back', () => {
     const { clock, a, b } = pair();
-    const future = new Envelope({ ...A, incarnation: A.incarnation + 1e9 }, SECRET, clock);
+    const future = new Envelope({ ...A, incarnation: A.incarnation + 1e9 }, [SECRET], clock);
     const recorded = future.seal('message', 1, PAYLOAD).bytes;
     assert.equal(reason(b.open(recorded)), 'opened');
     for (let s = 0; s < 20; s++) {
@@ -212,7 +241,7 @@ describe('an envelope is rejected', () => {
     ] as const) {
       const { clock, b } = pair();
       const theirs = new VirtualClock(clock.now() + off);
-      const result = b.open(new Envelope(A, SECRET, theirs).seal('message', 1, PAYLOAD).bytes);
+      const result = b.open(new Envelope(A, [SECRET], theirs).seal('message', 1, PAYLOAD).bytes);
       assert.equal(reason(result), expected, `${off} ms`);
       assert.deepEqual(result.from, A);
     }
@@ -230,7 +259,7 @@ describe('an envelope is rejected', () => {
 
   it('if it is addressed to another instance', () => {
     const { clock, a, b } = pair();
-    const c = new Envelope(C, SECRET, clock);
+    const c = new Envelope(C, [SECRET], clock);
     const toB = a.seal('message', 1, PAYLOAD, B.address).bytes;
     assert.equal(reason(c.open(toB)), 'unauthenticated');
     toB[1] = 0;

@@ -55,7 +55,7 @@ export async function startInstance(
   const note = (_fields: object, message: string): void => void warnings.push(message);
   const messenger = new Messenger({
     self,
-    secret: options.secret ?? SECRET,
+    secrets: [options.secret ?? SECRET],
     transport: instance.transport,
     clock: options.clock ?? systemClock,
     telemetry: {

@@ -164,7 +164,7 @@ describe('a message', () => {
     await eventually('the message arrives', () => to.seen.length === 1);
     const stranger = new Envelope(
       { ...a.self, incarnation: a.self.incarnation + 1 },
-      'another secret',
+      ['another secret'],
       systemClock,
     );
     const stream = Buffer.concat([
@@ -234,7 +234,11 @@ describe('a request', () => {
     const RECORDS = 9;
     const [sender, receiver] = [await startInstance('tcp'), await startInstance('tcp')];
     receiver.channel('records');
-    const envelope = new Envelope({ address: '127.0.0.1:1', incarnation: 1 }, SECRET, systemClock);
+    const envelope = new Envelope(
+      { address: '127.0.0.1:1', incarnation: 1 },
+      [SECRET],
+      systemClock,
+    );
     const { bytes } = envelope.seal('request', RECORDS, Buffer.from('?'));
     await assert.rejects(sender.transport.request(receiver.self.address, bytes));
     assert.deepEqual(receiver.rejected, ['unauthenticated']);

@@ -43,7 +43,7 @@ export async function startLeader(
   const messenger = new Messenger({
     ...common,
     self,
-    secret: 'a secret that is only used in tests',
+    secrets: ['a secret that is only used in tests'],
     transport,
   });
   const membership = new Swim({ ...common, self, channel: messenger.channel('membership') });
