@@ -26,9 +26,10 @@ class Inbox implements TransportHandler {
   }
   /** The address in all valid greetings. */
   peer = '127.0.0.1:1';
-  admit(hello: Uint8Array): string | undefined {
-    return String(hello) === 'valid hello' ? this.peer : undefined;
+  admit(hello: Uint8Array): ReturnType<TransportHandler['admit']> {
+    return String(hello) === 'valid hello' ? this.peer : { rejected: 'malformed' };
   }
+  refused(): void {}
   message(bytes: Uint8Array): void {
     this.messages.push(Buffer.from(bytes).toString('latin1'));
   }

@@ -1,7 +1,7 @@
 /** The frames that delimit messages on TCP connections between peers. */
 import type { PeerRejection } from '../../core/telemetry.ts';
 
-/** The first bytes of each connection, sent by the side that opened it. */
+/** The first bytes of each connection, sent by the side that opened it. The last is a version. */
 export const PREFACE = Buffer.from('SLU1', 'latin1');
 
 /** A frame is a type, a length of three bytes (big-endian), and as many bytes. */
@@ -24,6 +24,8 @@ export const DECLINED = 6;
 export const PART = 7;
 /** Confirms one part. */
 export const PART_READ = 8;
+/** Precedes the close of a refused connection. Its one byte is an index of `MISMATCHES`. */
+export const REFUSED = 9;
 
 /** The ID of a request is an unsigned integer (big-endian). */
 export const ID_BYTES = 4;
@@ -102,7 +104,8 @@ export class FrameReader {
   push(chunk: Buffer): PeerRejection | undefined {
     let start = 0;
     for (; this.#prefaceBytes < PREFACE.length && start < chunk.length; start++) {
-      if (chunk[start] !== PREFACE[this.#prefaceBytes]) return 'malformed';
+      const isVersion = this.#prefaceBytes === PREFACE.length - 1;
+      if (chunk[start] !== PREFACE[this.#prefaceBytes]) return isVersion ? 'version' : 'malformed';
       this.#prefaceBytes++;
     }
 

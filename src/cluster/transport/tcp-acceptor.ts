@@ -11,13 +11,14 @@ import {
   MAX_HELLO,
   MESSAGE,
   numberedFrame,
+  REFUSED,
   REQUEST,
   RESPONSE,
   readNumbered,
 } from './frame.ts';
 import { FrameStream } from './frame-stream.ts';
 import type { TransportHandler } from './transport.ts';
-import { MAX_PENDING_BYTES, MAX_REQUEST } from './transport.ts';
+import { MAX_PENDING_BYTES, MAX_REQUEST, MISMATCHES } from './transport.ts';
 
 /** The time that a peer has to send its greeting. */
 const HELLO_TIMEOUT_MS = 2_000;
@@ -151,26 +152,39 @@ export class AcceptedConnection {
   /** Handles a complete frame. Returns whether further frames should be read. */
   #receive(type: number, bytes: Buffer): boolean {
     const handler = this.#options.handler();
-    // The handler reports why it does not admit a connection.
-    const peer = type === HELLO ? handler?.admit(bytes) : undefined;
-    if (handler === undefined || (type === HELLO && peer === undefined)) {
+    if (handler === undefined) {
       this.close();
-      return false;
-    }
-
-    if (peer !== undefined) {
-      this.#state = 'peer';
-      this.#options.onAdmitted(peer);
-      return true;
-    }
-
-    if (type === REQUEST) {
+    } else if (type === HELLO) {
+      this.#admit(handler, bytes);
+    } else if (type === REQUEST) {
       this.#respond(handler, bytes);
     } else {
       this.#isAckPending = true;
       handler.message(bytes);
     }
     return !this.#isClosed();
+  }
+
+  #admit(handler: TransportHandler, hello: Buffer): void {
+    const peer = handler.admit(hello);
+    if (typeof peer !== 'string') {
+      // The handler has counted the rejection.
+      this.#refuse(peer.rejected);
+      return;
+    }
+
+    this.#state = 'peer';
+    this.#options.onAdmitted(peer);
+  }
+
+  /** Closes the connection. Both sides learn of a mismatch, the other side at best effort. */
+  #refuse(reason: PeerRejection): void {
+    const mismatch = MISMATCHES.find((each) => each === reason);
+    if (mismatch !== undefined) {
+      this.#options.handler()?.refused(this.#socket.remoteAddress ?? 'unknown', mismatch);
+      this.#socket.write(frame(REFUSED, Uint8Array.of(MISMATCHES.indexOf(mismatch))));
+    }
+    this.close();
   }
 
   #respond(handler: TransportHandler, bytes: Buffer): void {
@@ -198,6 +212,8 @@ export class AcceptedConnection {
 
   #reject(reason: PeerRejection): void {
     this.#options.telemetry.peerMessageRejected(reason);
-    this.close();
+    // A client that has sent no greeting in time is no peer with another secret.
+    if (reason === 'version') this.#refuse(reason);
+    else this.close();
   }
 }

@@ -13,12 +13,14 @@ import {
   ID_BYTES,
   MESSAGE,
   putFrame,
+  REFUSED,
   RESPONSE,
   readNumbered,
 } from './frame.ts';
 import { FrameStream } from './frame-stream.ts';
 import { PendingRequests } from './pending-requests.ts';
-import { MAX_REQUEST } from './transport.ts';
+import type { Mismatch } from './transport.ts';
+import { MAX_REQUEST, MISMATCHES } from './transport.ts';
 
 export const MAX_QUEUE_BYTES = 512 * 1024;
 /**
@@ -44,8 +46,12 @@ const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
   [ACK, 0],
   [RESPONSE, ID_BYTES + MAX_REQUEST],
   [DECLINED, ID_BYTES],
+  [REFUSED, 1],
 ]);
-const CLOSED_BY_PEER = 'the connection was closed (do both instances have the same peers.secret?)';
+const REFUSALS: Readonly<Record<Mismatch, string>> = {
+  version: 'the peer uses another message format',
+  unauthenticated: 'the peer does not accept the peers.secret of this instance',
+};
 
 /** The settings and dependencies of {@link TcpConnection}. */
 export interface TcpConnectionOptions {
@@ -54,6 +60,8 @@ export interface TcpConnectionOptions {
   readonly telemetry: Pick<Telemetry, 'peerMessageRejected'>;
   /** The first bytes of each connection. */
   greeting(): Buffer;
+  /** Called when the peer has refused the greeting. */
+  onRefused(mismatch: Mismatch): void;
 }
 
 /**
@@ -201,7 +209,7 @@ export class TcpConnection {
       this.#failed();
     });
     socket.on('close', () => {
-      if (isCurrent()) this.#broke(CLOSED_BY_PEER);
+      if (isCurrent()) this.#broke('the connection was closed');
     });
   }
 
@@ -235,6 +243,11 @@ export class TcpConnection {
   /** Handles a complete frame. Returns whether further frames should be read. */
   #receive(type: number, bytes: Buffer): boolean {
     if (type === ACK) return true;
+    if (type === REFUSED) {
+      this.#refused(bytes);
+      return false;
+    }
+
     const reply = readNumbered(bytes);
     if (reply === undefined) {
       this.#rejectPeer('malformed');
@@ -245,6 +258,18 @@ export class TcpConnection {
     else this.#requests.fail(reply.id, 'the peer has declined it');
     this.#acknowledged();
     return true;
+  }
+
+  #refused([index = -1]: Buffer): void {
+    const mismatch = MISMATCHES[index];
+    if (mismatch === undefined) {
+      this.#rejectPeer('malformed');
+      return;
+    }
+
+    this.#options.onRefused(mismatch);
+    this.#requests.failAll(REFUSALS[mismatch]);
+    this.#failed();
   }
 
   /** Notes that the peer reads from this connection. */

@@ -184,8 +184,13 @@ export class TcpEndpoint {
       return undefined;
     }
 
-    const greeting = (): Buffer => this.#greeting();
-    const connection = new TcpConnection(to, address, { clock, random, telemetry, greeting });
+    const connection = new TcpConnection(to, address, {
+      clock,
+      random,
+      telemetry,
+      greeting: () => this.#greeting(),
+      onRefused: (mismatch) => this.#handler?.refused(to, mismatch),
+    });
     this.#connections.set(to, connection);
     return connection;
   }

@@ -1,4 +1,5 @@
 /** The contract between the network and the code that talks to peers. */
+import type { PeerRejection } from '../../core/telemetry.ts';
 
 /** Maximum size of a request or response in bytes. */
 export const MAX_REQUEST = 4 * 1024 ** 2;
@@ -48,15 +49,29 @@ export interface Transport {
   stop(): Promise<void>;
 }
 
+/**
+ * The reasons for a refused connection that both instances report, because only an operator can
+ * fix them: another message format, or another secret. Their indexes are sent, so keep the order.
+ */
+export const MISMATCHES = ['version', 'unauthenticated'] as const satisfies PeerRejection[];
+export type Mismatch = (typeof MISMATCHES)[number];
+
 /** Receives what a {@link Transport} reads from the network. Its methods must not throw. */
 export interface TransportHandler {
   /** The greeting that opens a connection: at most 512 bytes, different each time. */
   hello(): Uint8Array;
   /**
-   * Returns the address of the peer that has opened a connection with this greeting, or `undefined`
-   * if the greeting is not from a peer.
+   * Returns the address of the peer that has opened a connection with this greeting, or why the
+   * greeting is rejected.
    */
-  admit(hello: Uint8Array): string | undefined;
+  admit(hello: Uint8Array): string | { readonly rejected: PeerRejection };
+  /**
+   * Reports that this instance or the other side has refused a connection. Anybody can cause this
+   * call, because nothing is authenticated yet.
+   *
+   * @param address `host:port` if this instance has connected, otherwise the remote IP address
+   */
+  refused(address: string, mismatch: Mismatch): void;
   /** Receives a message, whose bytes are only valid during the call. */
   message(bytes: Uint8Array): void;
   /** Returns the response, or `undefined` to make the request fail. */

@@ -6,7 +6,7 @@ import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Peer, Receiver } from '../cluster.ts';
-import type { Transport } from '../transport/transport.ts';
+import type { Mismatch, Transport } from '../transport/transport.ts';
 import type { Kind, Opened, Rejected } from './envelope.ts';
 import { Envelope, envelopeBytes } from './envelope.ts';
 import { PeerClocks } from './peer-clocks.ts';
@@ -19,6 +19,18 @@ function needsAddress(subject: number, kind: Kind): boolean {
 /** A signed message contains the time, so it is not reused for longer than this. */
 const REUSE_MS = 1_000;
 const WARN_EVERY_MS = 60_000;
+const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: string }>> = {
+  version: {
+    message: 'peers: a peer uses another message format, so messages are rejected',
+    hint: 'run the same version of Sluice on all instances',
+  },
+  unauthenticated: {
+    message: 'peers: a peer has another secret, so limits and records are not shared with it',
+    hint:
+      'stop the rollout if peers.secret has changed, ' +
+      'and follow docs/guides/run-without-redis.md#secret-rotation',
+  },
+};
 
 /** The settings and dependencies of {@link Messenger}. */
 export interface MessengerOptions {
@@ -54,7 +66,8 @@ export class Messenger {
     this.clocks = new PeerClocks(options.clock, options.logger);
     options.transport.receive({
       hello: () => this.#envelope.seal('hello', 0, new Uint8Array()).bytes,
-      admit: (bytes) => this.#accept(this.#envelope.open(bytes), 'hello')?.from.address,
+      admit: (bytes) => this.#admit(bytes),
+      refused: (address, mismatch) => this.#warnOfMismatch(address, mismatch),
       message: (bytes) => this.#receive(bytes),
       request: (bytes) => this.#respond(bytes),
     });
@@ -108,6 +121,13 @@ export class Messenger {
       throw new PeerError(`request to ${to} failed: the response is not authentic`, false);
     this.#count(traffic, 'received', bytes.length + transport.framing.request);
     return response.payload;
+  }
+
+  #admit(hello: Uint8Array): string | Pick<Rejected, 'rejected'> {
+    const result = this.#envelope.open(hello);
+    const opened = this.#accept(result, 'hello');
+    if (opened !== undefined) return opened.from.address;
+    return 'rejected' in result ? result : { rejected: 'malformed' };
   }
 
   #receive(bytes: Uint8Array): void {
@@ -176,7 +196,10 @@ export class Messenger {
       return receive();
     } catch (error) {
       this.#options.telemetry.peerMessageRejected('malformed');
-      if (!(error instanceof WireError)) {
+      if (error instanceof WireError) {
+        // The message is authentic, so another version of Sluice has written it.
+        this.#warnOfMismatch(from.address, 'version');
+      } else {
         const fields = { peer: from.address, subject: SUBJECTS[subject]?.traffic };
         this.#errors.report('peers', error, fields);
       }
@@ -186,6 +209,13 @@ export class Messenger {
 
   #count(traffic: PeerTraffic, direction: 'sent' | 'received', bytes: number): void {
     this.#options.telemetry.peerMessage(traffic, direction, bytes);
+  }
+
+  /** Logs each kind of mismatch at most once a minute, because strangers can cause them. */
+  #warnOfMismatch(peer: string, mismatch: Mismatch): void {
+    if (!this.#warnings.tryAcquire(mismatch)) return;
+    const { message, hint } = MISMATCH_WARNINGS[mismatch];
+    this.#options.logger.warn({ peer, hint }, message);
   }
 
   /**

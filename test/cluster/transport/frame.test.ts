@@ -53,7 +53,7 @@ describe('frames of a stream', () => {
   it('are rejected at the first invalid byte, before the length has arrived', () => {
     const taken: (readonly [number, string])[] = [];
     assert.equal(reader(taken).push(Buffer.from('G')), 'malformed');
-    assert.equal(reader(taken).push(Buffer.from('SLU2')), 'malformed');
+    assert.equal(reader(taken).push(Buffer.from('SLU2')), 'version');
     assert.equal(reader(taken).push(Buffer.concat([PREFACE, Buffer.of(9, 0, 0, 0)])), 'malformed');
     assert.equal(
       reader(taken).push(Buffer.concat([PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])),

@@ -29,9 +29,18 @@ export interface Instance {
   channel(traffic: PeerTraffic): Channel & { readonly seen: Seen[] };
 }
 
+interface InstanceOptions {
+  readonly secret?: string;
+  readonly clock?: VirtualClock;
+  readonly address?: string;
+  readonly incarnation?: number;
+  /** The version of the envelope that greetings claim. */
+  readonly format?: number;
+}
+
 export async function startInstance(
   name: TransportName,
-  options: { secret?: string; clock?: VirtualClock; address?: string; incarnation?: number } = {},
+  options: InstanceOptions = {},
 ): Promise<Instance> {
   const instance = await network(name).create();
   await instance.transport.start();
@@ -52,6 +61,12 @@ export async function startInstance(
     sent.push({ to, bytes });
     send(to, bytes);
   };
+  const { format } = options;
+  if (format !== undefined) {
+    const receive = instance.transport.receive.bind(instance.transport);
+    instance.transport.receive = (handler) =>
+      receive({ ...handler, hello: () => handler.hello().with(0, 0xe0 + format) });
+  }
   const note = (_fields: object, message: string): void => void warnings.push(message);
   const messenger = new Messenger({
     self,

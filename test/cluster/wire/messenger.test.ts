@@ -6,6 +6,9 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { isPeerError } from '../../conformance/transport.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Instance } from './instances.ts';
+
+const OTHER_FORMAT = 'peers: a peer uses another message format, so messages are rejected';
+const OTHER_SECRET = 'peers: a peer has another secret, so limits and records are not shared with it';
 import { startInstance } from './instances.ts';
 
 for (const name of ['udp', 'tcp'] as const) {
@@ -88,7 +91,23 @@ for (const name of ['udp', 'tcp'] as const) {
       }
       await assert.rejects(from.request(b.self.address, Buffer.from('?')), isPeerError(false));
       assert.deepEqual(b.rejected, ['malformed', 'malformed', 'malformed', 'malformed']);
-      assert.deepEqual(b.warnings, ['unexpected error'], 'once for the same place');
+      assert.deepEqual(b.warnings.toSorted(), [OTHER_FORMAT, 'unexpected error'], 'each once');
+    });
+
+    it('names another secret on both sides, once', async () => {
+      const [a, b] = [await startInstance(name), await startInstance(name, { secret: 'other' })];
+      const from = a.channel('mesh');
+      for (let i = 0; i < 2; i++)
+        await assert.rejects(from.request(b.self.address, Buffer.from('?')), /peers\.secret/);
+      assert.deepEqual([a.warnings, b.warnings], [[OTHER_SECRET], [OTHER_SECRET]]);
+    });
+
+    it('names another message format on both sides, and does not blame the secret', async () => {
+      const [a, b] = [await startInstance(name), await startInstance(name, { format: 2 })];
+      const response = b.channel('mesh').request(a.self.address, Buffer.from('?'));
+      await assert.rejects(response, /the peer uses another message format$/);
+      assert.deepEqual([a.warnings, b.warnings], [[OTHER_FORMAT], [OTHER_FORMAT]]);
+      assert.deepEqual(a.rejected, ['version']);
     });
 
     it('rejects messages of an unknown channel', async () => {
