@@ -104,7 +104,7 @@ export class InstanceLimiter {
 
     const store = isWorker
       ? new MemoryRecordStore(clock)
-      : createRecordStore(this.sharing, clock, random);
+      : createRecordStore(this.sharing, clock, random, logger);
     this.records = new Records(clock, store);
     this.#listedKinds = new ListedKinds(this.records);
     if (directory !== undefined) {

@@ -1,25 +1,52 @@
 /** Chooses the store through which an instance shares its records. */
+import type { Peer } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
+import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { InstanceSharing } from '../../sharing/instance-sharing.ts';
 import { PeerRecordStore } from './peer-record-store.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore } from './record-store.ts';
+import { RedisAndPeerRecordStore } from './redis-and-peer-record-store.ts';
 import { RedisRecordStore } from './redis-record-store.ts';
+
+const WARN_EVERY_MS = 60_000;
 
 /** Creates a store in Redis if there is one, otherwise among the peers, otherwise in memory. */
 export function createRecordStore(
   { redis, peers }: Pick<InstanceSharing, 'redis' | 'peers'>,
   clock: Clock,
   random: Random,
+  logger: Logger,
 ): RecordStore {
-  if (redis !== undefined) {
-    const { runner, keys, heartbeat } = redis;
-    return new RedisRecordStore({ clock, random, runner, keys, heartbeat });
-  }
-  if (peers !== undefined) {
-    const channel = peers.channel('records');
-    return new PeerRecordStore({ clock, random, channel, membership: peers.membership });
-  }
-  return new MemoryRecordStore(clock);
+  const inRedis =
+    redis &&
+    new RedisRecordStore({
+      clock,
+      random,
+      runner: redis.runner,
+      keys: redis.keys,
+      heartbeat: redis.heartbeat,
+    });
+  if (peers === undefined) return inRedis ?? new MemoryRecordStore(clock);
+
+  const options = { clock, random, channel: peers.channel('records'), membership: peers.membership };
+  if (inRedis === undefined) return new PeerRecordStore(options);
+
+  const shared = { replica: inRedis.replica, onPeerWithout: warnOfPeerWithoutRedis(clock, logger) };
+  return new RedisAndPeerRecordStore(inRedis, new PeerRecordStore({ ...options, redis: shared }));
+}
+
+/** Returns a function that logs the warning, at most once a minute. */
+function warnOfPeerWithoutRedis(clock: Clock, logger: Logger): (peer: Peer) => void {
+  const throttle = new LogThrottle(clock, { intervalMs: WARN_EVERY_MS });
+  const message =
+    'records: a peer has no Redis; its customers, blocks and overrides are carried over, ' +
+    'but quotas begin again in limits that move to Redis';
+  const hint = 'to keep the counts of a limit, set its sharing to the strategy of that peer';
+
+  return ({ address }) => {
+    if (throttle.tryAcquire('peer')) logger.warn({ peer: address, hint }, message);
+  };
 }

@@ -1,7 +1,7 @@
-/** Shares records between peers, for instances without Redis. */
+/** Shares records between peers, for instances without Redis and while Redis is being added. */
 import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
-import { WireError } from '../../core/errors.ts';
+import { PeerError, WireError } from '../../core/errors.ts';
 import { hash } from '../../core/hash.ts';
 import type { Random } from '../../core/random.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
@@ -15,6 +15,13 @@ export interface PeerRecordStoreOptions {
   readonly random: Random;
   readonly channel: Channel;
   readonly membership: Membership;
+  /** It is set if this instance keeps its records in Redis. */
+  readonly redis?: {
+    /** The replica of the Redis store, which this store then shares. */
+    readonly replica: RecordReplica;
+    /** Called for each request of a peer that has no Redis. */
+    onPeerWithout(peer: Peer): void;
+  };
 }
 
 /** Asks a peer to merge changes, and to respond with a page of its records if they differ. */
@@ -26,10 +33,14 @@ interface SyncRequest {
   readonly versionSum: number;
   /** The stored ID after which the page begins. It is empty for the first page. */
   readonly after: string;
+  /** Whether the sender keeps its records in Redis. */
+  readonly hasRedis: boolean;
 }
 
 /** A page of this many records is far below the maximum size of a response. */
 const RECORDS_PER_RESPONSE = 1_000;
+/** More than one peer is asked, because a process that uses the library may keep no records. */
+const OLDEST_PEERS = 3;
 
 /**
  * Sends each change to all peers, without waiting for them. A peer that misses a change gets it
@@ -43,11 +54,20 @@ export class PeerRecordStore implements RecordStore {
 
   constructor(options: PeerRecordStoreOptions) {
     this.#options = options;
-    this.replica = new RecordReplica(options.clock);
+    this.replica = options.redis?.replica ?? new RecordReplica(options.clock);
     options.channel.receive({
       message() {},
-      request: (_from, payload) => encodeJson(this.#respond(decodeRequest(payload))),
+      request: (from, payload) => {
+        const request = decodeRequest(payload);
+        if (!request.hasRedis) options.redis?.onPeerWithout(from);
+        return encodeJson(this.#respond(request));
+      },
     });
+  }
+
+  /** Whether this instance knows a peer to fetch records from. */
+  get hasPeers(): boolean {
+    return this.#options.membership.peers.length > 0;
   }
 
   async put(changes: readonly StoredChange[]): Promise<void> {
@@ -61,8 +81,27 @@ export class PeerRecordStore implements RecordStore {
   async sync(): Promise<void> {
     const { membership, random } = this.#options;
     const peer = membership.peers[random.below(membership.peers.length)];
-    if (peer === undefined) return;
+    if (peer !== undefined) await this.#fetchOnce(peer);
+  }
 
+  /**
+   * Fetches the records of the peers that have run the longest, which a rolling restart has not
+   * replaced yet. Resolves with whether there are such peers and all of them have responded.
+   */
+  async fetchFromOldest(): Promise<boolean> {
+    const oldest = this.#options.membership.peers
+      .toSorted((a, b) => a.incarnation - b.incarnation)
+      .slice(0, OLDEST_PEERS);
+    try {
+      for (const peer of oldest) await this.#fetchOnce(peer);
+      return oldest.length > 0;
+    } catch (error) {
+      if (error instanceof PeerError) return false;
+      throw error;
+    }
+  }
+
+  async #fetchOnce(peer: Peer): Promise<void> {
     // With many records, a fetch outlasts the pause between two syncs. Further fetches would slow
     // it down until a request times out, and the last pages would never arrive.
     const { address } = peer;
@@ -89,7 +128,8 @@ export class PeerRecordStore implements RecordStore {
     after: string,
   ): Promise<readonly RecordVersion[]> {
     const { digest, versionSum } = this.replica;
-    const request = encodeRequest({ changes, digest, versionSum, after });
+    const hasRedis = this.#options.redis !== undefined;
+    const request = encodeRequest({ changes, digest, versionSum, after, hasRedis });
     const response = await this.#options.channel.request(address, request);
 
     const page = readVersions(decodeJson(response));
@@ -109,19 +149,20 @@ export class PeerRecordStore implements RecordStore {
   }
 }
 
-function encodeRequest({ changes, digest, versionSum, after }: SyncRequest): Buffer {
-  return encodeJson([changes, versionSum, after, digest]);
+function encodeRequest({ changes, digest, versionSum, after, hasRedis }: SyncRequest): Buffer {
+  return encodeJson([changes, versionSum, after, digest, hasRedis]);
 }
 
 /** @throws WireError if the request is malformed */
 function decodeRequest(payload: Uint8Array): SyncRequest {
   const json = decodeJson(payload);
-  const [changes, versionSum, after, digest]: readonly unknown[] = Array.isArray(json) ? json : [];
+  const fields: readonly unknown[] = Array.isArray(json) ? json : [];
+  const [changes, versionSum, after, digest, hasRedis] = fields;
   const isDigest = digest === undefined || typeof digest === 'number';
   if (!isDigest || typeof versionSum !== 'number' || typeof after !== 'string') {
     throw new WireError('a request for records is malformed');
   }
-  return { changes: readVersions(changes), digest, versionSum, after };
+  return { changes: readVersions(changes), digest, versionSum, after, hasRedis: hasRedis === true };
 }
 
 /** @throws WireError if the list or one of its records is malformed */
