@@ -59,6 +59,10 @@ export function planReload(
   if ((loaded.rateLimitService === undefined) !== (running.rateLimitService === undefined)) {
     return { error: 'adding or removing rateLimitService requires a restart' };
   }
+  // The running listener may be reachable from other machines, whatever the loaded one is.
+  if (running.peers?.secrets && loaded.peers && loaded.peers.secrets === undefined) {
+    return { error: 'removing peers.secret requires a restart' };
+  }
   if (loaded.routes.length > 0 && running.routes.length === 0) {
     return { error: 'the first route requires a restart' };
   }

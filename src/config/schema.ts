@@ -405,7 +405,7 @@ const peersSettings = section(
       'secrets',
       listOrOne(
         value('secret', { examples: ['${SLUICE_PEER_SECRET}'] }, 'A secret.'),
-        { unset: 'none', secret: true },
+        { unset: 'none', secret: true, reload: 'immediate' },
         'Secret of at least 16 characters that authenticates all messages. With a list, an ' +
           'instance signs with the first secret and accepts all, so that you can replace a ' +
           'secret. Required unless `listen` is a loopback address.',

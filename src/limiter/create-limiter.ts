@@ -232,6 +232,7 @@ export class InstanceLimiter {
    * has synced, it decides by the counts of this instance.
    */
   apply(config: Config, limits: CompiledLimits): void {
+    if (config.peers !== undefined) this.sharing.peers?.reload(config.peers);
     void this.sharing.use(sharingsOf(config)).catch((error: unknown) => {
       this.#errors.reportIfBug('peers', error);
       const fields = { reason: reasonOf(error) };

@@ -167,10 +167,21 @@ test('peers.secret takes a list, in which no secret is missing or short', () => 
     assert.throws(() => configOf({ peers: { ...PEERS, secret } }), JSON.stringify(secret));
 });
 
+test('a reload replaces peers.secret, but does not remove it', () => {
+  const before = configOf({ peers: { ...PEERS, secret: 'a secret of some length' } });
+  const after = configOf({ peers: { ...PEERS, secret: 'another secret of some length' } });
+  const plan = planReload(before, after);
+  assert.ok('config' in plan);
+  assert.deepEqual(plan.config.peers, after.peers);
+  assert.deepEqual(plan.changes, [{ text: 'peers.secret changed', needsRestart: false }]);
+
+  const error = 'removing peers.secret requires a restart';
+  assert.deepEqual(planReload(before, configOf({ peers: PEERS })), { error });
+});
+
 test('a change of peers or etcd needs a restart, and shows no secret', () => {
   const before = configOf({ peers: PEERS, etcd: ETCD }, 'leader');
-  const secret = 'a secret of some length';
-  const peers = { ...PEERS, secret, interval: '50ms', discovery: { registry: 'etcd' } };
+  const peers = { ...PEERS, interval: '50ms', discovery: { registry: 'etcd' } };
   const after = configOf(
     { peers, etcd: { ...ETCD, username: 'u', password: 'hunter2' } },
     'leader',
@@ -179,7 +190,6 @@ test('a change of peers or etcd needs a restart, and shows no secret', () => {
   assert.deepEqual(
     changes.map(({ text }) => text),
     [
-      'peers.secret set',
       'peers.interval 100ms → 50ms',
       'peers.discovery.registry none → etcd',
       'peers.discovery.dns peers.internal:7946 → none',

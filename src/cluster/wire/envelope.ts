@@ -88,8 +88,7 @@ export interface Rejected {
  */
 export class Envelope {
   readonly self: Peer;
-  readonly #signingKey: PeerKey;
-  readonly #acceptedKeys: readonly PeerKey[];
+  #keys: Keys;
   readonly #clock: Clock;
   readonly #senders: ReplayGuard;
   readonly #head: Writer;
@@ -108,13 +107,8 @@ export class Envelope {
     if (!/^[\x21-\x7e]{1,255}$/.test(self.address))
       throw new WireError(`"${self.address}" cannot be a host's address`);
 
-    const keys = secrets.map((secret) => new PeerKey(secret));
-    const [signingKey] = keys;
-    assert(signingKey, 'validation rejects an empty list of secrets');
-
     this.self = self;
-    this.#signingKey = signingKey;
-    this.#acceptedKeys = keys;
+    this.#keys = keysOf(secrets);
     this.#clock = clock;
     this.#senders = new ReplayGuard(clock);
 
@@ -126,6 +120,11 @@ export class Envelope {
     this.#head.shortText(self.address);
     this.#head.number(self.incarnation);
     this.#headBytes = this.#head.length;
+  }
+
+  /** Replaces the secrets. Sequence numbers continue, so earlier messages cannot be replayed. */
+  useSecrets(secrets: readonly string[]): void {
+    this.#keys = keysOf(secrets);
   }
 
   /**
@@ -178,7 +177,7 @@ export class Envelope {
     bytes[FLAGS_AT] = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
     bytes[SUBJECT_AT] = subject;
     bytes.set(payload, head.length);
-    this.#signingKey.sign(bytes, context);
+    this.#keys.signing.sign(bytes, context);
     return { bytes, tag: tagOf(bytes) };
   }
 
@@ -202,7 +201,7 @@ export class Envelope {
 
     // The signature is verified before anything else is parsed.
     const context = requestTag ?? (isAddressed ? this.self.address : '');
-    if (!this.#acceptedKeys.some((key) => key.verify(bytes, context))) {
+    if (!this.#keys.accepted.some((key) => key.verify(bytes, context))) {
       return rejected('unauthenticated');
     }
 
@@ -245,6 +244,18 @@ export class Envelope {
 /** Maximum number of bytes that the envelope adds to a payload. */
 export function envelopeBytes(self: Peer): number {
   return FIXED_BYTES + 1 + self.address.length + NUMBERS * MAX_NUMBER_BYTES + TAG_BYTES;
+}
+
+interface Keys {
+  readonly signing: PeerKey;
+  readonly accepted: readonly PeerKey[];
+}
+
+function keysOf(secrets: readonly string[]): Keys {
+  const accepted = secrets.map((secret) => new PeerKey(secret));
+  const [signing] = accepted;
+  assert(signing, 'validation rejects an empty list of secrets');
+  return { signing, accepted };
 }
 
 function tagOf(bytes: Buffer): string {

@@ -81,6 +81,11 @@ export class Messenger {
     this.#onReceived = listener;
   }
 
+  /** Replaces the secrets. Connections stay open, because each message is verified. */
+  useSecrets(secrets: readonly string[]): void {
+    this.#envelope.useSecrets(secrets);
+  }
+
   /** Call it once per subject. */
   channel(traffic: PeerTraffic): Channel {
     const subject = SUBJECTS.findIndex((each) => each?.traffic === traffic);

@@ -31,7 +31,12 @@ export function createRecordStore(
     });
   if (peers === undefined) return inRedis ?? new MemoryRecordStore(clock);
 
-  const options = { clock, random, channel: peers.channel('records'), membership: peers.membership };
+  const options = {
+    clock,
+    random,
+    channel: peers.channel('records'),
+    membership: peers.membership,
+  };
   if (inRedis === undefined) return new PeerRecordStore(options);
 
   const shared = { replica: inRedis.replica, onPeerWithout: warnOfPeerWithoutRedis(clock, logger) };

@@ -1,7 +1,7 @@
 /** Keeps records in Redis, and carries over those of peers that do not have Redis yet. */
 import type { PeerRecordStore } from './peer-record-store.ts';
-import type { RecordReplica } from './record-replica.ts';
 import type { StoredChange } from './record-format.ts';
+import type { RecordReplica } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import type { RedisRecordStore } from './redis-record-store.ts';
 

@@ -36,6 +36,8 @@ export interface PeerConnections {
   channel(traffic: PeerTraffic): Channel;
   /** Sets the listener that is called for each message, request and response of a peer. */
   onReceived(listener: Membership['receivedFrom']): void;
+  /** Replaces the secrets of messages. Simulated networks have none. */
+  useSecrets?(secrets: readonly string[]): void;
   /** Returns by how many milliseconds the clock of a peer is ahead, if that is known. */
   clockAheadMs(address: string): number | undefined;
   /**
@@ -85,6 +87,7 @@ export function connectPeers(
     leaderRegistry: etcd && new EtcdRegistryStore({ ...etcd, prefix: `${etcd.prefix}/leaders` }),
     channel: (traffic) => messenger.channel(traffic),
     onReceived: (listener) => messenger.onReceived(listener),
+    useSecrets: (changed) => messenger.useSecrets(changed),
     clockAheadMs: (address) => messenger.clocks.differenceOf(address),
     listen: async () => {
       await transport.start();

@@ -108,6 +108,11 @@ export class PeerSharing {
     return this.#connections.channel(traffic);
   }
 
+  /** Applies the settings that a reload can change: the secrets. */
+  reload({ secrets }: PeersConfig): void {
+    if (secrets !== undefined) this.#connections.useSecrets?.(secrets);
+  }
+
   /**
    * Listens for peers and joins them. Resolves even if there are no peers.
    *

@@ -8,7 +8,9 @@ import { eventually } from '../../support/eventually.ts';
 import type { Instance } from './instances.ts';
 
 const OTHER_FORMAT = 'peers: a peer uses another message format, so messages are rejected';
-const OTHER_SECRET = 'peers: a peer has another secret, so limits and records are not shared with it';
+const OTHER_SECRET =
+  'peers: a peer has another secret, so limits and records are not shared with it';
+
 import { startInstance } from './instances.ts';
 
 for (const name of ['udp', 'tcp'] as const) {
