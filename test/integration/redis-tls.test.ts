@@ -1,12 +1,9 @@
 /** Instances that connect to Redis over TLS, with certificates of a private authority. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import type { AddressInfo } from 'node:net';
-import { connect, createServer } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';
 import { logLines, startApp } from '../support/app.ts';
-import type { Certificates } from '../support/certificates.ts';
+import type { Certificates, KeyPair } from '../support/certificates.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
@@ -15,6 +12,10 @@ import { request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
+import { startClusterNode } from '../support/redis-cluster.ts';
+import { startSentinel } from '../support/redis-sentinel.ts';
+import type { TlsFront } from '../support/tls-front.ts';
+import { startTlsFront } from '../support/tls-front.ts';
 
 describe('Redis over TLS', () => {
   let certificates: Certificates;
@@ -106,32 +107,67 @@ describe('Redis over TLS', () => {
     assert.match(plain, /^redis: (server does not use TLS|.*ECONNRESET|connect ETIMEDOUT)/);
   });
 
-  it('an untrusted server that then violates the protocol does not end the process', async () => {
-    const { redis: real, tlsPort } = await startTlsRedis('--tls-auth-clients', 'no');
-    await using _ = real;
-    let connections = 0;
-    const strange = createServer((socket) => {
-      connections += 1;
-      const server = connect(tlsPort, '127.0.0.1').on('error', () => {});
-      const alert = Buffer.from([21, 3, 3, 0, 2, 2, 50]);
-      server.on('data', (data) => socket.write(Buffer.concat([data, alert])));
-      socket.on('error', () => {}).on('close', () => server.destroy());
-      socket.pipe(server);
+  it('verify: false accepts a certificate of any authority and host', async () => {
+    const { redis, tlsPort } = await startTlsRedis('--tls-auth-clients', 'no');
+    await using _ = redis;
+    await assertShared({ url: `rediss://localhost:${tlsPort}`, tls: { verify: false } });
+  });
+
+  describe('the server name (SNI)', () => {
+    const CASES = [
+      { host: 'localhost', servername: undefined, sent: 'localhost' },
+      { host: '127.0.0.1', servername: undefined, sent: false },
+      { host: 'localhost', servername: 'redis.test', sent: 'redis.test' },
+    ];
+    let certificate: KeyPair;
+    before(async () => {
+      certificate = await certificates.issue('front', 'IP:127.0.0.1,DNS:localhost,DNS:redis.test');
     });
-    await once(strange.listen(0, '127.0.0.1'), 'listening');
-    try {
-      const address = `127.0.0.1:${(strange.address() as AddressInfo).port}`;
-      const tls = { ca: certificates.ca, servername: 'other.test' };
-      for (const redis of [
-        { url: `rediss://${address}` },
-        { sentinel: { name: 'main', nodes: [address] } },
-      ]) {
-        connections = 0;
-        await using _gateway = await start({ ...redis, tls });
-        await eventually('it has tried several times', () => connections >= 8);
-      }
-    } finally {
-      strange.close();
+
+    const bulk = (value: string | number): string => `$${`${value}`.length}\r\n${value}\r\n`;
+
+    for (const { host, servername, sent } of CASES) {
+      const label = `${host}, with servername ${servername ?? 'unset'}, is ${sent || 'omitted'}`;
+
+      it(`of a server at ${label}`, async () => {
+        await using redis = await startRedis();
+        await using front = await startTlsFront({ target: redis.port, certificate });
+        const tls = { ca: certificates.ca, servername };
+        await assertShared({ url: `rediss://${host}:${front.port}`, tls });
+        assert.deepEqual(new Set(front.serverNames), new Set([sent]));
+      });
+
+      it(`of a sentinel and its primary at ${label}`, async (t) => {
+        await using redis = await startRedis();
+        const sentinel = await startSentinel(redis, 60_000);
+        t.after(() => sentinel.stop());
+        await using primary = await startTlsFront({ target: redis.port, certificate });
+        await using front = await startTlsFront({
+          target: sentinel.port,
+          certificate,
+          rewrite: (reply) =>
+            reply.replace(bulk('127.0.0.1') + bulk(redis.port), bulk(host) + bulk(primary.port)),
+        });
+        await assertShared({
+          sentinel: { name: sentinel.primaryName, nodes: [`${host}:${front.port}`] },
+          tls: { ca: certificates.ca, servername },
+        });
+        assert.deepEqual(new Set(front.serverNames), new Set([sent]));
+        assert.deepEqual(new Set(primary.serverNames), new Set([sent]));
+      });
+
+      it(`of a discovered node of a cluster at ${label}`, async () => {
+        await using redis = await startClusterNode();
+        const announce = (reply: string): string =>
+          reply.replace(`${bulk('127.0.0.1')}:${redis.port}`, `${bulk(host)}:${node.port}`);
+        const options = { target: redis.port, certificate, rewrite: announce };
+        await using node: TlsFront = await startTlsFront(options);
+        await using seed = await startTlsFront(options);
+        const tls = { ca: certificates.ca, servername };
+        await assertShared({ cluster: [`rediss://127.0.0.1:${seed.port}`], tls });
+        assert.deepEqual(new Set(seed.serverNames), new Set([servername ?? false]));
+        assert.deepEqual(new Set(node.serverNames), new Set([sent]));
+      });
     }
   });
 

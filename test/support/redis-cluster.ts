@@ -283,3 +283,13 @@ async function nodeLines(node: Redis): Promise<readonly NodeLine[]> {
       };
     });
 }
+
+/** Starts a cluster whose only node serves all slots, and waits until it does. */
+export async function startClusterNode(): Promise<Redis> {
+  const { redis: node } = await startNode({ args: ['--cluster-announce-ip', '127.0.0.1'] });
+  await addSlots(node, 0, SLOTS - 1);
+  await eventually('the cluster is whole', async () =>
+    (await node.cli('CLUSTER', 'INFO')).includes('cluster_state:ok'),
+  );
+  return node;
+}

@@ -22,6 +22,8 @@ export interface RedisSentinelOptions {
 
 export interface Sentinel {
   readonly port: number;
+  /** The name under which it monitors the primary. */
+  readonly primaryName: string;
   cli(...args: readonly string[]): Promise<string>;
   freeze(): void;
   thaw(): void;
@@ -114,7 +116,7 @@ export async function startRedisSentinel(
 }
 
 /** Starts a redis-server in sentinel mode. It writes its state to its configuration file. */
-async function startSentinel(primary: Redis, downAfterMs: number): Promise<Sentinel> {
+export async function startSentinel(primary: Redis, downAfterMs: number): Promise<Sentinel> {
   for (let attempt = 1; ; attempt++) {
     const port = await freePort();
     const dir = mkdtempSync(join(tmpdir(), 'sluice-sentinel-'));
@@ -133,6 +135,7 @@ async function startSentinel(primary: Redis, downAfterMs: number): Promise<Senti
     });
     const sentinel: Sentinel = {
       port,
+      primaryName: NAME,
       cli: async (...command) => {
         const args = ['-h', '127.0.0.1', '-p', String(port), '-e', ...command];
         const { stdout } = await promisify(execFile)(requireServer('redis-cli'), args, {
