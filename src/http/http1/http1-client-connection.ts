@@ -443,8 +443,8 @@ export class Http1ClientConnection implements CallCarrier {
     const socket = this.#socket;
     this.#call = undefined;
     call.over = true;
-    for (const event of ['data', 'end', 'error', 'close', 'drain'])
-      socket.removeAllListeners(event);
+    // The listener for errors stays, because a TLS socket can report one even after `destroy`.
+    for (const event of ['data', 'end', 'close', 'drain']) socket.removeAllListeners(event);
     socket.once('close', () => this.#owner.removed(this));
     socket.pause();
     call.handler.onUpgrade(head.fields, socket, rest);

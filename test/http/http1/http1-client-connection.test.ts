@@ -22,8 +22,10 @@ import type {
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { respondWith, SERVER, startRawUpstream, UPSTREAM, until } from '../../proxy/helpers.ts';
+import { createCertificates } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
 import { randomRuns } from '../../support/random-runs.ts';
+import { startTlsFront } from '../../support/tls-front.ts';
 
 function head(text: string): ResponseHeadText | undefined {
   const parsed = parseResponseHead(text, findResponseHeadEnd(text));
@@ -439,6 +441,25 @@ test('the addresses of a name share maxConnections', async (t) => {
   assert.deepEqual([send(pool).call.isWaiting, send(pool).call.isWaiting], [false, true]);
 });
 
+test('a TLS error right after a 101 is harmless if the handler drops the socket', async (t) => {
+  const certificate = await createCertificates();
+  t.after(() => certificate.remove());
+  const { origin } = await startRawUpstream(t, (socket) => {
+    const response =
+      'HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n';
+    socket.once('data', () => socket.write(response));
+  });
+  await using front = await startTlsFront({ target: Number(new URL(origin).port), certificate });
+  front.restart({ step: 'first reply', action: 'alert' });
+
+  const tls = { ca: undefined, cert: undefined, key: undefined, servername: undefined };
+  const pool = poolOf(`https://127.0.0.1:${front.port}`, systemClock, {
+    tls: { ...tls, verify: false },
+  });
+  assert.equal(await send(pool, { upgrade: 'x' }).transcript, 'upgraded');
+  await eventually('the connection has ended', () => front.failures() === 1);
+});
+
 function poolOf(
   origin: string,
   clock: Clock = systemClock,
@@ -475,7 +496,10 @@ function send(
       resolve([...events, body, 'end', trailers.join()].filter((part) => part !== '').join(' ')),
     onPause: () => {},
     takesBuffer: () => false,
-    onUpgrade: () => {},
+    onUpgrade: (_fields, socket) => {
+      socket.destroy();
+      resolve('upgraded');
+    },
     onDrain: () => {},
     onFailure: ({ cause }) => {
       failed?.();
