@@ -7,13 +7,17 @@
 import { Buffer } from 'node:buffer';
 import type { ClientHttp2Stream } from 'node:http2';
 import { connect } from 'node:http2';
-import { formatAddress } from '../../config/addresses.ts';
+import type { Socket } from 'node:net';
+import { connect as connectTcp } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { formatAddress, serverNameOf } from '../../config/addresses.ts';
 import type { XdsSettings } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import { formatDuration } from '../../core/units.ts';
 import type { DiscoveryResponse } from '../protocol/generated/xds_pb.ts';
 import { PREFIX_BYTES } from '../protocol/grpc-service.ts';
 import type { DomainConfig } from './limit-tree.ts';
@@ -30,7 +34,10 @@ const HEADER = {
   'content-type': 'application/grpc',
   te: 'trailers',
 };
-const RETRY_MS = 3_000;
+/** The pause before the client connects again. */
+export const RETRY_MS = 3_000;
+/** The time until the server must have sent its HTTP/2 settings. */
+const CONNECT_TIMEOUT_MS = 5_000;
 /** TCP keep-alive notices that the machine of the server has lost power. */
 const KEEP_ALIVE_MS = 30_000;
 /** The position of the length in the prefix of a gRPC message. */
@@ -66,11 +73,18 @@ export async function runXdsClient(
   const subscription = new Subscription(apply, logger);
   while (!signal.aborted) {
     const { server, tls, node } = settings();
-    const session = connect(`${tls ? 'https' : 'http'}://${formatAddress(server)}`, { ...tls });
-    session.on('connect', (_, socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
+    const socket = openSocket({ server, tls });
+    const origin = `${tls ? 'https' : 'http'}://${formatAddress(server)}`;
+    const session = connect(origin, { createConnection: () => socket });
+    session.on('connect', () => socket.setKeepAlive(true, KEEP_ALIVE_MS));
+    const timer = clock.after(CONNECT_TIMEOUT_MS, () => {
+      const message = `no connection within ${formatDuration(CONNECT_TIMEOUT_MS)}`;
+      session.destroy(Object.assign(new Error(message), { code: 'ETIMEDOUT' }));
+    });
+    session.once('remoteSettings', () => timer.cancel());
     const stream = session.request(HEADER, { signal });
     // Errors are handled below, because reading from the stream throws them, too.
-    for (const source of [session, stream]) source.on('error', () => {});
+    for (const source of [socket, session, stream]) source.on('error', () => {});
 
     let reason = 'the server has ended the stream';
     try {
@@ -79,12 +93,22 @@ export async function runXdsClient(
       if (!(error instanceof MalformedMessageError)) errorLog.reportIfBug('xDS client', error);
       reason = reasonOf(error);
     }
+    timer.cancel();
     session.destroy();
+    // The session leaves its socket open if the TLS handshake has stalled or failed.
+    socket.destroy();
     if (signal.aborted) return;
 
     logger.warn({ server: formatAddress(server), reason }, 'no connection to the xDS server');
     await sleep(clock, RETRY_MS);
   }
+}
+
+function openSocket({ server: { host, port }, tls }: Pick<XdsSettings, 'server' | 'tls'>): Socket {
+  if (tls === undefined) return connectTcp({ host, port });
+
+  const servername = tls.servername ?? serverNameOf(host);
+  return connectTls({ ...tls, host, port, servername, ALPNProtocols: ['h2'] });
 }
 
 /** Answers the responses of the server, and remembers the accepted version across connections. */

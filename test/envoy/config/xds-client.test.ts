@@ -5,7 +5,7 @@ import type { XdsSettings } from '../../../src/config/config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
-import { runXdsClient } from '../../../src/envoy/config/xds-client.ts';
+import { RETRY_MS, runXdsClient } from '../../../src/envoy/config/xds-client.ts';
 import type { Certificates } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -21,7 +21,7 @@ after(() => certificates.remove());
 /** Waits only a little before it connects again. */
 const clock = {
   ...systemClock,
-  after: (ms: number, fn: () => void) => systemClock.after(ms / 100, fn),
+  after: (ms: number, fn: () => void) => systemClock.after(ms === RETRY_MS ? ms / 100 : ms, fn),
 };
 
 class Client implements Disposable {
