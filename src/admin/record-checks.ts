@@ -1,11 +1,11 @@
 /** Checks the records that operators send against the active configuration. */
 import type { Config } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
-import { formatSource } from '../config/key-sources.ts';
+import { formatPart, formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
 import { CidrSet, canonicalIp } from '../core/ip-address.ts';
 import { formatRate } from '../core/units.ts';
-import { parseClient } from '../customers/client-id.ts';
+import { isReadFrom, parseClient } from '../customers/client-id.ts';
 import type {
   ClientRecordId,
   ClientRecordKind,
@@ -32,18 +32,14 @@ export function idOfClient(
   value: Customer | undefined,
   deps: AdminDeps,
 ): ClientRecordId {
-  const { customers: [first] = [], trustedProxies, limits } = deps.config();
+  const config = deps.config();
+  const { customers: [first] = [], trustedProxies } = config;
   const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
   const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
 
   const { plan } = value ?? {};
-  if (typeof plan === 'string' && ![...limits.values()].some(({ plans }) => plans.has(plan))) {
-    throw invalid(
-      `no limit has the plan ${JSON.stringify(plan)}`,
-      'add it to plans in the configuration first',
-    );
-  }
+  if (typeof plan === 'string') checkPlan(plan, client.value, config);
 
   const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
   if (value && kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
@@ -53,6 +49,23 @@ export function idOfClient(
     );
   }
   return { kind, client: client.value };
+}
+
+/** @throws ProblemError 400 if no limit has the plan, or the client could never get it */
+function checkPlan(plan: string, client: string, { customers = [], limits }: Config): void {
+  if (![...limits.values()].some(({ plans }) => plans.has(plan))) {
+    throw invalid(
+      `no limit has the plan ${JSON.stringify(plan)}`,
+      'add it to plans in the configuration first',
+    );
+  }
+
+  if (!customers.some((source) => isReadFrom(client, source))) {
+    throw invalid(
+      `${client} would never get the plan: a customer is one value of ${formatPart(customers)}`,
+      'use such a value, or change customers in the configuration first',
+    );
+  }
 }
 
 /**

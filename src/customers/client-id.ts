@@ -65,6 +65,12 @@ function idPrefixOf(source: KeySource): string {
   return isCredential(source) ? 'credential=' : `${formatSource(source)}=`;
 }
 
+/** Whether the {@link clientReader} of a source can return an ID. It never returns a network. */
+export function isReadFrom(id: string, source: KeySource): boolean {
+  const isNetwork = source.kind === 'ip' && id.includes('/');
+  return id.startsWith(idPrefixOf(source)) && !isNetwork;
+}
+
 /** Returns the IDs that the client of a request could have. */
 export type ClientReader = (request: LimitedRequest, identity?: Identity) => readonly string[];
 

@@ -102,6 +102,25 @@ describe('records', () => {
     );
   });
 
+  it('of customers get no plan that no request could have', async () => {
+    await using api = await start();
+    const pro = { plan: 'pro' };
+    for (const client of ['ip=203.0.113.7', 'ip=203.0.113.0/24', 'jwt:sub=42']) {
+      const path = `/v1/customers/${encodeURIComponent(client)}`;
+      const replies = [
+        await api.send('PUT', path, pro),
+        await api.send('PUT', '/v1/customers', { customers: { [client]: pro } }),
+      ];
+      assert.deepEqual(
+        replies.map(({ status }) => status),
+        [400, 400],
+      );
+      for (const reply of replies) assert.match(problemOf(reply).detail, /header:x-customer/);
+      // Reports show the label of every key, also if it is not that of a customer.
+      assert.equal((await api.send('PUT', path, { label: 'ACME' })).status, 200);
+    }
+  });
+
   it('of customers are imported completely or not at all, and listed in pages', async () => {
     await using api = await start();
     const customers = Object.fromEntries(
