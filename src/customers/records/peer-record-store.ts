@@ -92,13 +92,18 @@ export class PeerRecordStore implements RecordStore {
     const oldest = this.#options.membership.peers
       .toSorted((a, b) => a.incarnation - b.incarnation)
       .slice(0, OLDEST_PEERS);
-    try {
-      for (const peer of oldest) await this.#fetchOnce(peer);
-      return oldest.length > 0;
-    } catch (error) {
-      if (error instanceof PeerError) return false;
-      throw error;
+
+    let isComplete = oldest.length > 0;
+    for (const peer of oldest) {
+      try {
+        await this.#fetchOnce(peer);
+      } catch (error) {
+        if (!(error instanceof PeerError)) throw error;
+        // The rolling restart may just have stopped this peer, and the others have the records too.
+        isComplete = false;
+      }
     }
+    return isComplete;
   }
 
   async #fetchOnce(peer: Peer): Promise<void> {

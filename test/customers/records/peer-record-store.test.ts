@@ -82,3 +82,22 @@ test('a slow fetch of many records is not started again by each sync', async () 
   await net.advance(1_000, 50);
   assert.equal(b.size, 2_500);
 });
+
+test('an unreachable oldest peer does not hold back the records of the others', async () => {
+  const net = new PeerNet();
+  const [lost, old, young] = [net.host('a:1'), net.host('b:1'), net.host('c:1')];
+  const records = await join(net, old);
+  await records.put([{ kind: 'customer', client: 'jwt:sub=1', value: PRO }]);
+  records.stop();
+  net.meet(lost, old, young);
+  net.partition([lost], [old, young]);
+
+  const { clock, random } = net;
+  const { channel, membership } = young;
+  const store = new PeerRecordStore({ clock, random, channel, membership });
+  const fetched = store.fetchFromOldest();
+  await net.advance(10_000, 50);
+
+  assert.equal(await fetched, false, 'the fetch has to be repeated');
+  assert.deepEqual(new Records(clock, store).ofClient('customer', 'jwt:sub=1'), PRO);
+});
