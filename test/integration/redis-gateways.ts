@@ -12,7 +12,7 @@ import type { Logger } from '../../src/core/logger.ts';
 import { systemRandom } from '../../src/core/random.ts';
 import type { StoreErrorKind } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import type { RedisAccess } from '../../src/sharing/redis/ioredis-client.ts';
+import type { ServerAccess } from '../../src/sharing/redis/ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from '../../src/sharing/redis/lua-script.ts';
 import { RedisClusterConnection } from '../../src/sharing/redis/redis-cluster-connection.ts';
 import type { PrimaryAddress } from '../../src/sharing/redis/redis-connection.ts';
@@ -63,7 +63,7 @@ export interface GatewayOptions {
   readonly clock?: Clock;
   /** Default 50, as in production. */
   readonly timeoutMs?: number;
-  readonly access?: RedisAccess;
+  readonly access?: ServerAccess;
   /** The size of the fleet that the gateway believes in. Default 1. */
   readonly instances?: number;
   readonly scripts?: Partial<CounterScripts> | undefined;

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { RedisAccess } from '../../src/sharing/redis/ioredis-client.ts';
+import type { ServerAccess } from '../../src/sharing/redis/ioredis-client.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
 import type { ServerName } from './servers.ts';
@@ -53,7 +53,7 @@ export interface Redis extends AsyncDisposable {
 }
 
 /** Connection settings for a test server: no user, no password, plain TCP. */
-export const NO_CREDENTIALS: RedisAccess = {
+export const NO_CREDENTIALS: ServerAccess = {
   username: undefined,
   password: undefined,
   tls: undefined,

@@ -16,7 +16,7 @@ import { ServerConnector } from './server-connector.ts';
 
 /** The settings and dependencies of a connection to Redis. */
 export interface ConnectionOptions {
-  readonly access: RedisAccess;
+  readonly access: ServerAccess;
   /** Timeout that callers apply to commands, in milliseconds. */
   readonly timeoutMs: number;
   /** The name of the connection in `CLIENT LIST`. */
@@ -44,7 +44,7 @@ export interface Login {
 }
 
 /** The credentials and the encryption of a connection. */
-export interface RedisAccess extends Login {
+export interface ServerAccess extends Login {
   /** Without these options, the connection is plain TCP. */
   readonly tls: TlsOptions | undefined;
 }
@@ -138,7 +138,7 @@ export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptio
  * Replaces the credentials for the next connection of a client, and authenticates its open
  * connection again, because some providers close it when its token expires.
  */
-export function replaceAccess(client: Redis, access: RedisAccess, logger: Logger): void {
+export function replaceAccess(client: Redis, access: ServerAccess, logger: Logger): void {
   const { options } = client;
   const { username, password } = access;
   const isSameLogin =

@@ -7,7 +7,7 @@ import { withDeadline } from '../../core/clock.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
-import type { ConnectionOptions, Fleet, RedisAccess } from './ioredis-client.ts';
+import type { ConnectionOptions, Fleet, ServerAccess } from './ioredis-client.ts';
 import {
   reconnectDelay,
   replaceAccess,
@@ -51,7 +51,7 @@ const STARTING_STATES = ['wait', 'connecting', 'connect'];
  */
 export class RedisClusterConnection implements ScriptRunner {
   readonly #options: ConnectionOptions;
-  #access: RedisAccess;
+  #access: ServerAccess;
   readonly #cluster: Cluster;
   readonly #clock: Clock;
   readonly #log: OutageLog;
@@ -263,7 +263,7 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /** Replaces the credentials without closing a connection. */
-  useCredentials(access: RedisAccess): void {
+  useCredentials(access: ServerAccess): void {
     this.#access = access;
     setAccessOfNewNodes(this.#cluster, access);
     for (const node of this.#cluster.nodes('all'))

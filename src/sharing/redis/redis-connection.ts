@@ -6,7 +6,7 @@ import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { NotExecutedError } from '../remote/store-errors.ts';
-import type { ConnectionOptions, Login, RedisAccess } from './ioredis-client.ts';
+import type { ConnectionOptions, Login, ServerAccess } from './ioredis-client.ts';
 import {
   reconnectDelay,
   replaceAccess,
@@ -151,7 +151,7 @@ export class RedisConnection implements ScriptRunner {
   }
 
   /** Replaces the credentials without closing a connection. Sentinels have a login of their own. */
-  useCredentials(access: RedisAccess, sentinelLogin?: Login): void {
+  useCredentials(access: ServerAccess, sentinelLogin?: Login): void {
     const { logger } = this.#options;
     replaceAccess(this.#redis, access, logger);
     if (sentinelLogin === undefined) return;

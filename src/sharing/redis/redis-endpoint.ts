@@ -6,7 +6,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { NotExecutedError, SlotMovingError } from '../remote/store-errors.ts';
 import { hashedPartOf } from './hash-slot.ts';
-import type { RedisAccess } from './ioredis-client.ts';
+import type { ServerAccess } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import type { RedisConnection } from './redis-connection.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -76,7 +76,7 @@ export class RedisEndpoint implements ScriptRunner {
   }
 
   /** Replaces the credentials without closing the connection. */
-  useCredentials(access: RedisAccess): void {
+  useCredentials(access: ServerAccess): void {
     this.#connection.useCredentials(access);
   }
 

@@ -1,5 +1,4 @@
 /** The connection of an instance to Redis, and the parts that share limits through it. */
-
 import { hostname } from 'node:os';
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import type { RedisConfig } from '../../config/config.ts';
@@ -15,7 +14,7 @@ import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Heartbeat } from './heartbeat.ts';
-import type { Login, RedisAccess as ServerAccess } from './ioredis-client.ts';
+import type { Login, ServerAccess } from './ioredis-client.ts';
 import { defined } from './ioredis-client.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';

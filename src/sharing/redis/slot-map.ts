@@ -4,7 +4,7 @@
  * thousand times per second while a node is down.
  */
 import type { Cluster, Redis } from 'ioredis';
-import type { RedisAccess } from './ioredis-client.ts';
+import type { ServerAccess } from './ioredis-client.ts';
 
 /** A node as the connection pool of ioredis describes it. */
 interface PoolNode {
@@ -38,7 +38,7 @@ export async function nodesIfUnchanged(
 }
 
 /** Replaces the credentials that the client gives to the nodes that it adds from now on. */
-export function setAccessOfNewNodes(cluster: Cluster, access: RedisAccess): void {
+export function setAccessOfNewNodes(cluster: Cluster, access: ServerAccess): void {
   // The private pool has its own copy of the options.
   Object.assign(Reflect.get(cluster, 'connectionPool').redisOptions, access);
 }
