@@ -31,6 +31,7 @@ export function whyBlockIsWide(client: string, config: Config): string | undefin
 
 function whyNetworkIsWide(network: string, { trustedProxies }: Config): string | undefined {
   const [address = '', prefix] = network.split('/');
+  // No scope can block an address that is a trusted proxy (`record-checks.ts`).
   if (prefix === undefined) return undefined;
 
   const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;

@@ -30,9 +30,9 @@ export interface ConfigChange {
  * Merges the running configuration with a newly loaded one. Settings with `reload: 'restart'` keep
  * their running values, except credentials (see {@link withLoadedCredentials}).
  *
- * `changes` are those since the last loaded configuration, so that changes
- * that require a restart are reported only once. Fails if the sharing strategy of a limit requires
- * a block that did not exist at the start.
+ * `changes` are those since the last loaded configuration, so that changes that require a restart
+ * are reported only once. Fails if the sharing strategy of a limit requires a block that did not
+ * exist at the start.
  */
 export function planReload(
   running: Config,

@@ -212,7 +212,7 @@ export class AcceptedConnection {
 
   #reject(reason: PeerRejection): void {
     this.#options.telemetry.peerMessageRejected(reason);
-    // A client that has sent no greeting in time is no peer with another secret.
+    // Here, `unauthenticated` means that no greeting came in time, which is no mismatch of secrets.
     if (reason === 'version') this.#refuse(reason);
     else this.close();
   }

@@ -130,7 +130,7 @@ export class FairShares implements CallOwner {
     return Math.floor((this.#slots - this.#held) / this.#slot.perConnection);
   }
 
-  /** The number of connections that upgrades leave to other requests. */
+  /** The number of connections that upgrades leave to other requests, whether in use or not. */
   get connectionsForRequests(): number {
     return this.#slots / this.#slot.perConnection - this.#upgrades;
   }

@@ -95,7 +95,7 @@ export class Reports {
   send(tick: number): void {
     const { membership, protocol, onTakeover } = this.#options;
     const { peers } = membership;
-    if (peers !== this.#informed) this.#forgetFormerPeers();
+    if (peers !== this.#informed) this.#peersChanged();
 
     const report = this.#report();
     const receivers = this.#receivers();
@@ -114,7 +114,7 @@ export class Reports {
     if (report.hasTakenOver) onTakeover();
   }
 
-  #forgetFormerPeers(): void {
+  #peersChanged(): void {
     // Any peer may have restarted, and then lacks the report that it has acknowledged.
     this.#acks.clear();
     for (const address of this.#received.keys()) {
