@@ -60,4 +60,7 @@ it('all processes use a new password, and a new worker starts despite a rejected
   const response = await fetch(`http://${http}/json`, { method: 'POST', body });
   assert.equal(response.status, 200);
   assert.match(await redis.cli('KEYS', '*'), /edge/);
+
+  // Operators remove the old password after this line, so the start of a worker must not log it.
+  assert.equal(gateway.stdout().match(/new credentials are in use/g)?.length, 3);
 });

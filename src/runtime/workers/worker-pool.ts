@@ -4,7 +4,7 @@ import type { Worker } from 'node:cluster';
 import cluster from 'node:cluster';
 import { getCompileCacheDir } from 'node:module';
 import { dirname } from 'node:path';
-import type { Address, Config, LogConfig } from '../../config/config.ts';
+import type { Address, Config, LogConfig, RedisConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { sleep, withDeadline } from '../../core/clock.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
@@ -416,17 +416,18 @@ export class WorkerPool {
   }
 
   #settings(): WorkerSettings {
-    const { version, logs, count } = this.#options;
+    const { version, logs, count, dataPlane } = this.#options;
+    const { sharing, records } = dataPlane.limiter;
     return {
       config: sendableConfig(this.#configOfWorker()),
-      inheritedCredentials: this.#options.dataPlane.limiter.sharing.redis?.credentials.current,
+      inheritedCredentials: this.#redisOfWorker(sharing.redis?.credentials.current),
       version,
       logLevel: logs.logger.level as LogConfig['level'],
       processes: count + 1,
       ticketKeys: this.#ticketKeys.toString('hex'),
       sharings: [...this.#strategies.keys()],
-      records: [...this.#options.dataPlane.limiter.records.replica.versions()],
-      awaitsRecords: this.#options.dataPlane.limiter.records.awaitsFirstSync,
+      records: [...records.replica.versions()],
+      awaitsRecords: records.awaitsFirstSync,
     };
   }
 
@@ -443,14 +444,19 @@ export class WorkerPool {
     }
   }
 
-  /** Each worker gets an equal part of the connections, and counts as an instance in Redis. */
+  /** Each worker counts as an instance in Redis. */
+  #redisOfWorker(redis: RedisConfig | undefined): RedisConfig | undefined {
+    return redis && { ...redis, instances: redis.instances * this.#options.count };
+  }
+
+  /** Each worker gets an equal part of the connections. */
   #configOfWorker(): Config {
     const { count } = this.#options;
     const part = (connections: number): number => Math.ceil(connections / count);
     const { server, upstreams, redis } = this.#config;
     return {
       ...this.#config,
-      redis: redis && { ...redis, instances: redis.instances * count },
+      redis: this.#redisOfWorker(redis),
       server: {
         ...server,
         maxConnections: part(server.maxConnections),
