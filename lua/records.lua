@@ -3,7 +3,7 @@ Writes records, and reads the records that are new to an instance. Each ID keeps
 highest version, and of equal versions the record with the highest fingerprint. Several IDs can have
 the same version, because instances also write back what they have received from peers.
 
-KEYS[1]  sorted set of IDs by version. The scores of three more members summarize all records.
+KEYS[1]  sorted set of IDs by version. The score of one more member is the digest of all records.
 KEYS[2]  sorted set of records by version; each member is `<id> <value>`
 
 ARGV[1]  the version of the last record that the instance has read, or 0
@@ -25,18 +25,13 @@ local FIRST_WRITE = 4
 local PAGE_SIZE = 500
 local LAST_RANK = -1
 
--- `record-order.ts` has the same four constants, and explains them.
+-- `record-order.ts` has the same three constants, and explains them.
 local VERSIONS_PER_MS = 1024
 local FINGERPRINT_DIGITS = 12
 local DIGEST_MODULUS = 281474976710656
-local VERSION_SUM_MODULUS = 1000000000
 
 -- The sum of all fingerprints. Instances compare it to notice differences.
 local DIGEST_MEMBER = 'fingerprints'
--- The sum of all versions, which earlier versions of this script maintain instead of the digest.
-local VERSION_SUM_MEMBER = 'digest'
--- The sum of all versions when the digest was stored. If the sums differ, the digest is outdated.
-local DIGESTED_SUM_MEMBER = 'digested'
 
 local ids_key = KEYS[1]
 local records_key = KEYS[2]
@@ -45,7 +40,6 @@ local read_member = ARGV[2]
 local seen_version = math.max(tonumber(ARGV[3]), read_version)
 
 local digest = 0
-local version_sum = 0
 
 local function score_of(member)
   return tonumber(redis.call('ZSCORE', ids_key, member))
@@ -66,16 +60,13 @@ local function fingerprint_of(version, member)
   return tonumber(string.sub(redis.sha1hex(text), 1, FINGERPRINT_DIGITS), 16)
 end
 
--- Adds a record to the summary if `sign` is 1, and subtracts it if `sign` is -1.
-local function summarize(sign, version, member)
+-- Adds a record to the digest if `sign` is 1, and subtracts it if `sign` is -1.
+local function add_to_digest(sign, version, member)
   digest = (digest + sign * fingerprint_of(version, member)) % DIGEST_MODULUS
-  version_sum = version_sum + sign * (version % VERSION_SUM_MODULUS)
 end
 
-local function store_summary()
+local function store_digest()
   redis.call('ZADD', ids_key, digest, DIGEST_MEMBER)
-  redis.call('ZADD', ids_key, version_sum, VERSION_SUM_MEMBER)
-  redis.call('ZADD', ids_key, version_sum, DIGESTED_SUM_MEMBER)
 end
 
 -- Compares bytes, as a sorted set does. The operator `>` depends on the locale of the server.
@@ -155,7 +146,7 @@ local function write_record(id, version, value)
 
   if old_member ~= nil then
     redis.call('ZREM', records_key, old_member)
-    summarize(-1, old_version, old_member)
+    add_to_digest(-1, old_version, old_member)
   end
   if value == REMOVE then
     redis.call('ZREM', ids_key, id)
@@ -163,49 +154,38 @@ local function write_record(id, version, value)
   end
   redis.call('ZADD', ids_key, version, id)
   redis.call('ZADD', records_key, version, member)
-  summarize(1, version, member)
+  add_to_digest(1, version, member)
 end
 
--- Computes the summary from all records, and also the IDs if Redis has evicted them. Of several
--- records with the same ID, only the last one stays.
-local function rebuild_summary()
-  local has_ids = redis.call('ZCARD', ids_key) > 0
+-- Computes the IDs and the digest from all records.
+local function rebuild_ids()
   local all = redis.call('ZRANGE', records_key, 0, LAST_RANK, 'WITHSCORES')
-  local is_counted = {}
-  for from_end = 1, #all, 2 do
-    local member = all[#all - from_end]
-    local version = tonumber(all[#all - from_end + 1])
-    local id = id_of(member)
-    if is_counted[id] then
-      redis.call('ZREM', records_key, member)
-    else
-      is_counted[id] = true
-      summarize(1, version, member)
-      if not has_ids then
-        redis.call('ZADD', ids_key, version, id)
-      end
-    end
+  for at = 1, #all, 2 do
+    local member = all[at]
+    local version = tonumber(all[at + 1])
+    redis.call('ZADD', ids_key, version, id_of(member))
+    add_to_digest(1, version, member)
   end
-  store_summary()
+  store_digest()
 end
 
-local function load_summary()
+local function load_digest()
   -- If Redis has evicted only the records, the IDs go too, so that instances restore the two sets.
   if redis.call('ZCARD', records_key) == 0 then
     redis.call('DEL', ids_key)
     return
   end
 
-  local digested_sum = score_of(DIGESTED_SUM_MEMBER)
-  if digested_sum == nil or digested_sum ~= score_of(VERSION_SUM_MEMBER) then
-    rebuild_summary()
+  local stored_digest = score_of(DIGEST_MEMBER)
+  if stored_digest == nil then
+    -- Redis has evicted the IDs.
+    rebuild_ids()
     return
   end
-  digest = score_of(DIGEST_MEMBER)
-  version_sum = digested_sum
+  digest = stored_digest
 end
 
-load_summary()
+load_digest()
 for at = FIRST_WRITE, #ARGV, 3 do
   local version = tonumber(ARGV[at + 1])
   if version == ASSIGN_VERSION then
@@ -214,7 +194,7 @@ for at = FIRST_WRITE, #ARGV, 3 do
   write_record(ARGV[at], version, ARGV[at + 2])
 end
 if #ARGV >= FIRST_WRITE then
-  store_summary()
+  store_digest()
 end
 
 local first = rank_after(read_version, read_member)

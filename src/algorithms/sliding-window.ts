@@ -63,7 +63,6 @@ export const slidingWindow: CounterAlgorithm<SlidingWindowPolicy, SlidingWindowS
     const text = `${formatRate({ count: limit, windowMs })} sliding-window`;
     return isReplicated ? text : `${text}, ${buckets} buckets`;
   },
-  // The prefix `s` is taken by an earlier format, in which the oldest bucket counted partially.
   stateId: ({ windowMs, buckets }) => `w${buckets}.${formatDuration(windowMs)}`,
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),

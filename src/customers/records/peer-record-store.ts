@@ -27,10 +27,8 @@ export interface PeerRecordStoreOptions {
 /** Asks a peer to merge changes, and to respond with a page of its records if they differ. */
 interface SyncRequest {
   readonly changes: readonly RecordVersion[];
-  /** The digest of the sender's replica. Earlier versions of Sluice do not send it. */
-  readonly digest: number | undefined;
-  /** The sum of the sender's versions, which is only compared if there is no digest. */
-  readonly versionSum: number;
+  /** The digest of the sender's replica. */
+  readonly digest: number;
   /** The stored ID after which the page begins. It is empty for the first page. */
   readonly after: string;
   /** Whether the sender keeps its records in Redis. */
@@ -132,9 +130,9 @@ export class PeerRecordStore implements RecordStore {
     changes: readonly RecordVersion[],
     after: string,
   ): Promise<readonly RecordVersion[]> {
-    const { digest, versionSum } = this.replica;
+    const { digest } = this.replica;
     const hasRedis = this.#options.redis !== undefined;
-    const request = encodeRequest({ changes, digest, versionSum, after, hasRedis });
+    const request = encodeRequest({ changes, digest, after, hasRedis });
     const response = await this.#options.channel.request(address, request);
 
     const page = readVersions(decodeJson(response));
@@ -142,32 +140,27 @@ export class PeerRecordStore implements RecordStore {
     return page;
   }
 
-  #respond({ changes, digest, versionSum, after }: SyncRequest): readonly RecordVersion[] {
+  #respond({ changes, digest, after }: SyncRequest): readonly RecordVersion[] {
     this.replica.merge(changes);
 
-    const isEqual =
-      digest === undefined
-        ? versionSum === this.replica.versionSum
-        : digest === this.replica.digest;
-    if (isEqual) return [];
+    if (digest === this.replica.digest) return [];
     return this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray();
   }
 }
 
-function encodeRequest({ changes, digest, versionSum, after, hasRedis }: SyncRequest): Buffer {
-  return encodeJson([changes, versionSum, after, digest, hasRedis]);
+function encodeRequest({ changes, digest, after, hasRedis }: SyncRequest): Buffer {
+  return encodeJson([changes, digest, after, hasRedis]);
 }
 
 /** @throws WireError if the request is malformed */
 function decodeRequest(payload: Uint8Array): SyncRequest {
   const json = decodeJson(payload);
   const fields: readonly unknown[] = Array.isArray(json) ? json : [];
-  const [changes, versionSum, after, digest, hasRedis] = fields;
-  const isDigest = digest === undefined || typeof digest === 'number';
-  if (!isDigest || typeof versionSum !== 'number' || typeof after !== 'string') {
+  const [changes, digest, after, hasRedis] = fields;
+  if (typeof digest !== 'number' || typeof after !== 'string' || typeof hasRedis !== 'boolean') {
     throw new WireError('a request for records is malformed');
   }
-  return { changes: readVersions(changes), digest, versionSum, after, hasRedis: hasRedis === true };
+  return { changes: readVersions(changes), digest, after, hasRedis };
 }
 
 /** @throws WireError if the list or one of its records is malformed */

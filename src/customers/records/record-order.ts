@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { RecordVersion } from './record-format.ts';
 
-// `records.lua` has the same four constants.
+// `records.lua` has the same three constants.
 
 /**
  * Redis gives each change its own version, in steps of this fraction of a millisecond. A write
@@ -12,8 +12,6 @@ const VERSIONS_PER_MS = 1_024;
 /** The hexadecimal digits of a fingerprint. The sum of two fingerprints is a safe integer. */
 const FINGERPRINT_DIGITS = 12;
 const DIGEST_MODULUS = 16 ** FINGERPRINT_DIGITS;
-/** Keeps the sum of all versions below the highest safe integer. */
-const VERSION_SUM_MODULUS = 1_000_000_000;
 
 /**
  * Redis does not store when and where a change was made. Of equal versions, a record without these
@@ -47,11 +45,6 @@ export function fingerprintOf(record: RecordVersion): number {
 /** Adds a fingerprint or a digest to a digest. A negative term is subtracted. */
 export function addToDigest(digest: number, term: number): number {
   return (digest + term + DIGEST_MODULUS) % DIGEST_MODULUS;
-}
-
-/** Returns what a record adds to the sum of versions, which earlier versions of Sluice compare. */
-export function versionSumOf([, version]: RecordVersion): number {
-  return version % VERSION_SUM_MODULUS;
 }
 
 /** Returns the text with which Redis stores a record. */

@@ -3,7 +3,7 @@ import type { Clock } from '../../core/clock.ts';
 import { pagesInTurns } from '../../core/pages.ts';
 import type { RecordValue } from './record.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
-import { addToDigest, fingerprintOf, versionSumOf, winsOver } from './record-order.ts';
+import { addToDigest, fingerprintOf, winsOver } from './record-order.ts';
 
 /**
  * Records are obsolete 30 days after they have expired, and are then removed. Until then, another
@@ -27,7 +27,6 @@ export class RecordReplica {
   readonly #removalListeners: ((storedId: string) => void)[] = [];
   #highestVersion = 0;
   #digest = 0;
-  #versionSum = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -41,11 +40,6 @@ export class RecordReplica {
   /** A hash of all IDs, versions and values. Replicas with the same records have the same one. */
   get digest(): number {
     return this.#digest;
-  }
-
-  /** What earlier versions of Sluice compare instead of the digest. It misses some differences. */
-  get versionSum(): number {
-    return this.#versionSum;
   }
 
   /** The highest version that the replica has ever had, of any record. */
@@ -150,10 +144,9 @@ export class RecordReplica {
     for (const listener of this.#removalListeners) listener(storedId);
   }
 
-  /** Adds a record to the digest and to the sum of versions, or subtracts it. */
+  /** Adds a record to the digest, or subtracts it. */
   #summarize(sign: 1 | -1, record: RecordVersion): void {
     this.#digest = addToDigest(this.#digest, sign * fingerprintOf(record));
-    this.#versionSum += sign * versionSumOf(record);
   }
 
   #isObsolete([, , value]: RecordVersion): boolean {

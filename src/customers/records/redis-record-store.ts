@@ -42,8 +42,8 @@ const REMOVE = '';
  * this many heartbeat intervals, so that not all instances do so at once.
  */
 const RESTORE_WITHIN_INTERVALS = 5;
-/** The digest, and two sums that differ if the digest is outdated. `records.lua` explains them. */
-const SUMMARY_MEMBERS = ['fingerprints', 'digest', 'digested'];
+/** The member of the sorted set of IDs whose score is the digest, as in `records.lua`. */
+const DIGEST_MEMBER = 'fingerprints';
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
@@ -78,8 +78,7 @@ export class RedisRecordStore implements RecordStore {
 
   onOutdated(listener: () => void): void {
     const { heartbeat, keys } = this.#options;
-    const summary = SUMMARY_MEMBERS.map((member) => ({ key: keys.recordIds, member }));
-    const readings = [{ key: keys.records }, ...summary];
+    const readings = [{ key: keys.records }, { key: keys.recordIds, member: DIGEST_MEMBER }];
     const onValues = (values: readonly number[] | undefined): void => {
       // A Redis that refuses heartbeats, such as a replica, may still return records.
       if (values === undefined || !this.#isCurrent(values)) listener();
@@ -87,10 +86,10 @@ export class RedisRecordStore implements RecordStore {
     heartbeat?.carry(() => ({ readings, onValues }));
   }
 
-  /** Compares the replica with the number of records in Redis, and with their summary. */
-  #isCurrent([count, digest, versionSum, digestedSum]: readonly number[]): boolean {
+  /** Compares the replica with the number of records in Redis, and with their digest. */
+  #isCurrent([count, digest]: readonly number[]): boolean {
     const areEvicted = count === 0 && this.replica.size > 0;
-    return digest === this.replica.digest && versionSum === digestedSum && !areEvicted;
+    return digest === this.replica.digest && !areEvicted;
   }
 
   async sync(): Promise<void> {

@@ -249,21 +249,4 @@ test('records in Redis', async (t) => {
     }
     assert.equal(await redis.cli('ZCARD', redisKeys('busy').records), '2');
   });
-
-  await t.test('of earlier versions of Sluice are read, and are not written again', async (t) => {
-    const { recordIds, records } = redisKeys('earlier');
-    const store = join('earlier');
-    const run = t.mock.method(runner, 'run');
-    let versionSum = 0;
-    for (const id of ['b:1', 'b:2']) {
-      versionSum += 5;
-      await redis.cli('ZADD', recordIds, '5', id, String(versionSum), 'digest');
-      await redis.cli('ZADD', records, '5', `${id} {}`);
-
-      run.mock.resetCalls();
-      await settle([store]);
-      assert.ok(store.replica.has(id));
-      assert.equal(run.mock.callCount(), 12, 'one call for each sync');
-    }
-  });
 });
