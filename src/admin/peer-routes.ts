@@ -51,13 +51,6 @@ export const PeersReport = Type.Object(
     discovery: Type.Optional(
       Type.String({ description: 'How peers are discovered: file, dns, redis, etcd.' }),
     ),
-    discoverySampledFrom: Type.Optional(
-      Type.Integer({
-        description:
-          'Only if discovery returns a sample: the number of all registered instances. ' +
-          'Peers learn of the others from each other.',
-      }),
-    ),
     visibleShare: Type.Number({
       description:
         'Fraction of the known instances that is reachable, this one included. ' +
@@ -76,11 +69,10 @@ export type PeersReport = Static<typeof PeersReport>;
 export function peersReport(deps: AdminDeps): PeersReport {
   const report = deps.peers();
   if (report === undefined) return { visibleShare: 1, peers: [], leaders: [] };
-  const { self, discovery, discoverySampledFrom, visibleShare, peers, leaders } = report;
+  const { self, discovery, visibleShare, peers, leaders } = report;
   return {
     self: { address: self.address, incarnation: timeText(self.incarnation) },
     discovery,
-    ...definedFields({ discoverySampledFrom }),
     visibleShare,
     peers: peers.map(({ address, incarnation, state, since, clockAheadMs }) => ({
       address,

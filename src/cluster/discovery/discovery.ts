@@ -4,8 +4,6 @@
 export interface Discovery {
   /** The name of the source: `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly source: string;
-  /** The number of registered instances, while discovery finds only a sample of them. */
-  readonly sampledFrom?: number | undefined;
   /**
    * Calls `found` with all addresses (`host:port`, with or without this instance), at once and
    * after each change. Does not reject for errors that may be temporary: it logs one line and

@@ -4,7 +4,6 @@ import { withDeadline } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
-import type { Random } from '../../core/random.ts';
 import type { EtcdClient } from '../etcd/etcd-client.ts';
 import type { Discovery } from './discovery.ts';
 
@@ -12,11 +11,10 @@ import type { Discovery } from './discovery.ts';
 export interface RegistryStore {
   /**
    * Registers `address` (`host:port`) for the next `leaseMs` milliseconds, and returns all
-   * registered instances. Redis returns a sample if there are more than {@link MAX_LISTED}.
-   * @param toVerify addresses of which a sample is to say whether they are still registered
+   * registered instances.
    * @throws StoreError
    */
-  beat(address: string, leaseMs: number, toVerify?: readonly string[]): Promise<Registrations>;
+  beat(address: string, leaseMs: number): Promise<Registrations>;
   /**
    * Removes the registration of `address`.
    *
@@ -31,16 +29,6 @@ export interface Registrations {
   readonly addresses: readonly string[];
   /** The caller was not registered before. */
   readonly joined: boolean;
-  /** Present if `addresses` is only a sample. */
-  readonly sample?: Sample;
-}
-
-/** What a store says about the addresses that a sample leaves out. */
-interface Sample {
-  /** The number of all registered instances. */
-  readonly registered: number;
-  /** The addresses that were to be verified, and are not registered. */
-  readonly unregistered: readonly string[];
 }
 
 /** The settings and dependencies of {@link RegistryDiscovery}. */
@@ -51,22 +39,12 @@ export interface RegistryDiscoveryOptions {
   /** This instance's `host:port`. */
   readonly address: string;
   readonly clock: Clock;
-  readonly random: Random;
   readonly logger: Logger;
 }
 
-/** The longest list that Redis returns completely. */
-export const MAX_LISTED = 500;
-/** The number of addresses in a sample, and of those that each renewal verifies. */
-export const SAMPLE_SIZE = 16;
-
-const SHORTEST_INTERVAL_MS = 1_000;
-/** With this interval, a fleet above {@link MAX_LISTED} renews 500 registrations per second. */
-const INTERVAL_MS_PER_INSTANCE = SHORTEST_INTERVAL_MS / MAX_LISTED;
-/** An instance that has not renewed its registration for this many intervals is removed. */
-const INTERVALS_PER_LEASE = 5;
-/** The interval grows at most by this factor, so that the current lease covers the next wait. */
-const MAX_GROWTH = 2;
+const INTERVAL_MS = 1_000;
+/** An instance that has not renewed its registration for this long is removed. */
+const LEASE_MS = 5 * INTERVAL_MS;
 const TIMEOUT_MS = 3_000;
 
 /**
@@ -74,10 +52,6 @@ const TIMEOUT_MS = 3_000;
  * the last known addresses stay. If the store has lost its data, or all registrations have expired,
  * instances register again one by one. Therefore, no known address is removed until one lease
  * duration has passed.
- *
- * If the store returns only samples, the interval and the lease grow with the fleet. Samples add
- * up to {@link MAX_LISTED} addresses, and membership learns the other peers from these. That an
- * address is not in a sample means nothing: the known addresses are verified in turns instead.
  */
 export class RegistryDiscovery implements Discovery {
   readonly source: string;
@@ -87,12 +61,6 @@ export class RegistryDiscovery implements Discovery {
   #known: readonly string[] | undefined;
   /** Until this monotonic time, no address is removed, because peers may still register again. */
   #keepAllUntil = Number.NEGATIVE_INFINITY;
-  #sampledFrom: number | undefined;
-  /** The position in `#known` of the next address to verify. */
-  #nextToVerify = 0;
-  #intervalMs = SHORTEST_INTERVAL_MS;
-  /** The monotonic time before which the timer does not renew the registration. */
-  #pausedUntil = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #beating: Promise<void> | undefined;
   #isStopped = false;
@@ -109,19 +77,11 @@ export class RegistryDiscovery implements Discovery {
     });
   }
 
-  get sampledFrom(): number | undefined {
-    return this.#sampledFrom;
-  }
-
-  get #leaseMs(): number {
-    return INTERVALS_PER_LEASE * this.#intervalMs;
-  }
-
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     this.#found = found;
     const { clock } = this.#options;
-    this.#timer = clock.every(SHORTEST_INTERVAL_MS, () => {
-      if (clock.monotonic() >= this.#pausedUntil) this.#beating ??= this.#beat();
+    this.#timer = clock.every(INTERVAL_MS, () => {
+      this.#beating ??= this.#beat();
     });
     this.#beating = this.#beat();
     await this.#beating;
@@ -139,58 +99,23 @@ export class RegistryDiscovery implements Discovery {
   async #beat(): Promise<void> {
     const { store, address, clock } = this.#options;
     try {
-      const registrations = await withDeadline(
-        clock,
-        TIMEOUT_MS,
-        store.beat(address, this.#leaseMs, this.#takeTurnToVerify()),
-        timeout,
-      );
+      const beat = store.beat(address, LEASE_MS);
+      const registrations = await withDeadline(clock, TIMEOUT_MS, beat, timeout);
       this.#log.works();
       if (!this.#isStopped) this.#update(registrations);
     } catch (error) {
       this.#log.failed(error);
     } finally {
-      this.#pause();
       this.#beating = undefined;
     }
   }
 
-  /** Delays the next renewal in a large fleet, at random, so that the renewals spread evenly. */
-  #pause(): void {
-    if (this.#intervalMs === SHORTEST_INTERVAL_MS) return;
-    const { clock, random } = this.#options;
-    this.#pausedUntil = clock.monotonic() + this.#intervalMs * (0.5 + random.next());
-  }
-
-  /** Returns the next known addresses to verify. A complete list makes that unnecessary. */
-  #takeTurnToVerify(): readonly string[] {
-    if (this.#sampledFrom === undefined || this.#known === undefined) return [];
-    const first = this.#nextToVerify < this.#known.length ? this.#nextToVerify : 0;
-    this.#nextToVerify = first + SAMPLE_SIZE;
-    return this.#known.slice(first, this.#nextToVerify);
-  }
-
-  #update({ addresses, joined, sample }: Registrations): void {
+  #update({ addresses, joined }: Registrations): void {
     const now = this.#options.clock.monotonic();
-    if (joined && this.#known !== undefined) this.#keepAllUntil = now + this.#leaseMs;
-    const keepsAll = now < this.#keepAllUntil;
+    if (joined && this.#known !== undefined) this.#keepAllUntil = now + LEASE_MS;
 
-    this.#sampledFrom = sample?.registered;
-    this.#adaptInterval(keepsAll);
-
-    const before = this.#known ?? [];
-    if (sample !== undefined) {
-      this.#report(withSample(before, addresses, keepsAll ? [] : sample.unregistered));
-    } else {
-      this.#report(keepsAll ? [...addresses, ...before] : addresses);
-    }
-  }
-
-  /** @param isSizeInDoubt the store may have lost registrations, so the interval must not shrink */
-  #adaptInterval(isSizeInDoubt: boolean): void {
-    const wantedMs = (this.#sampledFrom ?? MAX_LISTED) * INTERVAL_MS_PER_INSTANCE;
-    if (isSizeInDoubt && wantedMs < this.#intervalMs) return;
-    this.#intervalMs = Math.min(wantedMs, this.#intervalMs * MAX_GROWTH);
+    const kept = now < this.#keepAllUntil ? (this.#known ?? []) : [];
+    this.#report([...addresses, ...kept]);
   }
 
   /** Passes the addresses on if they have changed. */
@@ -200,19 +125,6 @@ export class RegistryDiscovery implements Discovery {
     this.#known = known;
     this.#found(known);
   }
-}
-
-/** Removes the `unregistered` addresses, and adds those of a sample while there is room. */
-function withSample(
-  known: readonly string[],
-  sample: readonly string[],
-  unregistered: readonly string[],
-): readonly string[] {
-  const addresses = new Set(known.filter((address) => !unregistered.includes(address)));
-  for (const address of sample) {
-    if (addresses.size < MAX_LISTED) addresses.add(address);
-  }
-  return [...addresses];
 }
 
 function timeout(): Error {

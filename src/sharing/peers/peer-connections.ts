@@ -102,7 +102,7 @@ export function connectPeers(
 function createDiscovery(
   { hosts, file, dns, registry }: PeersConfig['discovery'],
   { address }: Peer,
-  { clock, random, logger, etcd, redisRegistry }: PeerConnectionsDeps,
+  { clock, logger, etcd, redisRegistry }: PeerConnectionsDeps,
 ): Discovery {
   if (hosts !== undefined) {
     return {
@@ -116,5 +116,5 @@ function createDiscovery(
 
   const store = registry === 'redis' ? redisRegistry : etcd && new EtcdRegistryStore(etcd);
   assert(store, 'validation ensures that the registry of peers is configured');
-  return new RegistryDiscovery({ source: registry, store, address, clock, random, logger });
+  return new RegistryDiscovery({ source: registry, store, address, clock, logger });
 }

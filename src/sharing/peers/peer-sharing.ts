@@ -32,8 +32,6 @@ export interface PeersReport {
   readonly self: Peer;
   /** How peers are found: `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly discovery: string;
-  /** The number of registered instances, while discovery finds only a sample of them. */
-  readonly discoverySampledFrom?: number | undefined;
   readonly visibleShare: number;
   /** In this report, `since` is in Unix milliseconds. */
   readonly peers: readonly (Member & { readonly clockAheadMs?: number | undefined })[];
@@ -187,7 +185,7 @@ export class PeerSharing {
       since: Math.round(monotonicEpoch + member.since),
       clockAheadMs: this.#connections.clockAheadMs(member.address),
     }));
-    const { source: discovery, sampledFrom: discoverySampledFrom } = this.#connections.discovery;
-    return { self, discovery, discoverySampledFrom, visibleShare, peers, leaders };
+    const discovery = this.#connections.discovery.source;
+    return { self, discovery, visibleShare, peers, leaders };
   }
 }

@@ -1,6 +1,5 @@
 /** Lets instances find each other through Redis, by `lua/peer_registry.lua`. */
 import type { Registrations, RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
-import { MAX_LISTED, SAMPLE_SIZE } from '../../cluster/discovery/registry-discovery.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
@@ -11,7 +10,7 @@ const UNEXPECTED = new StoreError(
   'redis: unexpected reply from the peer registry',
 );
 
-/** A complete list of peers, as Redis has sent it. */
+/** A list of peers, as Redis has sent it. */
 interface PeerList {
   readonly version: string;
   readonly addresses: readonly string[];
@@ -21,7 +20,7 @@ const NO_LIST: PeerList = { version: '', addresses: [] };
 
 /**
  * Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. Redis sends
- * the list only after it has changed, and only a sample of more than {@link MAX_LISTED} peers.
+ * the list only after it has changed.
  */
 export class PeerRegistry implements RegistryStore {
   readonly #runner: ScriptRunner;
@@ -38,27 +37,17 @@ export class PeerRegistry implements RegistryStore {
    * Registers `address` for `leaseMs` milliseconds by the clock of Redis.
    * @throws StoreError if Redis is unavailable
    */
-  async beat(
-    address: string,
-    leaseMs: number,
-    toVerify: readonly string[] = [],
-  ): Promise<Registrations> {
+  async beat(address: string, leaseMs: number): Promise<Registrations> {
     const known = this.#list;
-    const args = [address, leaseMs, known.version, MAX_LISTED, SAMPLE_SIZE, ...toVerify];
+    const args = [address, leaseMs, known.version];
     const reply = await this.#runner.run(this.#script, this.#keys, args);
 
-    const fields: unknown[] = Array.isArray(reply) ? reply : [];
-    const [kind, added, registered, version, listed, unregistered] = fields;
-    if (typeof registered !== 'number' || typeof version !== 'string') throw UNEXPECTED;
-    if (!Array.isArray(listed) || !Array.isArray(unregistered)) throw UNEXPECTED;
+    const [added, version, listed]: unknown[] = Array.isArray(reply) ? reply : [];
+    if (typeof version !== 'string' || !Array.isArray(listed)) throw UNEXPECTED;
 
-    const joined = added === 1;
-    const addresses = kind === 'unchanged' ? known.addresses : listed.map(String);
-    if (kind === 'sample') {
-      return { addresses, joined, sample: { registered, unregistered: unregistered.map(String) } };
-    }
+    const addresses = version === known.version ? known.addresses : listed.map(String);
     this.#list = { version, addresses };
-    return { addresses, joined };
+    return { addresses, joined: added === 1 };
   }
 
   /**

@@ -9,7 +9,6 @@ import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { systemRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { PeerRegistry } from '../../../src/sharing/redis/peer-registry.ts';
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
@@ -105,7 +104,6 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
         store: { beat, leave: (own) => store.leave(own) },
         address,
         clock: systemClock,
-        random: systemRandom,
         logger: loggerTo(log),
       });
       let found: readonly string[] | undefined;
@@ -241,7 +239,6 @@ describe('registry discovery', () => {
       store,
       address: 'a:1',
       clock,
-      random: systemRandom,
       logger: silentLogger,
     });
     const started = registry.start((addresses) => void found.push(addresses.join()));

@@ -24,7 +24,8 @@ export class Peers {
     const shown = peers.peers.slice(0, MAX_ROWS);
     const left = peers.peers.length - shown.length + peersLeftOut;
     const more = left === 0 ? '' : `${count(left)} more not shown; `;
-    setText(this.#note, more + discoveryOf(peers));
+    const discovery = peers.discovery === undefined ? '' : `discovery: ${peers.discovery}`;
+    setText(this.#note, more + discovery);
     const rows = [
       [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
       ...shown.map((peer) => [
@@ -75,11 +76,4 @@ function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
   const texts = led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`);
   return texts.join(', ') || '–';
-}
-
-/** @param {Snapshot['peers']} peers */
-function discoveryOf({ discovery, discoverySampledFrom }) {
-  if (discovery === undefined) return '';
-  if (discoverySampledFrom === undefined) return `discovery: ${discovery}`;
-  return `discovery: ${discovery} (a sample of ${count(discoverySampledFrom)} instances)`;
 }
