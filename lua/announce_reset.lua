@@ -12,9 +12,6 @@ Reply    the time of this announcement, which is always higher than the previous
 --- @include "server_time"
 
 local ANNOUNCEMENT_LIFETIME_MS = 60000
--- More announcements are replaced by a single announcement of ALL_COUNTERS.
-local MAX_ANNOUNCEMENTS = 100
-local ALL_COUNTERS = ''
 
 local time_key = KEYS[1]
 local counters_key = KEYS[2]
@@ -31,11 +28,6 @@ end
 
 local expired_until = string.format('%d', time - ANNOUNCEMENT_LIFETIME_MS)
 redis.call('ZREMRANGEBYSCORE', counters_key, '-inf', expired_until)
-if redis.call('ZCARD', counters_key) >= MAX_ANNOUNCEMENTS then
-  redis.call('DEL', counters_key)
-  counter = ALL_COUNTERS
-end
-
 redis.call('ZADD', counters_key, string.format('%d', time), counter)
 redis.call('PEXPIRE', counters_key, ANNOUNCEMENT_LIFETIME_MS)
 return time

@@ -127,19 +127,6 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await untilUsed(a, 15, lost);
   });
 
-  it('keeps a reset that came after the snapshot, and the units since then', async () => {
-    await using redis = await startRedis();
-    await using a = await instanceOn(redis);
-    await spend(a, LIMIT);
-    await redis.cli('SAVE');
-    await a.strategy.reset(QUOTA);
-    await spend(a, 7);
-    await crash(redis);
-
-    await untilLogged(a, 'repeated a reset');
-    assert.equal(await used(a), 7);
-  });
-
   it('is restored as a node of a cluster', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using a = await gatewayOn(cluster.addresses, OPTIONS);

@@ -16,8 +16,8 @@ export interface HeartbeatOptions {
   readonly instance: string;
   /** Assumed number of live instances until Redis has replied. */
   readonly assumed: number;
-  /** Called after an operator has reset counters. It gets no list if their names are unknown. */
-  readonly onReset: (counters: readonly string[] | undefined) => void;
+  /** Called after an operator has reset counters. */
+  readonly onReset: (counters: readonly string[]) => void;
   /** Called after Redis has lost its data, or this instance was disconnected. */
   readonly onLoss: () => void;
   /** Called if a node may have gone back in time, as this or another instance has noticed. */
@@ -54,10 +54,6 @@ export type QuestionCarrier = Pick<Heartbeat, 'carry' | 'isRunning' | 'live'>;
 
 /** In `lua/heartbeat.lua`, this name stands for the number of members. */
 const COUNT_MEMBERS = '';
-/** Redis keeps the names of counters that were reset for this long. */
-const RESETS_MS = 60_000;
-/** After many resets, `lua/announce_reset.lua` replaces their names with this name. */
-const ALL_COUNTERS = '';
 
 /** The reply of `lua/heartbeat.lua`. */
 interface HeartbeatReply {
@@ -110,8 +106,6 @@ export class Heartbeat {
   #doubtedUntil = Number.NEGATIVE_INFINITY;
   /** The time of the last reset that Redis has reported. It is unknown until the first reply. */
   #lastReset: number | undefined;
-  /** Monotonic time of the last reply. */
-  #heardAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: HeartbeatOptions) {
     this.#options = options;
@@ -178,19 +172,11 @@ export class Heartbeat {
       this.#doubtedUntil = clock.monotonic() + registrationLeaseMs(this.#liveBeforeLoss);
     }
 
-    const silentMs = clock.monotonic() - this.#heardAt;
-    this.#heardAt = clock.monotonic();
     this.#live = Math.max(1, reply.liveInstances);
     this.#lastReset = reply.lastReset;
     this.#leaseEnd = reply.leaseEnd;
 
-    if (!isFirstReply && reply.lastReset > knownReset) {
-      const names = reply.resetCounters;
-      const mayHaveMissedNames = silentMs >= RESETS_MS;
-      // Older versions announce a reset without a name.
-      const isNamed = names.length > 0 && !names.includes(ALL_COUNTERS);
-      onReset(isNamed && !mayHaveMissedNames ? names : undefined);
-    }
+    if (!isFirstReply && reply.resetCounters.length > 0) onReset(reply.resetCounters);
     // The resets come first, so that their counters are not restored.
     if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) onLoss();
 

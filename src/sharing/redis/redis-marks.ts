@@ -26,10 +26,6 @@ export class RedisMarks implements MarkStore {
     return this.#runner.nodeOf(this.#runner.slotOf(this.#keys.marks(place)));
   }
 
-  coversAllCounters(): boolean {
-    return this.#runner.mayHaveShards?.() !== true;
-  }
-
   beforeWrite(listener: (node: string) => void): void {
     this.#beforeWrite = listener;
   }

@@ -81,7 +81,6 @@ export class RedisSharing {
       sharing: 'redis',
       store: new RedisStore(runner, keys),
       timeoutMs,
-      checkResets: () => this.heartbeat.check(),
       reportRollback: () => this.heartbeat.reportRollback(),
     });
 

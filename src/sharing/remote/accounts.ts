@@ -10,7 +10,7 @@ import { CounterMap } from '../counter-map.ts';
 import type { Check, Decision, Reservation } from '../strategy.ts';
 import { needsOf } from '../strategy.ts';
 import type { Fallback, Reset } from './account.ts';
-import { ACCOUNT_BYTES, Account, NEVER_RESET } from './account.ts';
+import { ACCOUNT_BYTES, Account } from './account.ts';
 import type { CheckReply, GroupReply, LeaseRequest } from './counter-store.ts';
 import { NO_LEASE_REQUESTED } from './counter-store.ts';
 import { denialAfter, repeatDenial } from './denial.ts';
@@ -68,8 +68,6 @@ export class Accounts {
   /** The accounts with unsent units or a lost counter, by slot. */
   readonly #pending = new Map<number, Set<Account>>();
   readonly #endedFallbacks: EndedFallbacks;
-  /** The monotonic time of the last reset of which the counters are unknown. */
-  #resetAt = Number.NEGATIVE_INFINITY;
   /**
    * Decisions on checks that the store may have charged without replying in time, with the units to
    * refund if it has.
@@ -93,7 +91,7 @@ export class Accounts {
     return this.#pending;
   }
 
-  /** Returns all accounts. Call {@link refresh} before reading one. */
+  /** Returns all accounts. */
   values(): Iterable<Account> {
     return this.#accounts.values();
   }
@@ -108,7 +106,7 @@ export class Accounts {
     let denials: (Decision | undefined)[] | undefined;
     for (let i = 0; i < checks.length; i++) {
       const check = checkAt(checks, i);
-      const account = this.#find(check.counter);
+      const account = this.#accounts.get(check.counter);
       // Leases and denials only hold for the policy under which the store has decided.
       const isKnown = account?.policy === check.policy;
       if (isKnown && this.#covers(account.lease, check, now)) continue;
@@ -135,7 +133,7 @@ export class Accounts {
 
   /** Returns the denial that a check would get from memory, if there is one. */
   knownDenial(check: Check): Decision | undefined {
-    const account = this.#find(check.counter);
+    const account = this.#accounts.get(check.counter);
     const now = this.#clock.monotonic();
     if (account?.policy !== check.policy) return undefined;
 
@@ -313,8 +311,8 @@ export class Accounts {
     const { counter, cost } = check;
     const needs = needsOf(check);
     const now = this.#clock.monotonic();
-    const known = this.#find(counter);
-    const wasResetSince = (known?.reset.at ?? this.#resetAt) >= sentAt;
+    const known = this.#accounts.get(counter);
+    const wasResetSince = known !== undefined && known.reset.at >= sentAt;
     if (wasResetSince) return undefined;
 
     let state: WindowedState | undefined;
@@ -473,7 +471,7 @@ export class Accounts {
    */
   decideFallback(check: Check, policy: WindowedPolicy, isLate: boolean): Decision {
     const { counter, cost, needs } = check;
-    const account = this.#find(counter) ?? this.#add(counter, policy);
+    const account = this.#accounts.get(counter) ?? this.#add(counter, policy);
     const algorithm = algorithmOf(policy);
     const now = this.#options.timeIn(account.slot);
     account.policy = policy;
@@ -550,7 +548,7 @@ export class Accounts {
     if (units === cost || !isCharged || !('windowMs' in policy)) return;
 
     // The account has expired if the response took longer than the window.
-    const account = this.#find(counter) ?? this.#add(counter, policy);
+    const account = this.#accounts.get(counter) ?? this.#add(counter, policy);
     const now = this.#clock.monotonic();
     const storeTime = this.#options.timeIn(account.slot);
     if (decision.at <= account.reset.time) return;
@@ -651,7 +649,7 @@ export class Accounts {
       const decision = fallback.decisions[i];
       const { allowed, at, leased } = replyAt(replies, i);
       if (!allowed || !('windowMs' in policy) || decision === undefined) continue;
-      const account = this.#find(check.counter) ?? this.#add(check.counter, policy);
+      const account = this.#accounts.get(check.counter) ?? this.#add(check.counter, policy);
       if (at <= account.reset.time) continue;
 
       const unused = this.#late.get(decision) ?? 0;
@@ -687,28 +685,11 @@ export class Accounts {
     return Math.max(0, Math.round(units / fallback.instances));
   }
 
-  /** Returns the account of a counter, if this instance has one. */
-  accountOf(counter: string): Readonly<Account> | undefined {
-    return this.#find(counter);
-  }
-
   /** Discards what is known about a counter that an operator has reset. */
   forget(counter: string): void {
     const account = this.#accounts.get(counter);
     if (account !== undefined) this.#reset(account, this.#clock.monotonic());
     this.#options.queue.forget(counter);
-  }
-
-  /** Discards what is known about all counters, after a reset of unknown counters. */
-  forgetAll(): void {
-    this.#resetAt = this.#clock.monotonic();
-    for (const account of this.#leased) this.refresh(account);
-    this.#options.queue.forgetAll();
-  }
-
-  /** Discards what was known before the last reset. */
-  refresh(account: Account): void {
-    if (account.reset.at < this.#resetAt) this.#reset(account, this.#resetAt);
   }
 
   #reset(account: Account, at: number): void {
@@ -725,15 +706,8 @@ export class Accounts {
     account.isLost = false;
   }
 
-  #find(counter: string): Account | undefined {
-    const account = this.#accounts.get(counter);
-    if (account !== undefined) this.refresh(account);
-    return account;
-  }
-
   #add(counter: string, policy: WindowedPolicy): Account {
     const account = new Account(counter, this.#options.slotOf(counter), policy);
-    if (this.#resetAt > NEVER_RESET.at) account.reset = this.#resetOf(account, this.#resetAt);
     this.#accounts.add(counter, account);
     return account;
   }

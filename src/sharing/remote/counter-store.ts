@@ -82,9 +82,6 @@ export interface MarkStore {
   /** Returns the name of the node that serves the place now, or undefined if none is known. */
   nodeOf(place: number): string | undefined;
 
-  /** Returns whether each node is known to be one server, which has its marks and its counters. */
-  coversAllCounters(): boolean;
-
   /** Calls `listener` just before this process changes counters on a node. */
   beforeWrite(listener: (node: string) => void): void;
 

@@ -15,7 +15,6 @@ import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import { Permits } from './permits.ts';
 import { isLargeFleet, reconnectedWithinMs, retryPauseMs } from './recovery-timing.ts';
 import { Repair } from './repair.ts';
-import { Resets } from './resets.ts';
 import type { Rollback } from './rollback-watch.ts';
 import { RollbackWatch } from './rollback-watch.ts';
 import { SettleQueue } from './settle-queue.ts';
@@ -38,10 +37,6 @@ export interface RemoteStrategyOptions extends TimedStore {
   /** The maximum number of counters of which this instance keeps an account. */
   readonly maxKeys?: number;
   readonly memory?: CounterMemory | undefined;
-  /**
-   * Checks whether an operator has reset counters, and calls {@link RemoteStrategy.forget} if so.
-   */
-  readonly checkResets?: () => Promise<void>;
   /** Lets the other instances call {@link RemoteStrategy.checkForRollbacks}. */
   readonly reportRollback?: () => void;
 }
@@ -84,7 +79,6 @@ export class RemoteStrategy implements Strategy {
   readonly #permits: Permits;
   readonly #repair: Repair;
   readonly #watch: RollbackWatch;
-  readonly #resets: Resets;
   /** Monotonic time of the last reconnect, by node. */
   readonly #reconnectedAt = new Map<string, number>();
   /** How far the wall clock is ahead of the monotonic clock. */
@@ -120,7 +114,6 @@ export class RemoteStrategy implements Strategy {
       timeoutMs,
       isUsable,
       isRecovering: (slot) => this.#repair.isRecovering(slot),
-      checkResets: options.checkResets ?? (async () => {}),
       uncertain: this.#uncertain,
     });
     const process = `${instance}.${random.hex(4)}`;
@@ -160,7 +153,6 @@ export class RemoteStrategy implements Strategy {
         return node !== undefined && node.repliedAt >= time;
       },
       timeIn,
-      checkResets: options.checkResets ?? (async () => {}),
       checkRollback: (node) => this.#watch.check(node),
       sendCorrections: () => this.#queue.flush(),
       onLoss: (node) => this.#queue.forgetAll(node),
@@ -173,17 +165,6 @@ export class RemoteStrategy implements Strategy {
       liveInstances,
       nodes: () => this.#nodes.keys(),
       onRollback: (rollback) => this.#onRollback(rollback),
-    });
-    this.#resets = new Resets({
-      clock,
-      store,
-      timeoutMs,
-      logger: options.logger,
-      accounts: this.#accounts,
-      watch: this.#watch,
-      fleetSize,
-      startRecoveryIfEmpty: (node) => this.#repair.startRecoveryIfEmpty(node),
-      timeIn,
     });
 
     store.onReconnect((node) => {
@@ -224,7 +205,6 @@ export class RemoteStrategy implements Strategy {
     this.#isClosed = true;
     this.#sweeper?.cancel();
     this.#watch.stop();
-    this.#resets.close();
     const waitFor = (work: readonly Promise<void>[]): Promise<unknown> =>
       replyInTime(this.#options, Promise.all(work)).catch(() => {});
 
@@ -467,14 +447,16 @@ export class RemoteStrategy implements Strategy {
    * @throws StoreError if the store is unavailable
    */
   async reset({ counter }: Check): Promise<boolean> {
-    if (this.#isClosed) throw CLOSED;
-    return this.#resets.reset(counter);
+    const { store } = this.#options;
+    const existed = await this.#ask(() => store.reset(counter));
+    this.forget([counter]);
+    await this.#ask(() => store.announceReset(counter));
+    return existed;
   }
 
-  /** Discards what is known about counters that an operator has reset, or else about all. */
-  forget(counters: readonly string[] | undefined): void {
-    if (counters === undefined) this.#accounts.forgetAll();
-    else for (const counter of counters) this.#accounts.forget(counter);
+  /** Discards what is known about counters that an operator has reset. */
+  forget(counters: readonly string[]): void {
+    for (const counter of counters) this.#accounts.forget(counter);
     // Requests in flight still hold the permits of a counter that was reset.
     this.#permits.renewAll();
   }
@@ -525,7 +507,6 @@ export class RemoteStrategy implements Strategy {
     if (this.#isClosed) return;
 
     if (isCertain) this.#options.reportRollback?.();
-    void this.#resets.repeatAfter(rollback);
     this.#permits.renewAll();
     this.#repair.restoreSince(node, since);
   }

@@ -32,8 +32,6 @@ export interface RepairOptions extends TimedStore {
   readonly hasRepliedSince: (slot: number, time: number) => boolean;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
   readonly timeIn: (slot: number) => number;
-  /** Checks whether an operator has reset counters, and discards them from the accounts. */
-  readonly checkResets: () => Promise<void>;
   /** Checks whether a node has gone back in time, and calls {@link Repair.restoreSince} if so. */
   readonly checkRollback: (node: string) => Promise<void>;
   /** Sends the corrections that are waiting for their node. */
@@ -101,8 +99,7 @@ interface Batch {
  * charges at random moments. Only the units of the last second are sent by all at the same time.
  *
  * A missing counter reveals an eviction or a loss of data, and `RollbackWatch` reveals a node whose
- * counters are merely too old. Operators reset counters through the admin API, which announces the
- * reset, so that it is not undone.
+ * counters are merely too old.
  */
 export class Repair {
   readonly #options: RepairOptions;
@@ -356,7 +353,6 @@ export class Repair {
     const { accounts, clock, store } = this.#options;
     for (const part of chunks(accounts.values(), MARKS_PER_TURN)) {
       for (const account of part) {
-        accounts.refresh(account);
         const isOnNode = store.nodeOf(account.slot) === node;
         const knowsMore = account.state !== undefined && account.learnedAt >= since;
         if (isOnNode && knowsMore) accounts.markLost(account);
@@ -367,15 +363,9 @@ export class Repair {
   }
 
   async #transfer(): Promise<void> {
-    const { accounts, clock, checkResets, fleetSize } = this.#options;
+    const { accounts, clock } = this.#options;
     if (!accounts.pending.keys().some((slot) => this.#isOpen(slot))) return;
-    // All instances ask the same node for resets, so a large fleet asks only before it writes.
-    if (isLargeFleet(fleetSize()) && !this.#hasDueAccounts()) {
-      for (const batch of this.#batches()) this.#finish(batch);
-      return;
-    }
 
-    await checkResets();
     const readyNodes = [...this.#awaitingCorrections].filter((node) => this.#canSendTo(node));
     if (readyNodes.length > 0) {
       for (const node of readyNodes) this.#awaitingCorrections.delete(node);
@@ -389,15 +379,6 @@ export class Repair {
       if (received.includes(false)) return;
       if (batches.length === BATCHES_PER_TURN) await endOfTurn(clock);
     }
-  }
-
-  #hasDueAccounts(): boolean {
-    for (const [slot, pending] of this.#options.accounts.pending) {
-      if (!this.#isOpen(slot)) continue;
-      if (this.#awaitsCorrections(slot)) return true;
-      if (pending.values().some((account) => this.#isDue(account))) return true;
-    }
-    return false;
   }
 
   /** Returns whether the node is available, and has pending accounts. */
@@ -421,9 +402,7 @@ export class Repair {
 
   /** Resolves with whether the store has received the batch. */
   async #sendBatch(batch: Batch): Promise<boolean> {
-    const { accounts } = this.#options;
     const phase = this.#participationIn(batch.slot)?.phase;
-    for (const account of batch.accounts) accounts.refresh(account);
 
     const unsent = batch.accounts.filter((account) => this.#isDue(account));
     if (unsent.length > 0) {

@@ -112,12 +112,6 @@ export class RollbackWatch {
     this.#timer?.cancel();
   }
 
-  /** Returns the time of the last mark that the node has confirmed, or 0. */
-  markedAt(node: string): number {
-    const place = this.#options.store.marks?.placeOn(node);
-    return place === undefined ? NO_MARK.at : this.#markIn(place).at;
-  }
-
   /** Renews the mark on a node, and reports a rollback. Resolves within one timeout. */
   async check(node: string): Promise<void> {
     const { clock, store, process } = this.#options;

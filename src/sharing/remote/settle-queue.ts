@@ -16,8 +16,6 @@ export interface SettleQueueOptions extends TimedStore {
   readonly isUsable: (slot: number) => boolean;
   /** Returns whether the node of the slot is recovering from an outage, and may have lost data. */
   readonly isRecovering: (slot: number) => boolean;
-  /** Checks whether an operator has reset counters, and has the queue forget them if so. */
-  readonly checkResets: () => Promise<void>;
   readonly uncertain: UncertainCharges;
 }
 
@@ -43,7 +41,6 @@ export class SettleQueue {
   /** The corrections that wait for their node, oldest first. */
   #postponed: UnitSettlement[] = [];
   #isScheduled = false;
-  #isResuming = false;
 
   constructor(options: SettleQueueOptions) {
     this.#options = options;
@@ -83,32 +80,21 @@ export class SettleQueue {
     this.#drop((correction) => correction.counter === counter);
   }
 
-  /** Drops the corrections of all counters, or of those on one node: their charges may be gone. */
-  forgetAll(node?: string): void {
+  /** Drops the corrections of the counters on a node: their charges may be gone. */
+  forgetAll(node: string): void {
     const { store, uncertain } = this.#options;
-    const dropped = this.#drop(
-      ({ counter }) => node === undefined || store.nodeOf(store.slotOf(counter)) === node,
-    );
+    const dropped = this.#drop(({ counter }) => store.nodeOf(store.slotOf(counter)) === node);
     uncertain.report('data_lost', dropped);
   }
 
   /**
-   * Sends the postponed corrections whose node is available again. They wait until resets and lost
-   * data are known, because a refund of a charge that is gone would return the units of others.
+   * Sends the postponed corrections whose node is available again. They wait until lost data is
+   * known, because a refund of a charge that is gone would return the units of others.
    */
   async resume(): Promise<void> {
-    if (this.#isResuming || !this.#postponed.some((correction) => this.#isReady(correction)))
-      return;
-
-    this.#isResuming = true;
-    const areResetsKnown = await replyInTime(this.#options, this.#options.checkResets()).then(
-      () => true,
-      () => false,
-    );
-    this.#isResuming = false;
-    if (!areResetsKnown) return;
-
     const ready = this.#postponed.filter((correction) => this.#isReady(correction));
+    if (ready.length === 0) return;
+
     this.#postponed = this.#postponed.filter((correction) => !this.#isReady(correction));
     this.#due = [...ready, ...this.#due];
     await this.#sendDue();
@@ -116,7 +102,7 @@ export class SettleQueue {
 
   /**
    * Sends the postponed corrections without waiting for the end of a recovery, and resolves when
-   * their nodes have replied or failed. The caller has checked for resets.
+   * their nodes have replied or failed.
    */
   flush(): Promise<void> {
     this.#due = [...this.#postponed, ...this.#due];

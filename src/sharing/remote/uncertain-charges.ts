@@ -18,7 +18,7 @@ const LOG_INTERVAL_MS = 60_000;
 const CAUSES: Readonly<Record<UncertainChargeReason, string>> = {
   no_reply: 'a check or refund was sent, but never confirmed',
   queue_full: 'too many refunds were waiting',
-  data_lost: 'counters were lost or reset while refunds were waiting',
+  data_lost: 'counters were lost while refunds were waiting',
   shutdown: 'the instance stopped while refunds were waiting',
 };
 

@@ -87,21 +87,13 @@ describe('live instances', () => {
 });
 
 describe('resets by operators', () => {
-  it('name the counters, unless some names may be missing', async () => {
-    const { beat, resets, losses, clock } = await start(1, [1, 0, 1]);
+  it('name the counters', async () => {
+    const { beat, resets, losses } = await start(1, [1, 0, 1]);
     await beat([1, 0, 0]);
     // The first reset, and the next one a day later.
     await beat([1, 1_000, 0, ['a', 'b']]);
     await beat([1, 86_400_000, 0, ['c']]);
     assert.deepEqual(resets.splice(0), [['a', 'b'], ['c']]);
-    // An older version announces only the time. The empty name stands for many counters.
-    await beat([1, 86_401_000, 0]);
-    await beat([1, 86_402_000, 0, ['d', '']]);
-    // This instance was disconnected, for longer than Redis keeps the names.
-    await beat(undefined);
-    clock.advance(60_000);
-    await beat([1, 86_404_000, 0, ['f']]);
-    assert.deepEqual(resets, [undefined, undefined, undefined]);
     assert.equal(losses(), 0);
     await beat([1, 500, 0]);
     assert.equal(losses(), 1, 'a lower time means that Redis has lost its data');

@@ -96,7 +96,6 @@ class Fleet {
       timeoutMs: 50,
       telemetry: silentTelemetry,
       logger: silentLogger,
-      checkResets: async () => this.#record('heartbeat'),
     });
     this.instances.push(strategy);
     await strategy.start();
@@ -156,7 +155,7 @@ describe('a large fleet whose node restarts empty', () => {
     fleet.restart();
     await fleet.pass(WINDOW_MS + 500);
 
-    for (const name of ['connect', 'recover', 'restore', 'heartbeat']) {
+    for (const name of ['connect', 'recover', 'restore']) {
       const peak = fleet.peakOf(name);
       assert.ok(peak > 0 && peak <= INSTANCES / 3, `${peak} times ${name} in ${BUCKET_MS} ms`);
     }

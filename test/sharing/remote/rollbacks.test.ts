@@ -17,7 +17,7 @@ import { check } from '../../conformance/strategy.ts';
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const LIMIT = 100;
 const STEP_MS = 10;
-/** Covers the next mark, a recovery and the repetition of resets. */
+/** Covers the next mark and a recovery. */
 const SETTLED_MS = 5_000;
 const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
 
@@ -39,7 +39,6 @@ class Scene implements ScriptRunner {
   readonly nodes = ['a', 'b'];
   /** The server that has slot 0. If it is not the known node, a call is redirected. */
   firstServer = 'a';
-  hasShards = false;
   /** Whether an outdated slot map undoes each redirection before the reply arrives. */
   isMapOutdated = false;
   /** Selects the calls to slot 0 that fail, by the name of their script. */
@@ -51,10 +50,6 @@ class Scene implements ScriptRunner {
 
   nodeOf(slot: number): string | undefined {
     return this.nodes[slot];
-  }
-
-  mayHaveShards(): boolean {
-    return this.hasShards;
   }
 
   onReconnect(): void {}
@@ -108,70 +103,11 @@ class Scene implements ScriptRunner {
     assert.ok(decision?.allowed);
     return decision;
   }
-
-  /** Charges units that the instance does not see. */
-  async spendElsewhere({ counter, policy }: Check, cost: number): Promise<void> {
-    const checks = [{ counter, policy, cost, shadow: false }];
-    const store = new RedisStore(this, redisKeys('test'));
-    await store.check([{ checks, permits: undefined, leases: undefined }]);
-  }
-
-  warningsWith(text: string): readonly object[] {
-    return this.warnings.filter(({ message }) => message.includes(text)).map((line) => line.fields);
-  }
 }
 
 async function used(strategy: RemoteStrategy, on: Check): Promise<number> {
   return LIMIT - (await strategy.peek(on)).remaining;
 }
-
-describe('a reset', () => {
-  /** Uses up a quota, resets it, and lets another instance use 30 units. */
-  async function resetAndUse(scene: Scene, on: Check) {
-    const strategy = await scene.start();
-    await scene.spend(strategy, on, LIMIT);
-    const beforeReset = scene.clock.now();
-    await strategy.reset(on);
-    await scene.spendElsewhere(on, 30);
-    await scene.pass(SETTLED_MS);
-    return { strategy, beforeReset };
-  }
-
-  it('is repeated if its server has returned to an earlier mark', async () => {
-    const scene = new Scene();
-    const { strategy, beforeReset } = await resetAndUse(scene, FIRST);
-    scene.firstSlot.undoSince(beforeReset);
-    strategy.checkForRollbacks();
-    await scene.pass(SETTLED_MS);
-
-    assert.equal(await used(strategy, FIRST), 0);
-    assert.deepEqual(scene.warningsWith('repeated a reset'), [{ counter: FIRST.counter }]);
-  });
-
-  it('is only reported if the mark has vanished', async () => {
-    const scene = new Scene();
-    const { strategy } = await resetAndUse(scene, FIRST);
-    scene.firstSlot.delete(':marks:');
-    strategy.checkForRollbacks();
-    await scene.pass(SETTLED_MS);
-
-    assert.equal(await used(strategy, FIRST), 30);
-    assert.deepEqual(scene.warningsWith('check the counter'), [{ counter: FIRST.counter }]);
-  });
-
-  it('is only reported if the mark may be on another shard', async () => {
-    const scene = new Scene();
-    scene.nodes[1] = 'a';
-    scene.hasShards = true;
-    const { strategy, beforeReset } = await resetAndUse(scene, SECOND);
-    scene.firstSlot.undoSince(beforeReset);
-    strategy.checkForRollbacks();
-    await scene.pass(SETTLED_MS);
-
-    assert.equal(await used(strategy, SECOND), 30);
-    assert.deepEqual(scene.warningsWith('check the counter'), [{ counter: SECOND.counter }]);
-  });
-});
 
 describe('a refund that waits for a node which has gone back in time', () => {
   it('is subtracted once, even if another node is repaired first', async () => {
