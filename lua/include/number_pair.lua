@@ -23,7 +23,7 @@ local function number_pair(code, rules)
   -- The present state and the state in Redis, by key. A missing counter has the state false.
   local states = {}
   local stored_states = {}
-  -- The policy of each charged counter, by key. A counter that was only refunded has false.
+  -- The new TTL in ms of each changed counter, by key. A counter that keeps its TTL has false.
   local changed = {}
 
   -- Returns the state of a counter, or nil if it is missing. Only the first use reads from Redis.
@@ -69,7 +69,7 @@ local function number_pair(code, rules)
   local function charge(i, policy, state)
     local key = KEYS[i]
     states[key] = state
-    changed[key] = policy
+    changed[key] = rules.ttl(policy, state, stored_states[key] or nil) or false
   end
 
   local function refund(i, policy, cost, charged_at)
@@ -79,6 +79,8 @@ local function number_pair(code, rules)
       return false
     end
     states[key] = rules.refund(policy, state, cost, charged_at)
+    -- A refund keeps the TTL. If a counter without units disappeared at once, instances would
+    -- take that for a loss of data.
     changed[key] = changed[key] or false
     return true
   end
@@ -88,13 +90,10 @@ local function number_pair(code, rules)
   end
 
   local function write()
-    for key, policy in pairs(changed) do
+    for key, ttl in pairs(changed) do
       local state = states[key]
       -- %d is exact up to 2^63 on 64-bit servers; tostring would round from 15 digits on.
       local value = string.format('%s:%d:%d', code, state[1], state[2])
-      -- A refund keeps the TTL. If a counter without units disappeared at once, instances would
-      -- take that for a loss of data.
-      local ttl = policy and rules.ttl(policy, state, stored_states[key] or nil)
       if ttl then
         redis.call('SET', key, value, 'PX', ttl > 1 and ttl or 1)
       else

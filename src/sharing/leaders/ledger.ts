@@ -60,6 +60,8 @@ const NEVER_DECIDED = -1;
 /** The heap size of a counter without its name, as measured. */
 const COUNTER_BYTES = 310;
 const PERMITS_BYTES = 570;
+/** Redis keeps a key for at least this long, even a token bucket that is full. */
+const MIN_TTL_MS = 1;
 const SWEEP_MS = 250;
 const SWEEP_STEPS = 5_000;
 
@@ -236,7 +238,9 @@ export class Ledger {
 
       const before = isRestored ? state : own;
       const { remaining, resetMs, next } = algorithm.decide(policy, before, units, now, now);
-      if (isRestored || units > 0) this.#store(counter, policy, next, now);
+      // Without a charge, the state keeps its time, as in Redis. `next` would have the refill of a
+      // token bucket until now, at a rate that a reload may be about to change.
+      if (isRestored || units > 0) this.#store(counter, policy, units > 0 ? next : before, now);
       return { remaining, resetMs };
     });
     return { at: now, counters };
@@ -353,6 +357,7 @@ export class Ledger {
   #store(counter: string, policy: Policy, state: CounterState, now: number): void {
     const stored = this.#put(counter, policy, state, now);
     stored.decidedInEpoch = stored.partition.epoch;
+    stored.expiresAt = Math.max(stored.expiresAt, now + MIN_TTL_MS);
   }
 
   /** Stores a state, whoever has decided it. */
