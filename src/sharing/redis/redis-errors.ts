@@ -65,7 +65,7 @@ export const RAISE_MAXCLIENTS =
 const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [
   [/^ERR No such master/, 'unknown primary: check redis.sentinel.name'],
   [/^READONLY/, 'server is a read-only replica (READONLY): set redis.url to the primary'],
-  [/^OOM/, 'out of memory (OOM): raise maxmemory, or set maxmemory-policy to volatile-ttl'],
+  [/^OOM/, 'out of memory (OOM): raise maxmemory, or give Sluice a Redis of its own'],
   [
     /^ERR max number of clients/,
     `too many connections (max number of clients reached): ${RAISE_MAXCLIENTS}`,
