@@ -56,6 +56,7 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
     },
     storeCalls: per(sum(before.storeSeconds.counts), sum(now.storeSeconds.counts)),
     storeErrors: per(sum(before.storeErrors.values()), sum(now.storeErrors.values())),
+    storeEvictions: per(before.storeEvictions, now.storeEvictions),
     fallbacks: per(before.fallbacks, now.fallbacks),
     requestSeconds: quantiles(before.requestSeconds, now.requestSeconds),
     decisionSeconds: quantiles(before.decisionSeconds, now.decisionSeconds),

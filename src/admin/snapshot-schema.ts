@@ -171,6 +171,10 @@ export const Snapshot = Type.Object(
         errors: Type.Record(Type.String(), Type.Integer(), {
           description: 'By kind, since the process started.',
         }),
+        evictionsPerSecond: PerSecond,
+        evictions: Type.Integer({
+          description: 'Counters that this instance has found evicted, since the process started.',
+        }),
         latency: Type.Optional(Quantiles),
       }),
     ),

@@ -121,6 +121,8 @@ function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store
     callsPerSecond: rates.storeCalls,
     errorsPerSecond: rates.storeErrors,
     errors: Object.fromEntries(totals.storeErrors),
+    evictionsPerSecond: rates.storeEvictions,
+    evictions: totals.storeEvictions,
     ...definedFields({ latency: rates.storeSeconds }),
   };
 }

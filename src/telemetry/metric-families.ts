@@ -162,7 +162,8 @@ export function createFamilies() {
     ),
     evicted: new CounterFamily(
       'sluice_counters_evicted_total',
-      'Total number of counters evicted because memory was full.',
+      'Total number of counters evicted because memory was full. With `redis`: those that ' +
+        'Redis has evicted and this process has missed.',
       ['sharing'],
     ),
     rollbacks: new CounterFamily(

@@ -219,6 +219,7 @@ export class Metrics implements Telemetry {
       storeSeconds: storeRoundtrip.totals(),
       storeErrors: storeErrors.sumBy('kind'),
       storeCircuit: this.#state.circuit,
+      storeEvictions: this.#families.evicted.sumBy('sharing').get('redis') ?? 0,
       fallbacks: [...fallbacks.sumBy('policy').values()].reduce((sum, count) => sum + count, 0),
     };
   }

@@ -24,10 +24,13 @@ describe('rates from two snapshots', () => {
     metrics.storeRoundtrip(0.0015, 1);
     metrics.storeError('timeout');
     metrics.storeError('connection');
+    metrics.evicted('redis');
+    metrics.evicted('local');
     const rates = ratesBetween(before, metrics.totals(), 2);
     metrics.close();
     assert.deepEqual(rates.limit('a'), { allowed: 3, denied: 2, shadowDenied: 0.5 });
     assert.deepEqual([rates.storeCalls, rates.storeErrors, rates.fallbacks], [0.5, 1, 0.5]);
+    assert.equal(rates.storeEvictions, 0.5);
     assert.equal(rates.decisionSeconds, undefined, 'what was before is not in it');
     const { p50, p99 } = rates.storeSeconds ?? { p50: 0, p99: 0 };
     assert.ok(p50 > 0.001 && p50 <= p99 && p99 <= 0.002, `${p50} ${p99}: within the bucket`);

@@ -157,8 +157,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, instance: a, sharing: local }
             exp_annotations:
-              summary: a evicts counters before they expire
-              description: The memory for counters is full. Clients whose counters are evicted get a new quota.
+              summary: a loses counters before they expire
+              description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
 
   - name: one instance cannot save its data, and another has failed once
     interval: 1m

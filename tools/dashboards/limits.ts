@@ -194,7 +194,7 @@ export const limits: Board = {
             {
               expr:
                 'sum by (instance) ' +
-                `(increase(sluice_counters_evicted_total{${CHOSEN}}${RANGE}))`,
+                `(increase(sluice_counters_evicted_total{${CHOSEN},sharing!="redis"}${RANGE}))`,
               legend: '{{instance}} evicted',
             },
           ],

@@ -1,6 +1,6 @@
 /** The Grafana dashboard of Redis and of the peers, through which counters are shared. */
 import type { Board } from './board.ts';
-import { CHOSEN, quantile, rate, sum } from './board.ts';
+import { CHOSEN, quantile, RANGE, rate, sum } from './board.ts';
 
 export const stores: Board = {
   uid: 'sluice-stores',
@@ -170,11 +170,15 @@ export const stores: Board = {
           title: 'Data lost by Redis',
           description:
             'How often a process found that Redis had lost data, restarted or failed over, ' +
-            'and the counters that were restored. Other counters may be too low.',
+            'and the counters that were evicted or restored. Counters may be too low.',
           unit: 'ops',
           min: 0,
           queries: [
             { expr: sum(rate('sluice_store_rollbacks_total', 'job')), legend: 'rollbacks' },
+            {
+              expr: `sum(rate(sluice_counters_evicted_total{${CHOSEN},sharing="redis"}${RANGE}))`,
+              legend: 'evicted',
+            },
             { expr: sum(rate('sluice_counters_restored_total', 'job')), legend: 'restored' },
           ],
         },

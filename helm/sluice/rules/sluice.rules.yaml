@@ -125,8 +125,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} evicts counters before they expire'
-          description: The memory for counters is full. Clients whose counters are evicted get a new quota.
+          summary: '{{ $labels.instance }} loses counters before they expire'
+          description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
       - alert: SluiceDataNotSaved
         expr: sum by (job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
         # Longer than the range, so that a single failure does not alert.

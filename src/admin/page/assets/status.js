@@ -163,7 +163,7 @@ function upstreamsPart(snapshot) {
  */
 function redisPart({ store, limits }) {
   if (!store) return { problems: [] };
-  return { name: 'Redis', problems: storeProblems(store, limits) };
+  return { name: 'Redis', problems: [...storeProblems(store, limits), ...evictionProblems(store)] };
 }
 
 /**
@@ -284,6 +284,17 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
   });
   const lastKnown = instances > 1 ? `Last known: ${instances} instances` : undefined;
   return [bad('Redis is unreachable', ...effects, lastKnown)];
+}
+
+/**
+ * @param {NonNullable<Snapshot['store']>} store
+ * @returns {Problem[]}
+ */
+function evictionProblems({ evictionsPerSecond }) {
+  if (evictionsPerSecond === 0) return [];
+
+  const fix = 'Raise maxmemory, or give Sluice a Redis of its own with noeviction';
+  return [bad('Redis is full and evicts counters', 'Clients can exceed their limits', fix)];
 }
 
 /**

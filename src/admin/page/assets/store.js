@@ -22,7 +22,7 @@ export class Store {
     this.#panel.hidden = store === undefined;
     if (store === undefined) return;
     setText(this.#note, KINDS[store.kind]);
-    const { circuit, instances, callsPerSecond, errors, latency } = store;
+    const { circuit, instances, callsPerSecond, errors, evictions, latency } = store;
     const errorTexts = Object.entries(errors)
       .filter(([, times]) => times > 0)
       .map(([kind, times]) => `${count(times)} ${kind.replaceAll('_', ' ')}`);
@@ -37,6 +37,7 @@ export class Store {
       ],
       ['Calls', `${amount(callsPerSecond)}/s; ${fallbacks}/s decided without Redis`],
       ['Errors', `${errorTexts.join(', ') || 'none'} since the start`],
+      ...(evictions > 0 ? [['Evicted', `${plural(evictions, 'counter')} since the start`]] : []),
       [
         'Shared by',
         `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, 'instance')}`,
