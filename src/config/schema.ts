@@ -345,7 +345,7 @@ const redisSettings = section(
         '`.`, `_`, `-`; up to 64.',
     ),
     timeout: duration(
-      { min: 1, max: 60_000, default: '50ms' },
+      { min: 1, max: 60_000, default: '250ms' },
       'Maximum time that a decision waits for Redis. `onFailure` applies if exceeded.',
     ),
     instances: integer(

@@ -53,7 +53,7 @@ const FILE_SETTINGS: ReadonlySet<string> = new Set([
   'exempt',
 ]);
 
-/** The gateway's default of 50 ms is too short for an event loop that is busy with other work. */
+/** The gateway's default of 250 ms is too short for an event loop that is busy with other work. */
 const DEFAULT_REDIS_TIMEOUT = '500ms';
 
 /** Stands in for a client of Redis during validation. The client's address replaces it later. */

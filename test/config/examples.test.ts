@@ -40,7 +40,7 @@ listen: 0.0.0.0:8080
 admin: { listen: 127.0.0.1:9090, token: \${SLUICE_ADMIN_TOKEN} }   # required unless on loopback
 trustedProxies: [10.0.0.0/8]
 headers: draft
-redis: { url: redis://127.0.0.1:6379, keyPrefix: sluice, timeout: 50ms }
+redis: { url: redis://127.0.0.1:6379, keyPrefix: sluice, timeout: 250ms }
 upstreams:
   orders: { servers: [http://10.0.0.1:3000, http://10.0.0.2:3000], timeout: 30s }
 routes:
@@ -85,7 +85,7 @@ test('a file with many settings loads with all its values', () => {
     passwordFile: undefined,
     tls: undefined,
     keyPrefix: 'sluice',
-    timeoutMs: 50,
+    timeoutMs: 250,
     instances: 1,
   });
   assert.deepEqual(config.routes, [

@@ -61,7 +61,7 @@ export interface TestGateway extends AsyncDisposable {
 export interface GatewayOptions {
   /** Of the strategy; default: the system's. */
   readonly clock?: Clock;
-  /** Default 50, as in production. */
+  /** Default 250, as in production. */
   readonly timeoutMs?: number;
   readonly access?: ServerAccess;
   /** The size of the fleet that the gateway believes in. Default 1. */
@@ -81,7 +81,7 @@ export async function gatewayOn(
   where: RedisCluster['addresses'] | PrimaryAddress,
   options: GatewayOptions = {},
 ): Promise<TestGateway> {
-  const { clock = systemClock, timeoutMs = 50, access = NO_CREDENTIALS } = options;
+  const { clock = systemClock, timeoutMs = 250, access = NO_CREDENTIALS } = options;
   const logs: string[] = [];
   const log = (fields: object, text: string): void =>
     void logs.push(`${text} ${JSON.stringify(fields)}`);

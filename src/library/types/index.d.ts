@@ -145,7 +145,7 @@ export interface RedisOptions {
   readonly keyPrefix?: string;
   /**
    * Maximum time that a decision waits for Redis. Default: 500 ms, because the event loop of an
-   * application is also busy with other work (gateway: 50 ms)
+   * application is also busy with other work (gateway: 250 ms)
    */
   readonly timeout?: Duration;
   /** Number of processes, used until Redis is reachable for the first time. Default: 1 */
