@@ -4,6 +4,7 @@ import type { Redis } from 'ioredis';
 import { Cluster } from 'ioredis';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
+import { reasonOf } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
@@ -42,6 +43,9 @@ const REFRESH_MS = 1_000;
 const CALLS_PER_REFRESH = 60;
 /** A node that does not send its slot map in this time is skipped, and the next node is asked. */
 const REFRESH_TIMEOUT_MS = 500;
+const MAX_REFRESH_TIMEOUT_MS = 4_000;
+/** The message of ioredis for a node that has not sent its slot map in time. */
+const SLOT_MAP_TIMEOUT = 'timeout';
 /** The states of a client of ioredis before its first connection is ready. */
 const STARTING_STATES = ['wait', 'connecting', 'connect'];
 
@@ -132,6 +136,7 @@ export class RedisClusterConnection implements ScriptRunner {
     });
     // ioredis emits no `+node` event for a promoted replica.
     this.#cluster.on('refresh', () => {
+      this.#cluster.options.slotsRefreshTimeout = REFRESH_TIMEOUT_MS;
       this.#connectAll();
       this.#rememberNodes(configured);
     });
@@ -408,8 +413,19 @@ export class RedisClusterConnection implements ScriptRunner {
    * logs it.
    */
   #nodeFailed(error: unknown): void {
+    if (reasonOf(error) === SLOT_MAP_TIMEOUT) this.#extendRefreshTimeout();
     this.#failure = this.#explain(error) ?? this.#failure;
     this.#options.onFailure?.();
+  }
+
+  /**
+   * Gives the next node twice as long for its slot map. A short timeout skips a frozen node soon,
+   * but it includes connecting and the TLS handshake, for which a busy machine needs longer.
+   */
+  #extendRefreshTimeout(): void {
+    const { options } = this.#cluster;
+    const timeoutMs = options.slotsRefreshTimeout ?? REFRESH_TIMEOUT_MS;
+    options.slotsRefreshTimeout = Math.min(2 * timeoutMs, MAX_REFRESH_TIMEOUT_MS);
   }
 
   #failed(error: unknown): void {

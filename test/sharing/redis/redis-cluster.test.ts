@@ -15,6 +15,7 @@ import {
   gatewaysOn,
   redisKey,
 } from '../../integration/redis-gateways.ts';
+import { startDelayProxy } from '../../support/delay-proxy.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
@@ -51,6 +52,17 @@ test('an idle instance of a large fleet reconnects to a node that it has lost', 
 
   await node.cli('CLIENT', 'KILL', 'TYPE', 'normal');
   await eventually('it has reconnected', () => reconnected.size > 0);
+});
+
+test('reads the slot map although connecting to a node is slow', async () => {
+  const [node] = cluster.nodes;
+  assert.ok(node !== undefined);
+  await using slowLink = await startDelayProxy(node.port, 300);
+  const addresses = [{ host: '127.0.0.1', port: slowLink.port }];
+  await using gateway = await gatewayOn(addresses, { timeoutMs: TIMEOUT_MS });
+  await eventually('it knows the nodes', () => gateway.connection.nodeOf(0) !== undefined, {
+    within: 15_000,
+  });
 });
 
 test('explains that a node accepts no more clients', async () => {
