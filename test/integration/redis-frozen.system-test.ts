@@ -62,6 +62,27 @@ describe('Redis frozen under load', { concurrency: false }, () => {
     });
   }
 
+  it('stops long before the silent connection is replaced', async () => {
+    await using redis = await startRedis();
+    await using upstream = await startUpstream((_req, res) => {
+      res.end('ok');
+    });
+    const fleet = await startFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit: { rate: '1000/1mo' },
+      redisTimeout: '50ms',
+      gateways: 1,
+    });
+    redis.freeze();
+    await fleet.offer(1, 'k');
+
+    const startedAt = performance.now();
+    await fleet[Symbol.asyncDispose]();
+    const durationMs = performance.now() - startedAt;
+    assert.ok(durationMs < 4_000, `${durationMs} ms`);
+  });
+
   it('starts without Redis, applies onFailure, and counts exactly when it is up', async () => {
     const redis = await startRedis();
     await redis.kill9();

@@ -3,7 +3,7 @@
  * it replaces, how it starts the client, and how it runs scripts.
  */
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
-import type { CommonRedisOptions, Redis } from 'ioredis';
+import type { Redis, RedisOptions } from 'ioredis';
 import { Command } from 'ioredis';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -13,6 +13,7 @@ import { retryPauseMs } from '../remote/recovery-timing.ts';
 import type { LuaScript } from './lua-script.ts';
 import { failureOf, replyIn } from './redis-errors.ts';
 import { ServerConnector } from './server-connector.ts';
+import { maxWaitMs } from './timed-runner.ts';
 
 /** The settings and dependencies of a connection to Redis. */
 export interface ConnectionOptions {
@@ -50,9 +51,8 @@ export interface ServerAccess extends Login {
 }
 
 const CONNECT_TIMEOUT_MS = 2_000;
-/** A connection is replaced if it is silent for this many timeouts while calls are pending. */
-const SILENT_TIMEOUTS = 6;
-const MIN_SILENCE_MS = 300;
+/** Outlasts the stalls of a healthy Redis, such as a fork, a slow command or a lost packet. */
+const MIN_SILENCE_MS = 5_000;
 const FIRST_RECONNECT_MS = 50;
 const MAX_RECONNECT_MS = 1_000;
 
@@ -117,6 +117,15 @@ export function runScript(
 }
 
 /**
+ * Returns the milliseconds without a reply after which a connection with pending calls is replaced.
+ * That loses the late replies, which alone tell what Redis has charged, so it is the last resort:
+ * callers have their own deadlines, and failovers are learned from sentinels and the slot map.
+ */
+export function maxSilenceMs(timeoutMs: number): number {
+  return Math.max(MIN_SILENCE_MS, maxWaitMs(timeoutMs));
+}
+
+/**
  * Settings that report failures immediately and never retry a command that may have been executed,
  * because a check could then be charged twice. By default, ioredis queues and retries commands.
  */
@@ -125,13 +134,15 @@ export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptio
     Connector: ServerConnector,
     connectionName: clientName,
     connectTimeout: CONNECT_TIMEOUT_MS,
-    socketTimeout: Math.max(MIN_SILENCE_MS, timeoutMs * SILENT_TIMEOUTS),
+    socketTimeout: maxSilenceMs(timeoutMs),
+    // A frozen primary never confirms the end of a connection, which delays the next connection.
+    disconnectTimeout: Math.min(timeoutMs, CONNECT_TIMEOUT_MS),
     autoResendUnfulfilledCommands: false,
     maxRetriesPerRequest: 0,
     enableOfflineQueue: false,
     enableAutoPipelining: false,
     ...defined(access),
-  } satisfies CommonRedisOptions;
+  } satisfies RedisOptions;
 }
 
 /**

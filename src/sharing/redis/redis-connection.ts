@@ -242,11 +242,17 @@ export class RedisConnection implements ScriptRunner {
   }
 
   /**
-   * Reconnects. Does not interrupt a connection attempt, because ioredis would then stop
-   * permanently.
+   * Leaves the server after a failover. Does not interrupt an attempt that has no socket yet,
+   * because ioredis would then stop permanently.
    */
   #reconnect(): void {
     if (this.#redis.status === 'ready') this.#redis.disconnect(true);
+
+    // A frozen primary accepts connections, but never completes their handshake.
+    if (this.#redis.status === 'connect') {
+      this.#isInHandshake = false;
+      this.#redis.stream.destroy();
+    }
   }
 
   /**

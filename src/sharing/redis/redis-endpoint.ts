@@ -12,11 +12,14 @@ import type { RedisConnection } from './redis-connection.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import type { ShardLayout } from './shard-probe.ts';
 import { ShardProbe } from './shard-probe.ts';
+import { TimedRunner } from './timed-runner.ts';
 
 /** The dependencies of {@link RedisEndpoint}. */
 export interface RedisEndpointOptions {
   readonly connection: RedisConnection;
   readonly keys: RedisKeys;
+  /** The setting `redis.timeout`. */
+  readonly timeoutMs: number;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly random: Random;
@@ -122,8 +125,9 @@ export class RedisEndpoint implements ScriptRunner {
   }
 
   async #findLayout(): Promise<void> {
-    const { clock, keys, random } = this.#options;
-    const probe = new ShardProbe(this.#connection, keys.shardProbes, random.hex(PROBE_ID_BYTES));
+    const { clock, keys, random, timeoutMs } = this.#options;
+    const runner = new TimedRunner(this.#connection, clock, timeoutMs);
+    const probe = new ShardProbe(runner, keys.shardProbes, random.hex(PROBE_ID_BYTES));
     this.#probeTimer?.cancel();
     this.#probe = probe;
     this.#layout = 'unknown';

@@ -29,6 +29,7 @@ import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
 import { RedisTopKeys } from './redis-top-keys.ts';
+import { TimedRunner } from './timed-runner.ts';
 
 /** What {@link RedisSharing} needs from its instance. */
 export interface RedisSharingOptions {
@@ -60,7 +61,7 @@ export class RedisSharing {
   readonly heartbeat: Heartbeat;
   readonly registry: PeerRegistry;
   readonly fleetTop: RedisTopKeys;
-  /** Runs scripts for the other users of Redis, such as records and usage. */
+  /** Runs scripts for the other users of Redis, such as records and usage, with a deadline. */
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
   /** Lets a service keep counters of its own. See also {@link onStop}. */
@@ -74,28 +75,30 @@ export class RedisSharing {
     const { clock, instance, top } = options;
     const { timeoutMs } = config;
     const onFailure = (): void => this.credentials.connectionFailed();
-    const runner = options.connect?.(config) ?? connect(config, options, onFailure);
+    // Counters use the connection itself: they have their own deadlines, and need late replies.
+    const connection = options.connect?.(config) ?? connect(config, options, onFailure);
+    const runner = new TimedRunner(connection, clock, timeoutMs);
     const keys = redisKeys(config.keyPrefix);
     const strategy = new RemoteStrategy({
       ...options,
       sharing: 'redis',
-      store: new RedisStore(runner, keys),
+      store: new RedisStore(connection, keys),
       timeoutMs,
       reportRollback: () => this.heartbeat.reportRollback(),
     });
 
-    this.#connection = runner;
+    this.#connection = connection;
     this.runner = runner;
     this.keys = keys;
     this.strategy = strategy;
-    this.access = { ...options, runner, strategy, timeoutMs };
+    this.access = { ...options, runner: connection, strategy, timeoutMs };
 
     this.#inheritedCredentials = options.inheritedCredentials;
     this.credentials = new RedisCredentials(config, {
       clock,
       logger: options.logger,
       tryOut: (offered) => tryOut(offered, options),
-      use: (working) => runner.useCredentials?.(accessOf(working), working.sentinel),
+      use: (working) => connection.useCredentials?.(accessOf(working), working.sentinel),
     });
 
     this.registry = new PeerRegistry(runner, keys);
@@ -131,7 +134,7 @@ export class RedisSharing {
     await this.#connection.start();
     if (fileError !== undefined) throw accessError(`${fileError}; write it before Sluice starts`);
 
-    await checkAccess(this.#connection, this.keys);
+    await checkAccess(this.runner, this.keys);
     await this.strategy.start();
   }
 
@@ -218,6 +221,7 @@ function connect(
   return new RedisEndpoint({
     connection,
     keys: redisKeys(config.keyPrefix),
+    timeoutMs,
     clock,
     logger,
     random,

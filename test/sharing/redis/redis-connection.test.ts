@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
+import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { assertOrdered, checkOf, forever, gatewayOn } from '../../integration/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -59,6 +61,18 @@ describe('the connection to Redis', () => {
     assert.deepEqual([...gateway.errors], []);
   });
 
+  it('delivers the late replies of a stall', async () => {
+    await using redis = await startRedis();
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
+    redis.freeze();
+    const reply = gateway.connection.run(loadScript('shard_probe'), ['marker'], ['write']);
+    const stall = sleep(1_000).then(() => redis.thaw());
+    assert.deepEqual(await Promise.all([reply, stall]), [1, undefined]);
+  });
+
   it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
@@ -73,9 +87,12 @@ describe('the connection to Redis', () => {
     const started = performance.now();
     assert.notEqual((await gateway.strategy.reserve([ONE])).failure, undefined);
     assert.ok(performance.now() - started < 250);
-    await eventually('the connection is closed', () =>
-      gateway.logs.some((line) => line.includes('connection failed')),
+    await eventually(
+      'the connection is closed',
+      () => gateway.logs.some((line) => line.includes('connection failed')),
+      { within: 15_000 },
     );
+    assert.ok(performance.now() - started >= 5_000);
     redis.thaw();
     await eventually(
       'it counts again',

@@ -1,7 +1,15 @@
 /** The redis strategy with a primary behind Sentinel. */
 
+import { test } from 'node:test';
 import { strategyConformance } from '../../conformance/strategy.ts';
-import { gatewayOn, sentinelAddress } from '../../integration/redis-gateways.ts';
+import {
+  checkOf,
+  forever,
+  gatewayOn,
+  reserveIn,
+  sentinelAddress,
+} from '../../integration/redis-gateways.ts';
+import { eventually } from '../../support/eventually.ts';
 import { startRedisSentinel } from '../../support/redis-sentinel.ts';
 
 strategyConformance('redis behind sentinels', async () => {
@@ -15,4 +23,14 @@ strategyConformance('redis behind sentinels', async () => {
       await sentinel.stop();
     },
   };
+});
+
+test('a failover ends the handshake with a frozen primary at once', async () => {
+  await using sentinel = await startRedisSentinel({ downAfterMs: 5_000 });
+  (await sentinel.primary()).freeze();
+
+  // With this timeout, the silence of the handshake would last for a minute.
+  await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: 10_000 });
+  const check = checkOf('one', forever(1_000));
+  await eventually('the new primary counts', () => reserveIn(gateway, check), { within: 30_000 });
 });

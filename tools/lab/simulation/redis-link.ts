@@ -1,6 +1,6 @@
 /** The simulated connection between an instance and Redis, which can be cut and healed. */
 import { StoreError } from '../../../src/core/errors.ts';
-import { reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
+import { maxSilenceMs, reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
 import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
 import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { InstanceClock } from './instance-clock.ts';
@@ -122,16 +122,12 @@ export class RedisLink {
       return Promise.reject(notSent);
     }
 
-    const { clock, node, timeoutMs } = this.#options;
+    const { clock, node } = this.#options;
     const session = this.#session;
     const life = this.#life;
     this.calls += 1;
     return new Promise((resolve, reject) => {
-      const timeout = clock.after(timeoutMs * 2, () =>
-        settle(new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply')),
-      );
       const settle: Settle = (error, reply) => {
-        timeout.cancel();
         this.#pending.delete(settle);
         if (error === undefined) resolve(reply);
         else reject(error);
@@ -171,7 +167,7 @@ export class RedisLink {
   /** Replaces a connection on which replies are due, but nothing arrives (`socketTimeout`). */
   #expectReply(session: number): void {
     const { clock, timeoutMs } = this.#options;
-    const limitMs = Math.max(300, timeoutMs * 6);
+    const limitMs = maxSilenceMs(timeoutMs);
     this.#lastReplyAt = clock.monotonic();
     const check = (): void => {
       if (session !== this.#session || this.#pending.size === 0) return;
