@@ -61,6 +61,8 @@ export interface Decision {
   readonly by?: 'memory' | FailurePolicy | undefined;
   /** For an allowed `concurrency` check: name of its permit, unique over all instances. */
   readonly permit?: string | undefined;
+  /** For units that were allowed without the store: the number by which a refund finds them. */
+  readonly delivery?: number | undefined;
 }
 
 /** The decisions on all checks of one request. */

@@ -34,6 +34,7 @@ type SentDecision = readonly [
   at: number,
   by?: Decision['by'] | null,
   permit?: string | null | undefined,
+  delivery?: number | null | undefined,
 ];
 type SentReservation = readonly [allowed: boolean, ...decisions: (SentDecision | null)[]];
 
@@ -233,15 +234,15 @@ function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
 }
 
 function sentDecision(decision: Decision): SentDecision {
-  const { allowed, remaining, retryAfterMs, resetMs, at, by, permit } = decision;
+  const { allowed, remaining, retryAfterMs, resetMs, at, by, permit, delivery } = decision;
   if (by === undefined && permit === undefined) {
     return [allowed, remaining, retryAfterMs, resetMs, at];
   }
-  return [allowed, remaining, retryAfterMs, resetMs, at, by, permit];
+  return [allowed, remaining, retryAfterMs, resetMs, at, by, permit, delivery];
 }
 
 function receivedDecision(sent: SentDecision): Decision {
-  const [allowed, remaining, retryAfterMs, resetMs, at, by, permit] = sent;
+  const [allowed, remaining, retryAfterMs, resetMs, at, by, permit, delivery] = sent;
   return {
     allowed,
     remaining: remaining ?? Number.POSITIVE_INFINITY,
@@ -250,5 +251,6 @@ function receivedDecision(sent: SentDecision): Decision {
     at,
     by: by ?? undefined,
     permit: permit ?? undefined,
+    delivery: delivery ?? undefined,
   };
 }

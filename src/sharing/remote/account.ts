@@ -1,7 +1,9 @@
 /** All that an instance knows about one counter of a store. `accounts.ts` decides by it. */
 import type { WindowedPolicy, WindowedState } from '../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../algorithms/registry.ts';
 import type { CounterEntry } from '../counter-map.ts';
 import type { Denial } from './denial.ts';
+import type { Fallback } from './fallback.ts';
 import type { Lease } from './lease.ts';
 
 /** The heap size of an account without its key, as measured. */
@@ -22,23 +24,6 @@ export interface Reset {
 export const NEVER_RESET: Reset = { at: Number.NEGATIVE_INFINITY, time: Number.NEGATIVE_INFINITY };
 
 /**
- * The counter as this instance imagines it while the store is unavailable. It has states instead of
- * sums, so that their units expire at the right time.
- */
-export interface Fallback {
-  /** Each unit is charged this many times, because the other instances probably allow as much. */
-  readonly instances: number;
-  state: WindowedState | undefined;
-  /** The `state` when the store last had all units. The difference is still to be sent. */
-  sent: WindowedState | undefined;
-  /**
-   * When units last counted as sent without a reply, in monotonic milliseconds. The outage may
-   * last until the node has replied to something after this time.
-   */
-  unansweredAt: number | undefined;
-}
-
-/**
  * The denial, the lease and the fallback of a counter are kept in one place, because separate
  * records would disagree in rare moments. Times are monotonic milliseconds, except in states, which
  * use the clock of the store.
@@ -56,6 +41,8 @@ export class Account implements CounterEntry {
   state: WindowedState | undefined = undefined;
   /** When `state` last learned of units, by the clock of the store. */
   learnedAt = 0;
+  /** The time of the last reply that `state` has followed, by the clock of the store. */
+  believedAt = 0;
   /** The last denial by the store, which is repeated for a short time. */
   denial: Denial | undefined = undefined;
   /** The units that the store has charged ahead of demand. */
@@ -70,6 +57,12 @@ export class Account implements CounterEntry {
     this.counter = counter;
     this.slot = slot;
     this.policy = policy;
+  }
+
+  /** Removes units from `state` that the store has charged at `at`. */
+  refund(units: number, at: number): void {
+    const { policy, state } = this;
+    if (state !== undefined) this.state = algorithmOf(policy).refund(policy, state, units, at);
   }
 
   /** Keeps the account in memory at least until this monotonic time. */

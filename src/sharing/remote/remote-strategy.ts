@@ -134,9 +134,7 @@ export class RemoteStrategy implements Strategy {
       queue: this.#queue,
       seed: random.below(2 ** 32),
       slotOf: (counter) => store.slotOf(counter),
-      isUsable,
-      timeIn,
-      onLost: () => void this.#repair.send(),
+      nodes: { isUsable, timeIn },
       refill: (check, request) => this.#refill(check, request),
     });
     this.#repair = new Repair({
@@ -385,6 +383,8 @@ export class RemoteStrategy implements Strategy {
     sentWall: number,
   ): Reservation {
     const reservation = this.#accounts.observe(checks, reply, sentAt, sentWall);
+    const isCounterLost = reservation !== reply;
+    if (isCounterLost) void this.#repair.send();
     if (permits === undefined || !reply.allowed) return reservation;
 
     for (const [i, check] of checks.entries()) {

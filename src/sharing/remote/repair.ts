@@ -1,13 +1,12 @@
 /** Brings the store up to date after an outage or a loss of data. */
 import assert from 'node:assert/strict';
-import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { Account } from './account.ts';
 import type { Accounts } from './accounts.ts';
-import type { Recovery, RestoreReply, RestoreRequest } from './counter-store.ts';
+import type { Recovery } from './counter-store.ts';
 import { NO_RECOVERY } from './counter-store.ts';
 import { isLargeFleet, RECOVERY_MS, recoveryMs, retryPauseMs } from './recovery-timing.ts';
 import type { TimedStore } from './store-errors.ts';
@@ -17,6 +16,7 @@ import {
   MalformedReplyError,
   replyInTime,
   SlotMovingError,
+  wasNotExecuted,
 } from './store-errors.ts';
 
 /** The settings and dependencies of {@link Repair}. */
@@ -439,57 +439,37 @@ export class Repair {
 
   /** Resolves with whether the store has received the counters, and their units if `charges`. */
   async #restore(accounts: readonly Account[], charges: boolean): Promise<boolean> {
-    const requests = accounts.map((account) => this.#requestFor(account, charges));
-    const sentBefore = accounts.map(({ fallback }) => fallback?.sent);
-    // From now on, the store has these units, unless the operation fails.
-    for (const { fallback } of accounts) {
-      if (!charges || fallback === undefined) continue;
-      fallback.sent = fallback.state;
-      fallback.unansweredAt = this.#options.clock.monotonic();
-    }
+    const { store, accounts: allAccounts } = this.#options;
+    const restores = accounts.map((account) => allAccounts.startRestore(account, charges));
+    let hasTimedOut = false;
+    // These handlers also run after the timeout.
+    const done = store.restore(restores.map(({ request }) => request)).then(
+      ({ at, counters }) => {
+        for (const [index, restore] of restores.entries()) {
+          const counter = counters[index];
+          assert(counter !== undefined, 'a store replies for each counter');
+          restore.confirm(counter, at);
+        }
+      },
+      (error: unknown) => {
+        // Units that the store may have charged count as sent, so that none is charged twice.
+        const mayBeCharged = isTimeout(error) || error instanceof MalformedReplyError;
+        if (!mayBeCharged && (!hasTimedOut || wasNotExecuted(error))) {
+          for (const restore of restores) restore.putBack();
+        }
+        throw error;
+      },
+    );
 
-    let reply: RestoreReply;
     try {
-      reply = await replyInTime(this.#options, this.#options.store.restore(requests));
+      await replyInTime(this.#options, done);
+      return true;
     } catch (error) {
-      // Units that the store may have charged count as sent, so that none is charged twice.
-      if (isTimeout(error) || error instanceof MalformedReplyError) return false;
-      for (const [index, { fallback }] of accounts.entries()) {
-        if (fallback !== undefined) fallback.sent = sentBefore[index];
-      }
-
+      hasTimedOut = isTimeout(error);
       if (!(error instanceof SlotMovingError) || accounts.length === 1) return false;
       const retries = accounts.map((account) => this.#restore([account], charges));
       const received = await Promise.all(retries);
       return !received.includes(false);
-    }
-
-    this.#restored(accounts, reply);
-    return true;
-  }
-
-  #requestFor(account: Account, charges: boolean): RestoreRequest {
-    const { accounts, timeIn } = this.#options;
-    const { counter, policy, state, slot } = account;
-    const units = charges ? accounts.unsentOf(account) : 0;
-    // Unless the counter is known to be lost, only a missing counter is restored.
-    const expected = account.isLost ? state : undefined;
-    const { remaining } = algorithmOf(policy).decide(policy, expected, 0, timeIn(slot));
-    return { counter, policy, state, maxRemaining: remaining, units };
-  }
-
-  #restored(accounts: readonly Account[], { at, counters }: RestoreReply): void {
-    for (const [index, account] of accounts.entries()) {
-      const counter = counters[index];
-      assert(counter !== undefined, 'a store replies for each counter');
-      const { remaining, resetMs } = counter;
-      const { policy, state } = account;
-
-      account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
-      account.learnedAt = at;
-      if (account.isLost) this.#options.telemetry.counterRestored();
-      account.isLost = false;
-      if (account.fallback !== undefined) account.fallback.unansweredAt = undefined;
     }
   }
 }

@@ -1,0 +1,68 @@
+/**
+ * Units that requests have used without a reply of the store, and that travel to it together:
+ *
+ *     unsent ── a restore takes them ──▶ unanswered ── a reply, however late ──▶ confirmed
+ *        ▲                                ▲      │
+ *        │            a check times out ──┘      │
+ *        └────── the store has not charged ──────┘
+ *
+ * Unanswered units are never sent again, because the store may have them. They are not refunded
+ * either, because it may lack them, and the refund would erase the units of other requests.
+ */
+import assert from 'node:assert/strict';
+
+/** Where the units of a {@link Delivery} are. Times are those of the store. */
+export type DeliveryStatus =
+  | { readonly kind: 'unsent' }
+  | { readonly kind: 'unanswered'; readonly sentAt: number }
+  | { readonly kind: 'confirmed'; readonly sentAt: number; readonly chargedAt: number }
+  /** The store has not charged the units, which now belong to a later delivery. */
+  | { readonly kind: 'returned'; readonly to: Delivery };
+
+const UNSENT: DeliveryStatus = { kind: 'unsent' };
+
+/** The units of one restore, or of one check that has timed out. */
+export class Delivery {
+  /** The number by which decisions refer to the delivery. */
+  readonly id: number;
+  /** The number of the fallback that has counted the units. */
+  readonly fallbackId: number;
+  status = UNSENT;
+  /** The units that have not been refunded. */
+  units = 0;
+  /** The refunds that wait for the reply of the store. */
+  heldRefunds = 0;
+
+  constructor(id: number, fallbackId: number) {
+    this.id = id;
+    this.fallbackId = fallbackId;
+  }
+
+  /** Returns the delivery that has the units now. */
+  current(): Delivery {
+    let delivery: Delivery = this;
+    while (delivery.status.kind === 'returned') delivery = delivery.status.to;
+    return delivery;
+  }
+
+  /** Records that the store gets `units` at its time `sentAt`. Any other units have expired. */
+  send(units: number, sentAt: number): void {
+    assert(this.status.kind === 'unsent', 'units are sent once');
+    this.units = units;
+    this.status = { kind: 'unanswered', sentAt };
+  }
+
+  /** Records that the store has charged the units. Returns the refunds that are due now. */
+  confirm(chargedAt: number): number {
+    assert(this.status.kind === 'unanswered', 'only units that were sent get a reply');
+    this.status = { kind: 'confirmed', sentAt: this.status.sentAt, chargedAt };
+    return this.heldRefunds;
+  }
+
+  /** Adds the units, which the store has not charged, to a delivery that is still unsent. */
+  returnTo(later: Delivery): void {
+    assert(this.status.kind === 'unanswered', 'only units that were sent can return');
+    later.units += this.units;
+    this.status = { kind: 'returned', to: later };
+  }
+}

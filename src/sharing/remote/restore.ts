@@ -1,0 +1,65 @@
+/** What one account sends to the store after an outage or a loss, and what becomes of it. */
+import { algorithmOf } from '../../algorithms/registry.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
+import type { Account } from './account.ts';
+import type { SlotNodes } from './account-table.ts';
+import type { Corrections } from './corrections.ts';
+import type { RestoreReply, RestoreRequest } from './counter-store.ts';
+import type { Delivery } from './delivery.ts';
+import type { Fallbacks } from './fallbacks.ts';
+
+/** The dependencies of {@link Restore}. */
+export interface RestoreOptions {
+  readonly telemetry: Telemetry;
+  readonly nodes: SlotNodes;
+  readonly fallbacks: Fallbacks;
+  readonly corrections: Corrections;
+}
+
+/**
+ * The sender calls at most one of {@link confirm} and {@link putBack}. Until then, the units are
+ * neither sent again nor refunded.
+ */
+export class Restore {
+  readonly request: RestoreRequest;
+  readonly #options: RestoreOptions;
+  readonly #account: Account;
+  readonly #delivery: Delivery | undefined;
+
+  /** @param charges whether the restore takes the unsent units of the account */
+  constructor(options: RestoreOptions, account: Account, charges: boolean) {
+    this.#options = options;
+    this.#account = account;
+    this.#delivery = charges ? options.fallbacks.take(account) : undefined;
+
+    const { counter, policy, state, slot } = account;
+    // Unless the counter is known to be lost, only a missing counter is restored.
+    const expected = account.isLost ? state : undefined;
+    const now = options.nodes.timeIn(slot);
+    const { remaining } = algorithmOf(policy).decide(policy, expected, 0, now);
+    const units = this.#delivery?.units ?? 0;
+    this.request = { counter, policy, state, maxRemaining: remaining, units };
+  }
+
+  /** Records the reply of the store, however late it is. `at` is the time of that reply. */
+  confirm({ remaining, resetMs }: RestoreReply['counters'][number], at: number): void {
+    const { telemetry, corrections } = this.#options;
+    const account = this.#account;
+    const { policy, state } = account;
+    if (at <= account.reset.time) return;
+
+    account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
+    account.learnedAt = at;
+    account.believedAt = at;
+    if (account.isLost) telemetry.counterRestored();
+    account.isLost = false;
+    if (account.fallback !== undefined) account.fallback.unansweredAt = undefined;
+    if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, at);
+  }
+
+  /** Makes the units unsent again, because the store has not executed the restore. */
+  putBack(): void {
+    if (this.#delivery !== undefined)
+      this.#options.fallbacks.putBack(this.#account, this.#delivery);
+  }
+}
